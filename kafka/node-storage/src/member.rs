@@ -29,8 +29,8 @@ pub const INCARNATIONS: &str = "incarnations";
 /// The broker epoch of a Kafka that stopped cleanly on these folders before they were ours.
 const KAFKA_EPOCH: &str = "kafka-epoch";
 
-/// Starts that may fail in a row before the last registration is forgotten.
-const INCARNATIONS_MAX: usize = 250;
+/// Starts that may fail in a row before the last registration is forgotten. A registration has room for all of their ids.
+const INCARNATIONS_MAX: usize = 1_000;
 
 /// Whether `data` has a shared metadata log. Its [`FENCE`] shows that even if [`MEMBER`] is lost.
 pub fn is_member(data: &Path) -> bool {

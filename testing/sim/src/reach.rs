@@ -39,6 +39,7 @@ pub const MARKS: &[&str] = &[
     "links: a peer without QUIC was linked by TCP",
     "controller: a silent broker was fenced",
     "controller: a replica outside the ISR was elected",
+    "controller: a partition waited for a log directory",
     "follower: a log was cut to its leader's",
     "leader: a fetch continued the one before it",
     "follower: a log began again at its leader's start",

@@ -6,9 +6,10 @@
 
 use super::health::{DirHealth, NodeHealth};
 use super::links::{Call, CallError};
-use super::{Predecessors, incarnation_id};
+use super::{FoundMetadata, Predecessors, incarnation_id};
 use crate::config::cordon;
 use crate::controller::disk_report::DiskReport;
+use crate::controller::history::History;
 use crate::io::Timer;
 use crate::limits::CONTROLLER_RETRY_MS;
 use crate::log_dirs::LogDir;
@@ -33,6 +34,8 @@ const LEAVE_MS_MAX: u64 = 20_000;
 pub(crate) struct Member {
     pub(crate) incarnation: Uuid,
     past: Predecessors,
+    /// The node has started without any record in its metadata log.
+    was_empty: bool,
     /// Once the image has the registration.
     pub(crate) epoch: Option<i64>,
     /// Registrations and heartbeats that are not answered yet.
@@ -50,8 +53,10 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    pub(crate) fn new(settings: &BrokerSettings, past: Predecessors) -> Member {
-        Member { incarnation: incarnation_id(settings), past, ..Member::default() }
+    pub(crate) fn new(settings: &BrokerSettings, found: &FoundMetadata) -> Member {
+        let was_empty = found.log.is_empty() && found.snapshot.as_ref().is_none_or(|(id, _)| id.offset == 0);
+        let past = found.predecessors.clone();
+        Member { incarnation: incarnation_id(settings), past, was_empty, ..Member::default() }
     }
 
     /// Looks for the registration in the committed metadata. The error says why the broker cannot go on.
@@ -137,7 +142,7 @@ impl Member {
             min_supported_version: min,
             max_supported_version: max,
         });
-        Call::of(BrokerRegistrationRequest {
+        let request = BrokerRegistrationRequest {
             broker_id,
             cluster_id: image.cluster_id().unwrap_or_default().to_owned().into(),
             incarnation_id: self.incarnation,
@@ -147,7 +152,31 @@ impl Member {
             is_migrating_zk_broker: false,
             log_dirs: directories(settings, cluster).map(|(_, id)| id).collect(),
             previous_broker_epoch: previous.unwrap_or(-1),
-        })
+        };
+
+        let history =
+            History { is_outdated: self.is_outdated(image, cluster), incarnations: self.past.incarnations.clone() };
+        let encode = move |writer: &mut protocol::Writer, version| history.encode(&request, writer, version);
+        Call { encode: Box::new(encode), ..Call::of(BrokerRegistrationRequest::default()) }
+    }
+
+    /// Whether the log directories have the ids of the last registration, although that process has left no trace in them.
+    fn is_outdated(&self, image: &MetadataImage, cluster: &ClusterSettings) -> bool {
+        let (settings, ids) = (image.settings(), &cluster.directory_ids);
+        let Some(last) = image.broker(settings.node_id).filter(|it| image.is_ringlog(it.broker_id)) else {
+            return false;
+        };
+        if last.log_dirs.iter().any(|id| !ids.contains(id)) || self.past.last_epoch(image, ids).is_some() {
+            return false;
+        }
+
+        // Only the metadata log's directory has the incarnation ids. If that disk alone is new, the others may be current.
+        let has_other_past = !self.past.incarnations.is_empty();
+        if ids.get(cluster.metadata_directory).is_some_and(|id| last.log_dirs.contains(id)) {
+            has_other_past || self.was_empty
+        } else {
+            has_other_past && !settings.is_for_partitions(cluster.metadata_directory)
+        }
     }
 
     /// The controller's answer to it. The error says why the broker cannot go on.

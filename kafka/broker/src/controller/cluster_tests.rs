@@ -135,23 +135,37 @@ fn only_replicas_with_all_committed_records_are_elected() {
     cluster.expect(-1, &[], &[2, 3]);
     cluster.start(3, disk(30)).unwrap();
     cluster.compare(Condition::Recovered, &[(3, 0)]);
-    cluster.expect(-1, &[], &[2]);
+    cluster.expect(-1, &[], &[2, 3]);
     cluster.start(2, disk(2)).unwrap();
     cluster.compare(Condition::Recovered, &[(2, 9)]);
     cluster.expect(2, &[2], &[]);
 }
 
 #[test]
-fn a_last_leader_with_an_empty_disk_yields_to_the_most_complete_log() {
+fn only_an_unclean_election_gives_up_the_directories_of_the_last_replicas_in_sync() {
     let mut cluster = Cluster::new();
     cluster.kill(&[3, 2, 1]);
     for (id, directory) in [(1, 10), (2, 20), (3, 3)] {
         cluster.start(id, disk(directory)).unwrap();
     }
-    cluster.compare(Condition::Recovered, &[(1, 0), (2, 0)]);
-    cluster.expect(-1, &[], &[]);
-    cluster.compare(Condition::Recovered, &[(3, 9)]);
+    cluster.compare(Condition::Recovered, &[(1, 0), (2, 0), (3, 9)]);
+    cluster.expect(-1, &[], &[1, 2]);
+    let claim = cluster.plan.assign_directory(1, cluster.partition().topic_id, 0, disk(10));
+    assert_eq!(claim, Err(ErrorCode::ReplicaNotAvailable));
+
+    cluster.plan.elect_unclean(&cluster.logs, &cluster.sessions, ("t", 0), 0).unwrap();
     cluster.expect(3, &[3], &[]);
+}
+
+#[test]
+fn a_replica_that_was_lost_with_its_disk_waits_for_that_disk() {
+    let mut cluster = Cluster::new();
+    cluster.kill(&[3, 2]);
+    cluster.plan.assign_directory(1, cluster.partition().topic_id, 0, LOST_DIRECTORY).unwrap();
+    cluster.kill(&[1]);
+    cluster.start(1, disk(10)).unwrap();
+    cluster.expect(-1, &[], &[1, 2]);
+    assert_eq!(cluster.partition().directories[0], disk(1));
 }
 
 #[test]

@@ -10,6 +10,7 @@
 //! | a single suspect one, while another eligible replica is down | wait |
 //! | several that survived the [recovery](super::recovery) of the quorum | the most complete log of all survivors leads, once they have reported |
 //! | none, while one is down | wait |
+//! | none, and one's log directory is missing | wait (`plan/directories.rs`) |
 //! | none is left | the most complete log leads, once all replicas have reported |
 //!
 //! An unclean election waits only for the replicas that are running. It alone can pick a damaged log, and does so if that has more

@@ -7,6 +7,7 @@ pub(crate) mod balancer;
 pub(crate) mod compare;
 pub(crate) mod disk_report;
 pub mod elect;
+pub(crate) mod history;
 pub mod limits;
 pub mod names;
 pub mod plan;

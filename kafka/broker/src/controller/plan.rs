@@ -7,6 +7,7 @@ mod brokers;
 mod clients;
 mod configs;
 mod differences;
+mod directories;
 mod features;
 mod inherited;
 mod internal;

@@ -53,6 +53,13 @@ pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
             let eligible = survivors.iter().copied().filter(|id| was_in_sync(old, *id)).collect();
             (new.leader, new.isr) = (-1, Vec::new());
             (new.eligible_leader_replicas, new.last_known_elr) = (Some(eligible), Some(survivors));
+        } else if image.has_elr() {
+            // The operator has given the lost replicas up, so no election waits for them or for their log directories.
+            new.isr.retain(|id| !lost.contains(id));
+            new.eligible_leader_replicas.iter_mut().for_each(|ids| ids.retain(|id| !lost.contains(id)));
+            if lost.contains(&old.leader) {
+                (new.leader, new.last_known_elr) = (-1, Some(vec![old.leader]));
+            }
         }
         records.push(Record::Partition(new));
     }

@@ -97,7 +97,7 @@ impl Membership {
         Ok(Membership {
             replica: MetadataReplica::new(now, settings, settings.cluster(), &found, restored, lost.0)
                 .map_err(|error| error.to_string())?,
-            member: Member::new(settings, found.predecessors),
+            member: Member::new(settings, &found),
             watchdog: Watchdog::new(&settings.log_dirs, now.mono_ms),
             neighbours: Neighbours::default(),
             lost,

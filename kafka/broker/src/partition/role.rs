@@ -153,7 +153,7 @@ impl<S: Store> Partitions<S> {
         let (me, mut care) = (self.settings.node_id, Care::default());
         let is_hasty = marks::planted!("follower: copy a damaged replica again instead of repairing it");
         for (key, partition) in self.unsettled() {
-            let Some(state) = image.partition(*key) else { continue };
+            let Some(state) = image.partition(*key).filter(|it| !image.awaits_own_directory(it)) else { continue };
             let is_eligible = was_in_sync(state, me);
             let may_replace = match partition.health {
                 Health::Damaged | Health::Fenced if partition.awaits_repair() => false,

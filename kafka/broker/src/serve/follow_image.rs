@@ -147,7 +147,16 @@ impl<S: Store> Broker<S> {
         if was_moved || (is_recreated && self.image.region_role().follows()) {
             self.partitions.store_mut().write_off(spec);
         }
-        if let (Some(state), Some(cluster)) = (topic.partition(key.index), &self.settings.cluster)
+        if let Some(state) = topic.partition(key.index).filter(|it| self.image.awaits_own_directory(it)) {
+            if self.image.awaits_only_directories(state) {
+                tracing::error!(
+                    "{}-{} stays offline: its last complete replica is in a log directory that this node had before. Restart the \
+                     node with that directory, or give up its records with an unclean leader election",
+                    topic.name,
+                    key.index
+                );
+            }
+        } else if let (Some(state), Some(cluster)) = (topic.partition(key.index), &self.settings.cluster)
             && let [directory] = state.directories[..]
             && ![Uuid::ZERO, UNASSIGNED_DIRECTORY, LOST_DIRECTORY].contains(&directory)
             && !cluster.directory_ids.contains(&directory)

@@ -2,6 +2,7 @@
 
 use super::{Plan, Rejection};
 use crate::controller::elect::Election;
+use crate::controller::history::History;
 use crate::controller::sessions::Sessions;
 use crate::io::ConnId;
 use crate::metadata::features::{self, CORDONS_SINCE, DIRECTORIES_SINCE};
@@ -22,8 +23,19 @@ impl Plan {
     pub fn register_broker(
         &mut self,
         sessions: &Sessions,
+        new: RegisterBrokerRecord<'static>,
+        previous_epoch: i64,
+    ) -> Result<i64, Rejection> {
+        self.register_with_history(sessions, new, previous_epoch, None)
+    }
+
+    /// The same for a broker that may have sent the history of its log directories.
+    pub(crate) fn register_with_history(
+        &mut self,
+        sessions: &Sessions,
         mut new: RegisterBrokerRecord<'static>,
         previous_epoch: i64,
+        history: Option<&History>,
     ) -> Result<i64, Rejection> {
         let id = new.broker_id;
         let old = self.image.broker(id);
@@ -65,9 +77,13 @@ impl Plan {
             });
         let epoch = new.broker_epoch;
         if same != Some(&new) {
-            self.push(new.into());
-            let election = if has_all { Election::AsNeeded } else { Election::Without(id) };
-            self.elect_all(election, |partition| partition.replicas.contains(&id));
+            let old = old.cloned();
+            self.push(new.clone().into());
+            if has_all {
+                self.elect_all(Election::AsNeeded, |partition| partition.replicas.contains(&id));
+            } else {
+                self.elect_after_loss(old.as_ref(), &new, history);
+            }
         }
         Ok(epoch)
     }
@@ -211,7 +227,8 @@ impl Plan {
         let Some(broker) = self.image.broker(beat.broker_id) else { return };
         let mut change = BrokerRegistrationChangeRecord::default();
         let own = || broker.log_dirs.iter().copied();
-        if own().any(|it| beat.offline_log_dirs.contains(&it)) {
+        let failed = own().find(|it| beat.offline_log_dirs.contains(it));
+        if failed.is_some() {
             change.log_dirs = own().filter(|it| !beat.offline_log_dirs.contains(it)).collect();
         }
         let cordoned = beat.cordoned_log_dirs.as_ref().map(|told| own().filter(|it| told.contains(it)).collect());
@@ -219,7 +236,9 @@ impl Plan {
             change.cordoned_log_dirs = cordoned;
         }
         if change != BrokerRegistrationChangeRecord::default() {
+            let failed = failed.filter(|_| !change.log_dirs.is_empty());
             self.change_broker(beat.broker_id, change);
+            failed.into_iter().for_each(|directory| self.await_failed_directory(beat.broker_id, directory));
         }
     }
 

@@ -161,6 +161,8 @@ impl Plan {
         let old = self.partition(topic, index)?;
         if !old.replicas.contains(&broker) {
             return Err(ErrorCode::NotLeaderOrFollower);
+        } else if self.image.awaits_directory(&old, broker) {
+            return Err(ErrorCode::ReplicaNotAvailable);
         }
         let mut wanted = old.clone();
         elect::assign_directory(&mut wanted, broker, directory);

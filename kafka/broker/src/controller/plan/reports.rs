@@ -63,7 +63,10 @@ impl Plan {
             }
 
             let policy = if topic.settings.unclean_leader_election_enable { Policy::Unclean } else { Policy::Clean };
+            let awaits_directory = old.replicas.iter().any(|id| self.image.awaits_directory(&old, *id));
             match compare::choose(&self.replicas(&old, Some(round), sessions, now_ms), policy) {
+                // That directory may have records that all of these logs lack.
+                Ok(choice) if !choice.is_clean && policy == Policy::Clean && awaits_directory => {}
                 Ok(choice) => self.install(&old, &choice),
                 Err(_) if round.has_warned => {}
                 Err(wait) => {
@@ -125,7 +128,8 @@ impl Plan {
             }
             Replica {
                 id,
-                is_eligible: state.eligible_leader_replicas.iter().flatten().any(|eligible| *eligible == id),
+                is_eligible: state.eligible_leader_replicas.iter().flatten().any(|eligible| *eligible == id)
+                    && !self.image.awaits_directory(state, id),
                 // Only a recovery lists more than the last leader there.
                 is_awaited: self.image.broker(id).is_some()
                     && !is_replaced

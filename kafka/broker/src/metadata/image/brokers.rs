@@ -137,6 +137,30 @@ impl MetadataImage {
         partition.replicas.iter().copied().filter(is_offline).collect()
     }
 
+    /// Whether a replica that was in sync is in a log directory that its broker lacks now.
+    pub(crate) fn is_directory_missing(&self, partition: &PartitionImage, id: i32) -> bool {
+        was_in_sync(partition, id)
+            && directory_of(partition, id) != LOST_DIRECTORY
+            && !self.has_directory(partition, id)
+    }
+
+    /// Whether a partition without a leader waits for that directory, so that no other may take its place.
+    pub(crate) fn awaits_directory(&self, partition: &PartitionImage, id: i32) -> bool {
+        partition.leader < 0 && self.is_directory_missing(partition, id)
+    }
+
+    /// The same, as this node's broker acts on it. Under a Kafka controller, no election could end the wait.
+    pub(crate) fn awaits_own_directory(&self, partition: &PartitionImage) -> bool {
+        let controller = self.controller_id().and_then(|id| self.members.controllers.get(&id));
+        self.awaits_directory(partition, self.settings.node_id)
+            && controller.is_some_and(|it| it.features.iter().any(|it| it.name == features::RINGLOG_REPLICATION))
+    }
+
+    /// Whether no other replica that was in sync could end that wait.
+    pub(crate) fn awaits_only_directories(&self, partition: &PartitionImage) -> bool {
+        partition.replicas.iter().all(|id| !was_in_sync(partition, *id) || self.awaits_directory(partition, *id))
+    }
+
     fn has_directory(&self, partition: &PartitionImage, id: i32) -> bool {
         self.broker(id).is_none_or(|broker| match directory_of(partition, id) {
             LOST_DIRECTORY => false,

@@ -3,9 +3,10 @@
 //! Behaviour: a broker's process is given an epoch, and is fenced until its heartbeats say that it has read the metadata. Another process
 //! with its id is DUPLICATE_BROKER_REGISTRATION until the session has ended. The answer has no room for a reason; the log has it.
 //!
-//! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: none known.
+//! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: the request of a Ringlog broker carries a [`History`].
 
 use super::answer::{Change, Planning};
+use crate::controller::history::History;
 use crate::controller::limits::REGISTRATION_BYTES_MAX;
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
@@ -17,6 +18,7 @@ use protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, 
 /// Registers a broker.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(BrokerRegistrationRequest::decode)?;
+    let history = request.body(|reader, version| History::decode(&body, reader, version))?;
     let end_points = body.listeners.iter().map(|at| BrokerEndpoint {
         name: at.name.to_string().into(),
         host: at.host.to_string().into(),
@@ -50,7 +52,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             format!("it belongs to the cluster {:?}", body.cluster_id),
         ))
     } else {
-        plan.register_broker(sessions, record, body.previous_broker_epoch)
+        plan.register_with_history(sessions, record, body.previous_broker_epoch, history.as_ref())
     };
     let mut response = BrokerRegistrationResponse::default();
     match outcome {

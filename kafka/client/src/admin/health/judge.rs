@@ -234,7 +234,16 @@ impl Picture {
                 ""
             };
             let (nodes, ids) = (plural(heirs.len()), joined(&heirs, ","));
-            (Harm::Offline, waits.then(|| format!("only node{nodes} {ids} can lead without loss{why}")))
+            let is_healthy = |id: &i32| self.nodes.get(id).is_some_and(|node| self.ailment(node).is_none());
+            let effect = if heirs.iter().all(|id| is_healthy(id) && partition.offline.contains(id)) {
+                format!(
+                    "it waits for the log directory that had its records on node{nodes} {ids}: restart with that directory, or \
+                     give them up with kafka-leader-election --election-type unclean"
+                )
+            } else {
+                format!("only node{nodes} {ids} can lead without loss{why}")
+            };
+            (Harm::Offline, waits.then_some(effect))
         } else if in_sync.len() < needed {
             (Harm::UnderMinIsr, Some(format!("acks=all needs {needed} in sync")))
         } else if in_sync.len() < topic.replica_count(partition) {

@@ -1,0 +1,92 @@
+//! What a Ringlog broker tells a Ringlog controller about the past of its log directories, in tagged field 7000 of
+//! BrokerRegistration. Other controllers ignore the field.
+//!
+//! ```text
+//! is outdated i8 | the incarnation id of each earlier process 16, newest first
+//! ```
+
+use crate::replication::report::put_varint;
+use protocol::messages::BrokerRegistrationRequest;
+use protocol::{DecodeError, EncodeError, Reader, Uuid, Writer};
+
+const TAG: u32 = 7000;
+
+const _: () = assert!(BrokerRegistrationRequest::VERSIONS.max == 4, "check that the new version has no tagged field");
+
+/// The past of a broker's log directories.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct History {
+    /// They have the ids of the last registration, but that process never used them: they were restored, copied or reformatted.
+    pub(crate) is_outdated: bool,
+    /// The processes that have used them, newest first.
+    pub(crate) incarnations: Vec<Uuid>,
+}
+
+impl History {
+    /// Writes the body of `request` with this as its only tagged field.
+    pub(crate) fn encode(
+        &self,
+        request: &BrokerRegistrationRequest<'_>,
+        writer: &mut Writer,
+        version: i16,
+    ) -> Result<(), EncodeError> {
+        let mut field = vec![u8::from(self.is_outdated)];
+        field.extend(self.incarnations.iter().flat_map(|id| id.0));
+
+        writer.put_encoded(&untagged(request, version)?);
+        [1, TAG, field.len() as u32].into_iter().for_each(|number| put_varint(writer, number));
+        writer.put_encoded(&field);
+        Ok(())
+    }
+
+    /// Reads the body that `request` was decoded from. Kafka and releases up to 0.3 send no history.
+    pub(crate) fn decode(
+        request: &BrokerRegistrationRequest<'_>,
+        reader: &mut Reader<'_>,
+        version: i16,
+    ) -> Result<Option<History>, DecodeError> {
+        let Ok(fields) = untagged(request, version) else { return Ok(None) };
+        if reader.take(fields.len())? != fields {
+            return Ok(None);
+        }
+
+        for _ in 0..reader.varint()? {
+            let (tag, size) = (reader.varint()?, reader.varint()?);
+            if let (TAG, [is_outdated, ids @ ..]) = (tag, reader.take(size as usize)?) {
+                let incarnations = ids.as_chunks().0.iter().copied().map(Uuid).collect();
+                return Ok(Some(History { is_outdated: *is_outdated != 0, incarnations }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The body of `request`, up to the count of its tagged fields.
+fn untagged(request: &BrokerRegistrationRequest<'_>, version: i16) -> Result<Vec<u8>, EncodeError> {
+    let mut writer = Writer::new();
+    request.encode(&mut writer, version)?;
+    let Ok(mut bytes) = writer.into_bytes() else { unreachable!("a registration has no records") };
+    bytes.pop();
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_round_trips_and_leaves_the_registration_as_it_was() {
+        let history = History { is_outdated: true, incarnations: (0..20).map(|byte| Uuid([byte; 16])).collect() };
+        let request = BrokerRegistrationRequest { broker_id: 3, ..Default::default() };
+        for version in 0..=4 {
+            let (mut tagged, mut plain) = (Writer::new(), Writer::new());
+            history.encode(&request, &mut tagged, version).unwrap();
+            request.encode(&mut plain, version).unwrap();
+            let decode = |writer: &Writer| History::decode(&request, &mut Reader::new(writer.as_bytes()), version);
+
+            assert_eq!((decode(&tagged), decode(&plain)), (Ok(Some(history.clone())), Ok(None)));
+            let decoded = BrokerRegistrationRequest::decode(&mut Reader::new(tagged.as_bytes()), version);
+            assert_eq!(decoded, Ok(request.clone()));
+        }
+    }
+}

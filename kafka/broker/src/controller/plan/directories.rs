@@ -1,0 +1,132 @@
+//! Partitions that wait for a log directory.
+//!
+//! A broker may return without the directory that had a replica: its volume is not mounted, its disk was replaced, or the directory
+//! is an older copy. Where another replica leads, the broker copies the partition again. Otherwise the replica stays eligible, and
+//! stays assigned to a directory that its broker lacks, which no election takes for a leader. The partition is then offline until
+//! another eligible replica leads, that directory returns, or an unclean election gives it up.
+//!
+//! A directory id does not tell a copy from its original. So if the broker has lost its [`History`] too, the replica is assigned to
+//! the directory *as its last process left it*: the directory id XOR that process's incarnation id. Only a broker that has both
+//! gets the replica back. No record has a new format.
+
+use super::Plan;
+use crate::controller::elect::{self, Election};
+use crate::controller::history::History;
+use crate::metadata::PartitionImage;
+use crate::metadata::features::RINGLOG_REPLICATION;
+use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of, was_in_sync};
+use protocol::Uuid;
+use protocol::btree::CollectBTree;
+use protocol::messages::RegisterBrokerRecord;
+use std::collections::BTreeSet;
+
+/// Partitions that a warning names.
+const NAMED_MAX: usize = 10;
+
+/// The log directories with which a process registers.
+struct Found<'a> {
+    directories: &'a [Uuid],
+    /// `None` for a broker that sends no history.
+    incarnations: Option<BTreeSet<Uuid>>,
+    is_outdated: bool,
+}
+
+impl<'a> Found<'a> {
+    fn new(registration: &'a RegisterBrokerRecord<'_>, history: Option<&History>) -> Self {
+        Found {
+            directories: &registration.log_dirs,
+            incarnations: history.map(|it| it.incarnations.iter().copied().collect_set()),
+            is_outdated: history.is_some_and(|it| it.is_outdated),
+        }
+    }
+
+    /// Whether a directory of the previous registration is gone, or is not as that process left it.
+    fn lacks(&self, directory: &Uuid) -> bool {
+        self.is_outdated || !self.directories.contains(directory)
+    }
+
+    /// The directory that `awaited` stands for, if the process that left it so has used it.
+    fn resolve(&self, awaited: Uuid) -> Option<Uuid> {
+        let incarnations = self.incarnations.as_ref()?;
+        self.directories.iter().copied().find(|directory| incarnations.contains(&xor(awaited, *directory)))
+    }
+
+    /// The new assignment of a replica that was in `directory` under the registration `old`, if it stays eligible.
+    fn reassign(&self, old: &RegisterBrokerRecord<'_>, directory: Uuid) -> Option<Uuid> {
+        let is_assigned = ![Uuid::ZERO, UNASSIGNED_DIRECTORY, LOST_DIRECTORY].contains(&directory);
+        if is_assigned && !old.log_dirs.contains(&directory) {
+            let is_outdated = self.is_outdated && self.directories.contains(&directory);
+            return self.resolve(directory).or(Some(directory).filter(|_| !is_outdated));
+        }
+
+        // A replica without an assignment may have been in any of them.
+        let missing = old.log_dirs.iter().copied().find(|it| (!is_assigned || *it == directory) && self.lacks(it))?;
+        let has_lost_history = old.features.iter().any(|it| it.name == RINGLOG_REPLICATION)
+            && self.incarnations.as_ref().is_some_and(|all| !all.contains(&old.incarnation_id));
+        Some(if has_lost_history { xor(missing, old.incarnation_id) } else { missing })
+    }
+}
+
+impl Plan {
+    /// Holds the elections for a broker that has just registered as `new`, and may have lost records since it was `old`.
+    pub(super) fn elect_after_loss(
+        &mut self,
+        old: Option<&RegisterBrokerRecord<'_>>,
+        new: &RegisterBrokerRecord<'_>,
+        history: Option<&History>,
+    ) {
+        let (before, id, found) = (self.image.clone(), new.broker_id, Found::new(new, history));
+        let old = old.filter(|it| !it.log_dirs.is_empty());
+        let old = old.filter(|_| !marks::planted!("controller: take any directory for the one that had a replica"));
+
+        let mut waiting = Vec::new();
+        for partition in before.partitions().filter(|it| it.replicas.contains(&id)) {
+            let is_needed = was_in_sync(partition, id) && (partition.leader < 0 || partition.isr == [id]);
+            let kept = old.filter(|_| is_needed).and_then(|old| found.reassign(old, directory_of(partition, id)));
+            let Some(directory) = kept else {
+                self.change_partition(partition, partition.clone(), Election::Without(id));
+                continue;
+            };
+
+            let has_returned = new.log_dirs.contains(&directory);
+            if !has_returned {
+                waiting.push(format!("{}-{}", before.topic_name(partition.topic_id), partition.partition_id));
+            }
+            // A log that has returned may still lack its end, which only a comparison would notice.
+            let is_unchecked = has_returned && partition.replicas.len() > 1 && !before.compares_logs(partition);
+            let election = if is_unchecked { Election::Without(id) } else { Election::AsNeeded };
+            self.move_to_directory(partition, id, directory, election);
+        }
+
+        if !waiting.is_empty() {
+            marks::reached!("controller: a partition waited for a log directory");
+            let cause = if found.is_outdated { "with an outdated copy of" } else { "without" };
+            self.warn(format!(
+                "broker {id} has started {cause} the log directory that had its in-sync replicas of {}{}. They stay offline \
+                 unless another in-sync replica returns. Restart the broker with that directory, or give up its records with an \
+                 unclean leader election",
+                waiting[..waiting.len().min(NAMED_MAX)].join(", "),
+                if waiting.len() > NAMED_MAX { format!(" and {} more", waiting.len() - NAMED_MAX) } else { String::new() },
+            ));
+        }
+    }
+
+    /// Makes the replicas that a broker reported lost, before it found `failed` to be the cause, wait for that directory.
+    pub(super) fn await_failed_directory(&mut self, id: i32, failed: Uuid) {
+        let before = self.image.clone();
+        let is_needed = |it: &&PartitionImage| it.leader < 0 && was_in_sync(it, id);
+        for partition in before.partitions().filter(is_needed).filter(|it| directory_of(it, id) == LOST_DIRECTORY) {
+            self.move_to_directory(partition, id, failed, Election::AsNeeded);
+        }
+    }
+
+    fn move_to_directory(&mut self, partition: &PartitionImage, id: i32, directory: Uuid, election: Election) {
+        let mut wanted = partition.clone();
+        elect::assign_directory(&mut wanted, id, directory);
+        self.change_partition(partition, wanted, election);
+    }
+}
+
+fn xor(one: Uuid, other: Uuid) -> Uuid {
+    Uuid((u128::from_be_bytes(one.0) ^ u128::from_be_bytes(other.0)).to_be_bytes())
+}

@@ -17,7 +17,7 @@ DELIBERATE = [
      "settings of ours"),
     (r"config of the broker (group\.consumer\.reconciliation\..*|offsets\.topic\.delete\.enable)", "settings of ours"),
     (r"config of the broker ((admin|metrics)\.listener|burrow\..*)", "settings of ours"),
-    (r"config of the broker (admin\.token|log\.journal\.dirs|balancer\..*|(decommissioned|maintenance)\.brokers)", "settings of ours"),
+    (r"config of the broker (admin\.token|log\.journal\.dirs|balancer\..*|(decommissioned|duplicate|maintenance)\.brokers)", "settings of ours"),
     (r"config of the broker share\.coordinator\.state\.topic\.prune\.interval\.ms", "Kafka has it too, and does not list it"),
     (r"config of an unknown group errors\.deadletterqueue\..*", "settings of Kafka 4.4"),
     (r"versions of (GET_TELEMETRY_SUBSCRIPTIONS|PUSH_TELEMETRY)", "a subscription exists, and Kafka has no receiver without a plugin"),

@@ -17,6 +17,7 @@ pub mod client;
 pub mod cluster_probe;
 pub mod damage;
 pub mod decision_times;
+pub mod duplicate;
 pub mod error;
 pub mod error_code;
 mod field_reader;

@@ -101,6 +101,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("controller: keep replicas eligible while commits go on", &[MinIsr, Kill, Relay]),
         ("controller: keep a replica eligible that lost its disk", &[Relay, Wipe, Yesterday]),
         ("controller: take any directory for the one that had a replica", &[Wipe]),
+        ("controller: forget a duplicate when the broker stops", &[Wipe]),
         ("controller: take new replicas for in sync", &[Reassignments, Throttles]),
         ("controller: elect a last leader that came back empty", &[LostDisks]),
         ("controller: elect without comparing logs", &[CorruptTails]),

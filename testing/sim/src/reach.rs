@@ -40,6 +40,7 @@ pub const MARKS: &[&str] = &[
     "controller: a silent broker was fenced",
     "controller: a replica outside the ISR was elected",
     "controller: a partition waited for a log directory",
+    "controller: a duplicate node id was refused",
     "follower: a log was cut to its leader's",
     "leader: a fetch continued the one before it",
     "follower: a log began again at its leader's start",

@@ -195,15 +195,25 @@ impl Member {
                 let at = image
                     .endpoint(id, &cluster.inter_broker_listener_name)
                     .map(|at| format!(" at {}:{}", at.host, at.port));
-                let text = format!(
-                    "broker {id} is running already{}; give each node a node.id of its own",
-                    at.unwrap_or_default()
-                );
+                let is_barred = image.duplicates().iter().any(|it| it.incarnation_id == self.incarnation);
+                let (at, is_down) = (at.unwrap_or_default(), !image.is_alive(id));
+                let mut text = if is_barred && is_down {
+                    format!("these log directories were refused as a duplicate of broker {id}{at}")
+                } else {
+                    format!("broker {id} is running already{at}")
+                };
+                text += "; give each node a node.id of its own";
+                if is_barred {
+                    text += ". To replace that broker with this node, stop it and run `ringlog kafka-cluster unregister`, which gives up the \
+                             records that only that broker has";
+                }
                 let (since_ms, is_told) = self.duplicate.get_or_insert((now_ms, false));
                 if now_ms >= *since_ms + cluster.initial_broker_registration_timeout_ms {
                     return Err(text);
                 } else if now_ms >= *since_ms + 2 * cluster.session_timeout_ms && !std::mem::replace(is_told, true) {
-                    if image.broker(id).is_some_and(|before| before.fenced) {
+                    if is_barred {
+                        tracing::error!("{text}");
+                    } else if image.broker(id).is_some_and(|before| before.fenced) {
                         tracing::info!(
                             "broker {id} waits until the controller expires the session of its previous process"
                         );

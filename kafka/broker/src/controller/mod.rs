@@ -6,6 +6,7 @@
 pub(crate) mod balancer;
 pub(crate) mod compare;
 pub(crate) mod disk_report;
+pub(crate) mod duplicates;
 pub mod elect;
 pub(crate) mod history;
 pub mod limits;
@@ -82,6 +83,7 @@ pub struct Controller {
     /// Of the brokers of a cluster.
     pub sessions: Sessions,
     pub(crate) logs: compare::LogReports,
+    pub(crate) attempts: duplicates::Attempts,
     pub(crate) balancer: balancer::Balancer,
     random: Random,
     next_ticket: u64,
@@ -105,6 +107,7 @@ impl Controller {
         Self {
             sessions: Sessions::default(),
             logs: compare::LogReports::default(),
+            attempts: duplicates::Attempts::default(),
             balancer: balancer::Balancer::default(),
             random: Random::new(seed),
             next_ticket: 0,

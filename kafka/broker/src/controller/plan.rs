@@ -167,7 +167,7 @@ impl Plan {
     }
 
     /// The offset that the next record will have.
-    fn next_offset(&self) -> i64 {
+    pub(super) fn next_offset(&self) -> i64 {
         self.image.version() + self.records.len() as i64
     }
 

@@ -32,6 +32,8 @@ type Context<'a> = crate::cluster::context::Context<'a, MemberCall>;
 pub(crate) enum MemberCall {
     Quorum(raft::RequestId, ApiKey),
     Registration,
+    /// The registration of a node that has the id of the active controller at this address.
+    Duplicate(Address),
     ControllerRegistration,
     Heartbeat,
     Probe(Peer),
@@ -160,6 +162,7 @@ impl Membership {
                 let response = outcome.read(BrokerRegistrationResponse::decode);
                 self.member.registered(response, self.replica.image(), cluster, now.mono_ms)?;
             }
+            MemberCall::Duplicate(at) => return Err(self.duplicate_of(&at)),
             // The metadata shows whether it has worked.
             MemberCall::ControllerRegistration => {}
             MemberCall::Heartbeat => self.member.heard(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms),
@@ -169,5 +172,12 @@ impl Membership {
             }
         }
         Ok(())
+    }
+
+    fn duplicate_of(&self, controller: &Address) -> String {
+        let id = self.replica.image().settings().node_id;
+        format!(
+            "node {id} is running already at {controller}, as the active controller; give each node a node.id of its own"
+        )
     }
 }

@@ -158,6 +158,7 @@ impl Membership {
         }
         plan.fence_together(&expired);
         plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
+        controller.attempts.expire(&mut plan, timer.now_ms);
         timer.is_due(controller.sessions.deadline_ms());
         if let Some(ms) = plan.image().leader_rebalance_ms(cluster.rebalance_interval_ms)
             && timer.is_due(self.rebalance_ms)
@@ -225,12 +226,13 @@ impl Membership {
                      other with an empty directory: it joins",
                     cx.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
-                raft::Effect::Alarm(Alarm::Twin(at)) => {
-                    return Some(MemberEvent::Failed(format!(
-                        "node {} is running already at {at}, as the active controller; give each node a node.id of its own",
-                        cx.settings.node_id
-                    )));
+                // The controller learns of the duplicate from its registration, and refuses it from then on.
+                raft::Effect::Alarm(Alarm::Twin(at)) if cluster.is_broker => {
+                    let call = self.member.registration(self.replica.image(), cluster, self.replica.quorum.voters());
+                    let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
+                    cx.links.call(&at, Lane::Heartbeats, call, MemberCall::Duplicate(at.clone()), deadline_ms);
                 }
+                raft::Effect::Alarm(Alarm::Twin(at)) => return Some(MemberEvent::Failed(self.duplicate_of(&at))),
                 // Once elected, it would send its followers there. Configured voters override what is advertised.
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::DuplicateVoter)) if cluster.voters.is_empty() => {
                     let why = format!("advertised.listeners: {at} is the active controller's address; use this node's");

@@ -64,7 +64,7 @@ impl Plan {
         let after = match how {
             How::Replace(values) if *target == Target::AllBrokers => {
                 let mut after = before.clone();
-                after.retain(|key, _| is_cluster_state(key));
+                after.retain(|key, _| is_cluster_state(key) || key == protocol::duplicate::KEY);
                 after.extend(values.clone());
                 after
             }

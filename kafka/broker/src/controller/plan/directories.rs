@@ -111,6 +111,14 @@ impl Plan {
         }
     }
 
+    /// Whether a partition waits for a log directory that this process has.
+    pub(crate) fn is_awaited(&self, new: &RegisterBrokerRecord<'_>, history: Option<&History>) -> bool {
+        let (id, found) = (new.broker_id, Found::new(new, history));
+        let waiting = self.image.partitions().filter(|it| self.image.awaits_directory(it, id));
+        let mut directories = waiting.map(|it| directory_of(it, id));
+        directories.any(|it| found.directories.contains(&it) || found.resolve(it).is_some())
+    }
+
     /// Makes the replicas that a broker reported lost, before it found `failed` to be the cause, wait for that directory.
     pub(super) fn await_failed_directory(&mut self, id: i32, failed: Uuid) {
         let before = self.image.clone();

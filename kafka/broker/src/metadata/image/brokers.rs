@@ -8,6 +8,7 @@ use crate::metadata::quorum::QuorumState;
 use crate::metadata::region;
 use crate::settings::Endpoint;
 use protocol::Uuid;
+use protocol::duplicate::{self, Duplicate};
 use protocol::messages::RegisterBrokerRecord;
 use raft::Address;
 use std::net::SocketAddr;
@@ -87,6 +88,11 @@ impl MetadataImage {
     /// Whether it is alive and not shutting down.
     pub fn is_active(&self, id: i32) -> bool {
         self.is_alive(id) && !self.broker(id).is_some_and(|broker| broker.in_controlled_shutdown)
+    }
+
+    /// The processes that were refused because a broker had their id, oldest first.
+    pub fn duplicates(&self) -> Vec<Duplicate> {
+        self.layers().cluster.get(duplicate::KEY).map(|list| Duplicate::parse_list(list)).unwrap_or_default()
     }
 
     /// Whether it is a Ringlog.

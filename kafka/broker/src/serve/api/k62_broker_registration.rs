@@ -3,7 +3,8 @@
 //! Behaviour: a broker's process is given an epoch, and is fenced until its heartbeats say that it has read the metadata. Another process
 //! with its id is DUPLICATE_BROKER_REGISTRATION until the session has ended. The answer has no room for a reason; the log has it.
 //!
-//! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: the request of a Ringlog broker carries a [`History`].
+//! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: the request of a Ringlog broker carries a [`History`]. A process
+//! that has proved to be a [duplicate](crate::controller::duplicates) is refused even after the session has ended.
 
 use super::answer::{Change, Planning};
 use crate::controller::history::History;
@@ -52,7 +53,10 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             format!("it belongs to the cluster {:?}", body.cluster_id),
         ))
     } else {
-        plan.register_with_history(sessions, record, body.previous_broker_epoch, history.as_ref())
+        let (attempts, history) = (&mut planning.controller.attempts, history.as_ref());
+        attempts
+            .check(&mut plan, sessions, &record, history, planning.now.mono_ms)
+            .and_then(|()| plan.register_with_history(sessions, record, body.previous_broker_epoch, history))
     };
     let mut response = BrokerRegistrationResponse::default();
     match outcome {

@@ -1,7 +1,7 @@
 //! Keys about the controllers and how they agree.
 
 use super::{BrokerKey, boolean, int, list};
-use crate::config::broker::Scope::Fixed;
+use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::QUORUM;
 use crate::config::value::Rule::{Any, Min};
 
@@ -33,4 +33,6 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(QUORUM, "How long a broker waits for the controller's response."),
     int("initial.broker.registration.timeout.ms", Some("60000"), Any, Fixed)
         .used("How long a broker retries its registration while another process has its id."),
+    list(protocol::duplicate::KEY, None, Any, Cluster)
+        .used("Ringlog only: processes that were refused because a running broker had their node.id. Set by the controller."),
 ];

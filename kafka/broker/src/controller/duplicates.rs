@@ -1,0 +1,141 @@
+//! Keeps a process that has the `node.id` of a running broker from taking its place when that broker restarts.
+//!
+//! A broker that restarts quickly is refused too, until the session of its previous process has expired. To tell the two apart, the
+//! controller writes a record at the first refusal. If the registered process then reports that it has read this record, both are
+//! alive. No timeout or address is involved, so a slow network or a broker with a new address cannot be mistaken for a duplicate.
+//!
+//! The [metadata](protocol::duplicate) keeps the duplicate's incarnation id. Its log directories have that id too, which
+//! identifies its later processes, even if the directories are a copy of the broker's.
+
+use super::history::History;
+use super::plan::{Plan, Rejection};
+use super::sessions::Sessions;
+use crate::cluster::incarnation_id;
+use crate::config::resource::ResourceType;
+use crate::metadata::record;
+use protocol::duplicate::{Duplicate, KEY};
+use protocol::messages::{NoOpRecord, RegisterBrokerRecord};
+use protocol::{ErrorCode, Uuid};
+use std::collections::BTreeMap;
+
+/// A duplicate is reported until it has not tried for so many milliseconds: longer than a service manager takes to restart it.
+const REPORTED_MS: u64 = 30_000;
+/// The metadata keeps the newest so many.
+const DUPLICATES_MAX: usize = 32;
+/// Processes that are watched at a time. Every broker of a large cluster may be restarting.
+const ATTEMPTS_MAX: usize = 4_096;
+/// Characters of a host name that are kept: all of a valid one.
+const HOST_CHARS_MAX: usize = 255;
+
+/// The registrations that the active controller has refused lately, by incarnation id.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts(BTreeMap<Uuid, Attempt>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Attempt {
+    /// Of the record that was written after the first refusal.
+    offset: i64,
+    last_ms: u64,
+    /// The log has said that this process is the broker that partitions wait for.
+    is_explained: bool,
+}
+
+impl Attempts {
+    /// Refuses a registration while another process has the broker's session, and a known duplicate also afterwards.
+    pub(crate) fn check(
+        &mut self,
+        plan: &mut Plan,
+        sessions: &Sessions,
+        new: &RegisterBrokerRecord<'_>,
+        history: Option<&History>,
+        now_ms: u64,
+    ) -> Result<(), Rejection> {
+        let (id, image) = (new.broker_id, plan.image());
+        let mut processes = vec![new.incarnation_id];
+        processes.extend(history.iter().flat_map(|it| &it.incarnations));
+        let mut duplicates = image.duplicates();
+
+        // Directories in which the broker has registered since a refusal are its own.
+        let holder = image.broker(id).map(|it| it.incarnation_id).filter(|it| *it != new.incarnation_id);
+        let is_known = |duplicate: &Duplicate| {
+            let mut since_registration = processes.iter().take_while(|it| Some(**it) != holder);
+            duplicate.broker_id == id && since_registration.any(|it| *it == duplicate.incarnation_id)
+        };
+        // If an empty node has taken the id first, the refused one is the broker that partitions wait for.
+        let session = sessions.of(id);
+        let is_awaited = || plan.is_awaited(new, history);
+        let is_free = holder.is_none() || (session.is_none() && (!duplicates.iter().any(is_known) || is_awaited()));
+        let is_this_node = id == image.settings().node_id && new.incarnation_id != incarnation_id(image.settings());
+        if is_free && !is_this_node {
+            duplicates.retain(|it| it.broker_id != id || !processes.contains(&it.incarnation_id));
+            store(plan, &duplicates);
+            return Ok(());
+        }
+
+        let earlier = self.0.get(&new.incarnation_id).copied();
+        let is_holder_alive =
+            image.is_active(id) && earlier.zip(session).is_some_and(|(it, session)| session.offset >= it.offset);
+        let mut is_explained = false;
+        if is_this_node || is_holder_alive || duplicates.iter().any(is_known) {
+            let duplicate =
+                Duplicate { broker_id: id, incarnation_id: new.incarnation_id, address: Some(address(new)) };
+            if duplicates.contains(&duplicate) {
+                // It is reported already.
+            } else if is_awaited() {
+                if earlier.is_none_or(|it| !it.is_explained) {
+                    plan.warn(format!(
+                        "the process at {} has the log directory that partitions of broker {id} wait for, but another one has taken \
+                         that node.id. Stop the other one",
+                        address(new)
+                    ));
+                }
+                is_explained = true;
+            } else {
+                marks::reached!("controller: a duplicate node id was refused");
+                duplicate.problem().into_iter().for_each(|text| plan.warn(text));
+                duplicates.retain(|it| !is_known(it));
+                duplicates.push(duplicate);
+                store(plan, &duplicates[duplicates.len().saturating_sub(DUPLICATES_MAX)..]);
+            }
+        }
+
+        if earlier.is_some() || self.0.len() < ATTEMPTS_MAX {
+            let offset = earlier.map_or(plan.next_offset(), |it| it.offset);
+            self.0.insert(new.incarnation_id, Attempt { offset, last_ms: now_ms, is_explained });
+            if earlier.is_none() {
+                plan.push(NoOpRecord {}.into());
+            }
+        }
+        if session.is_none() && marks::planted!("controller: forget a duplicate when the broker stops") {
+            return Ok(());
+        }
+        Err(ErrorCode::DuplicateBrokerRegistration.into())
+    }
+
+    /// Ends the reports of duplicates that have stopped trying. They stay barred.
+    pub(crate) fn expire(&mut self, plan: &mut Plan, now_ms: u64) {
+        let mut duplicates = plan.image().duplicates();
+        for duplicate in duplicates.iter_mut().filter(|it| it.address.is_some()) {
+            // A new controller begins the wait anew.
+            let attempt =
+                self.0.entry(duplicate.incarnation_id).or_insert(Attempt { last_ms: now_ms, ..Attempt::default() });
+            duplicate.address.take_if(|_| now_ms >= attempt.last_ms + REPORTED_MS);
+        }
+        self.0.retain(|_, attempt| now_ms < attempt.last_ms + REPORTED_MS);
+        store(plan, &duplicates);
+    }
+}
+
+fn store(plan: &mut Plan, duplicates: &[Duplicate]) {
+    if plan.image().duplicates() != duplicates {
+        let list = Vec::from_iter(duplicates.iter().map(Duplicate::to_string)).join(",");
+        plan.push(record::config(ResourceType::Broker, "", KEY, Some(list.as_str()).filter(|it| !it.is_empty())));
+    }
+}
+
+/// The first listener of a registration, without anything that could break the list or a terminal.
+fn address(registration: &RegisterBrokerRecord<'_>) -> String {
+    let Some(at) = registration.end_points.first() else { return "an unknown address".to_owned() };
+    let host: String = at.host.chars().filter(|it| it.is_ascii_graphic() && *it != ',').take(HOST_CHARS_MAX).collect();
+    format!("{host}:{}", at.port)
+}

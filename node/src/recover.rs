@@ -42,6 +42,8 @@ pub struct Found {
     logs: Vec<FoundLog>,
     /// The metadata log began with this start, and with all that is taken over.
     is_begun_now: bool,
+    /// No log shows a clean shutdown, or one shows a crash.
+    may_have_crashed: bool,
     /// Logs that were being moved, by topic id and partition, and the folder that they were on their way to.
     moves: Vec<([u8; 16], i32, PathBuf)>,
     /// What checkpoints promise of logs without a folder: most are of deleted topics.
@@ -66,6 +68,7 @@ impl Found {
             dirs: Vec::new(),
             logs: Vec::new(),
             is_begun_now: false,
+            may_have_crashed: false,
             moves: Vec::new(),
             promised: not_found(&dirs),
             nameless: BTreeMap::new(),
@@ -84,6 +87,8 @@ impl Found {
             found.nameless.extend(foreign.into_iter().map(|log| (log.name.dir, log.unreadable.is_some())));
             found.logs.extend(known);
         }
+        found.may_have_crashed =
+            found.logs.is_empty() || found.logs.iter().any(|log| !log.hints.clean && !log.hints.closed_by_kafka);
         found
     }
 
@@ -386,6 +391,10 @@ pub async fn open(
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
     if let Some(map) = &found.shard_map {
         broker.adopt_shard_map(Arc::clone(map));
+    }
+
+    if found.may_have_crashed {
+        broker.note_crash();
     }
 
     // Nothing can be served without the metadata; without one partition, all others can.

@@ -106,6 +106,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("controller: elect a last leader that came back empty", &[LostDisks]),
         ("controller: elect without comparing logs", &[CorruptTails]),
         ("follower: copy a damaged replica again instead of repairing it", &[BadBlocks]),
+        ("follower: trust a log after a crash", &[Yesterday]),
         ("follower: overlook missing oldest segments", &[LostSegments]),
         ("follower: keep batches that its leader has given up", &[DamagedLastCopy]),
         ("node: overlook an unlinked segment", &[UnlinkedSegments]),

@@ -162,7 +162,7 @@ impl<S: Store> Partitions<S> {
         partition.role = Role::Follower(Follower::default());
         // A clean shutdown says nothing about an unflushed log: a crash may have come before it.
         let is_flushed = spec.settings.durability == Durability::Fsync;
-        if was_suspect || !is_flushed || checkpointed > partition.offsets.end {
+        if was_suspect || self.has_crashed || !is_flushed || checkpointed > partition.offsets.end {
             partition.condition = Condition::Suspect;
         }
 

@@ -157,6 +157,8 @@ pub(crate) struct Partitions<S: Store> {
     pub(crate) wants_review: bool,
     /// A salvage epoch has changed or a log was replaced, which is stored with the high watermarks.
     pub(crate) wants_checkpoint: bool,
+    /// See [`Broker::note_crash`](crate::Broker::note_crash).
+    pub(crate) has_crashed: bool,
     /// Replicas that were copied anew in this run. That is done once, so that a bad disk does not fill up with copies.
     replaced: BTreeSet<PartitionKey>,
     /// Those whose outdated log was put aside, until they are in sync. Their unfinished copies are not worth keeping.
@@ -214,6 +216,7 @@ impl<S: Store> Partitions<S> {
             has_peers: false,
             wants_review: false,
             wants_checkpoint: false,
+            has_crashed: false,
             replaced: BTreeSet::new(),
             renewing: BTreeSet::new(),
             repairing: BTreeSet::new(),

@@ -54,9 +54,10 @@ pub(crate) struct LogState {
 pub(crate) enum Condition {
     /// The replica has been in the ISR since its broker started.
     Verified = 0,
-    /// It was read from disk, and recovery found nothing wrong.
+    /// It was read from disk after a clean shutdown, and recovery found nothing wrong.
     Recovered = 1,
-    /// Its end may be missing: recovery truncated it, it ends below its high watermark, or its durability is not `fsync`.
+    /// Its end may be missing: it was not shut down cleanly, recovery truncated it, it ends below its high watermark, or its
+    /// durability is not `fsync`.
     Suspect = 2,
     /// It cannot lead.
     Unavailable = 3,

@@ -31,6 +31,12 @@ impl<S: Store> Broker<S> {
         self.partitions.note_truncated(key);
     }
 
+    /// Says that the log directories were not shut down cleanly. A restored snapshot of a running broker looks the same, so any
+    /// log may lack its end. Call it as [`Broker::adopt`].
+    pub fn note_crash(&mut self) {
+        self.partitions.has_crashed = !marks::planted!("follower: trust a log after a crash");
+    }
+
     /// Takes over a log that recovery found and could not read: its clients get KAFKA_STORAGE_ERROR (56), as for an offline
     /// log folder of Kafka's, until a start that can. Call it as [`Broker::adopt`].
     pub fn adopt_unreadable(&mut self, log: LogId, topic: &str, topic_id: Uuid, partition: i32) {

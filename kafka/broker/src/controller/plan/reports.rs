@@ -156,7 +156,7 @@ fn offline_reason(wait: Wait, partition: &PartitionImage) -> Option<String> {
     Some(match wait {
         Wait::Replicas => return None,
         Wait::SecondCopy(id) => format!(
-            "the log on broker {id} may have lost its last records in a crash. Start another of its replicas {eligible:?}, \
+            "the log on broker {id} may have lost its last records in a crash or a restore. Start another of its replicas {eligible:?}, \
              or run an unclean leader election"
         ),
         Wait::Repair(id) => format!(

@@ -71,6 +71,8 @@ pub(super) struct Replica {
     pub(super) is_unreachable: bool,
     /// The metadata may not know that it has the newest records.
     pub(super) is_awaited: bool,
+    /// After a recovery: its last batch is from a leader epoch whose end the metadata knows, so its eligibility is up to date.
+    pub(super) is_superseded: bool,
     /// It was the last leader, and still has that log directory.
     pub(super) was_leader: bool,
     /// Its report, and how long ago it first came, in milliseconds.
@@ -148,6 +150,11 @@ impl Candidate {
     /// A later epoch does not show that: it may belong to an uncommitted tail that diverged from what was committed afterwards.
     fn covers(&self, other: &Candidate) -> bool {
         self.log.last_epoch == other.log.last_epoch || other.log.end == 0 || self.log.high_watermark >= other.log.end
+    }
+
+    /// Whether `other` may have diverged from this log below what this one knows to be committed.
+    fn doubts(&self, other: &Candidate) -> bool {
+        !other.covers(self) && self.log.high_watermark > other.log.high_watermark
     }
 }
 
@@ -286,7 +293,13 @@ fn choose_survivor<'a>(
     let counts = |it: &Candidate| it.is_intact() && (it.replica.is_active || policy != Policy::Forced);
     // A later epoch may be a tail that was never committed.
     let committed = reported.iter().filter(|it| counts(it)).map(|it| it.log.high_watermark.min(it.log.end)).max();
-    let is_current = |it: &&Candidate| Some(it.log.end) >= committed;
+    // So is the tail of a replica that was out of sync, if it may diverge below what an eligible one knows to be committed.
+    let is_overruled = |it: &Candidate| {
+        it.replica.is_superseded
+            && !it.replica.is_eligible
+            && reported.iter().any(|other| counts(other) && other.replica.is_eligible && other.doubts(it))
+    };
+    let is_current = |it: &&Candidate| Some(it.log.end) >= committed && !is_overruled(it);
     let leader = most_complete(reported.iter().filter(is_current).filter(|it| it.can_lead())).ok_or(Wait::Replicas)?;
 
     let is_unknown = |it: &Replica| it.log.is_none_or(|(log, _)| log.condition == Condition::Unavailable);
@@ -298,9 +311,7 @@ fn choose_survivor<'a>(
         Policy::Unclean => absent.is_none() && !ahead.any(Candidate::is_intact),
         Policy::Forced => has_all_running(replicas),
     };
-    // The logs may have diverged below what the other knows to be committed.
-    let is_doubted =
-        |it: &Candidate| it.is_intact() && !leader.covers(it) && it.log.high_watermark > leader.log.high_watermark;
+    let is_doubted = |it: &Candidate| it.is_intact() && it.doubts(leader) && !is_overruled(it);
     let is_clean = has_all && replicas.iter().any(|it| it.is_eligible) && !reported.iter().any(is_doubted);
     match absent {
         _ if may_lead => Ok((leader, is_clean)),
@@ -325,6 +336,7 @@ mod tests {
         is_active: false,
         is_unreachable: false,
         is_awaited: false,
+        is_superseded: false,
         was_leader: false,
         log: None,
     };
@@ -384,6 +396,8 @@ mod tests {
         assert_eq!(elect([starting, short, newer], Policy::Clean), None);
         assert_eq!(elect([starting, short, newer], Policy::Forced), Some((3, false)));
         assert_eq!(elect([committed, short, with(newer, |log, _| log.end = 12)], Policy::Clean), Some((3, false)));
+        let diverged = Replica { is_superseded: true, ..with(newer, |log, _| log.end = 12) };
+        assert_eq!(elect([committed, short, diverged], Policy::Clean), Some((1, true)));
         assert_eq!(
             elect([up(Recovered, 5), short, with(newer, |log, _| log.lacks_start = true)], Policy::Clean),
             Some((3, true))

@@ -18,7 +18,7 @@ use raft::OffsetAndEpoch;
 use std::sync::Arc;
 
 /// Leader elections of one partition that the survivor may have missed. A region's generation has room for a hundred such gaps.
-const LEADER_EPOCH_GAP: i32 = 10_000;
+pub(super) const LEADER_EPOCH_GAP: i32 = 10_000;
 /// Producer ids that it may have missed: a hundred a second for a year, in whole blocks.
 const PRODUCER_ID_GAP: i64 = 4_000_000 * super::limits::PRODUCER_IDS_PER_BLOCK;
 /// Keeps a batch far below the quorum's limit.

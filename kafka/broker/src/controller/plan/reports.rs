@@ -5,6 +5,7 @@ use super::Plan;
 use crate::PartitionKey;
 use crate::controller::compare::{self, Choice, LogReports, Policy, Replica, Round, Wait};
 use crate::controller::elect::{self, Election};
+use crate::controller::recovery::LEADER_EPOCH_GAP;
 use crate::controller::sessions::Sessions;
 use crate::metadata::PartitionImage;
 use crate::metadata::image::{LOST_DIRECTORY, directory_of};
@@ -136,6 +137,7 @@ impl Plan {
                     && state.last_known_elr.as_ref().is_some_and(|it| it.len() > 1 && it.contains(&id)),
                 is_active: self.image.is_active(id),
                 is_unreachable: sessions.is_unreachable(id) || round.is_some_and(|it| it.resigned == Some(id)),
+                is_superseded: log.is_some_and(|(log, _)| log.last_epoch < state.leader_epoch - LEADER_EPOCH_GAP),
                 was_leader: state.last_known_elr.as_deref() == Some(&[id]) && self.image.is_usable(state, id),
                 log,
             }

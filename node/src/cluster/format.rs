@@ -87,7 +87,9 @@ impl Founding {
         let drawn: Uuid = identity::random_id().map_err(failed)?.parse().map_err(failed)?;
         let voters = self.voters(cluster, ReplicaKey { id: node_id, directory_id: drawn })?;
         // The script that began the cluster runs again when this node has lost its disk.
-        let rejoins = past.is_some() && self.standalone;
+        // Other initial controllers may still be waiting for this one, under the directory id that they were given.
+        let has_begun = || join::has_metadata(cluster, &config.security.to_controllers);
+        let rejoins = past.is_some() && (self.standalone || (self.initial_controllers.is_some() && has_begun()));
         if rejoins {
             io.notice("the configured controllers are already running: this node joins them");
         }

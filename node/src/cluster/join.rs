@@ -159,6 +159,13 @@ pub fn ask_controllers(cluster: &ClusterSettings, protection: &Protection) -> Op
         .max_by_key(|(_, past)| *past == Past::Joined)
 }
 
+/// Whether a controller has committed metadata. One that was only formatted and started has none.
+pub(super) fn has_metadata(cluster: &ClusterSettings, protection: &Protection) -> bool {
+    let mut responses =
+        addresses(cluster).filter_map(|(host, address)| api_versions(&mut connect(address, host, protection)?));
+    responses.any(|versions| versions.read().finalized_features_epoch > 0)
+}
+
 /// Every address of the controllers that the file names, with its host; blocks.
 fn addresses(cluster: &ClusterSettings) -> impl Iterator<Item = (&str, SocketAddr)> {
     cluster.voters.values().chain(&cluster.bootstrap_servers).flat_map(|at| {

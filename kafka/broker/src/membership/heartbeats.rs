@@ -59,6 +59,11 @@ impl Membership {
                     ". This node's disk is slow: a flush takes up to {ms} ms, and an election needs about eight{hints}"
                 );
             }
+            if self.replica.quorum.log_end().offset == 0 && self.replica.quorum.kraft_version() > 0 {
+                hints = format!(
+                    ". This node has no metadata, so it votes only in a new cluster: start the other voters{hints}"
+                );
+            }
             let lost = self.lost.0;
             if self.replica.quorum.log_end() < lost {
                 tracing::warn!(

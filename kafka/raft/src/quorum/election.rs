@@ -137,6 +137,7 @@ impl Quorum {
         self.check_receiver(ReplicaKey { id: voter_id, directory_id: asked.voter_directory_id })?;
         let is_up_to_date =
             end >= self.lost_end.unwrap_or(self.log.end()) || marks::planted!("quorum: vote for a shorter log");
+        let is_up_to_date = is_up_to_date && (end.offset == 0 || !self.may_have_been_reformatted());
         let granted = match (&self.role, self.state.voted) {
             (Role::Leader(_), _) => false,
             (Role::Follower(follower), _) if follower.believes_in_leader() => false,
@@ -149,6 +150,15 @@ impl Quorum {
             self.become_unattached(QuorumState { voted: Some(asker), ..self.state });
         }
         Ok(granted.into())
+    }
+
+    /// Whether this is an initial voter that has no record yet. Formatting gives a replaced disk the same directory id again, so it
+    /// may have acknowledged anything, and votes only in a quorum that has no records at all.
+    ///
+    /// With an odd number of voters, either those with records or those without are a majority. With an even number, any two
+    /// majorities share a second voter.
+    fn may_have_been_reformatted(&self) -> bool {
+        self.log.end().offset == 0 && self.kraft_version() > 0 && self.voters().iter().count() % 2 == 1
     }
 
     fn vote_request(&self, voter: ReplicaKey) -> Request<'static> {

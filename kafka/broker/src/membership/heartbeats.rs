@@ -132,7 +132,8 @@ impl Membership {
         let image = Arc::new(committed.under(controller, health.clone()));
         let is_decommissioned = |image: &MetadataImage| image.decommissioned_brokers().contains(&cx.settings.node_id);
         let may_vote = cluster.auto_join && !is_decommissioned(&image);
-        if may_vote && is_decommissioned(cx.image) {
+        let replaces_disk = is_first && !is_decommissioned(&image) && self.has_replaced_voters_disk(cluster);
+        if replaces_disk || (may_vote && is_decommissioned(cx.image)) {
             self.replica.quorum.rejoin(cx.now.into());
         }
         if is_first && cluster.is_broker {
@@ -163,6 +164,16 @@ impl Membership {
         }
         tell_members(cx.image, &image);
         Ok(Some(image))
+    }
+
+    /// Whether this node is a voter under another directory id, and may replace that entry. The operator has made it a voter, so
+    /// only an explicit `controller.quorum.auto.join.enable=false` forbids that.
+    fn has_replaced_voters_disk(&self, cluster: &ClusterSettings) -> bool {
+        let settings = self.replica.image().settings();
+        let own = cluster.directory_ids.get(cluster.metadata_directory);
+        let entry = self.replica.quorum.voters().by_id(settings.node_id).map(|voter| voter.key.directory_id);
+        entry.is_some_and(|id| !id.is_zero() && own.is_some_and(|own| *own != id))
+            && (cluster.auto_join || !settings.statics.contains_key("controller.quorum.auto.join.enable"))
     }
 }
 

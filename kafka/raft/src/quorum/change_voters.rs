@@ -31,6 +31,8 @@ const UNREACHABLE: Refusal =
     Refusal(ErrorCode::RequestTimedOut, "the voter does not respond at its advertised address");
 const BEHIND: Refusal = Refusal(ErrorCode::RequestTimedOut, "no replica with this id and directory has caught up");
 const UNCOMMITTED: Refusal = Refusal(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
+const TWO_NODES: Refusal =
+    Refusal(ErrorCode::RequestTimedOut, "two nodes with this id are running; stop the one that is not to vote");
 const STATIC: Refusal = Refusal(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
 const NO_KEY: Refusal = Refusal(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
 const NO_LISTENER: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
@@ -127,7 +129,8 @@ impl Quorum {
 
     pub(super) fn on_remove_voter(&mut self, origin: Origin, request: &RemoveRaftVoterRequest<'_>) {
         let deadline_ms = self.clock.after(self.config.timeouts.request_ms);
-        let step = self.remove_voter(ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id });
+        let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
+        let step = if self.has_duplicate(key) { Err(TWO_NODES) } else { self.remove_voter(key) };
         self.await_step(Asker { origin, kind: Kind::Remove, deadline_ms }, step);
     }
 
@@ -199,6 +202,18 @@ impl Quorum {
             }
             (result, _) => self.answer_change(&asker, result.map(drop)),
         }
+    }
+
+    /// Whether a voter is running, and an observer with its id too. That one takes the entry for its own lost disk's.
+    fn has_duplicate(&self, voter: ReplicaKey) -> bool {
+        let (Role::Leader(leader), now) = (&self.role, self.clock.now) else { return false };
+        let is_running = |key: ReplicaKey| {
+            let fetched = leader.replicas.progress(key).fetched;
+            fetched.is_some_and(|then| now.mono_ms < then.mono_ms + self.config.timeouts.fetch_ms)
+        };
+        self.voters().contains(voter)
+            && is_running(voter)
+            && leader.replicas.observers(now, self.voters()).any(|other| other.id == voter.id && is_running(other))
     }
 
     fn add_voter(&mut self, request: &AddRaftVoterRequest<'_>) -> Result<Step, Refusal> {

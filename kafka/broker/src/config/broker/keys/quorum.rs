@@ -10,7 +10,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("controller.quorum.append.linger.ms", Some("25"), Min(0), Fixed)
         .unused(QUORUM, "Linger time of the active controller's writes."),
     boolean("controller.quorum.auto.join.enable", Some("false"), Any, Fixed)
-        .used("Whether a controller adds itself to the voters when it starts. Unless set: on for those of controller.quorum.voters and those that joined with an empty log directory."),
+        .used("Whether a controller adds itself to the voters when it starts. Unless set: on for those of controller.quorum.voters, those that joined with an empty log directory, and voters whose disk was replaced."),
     list("controller.quorum.bootstrap.servers", Some(""), Any, Fixed)
         .used("Bootstrap addresses of the controller quorum."),
     int("controller.quorum.election.backoff.max.ms", Some("1000"), Min(0), Fixed)

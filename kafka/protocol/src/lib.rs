@@ -18,6 +18,7 @@ pub mod cluster_probe;
 pub mod damage;
 pub mod decision_times;
 pub mod duplicate;
+pub mod election;
 pub mod error;
 pub mod error_code;
 mod field_reader;

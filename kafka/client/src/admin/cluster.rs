@@ -45,12 +45,32 @@ pub fn elect_leaders(
     election: ElectionType,
     partitions: Option<&[TopicPartition]>,
 ) -> Result<Vec<(TopicPartition, Option<Error>)>, Error> {
+    let results = request_elections(client, election as i8, partitions)?;
+    Ok(results.into_iter().map(|(partition, result)| (partition, result.err())).collect())
+}
+
+/// What an election comes to in one partition: the controller's description, or why it gets no new leader.
+pub type Described = (TopicPartition, Result<String, Error>);
+
+/// Says what an unclean election would do, and changes nothing. Kafka and releases up to 0.3 reject it as an invalid request.
+pub fn describe_unclean_elections(
+    client: &mut Client,
+    partitions: Option<&[TopicPartition]>,
+) -> Result<Vec<Described>, Error> {
+    request_elections(client, protocol::election::UNCLEAN_DRY_RUN, partitions)
+}
+
+fn request_elections(
+    client: &mut Client,
+    election_type: i8,
+    partitions: Option<&[TopicPartition]>,
+) -> Result<Vec<Described>, Error> {
     let topic_partitions = partitions.map(|partitions| {
         let topics = grouped(partitions.iter().map(|partition| (partition.topic.as_str(), partition.partition)));
         topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.into(), partitions }).collect()
     });
     let timeout_ms = client.settings().request_timeout_ms();
-    let request = ElectLeadersRequest { election_type: election as i8, topic_partitions, timeout_ms };
+    let request = ElectLeadersRequest { election_type, topic_partitions, timeout_ms };
     let answer = client.active(&request, |response| response.error_code)?;
     let response = answer.read();
     Error::check(response.error_code, None, || "the election".to_owned())?;
@@ -58,8 +78,9 @@ pub fn elect_leaders(
     for topic in &response.replica_election_results {
         for row in &topic.partition_result {
             let partition = TopicPartition::new(&topic.topic, row.partition_id);
-            let error = Error::check(row.error_code, row.error_message.as_deref(), || partition.to_string()).err();
-            results.push((partition, error));
+            let message = row.error_message.as_deref();
+            let result = Error::check(row.error_code, message, || partition.to_string());
+            results.push((partition, result.map(|()| message.unwrap_or_default().to_owned())));
         }
     }
     Ok(results)

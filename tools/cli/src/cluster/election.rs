@@ -1,4 +1,4 @@
-//! `kafka-leader-election`: Kafka 4.3.1's options and standard output.
+//! `kafka-leader-election`: Kafka 4.3.1's options and standard output, and a dry run of an unclean election.
 
 use super::{TopicPartition, file, joined};
 use crate::client::{Client, Error};
@@ -7,7 +7,7 @@ use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
 use clap::{Args, ValueEnum};
-use client::admin::cluster::{ElectionType, elect_leaders};
+use client::admin::cluster::{ElectionType, describe_unclean_elections, elect_leaders};
 use protocol::ErrorCode;
 use std::path::PathBuf;
 
@@ -32,6 +32,9 @@ pub struct ElectionArgs {
     /// A file: {"partitions": [{"topic": "a", "partition": 0}]}.
     #[arg(long, value_name = "FILE")]
     path_to_json_file: Option<PathBuf>,
+    /// Print which replicas an unclean election would choose and what would be lost, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -54,6 +57,13 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
         args.election_type.ok_or_else(|| Failure::usage("--election-type is missing: preferred or unclean"))?;
     let partitions = args.partitions()?;
     let kind = if matches!(election, Election::Unclean) { ElectionType::Unclean } else { ElectionType::Preferred };
+    if args.dry_run {
+        if kind != ElectionType::Unclean {
+            return Err(Failure::usage("--dry-run needs --election-type unclean: a preferred election loses nothing"));
+        }
+        return dry_run(&mut args.cluster.connect(io)?, partitions.as_deref(), io);
+    }
+
     let mut results = elect_leaders(&mut args.cluster.connect(io)?, kind, partitions.as_deref())?;
     in_javas_order(&mut results);
     let (mut elected, rest): (Results, Results) = results.into_iter().partition(|(_, error)| error.is_none());
@@ -75,6 +85,24 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
         writeln!(io.out, "Error completing {what} for partition: {partition}: {class}: {}", error.words())?;
         failures.push(error.into());
     }
+    failure::all(failures)
+}
+
+fn dry_run(client: &mut Client, partitions: Option<&[TopicPartition]>, io: &mut Io<'_>) -> Outcome {
+    let mut failures = Vec::new();
+    for (partition, result) in describe_unclean_elections(client, partitions)? {
+        match result {
+            Ok(description) => writeln!(io.out, "{partition}: {description}")?,
+            Err(error) if error.code() == Some(ErrorCode::ElectionNotNeeded) => {
+                writeln!(io.out, "{partition}: it has a leader")?
+            }
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
+                return Err(Failure::failed("--dry-run needs a controller of Ringlog 0.4 or later"));
+            }
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    io.notice("nothing was changed");
     failure::all(failures)
 }
 

@@ -8,7 +8,7 @@ use crate::controller::elect::{self, Election};
 use crate::controller::recovery::LEADER_EPOCH_GAP;
 use crate::controller::sessions::Sessions;
 use crate::metadata::PartitionImage;
-use crate::metadata::image::{LOST_DIRECTORY, directory_of};
+use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, directory_of, was_in_sync};
 use crate::replication::report::{Condition, Kind, Report};
 use protocol::ErrorCode;
 
@@ -104,6 +104,44 @@ impl Plan {
             Err(_) => return Err(ErrorCode::EligibleLeadersNotAvailable),
         }
         Ok(())
+    }
+
+    /// Plans the same election, and says what it gives up.
+    pub(crate) fn describe_unclean(
+        &mut self,
+        logs: &LogReports,
+        sessions: &Sessions,
+        (topic, index): (&str, i32),
+        now_ms: u64,
+    ) -> Result<String, ErrorCode> {
+        let (before, old) = (self.image.clone(), self.partition_by_name(topic, index)?);
+        self.elect_unclean(logs, sessions, (topic, index), now_ms)?;
+        let PartitionImage { leader, leader_recovery_state, .. } = self.partition_by_name(topic, index)?;
+        if leader_recovery_state != RECOVERING {
+            return Ok(format!("broker {leader} would lead, and has every committed record"));
+        }
+
+        let round = logs.0.get(&PartitionKey { topic: old.topic_id, index });
+        let reported = round.filter(|it| it.leader_epoch == old.leader_epoch).and_then(|it| it.logs.get(&leader));
+        let kept = match reported.map(|it| it.log) {
+            Some(log) if log.unreadable > 0 => {
+                format!("its log up to offset {}, of which {} offsets are unreadable", log.end, log.unreadable)
+            }
+            Some(log) => format!("its log up to offset {}", log.end),
+            None => "whatever it has now, which is nothing on a new disk".to_owned(),
+        };
+        let describe = |id: &i32| {
+            if before.awaits_directory(&old, *id) {
+                Some(format!("the log directory that broker {id} had before"))
+            } else {
+                (*id != leader && was_in_sync(&old, *id)).then(|| format!("broker {id}"))
+            }
+        };
+        let mut holders: Vec<String> = old.replicas.iter().filter_map(describe).collect();
+        if holders.is_empty() {
+            holders.push("a lost replica".to_owned());
+        }
+        Ok(format!("broker {leader} would lead with {kept}. Records that only {} has are lost", holders.join(" or ")))
     }
 
     fn replicas(

@@ -123,7 +123,10 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         // Its file names only its own port, and the node does without that if another has it.
         join::Past::Alone
     } else if join::is_first_node(&config, args) {
-        join::check_no_quorum(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
+        let listener = config.controller().filter(|_| args.controller.is_some());
+        join::check_no_quorum(&config)
+            .and_then(|()| listener.map_or(Ok(()), |own| join::callers::check_none(own.bind)))
+            .map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
         join::Past::Alone
     } else {
         if args.join_address().is_some() {

@@ -1,6 +1,7 @@
 //! How data folders without a cluster come to one at a start: the node asks the controllers that its file names, or waits until the
 //! operator has formatted. It never draws an id by itself, because nodes that cannot reach each other would each draw their own.
 
+pub(crate) mod callers;
 pub(crate) mod waiting;
 
 use crate::args::StartArgs;

@@ -197,6 +197,15 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (groups::held_heartbeat_returns_the_new_assignment, &["broker: forget who waits with a heartbeat"]),
     (groups::coordinator_that_cannot_read_hands_over, &["leader: keep a log that its coordinator cannot read"]),
     (restore::deleted_key_stays_deleted, &["follower: go on from a log of any age"]),
+    (
+        crate::scenarios::directories::wrong_directory_does_not_lead,
+        &["controller: take any directory for the one that had a replica"],
+    ),
+    (crate::scenarios::directories::restored_snapshot_does_not_lead_alone, &["follower: trust a log after a crash"]),
+    (
+        crate::scenarios::directories::duplicate_does_not_take_over,
+        &["controller: forget a duplicate when the broker stops"],
+    ),
     (transactions::marker_overtakes_a_verification, &["partition: believe a coordinator after a marker"]),
     (transactions::deposed_coordinator_fences_no_producer, &["coordinator: refuse from memory"]),
     (

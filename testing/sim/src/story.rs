@@ -175,8 +175,28 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     if loss == Feature::Rot {
         // It is found when it is read.
         audit_quietly(me).await?;
+    } else if scene.plan.seed >= 4_000_000 {
+        // Lower seeds are recorded as regression tests, and keep their stories.
+        make_mistake(me, loss).await?;
     }
     scene.is_held.set(false);
+    Ok(())
+}
+
+/// The operator who replaces disks also starts nodes on the wrong ones.
+async fn make_mistake(me: &mut Actor, loss: Feature) -> Checked {
+    use crate::faults::mistakes::{self, Mistake};
+    let mistake = if loss == Feature::Wipe {
+        me.pick(&[Mistake::UnmountedVolume, Mistake::DuplicateId])
+    } else {
+        me.pick(&[Mistake::OldBackup, Mistake::RestoredSnapshot, Mistake::ClonedDisk])
+    };
+    heal(me).await?;
+    me.scene.is_quiet.set(true);
+    mistakes::make(me, mistake).await?;
+    me.scene.is_quiet.set(false);
+    heal(me).await?;
+    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.has_lost_data = false);
     Ok(())
 }
 

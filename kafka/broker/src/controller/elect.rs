@@ -80,7 +80,11 @@ pub(super) fn decide(
             .filter(|_| !is_compared || marks::planted!("controller: elect any replica rather than none")));
 
     // A replica that was reported lost, or whose directory is missing, may be copied anew once there is a leader to copy from.
-    eligible.retain(|id| (is_kept(id) && !image.is_directory_missing(&new, *id)) || clean.is_none());
+    let is_missing = |id: &i32| {
+        image.is_directory_missing(&new, *id)
+            && !marks::planted!("controller: keep a replica eligible that lost its disk")
+    };
+    eligible.retain(|id| (is_kept(id) && !is_missing(id)) || clean.is_none());
     new.leader = clean.or(unclean).unwrap_or(-1);
     if new.leader >= 0 && in_sync.is_none() {
         marks::reached!("controller: a replica outside the ISR was elected");

@@ -144,7 +144,7 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
 }
 
 /// A partition that keeps all its records until they are deleted by request, and its replicas.
-fn plain_partition(scene: &Scene) -> Option<(PartitionKey, Vec<i32>)> {
+pub(super) fn plain_partition(scene: &Scene) -> Option<(PartitionKey, Vec<i32>)> {
     let key = scene.partitions().into_iter().find(|key| {
         let log = scene.log(*key);
         !log.compacts && log.deletable < i64::MAX
@@ -173,7 +173,7 @@ async fn roll(me: &mut Actor, key: PartitionKey, id: i32) -> Checked<bool> {
     Ok(false)
 }
 
-async fn restart(me: &Actor, ids: &[i32]) -> Checked {
+pub(super) async fn restart(me: &Actor, ids: &[i32]) -> Checked {
     let before = me.scene.image();
     me.start(ids);
     await_registration(me, ids, &before).await
@@ -206,7 +206,7 @@ async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked {
     Ok(())
 }
 
-async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
+pub(super) async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
     let topic = topic_name(&me.scene, key)?;
     let request = operator::reassignment(&topic, key.index, Some(target.to_vec()));
     let deadline = me.now().plus_millis(PATIENCE_MS);

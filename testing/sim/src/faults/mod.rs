@@ -4,6 +4,7 @@
 pub(crate) mod disasters;
 pub(crate) mod last_copy;
 pub(crate) mod metadata_loss;
+pub(crate) mod mistakes;
 pub(crate) mod nemesis;
 pub(crate) mod sickness;
 pub(crate) mod single_node;

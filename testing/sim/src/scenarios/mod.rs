@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod balancing;
+pub(crate) mod directories;
 pub(crate) mod groups;
 #[cfg(test)]
 mod idle;

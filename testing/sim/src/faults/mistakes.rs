@@ -1,0 +1,220 @@
+//! An operator's mistakes with log directories and node ids. None destroys the last copy of a record, and the operator consents to
+//! no loss. So no replica may lead that lacks a committed record, and every record must be served once the mistake is undone.
+//!
+//! `story` calls these while all replicas are in sync and no other fault is active.
+
+use super::disasters::blackout;
+use super::last_copy::{plain_partition, reassign, restart};
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::clients::consumer;
+use crate::clients::router::Router;
+use crate::cluster::process::{DATA, Phase, Process, Setup};
+use crate::node::Backup;
+use crate::scene::Scene;
+use broker::PartitionKey;
+use engine::io::sim::{Rng, SimWorld};
+use protocol::Uuid;
+use std::cell::Cell;
+use std::path::Path;
+use std::rc::Rc;
+
+/// Milliseconds until the operator notices a mistake: longer than an election waits for a replica.
+const UNNOTICED_MS: u64 = 6_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mistake {
+    /// A node starts on empty directories, because its volume is not mounted.
+    UnmountedVolume,
+    /// It starts on a backup from before its last restart.
+    OldBackup,
+    /// All machines lose power, and one is restored from a snapshot of its running process.
+    RestoredSnapshot,
+    /// A new node has the id of a running one, which is then restarted.
+    DuplicateId,
+    /// The same, and the new node has a copy of the running one's disk.
+    ClonedDisk,
+}
+
+/// Makes a partition depend on one or two of its replicas, and then makes the mistake with the first.
+pub(crate) async fn make(me: &mut Actor, mistake: Mistake) -> Checked {
+    let Some((key, replicas)) = plain_partition(&me.scene).filter(|(_, all)| all.len() > 1) else { return Ok(()) };
+    let mut left = replicas.clone();
+    let [victim, other] = [(); 2].map(|()| me.take_any(&mut left));
+    // Nothing tells a snapshot of the only replica from a crash.
+    let other = (mistake == Mistake::RestoredSnapshot || me.rng.coin()).then_some(other);
+    tracing::info!(?other, "{mistake:?} on node {victim}");
+    me.scene.count_fault(format!("{mistake:?}"));
+
+    reassign(me, key, &Vec::from_iter([victim].into_iter().chain(other))).await?;
+    match mistake {
+        Mistake::UnmountedVolume => start_on(me, key, (victim, other), None).await?,
+        Mistake::OldBackup => {
+            me.stop(&[victim]).await?;
+            let backup = me.scene.node(victim).back_up();
+            restart(me, &[victim]).await?;
+            start_on(me, key, (victim, other), Some(backup)).await?;
+        }
+        Mistake::RestoredSnapshot => restore_snapshot(me, key, victim, other).await?,
+        Mistake::DuplicateId | Mistake::ClonedDisk => restart_beside_duplicate(me, key, victim, mistake).await?,
+    }
+
+    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    consumer::audit(me).await?;
+    reassign(me, key, &replicas).await
+}
+
+/// Starts the victim on `backup` or on an empty disk, and later on its own again. The other replica has missed the last writes.
+async fn start_on(
+    me: &mut Actor,
+    key: PartitionKey,
+    (victim, other): (i32, Option<i32>),
+    backup: Option<Backup>,
+) -> Checked {
+    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.stop(other.as_slice()).await?;
+    write(me, key, victim).await?;
+    me.stop(&[victim]).await?;
+    restart(me, other.as_slice()).await?;
+    await_fencing(me, victim).await?;
+
+    let own = me.scene.node(victim).back_up();
+    let directories = me.scene.node(victim).directories.clone();
+    match &backup {
+        Some(backup) => me.scene.node(victim).restore(backup),
+        None => me.scene.node(victim).wipe(),
+    }
+    restart(me, &[victim]).await?;
+    watch_leaders(me, key).await?;
+
+    // What the wrong disk alone has acknowledged since would be lost with it.
+    let is_needed = |scene: &Scene| scene.image().partitions().any(|it| it.isr == [victim]);
+    me.wait_for(PATIENCE_MS, &format!("node {victim} stays the only replica in sync"), |it| !is_needed(it)).await?;
+    me.stop(&[victim]).await?;
+    await_fencing(me, victim).await?;
+    {
+        let mut node = me.scene.node(victim);
+        node.restore(&own);
+        node.cluster_settings()?.directory_ids.clone_from(&directories);
+        node.directories = directories;
+    }
+    restart(me, &[victim]).await
+}
+
+/// The other replica boots last.
+async fn restore_snapshot(me: &mut Actor, key: PartitionKey, victim: i32, other: Option<i32>) -> Checked {
+    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    let snapshot = me.scene.node(victim).back_up();
+    write(me, key, victim).await?;
+    // Every other voter has the whole metadata log then, so the one that forgets decides no election wrongly.
+    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    blackout(me).await?;
+
+    me.scene.node(victim).restore(&snapshot);
+    me.scene.node(victim).note_data_loss();
+    restart(me, &Vec::from_iter(me.scene.ids().into_iter().filter(|id| Some(*id) != other))).await?;
+    watch_leaders(me, key).await?;
+    restart(me, other.as_slice()).await
+}
+
+/// A service manager starts the duplicate again while the victim is down.
+async fn restart_beside_duplicate(me: &mut Actor, key: PartitionKey, victim: i32, mistake: Mistake) -> Checked {
+    // A copy of a voter has its vote. It must not be there when the quorum elects.
+    let is_clone = mistake == Mistake::ClonedDisk && me.scene.image().controller_id() != Some(victim);
+    let (machine, setup) = duplicate_of(me, victim, is_clone)?;
+    let is_wanted = Rc::new(Cell::new(true));
+    let (supervised, flag) = (machine.clone(), Rc::clone(&is_wanted));
+    let name = format!("{mistake:?} of node {victim}");
+    Actor::spawn(&me.scene, &name, async move |me| supervise(me, &supervised, &setup, &flag).await);
+
+    let is_reported = |scene: &Scene| {
+        let duplicates = scene.image().duplicates();
+        duplicates.iter().any(|it| it.address.as_ref().is_some_and(|at| at.starts_with(&machine.address().to_string())))
+    };
+    me.wait_for(PATIENCE_MS, &format!("the duplicate of node {victim} is not reported"), is_reported).await?;
+    write(me, key, victim).await?;
+
+    me.stop(&[victim]).await?;
+    machine.kill();
+    watch_leaders(me, key).await?;
+    restart(me, &[victim]).await?;
+    is_wanted.set(false);
+    Ok(())
+}
+
+/// A new machine, and the settings of a broker there that has the id of node `id`.
+fn duplicate_of(me: &mut Actor, id: i32, is_clone: bool) -> Checked<(SimWorld, Setup)> {
+    let machine = me.scene.world.add_machine();
+    let mut setup = Setup { quic: None, ..me.scene.node(id).setup.clone() };
+    for listener in &mut setup.broker.listeners {
+        listener.bind.set_ip(machine.address());
+        listener.advertised = None;
+    }
+
+    let cluster = setup.broker.cluster.as_mut().ok_or("a node has no cluster")?;
+    cluster.bootstrap_servers = std::mem::take(&mut cluster.voters).into_values().collect();
+    (cluster.controller, cluster.auto_join, cluster.has_quic_links) = (None, false, false);
+    let files = if is_clone {
+        me.scene.node(id).back_up()
+    } else {
+        cluster.directory_ids.fill_with(|| Uuid(((2 << 64) | u128::from(me.rng.next_u64())).to_be_bytes()));
+        DATA[..setup.folders].iter().map(|dir| (Path::new(dir).join(".keep"), Vec::new())).collect()
+    };
+    files.iter().try_for_each(|(path, bytes)| machine.write_file(path, bytes))?;
+    Ok((machine, setup))
+}
+
+/// Runs the duplicate, and starts it again whenever it ends. It must never become a broker.
+async fn supervise(mut me: Actor, machine: &SimWorld, setup: &Setup, is_wanted: &Cell<bool>) -> Checked {
+    let id = setup.broker.node_id;
+    while is_wanted.get() {
+        let mut process = Process::start(machine, setup, Rng::new(me.rng.next_u64()));
+        process.resolver = Some(Rc::clone(&me.scene.node(id).dns).resolver());
+        while is_wanted.get() && process.lives(machine) && process.phase() != Phase::Ended {
+            if !process.step(machine) {
+                me.sleep(2).await;
+            }
+            ensure!(process.brokers().all(|it| !it.is_ready()), "taken over: a duplicate has become broker {id}");
+        }
+        tracing::info!("the duplicate of node {id} ends: {:?}", process.failure());
+        machine.kill();
+        drop(process);
+        me.sleep(500).await;
+    }
+    Ok(())
+}
+
+/// Until the operator notices, the partition has no leader, or one with every committed record.
+async fn watch_leaders(me: &Actor, key: PartitionKey) -> Checked {
+    me.scene.inspect(key)?;
+    let (committed, end) = (me.scene.log(key).committed, me.now().plus_millis(UNNOTICED_MS));
+    while me.now() < end {
+        for id in me.scene.ids() {
+            let short = me.scene.replica(id, key).filter(|it| it.leads && it.offsets.end < committed);
+            ensure!(short.is_none(), "hidden: {committed} records are committed, and node {id} leads with {short:?}");
+        }
+        me.sleep(50).await;
+    }
+    Ok(())
+}
+
+/// Writes a few records, where the ISR allows it.
+async fn write(me: &mut Actor, key: PartitionKey, bootstrap: i32) -> Checked {
+    let mut router = Router::new(bootstrap);
+    for _ in 0..5 {
+        router.write(me, key, 1_000).await?;
+    }
+    Ok(())
+}
+
+/// A voter that has forgotten records under its old directory id must not be needed to elect the node that has them.
+async fn await_fencing(me: &Actor, id: i32) -> Checked {
+    let is_fenced = |scene: &Scene| {
+        let image = scene.image();
+        let follows_another = |other: &i32| {
+            scene.node(*other).image().is_some_and(|it| it.controller_id().is_some_and(|controller| controller != id))
+        };
+        !image.is_alive(id) && scene.ids().iter().filter(|other| **other != id).all(follows_another)
+    };
+    me.wait_for(PATIENCE_MS, &format!("node {id} is not fenced"), is_fenced).await
+}

@@ -43,6 +43,12 @@ groups:
         annotations:
           summary: "{{ $value }} brokers are fenced: down or unreachable."
           action: "Start them. To decommission one, reassign its replicas, then run `kafka-cluster unregister`."
+      - alert: RinglogDuplicateNodeId
+        expr: max by (job) (max_over_time(ringlog_duplicate_brokers[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A process with the node.id of another broker was refused."
+          action: "The active controller's log names its address. Stop it, and give it a node.id of its own and new log directories."
       - alert: RinglogOfflinePartitions
         expr: max by (job) (ringlog_offline_partitions) > 0
         for: 1m

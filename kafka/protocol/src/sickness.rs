@@ -18,6 +18,8 @@ pub enum Sickness {
     DiskFull = 4,
     /// Heartbeats get no response.
     NoController = 8,
+    /// A second process has its `node.id`. Tools read this from the [metadata](crate::duplicate); no node reports it.
+    Duplicated = 4096,
     /// Flushes complete, but slowly. The node does not step aside for this.
     DiskSlow = 16,
     /// A replica awaits repair. The node keeps serving what it can read.
@@ -56,6 +58,7 @@ impl Sickness {
             Self::DiskHanging => "disk_hanging",
             Self::DiskFailed => "disk_failed",
             Self::DiskFull => "disk_full",
+            Self::Duplicated => "duplicate_id",
             Self::NoController => "isolated",
             Self::CutOff => "peers_unreachable",
             Self::DiskSlow => "disk_slow",
@@ -70,6 +73,7 @@ impl Sickness {
             Self::DiskHanging => "a log directory hangs: a flush does not complete",
             Self::DiskFailed => "a log directory is offline after I/O errors",
             Self::DiskFull => "a log directory is nearly full, and refuses producers",
+            Self::Duplicated => "a second process with its node.id is refused (the active controller's log names it)",
             Self::NoController => "it is cut off from the controller",
             Self::CutOff => "connections to or from the other brokers fail",
             Self::DiskSlow => "its disk is slow to flush",

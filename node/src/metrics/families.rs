@@ -145,11 +145,13 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     }
     let (image, census, folders) = (readings.image(), readings.census(), readings.folders());
     let (alive, fenced): (Vec<i32>, Vec<i32>) = image.brokers().into_iter().partition(|id| image.is_alive(*id));
+    let duplicates = image.duplicates().iter().filter(|it| it.address.is_some()).count();
     let unhealthy = readings.replicas.iter().filter(|it| it.is_ailing).count();
     for (name, help, value) in [
         ("connections_max", "Connection limit of this node.", running.connections_max),
         ("brokers", "Active brokers in the cluster.", alive.len()),
         ("fenced_brokers", "Registered brokers that are not active.", fenced.len()),
+        ("duplicate_brokers", "Processes that are refused because a broker has their node.id.", duplicates),
         ("controller_known", "1 if this node knows of an active controller.", readings.controller().0.into()),
         ("topics", "Topics in the cluster.", image.topic_count()),
         ("partitions", "Partitions in the cluster.", image.partition_count()),

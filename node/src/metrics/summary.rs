@@ -50,6 +50,9 @@ fn cluster_problems(readings: &Readings) -> Vec<Problem> {
     for id in image.brokers().into_iter().filter(|id| !image.is_alive(*id)) {
         problems.push(((false, format!("broker {id} is down, or cut off from the controller")), Subject::Broker(id)));
     }
+    for duplicate in image.duplicates() {
+        problems.extend(duplicate.problem().map(|text| ((false, text), Subject::Broker(duplicate.broker_id))));
+    }
 
     let kinds = [
         (true, "partitions without a leader", "; start the brokers that have them"),

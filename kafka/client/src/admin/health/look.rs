@@ -1,12 +1,14 @@
 //! The questions behind a status. Only one of them needs the controller, and that one has little time.
 
 use super::judge::{Node, Picture, Seat};
-use crate::admin::configs::resource::{Kind, Resource};
+use crate::admin::configs::resource::{BROKER_DEFAULTS, Kind, Resource};
 use crate::admin::quorum::{self, Quorum};
 use crate::admin::topics::read;
 use crate::{Address, Client, Error, Settings, Topics};
 use protocol::ErrorCode;
 use protocol::build::Build;
+use protocol::duplicate::{self, Duplicate};
+use protocol::sickness::Sickness;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -74,12 +76,16 @@ fn look(client: &mut Client) -> Result<Status, Error> {
         nodes.insert(broker.id, node);
     }
     let mut builds = probe(client, nodes.iter_mut());
+    let duplicates = duplicates(client, &nodes, &builds);
     match &quorum {
         Some(quorum) => {
             seat(&mut nodes, quorum);
             // The leader remembers for minutes an observer that has left.
             nodes.retain(|_, node| node.is_broker || node.votes() || !node.is_late());
             builds.extend(examine_controllers(client, &mut nodes, quorum));
+            for (_, node) in nodes.iter_mut().filter(|(id, _)| duplicates.contains(id)) {
+                node.sickness.push(Sickness::Duplicated);
+            }
             if topics.iter().flat_map(|topic| &topic.topic.partitions).any(|row| row.isr.len() < row.replicas.len()) {
                 read::add_moves(client, &mut topics)?;
             }
@@ -118,6 +124,14 @@ fn probe<'n>(client: &Client, nodes: impl Iterator<Item = (&'n i32, &'n mut Node
         }
     }
     builds
+}
+
+/// The node ids that a second process is claiming, as a healthy broker of release 0.4 or later knows them.
+fn duplicates(client: &mut Client, nodes: &BTreeMap<i32, Node>, builds: &Builds) -> Vec<i32> {
+    let broker = nodes.iter().find(|(id, node)| builds.contains_key(id) && !node.is_fenced);
+    let list = broker.and_then(|(id, _)| BROKER_DEFAULTS.value_on(client, *id, duplicate::KEY, QUORUM_WITHIN));
+    let refused = Duplicate::parse_list(&list.unwrap_or_default()).into_iter();
+    refused.filter(|it| it.address.is_some()).map(|it| it.broker_id).collect()
 }
 
 /// Adds what controller-only nodes report. Their listeners may be closed to this client, so a failure is no finding.

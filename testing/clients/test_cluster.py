@@ -88,26 +88,25 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster[2].start().ready()
     cluster.settled("t", 123)
     cluster[2].votes()
-    assert re.findall(r"\S+(?= restarts empty)", cluster[2].said()) == ["only-0"]
+    assert re.findall(r"\S+(?= stays offline: its last complete)", cluster[2].said()) == ["only-0"]
     cluster[1].kill()
     cluster[3].says("broker 1 is fenced")
     assert cluster.read("t") == {0: VALUES[123:]}
 
 
-def test_a_node_says_that_its_old_disk_lacks_what_was_written_meanwhile(cluster, tmp_path):
+def test_a_volume_that_is_mounted_late_regains_its_partition_and_its_vote(cluster, tmp_path):
     cluster.create("only", 1, -1, replica_assignment=[[2]])
     assert cluster.write("only", VALUES[:2]) == []
     cluster[2].votes()
     cluster[2].stop()
     Path(cluster[2].data).rename(tmp_path / "unmounted")
-    cluster[2].start().ready()
-    assert cluster.write("only", VALUES[2:3]) == []
-    cluster[2].votes()
+    cluster[2].start().votes()
     cluster[2].stop()
 
     shutil.rmtree(cluster[2].data)
     (tmp_path / "unmounted").rename(cluster[2].data)
-    cluster[2].start().says("only-0 may be an outdated copy")
+    cluster[2].start().votes()
+    assert cluster.read("only") == {0: VALUES[:2]}
 
 
 def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):

@@ -83,16 +83,14 @@ def test_a_log_that_recovery_truncated_does_not_lead_before_it_is_compared(clust
     assert cluster.read("t") == {0: VALUES}
 
 
-@pytest.mark.parametrize("survivor", [1, 3])
-def test_any_replica_that_was_in_sync_leads_after_a_power_cut(cluster, survivor):
+@pytest.mark.parametrize("survivors", [(1, 2), (2, 3)])
+def test_any_two_replicas_that_were_in_sync_elect_a_leader_after_a_power_cut(cluster, survivors):
     create(cluster)
     cluster.create("unflushed", 1, config={"durability": "none"})
     power_cut(cluster)
     cluster[9].start()
-    cluster[survivor].start().ready()
-    wait_for(lambda: cluster.partitions("t")[0].leader == survivor, seconds=60)
-    # The partition's shard can get the metadata later than the shard that responded.
-    wait_for(lambda: cluster[survivor].fetch("t", 0, len(VALUES)).error == 0)
+    cluster.start_nodes(*survivors)
+    assert cluster.read("t") == {0: VALUES}
 
 
 @pytest.mark.full
@@ -106,7 +104,8 @@ def test_a_replica_that_lost_a_log_newer_than_its_checkpoint_does_not_lead_alone
     # On a slow machine a checkpoint has the log, which is then known to be missing.
     wait_for(lambda: "t-0 stays offline" in cluster[9].said() or "segments are missing" in cluster[1].said(), seconds=60)
     assert cluster.partitions("t")[0].leader == -1
-    cluster[2].start().ready()
+    # An empty log confirms no other, and both of these have crashed.
+    cluster.start_nodes(2, 3)
     assert cluster.read("t") == {0: VALUES}
 
 
@@ -295,6 +294,7 @@ def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
         assert b"already the only voter" in ours(*recover).out
 
         cluster[3].start().ready()
+        wait_for(lambda: cluster[3].fetch("t", 0, 0).error == 0 and cluster.partitions("t")[0].leader == 3, seconds=60)
         for node in (1, 2):
             cluster[node].start().votes()
         cluster.settled("t")
@@ -345,6 +345,8 @@ def test_the_empty_replacement_of_a_failed_disk_does_not_lead(cluster, tmp_path)
     remove_high_watermarks(node)
     node.configure({**cluster.settings, "log.dirs": f"{node.data},{tmp_path / 'new'}"})
     node.start().ready()
-    assert b"Elr: \t" in ours("kafka-topics", "--bootstrap-server", node.address, "--describe", "--topic", "t").out
-    cluster.start().settled("t")
+    node.says("t-0 stays offline: its last complete replica")
+    cluster.start()
+    elect(node, "unclean")
+    cluster.settled("t")
     assert cluster.read("t") == {0: VALUES}

@@ -106,6 +106,7 @@ def test_a_voter_that_returns_with_a_replaced_disk_is_named(tmp_path):
         node.stop()
         shutil.rmtree(node.data)
         old.rename(node.data)
+        node.configure({**cluster.settings, "controller.quorum.auto.join.enable": "false"})
         node.start().ready()
         wait_for(lambda: b"it runs with another directory.id" in ours("cluster", "status", "-b", cluster[1].address, code=None).out)
 

@@ -57,6 +57,23 @@ fn a_voter_that_lost_its_disk_does_not_vote_and_can_replace_its_entry() {
 }
 
 #[test]
+fn a_voter_that_was_formatted_again_elects_no_stale_one() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.crash(2);
+    cluster.append(1).unwrap();
+    cluster.settle();
+    cluster.crash(1);
+    let voters = cluster[3].quorum.voters().clone();
+    cluster.kill(3).1 = Files::formatted(&voters);
+    cluster.start(2);
+    cluster.start(3);
+    cluster.run(20_000);
+    assert_eq!(cluster.leader(), None);
+    cluster.heal();
+    assert_eq!(cluster.settle(), 1);
+}
+
+#[test]
 fn two_voters_go_on_when_only_the_removed_one_knows_of_its_removal() {
     let mut cluster = Cluster::new(2, 0);
     cluster.isolate(1);

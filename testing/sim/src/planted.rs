@@ -5,7 +5,7 @@
 use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
-use crate::scenarios::{groups, restore, transactions};
+use crate::scenarios::{groups, restore, retention, transactions};
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
@@ -119,6 +119,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("follower: remember batches that were cut", &[Elections, Relay, Partitions]),
         ("follower: stay below its leader's start", &[Retention, Reassignments, DeleteRecords]),
         ("follower: go on from a log of any age", &[Transactions, Compaction, Yesterday]),
+        ("follower: apply retention by itself", &[]),
         ("follower: take its whole log for committed at a start", &[Tails, Relay]),
         ("leader: commit without a follower that is joining", &[Reassignments, OneWay, SlowDisk]),
         ("leader: commit with too few in sync", &[Tails, MinIsr, Kill, Partitions]),
@@ -196,6 +197,7 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (groups::revocation_waits_for_the_owner, &["broker: take a partition for given up before its owner says so"]),
     (groups::held_heartbeat_returns_the_new_assignment, &["broker: forget who waits with a heartbeat"]),
     (groups::coordinator_that_cannot_read_hands_over, &["leader: keep a log that its coordinator cannot read"]),
+    (retention::follower_deletes_only_after_its_leader, &["follower: apply retention by itself"]),
     (restore::deleted_key_stays_deleted, &["follower: go on from a log of any age"]),
     (
         crate::scenarios::directories::wrong_directory_does_not_lead,

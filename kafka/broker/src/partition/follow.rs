@@ -276,7 +276,7 @@ impl<S: Store> Partitions<S> {
         (partition.offsets, partition.is_truncating) = (offsets, false);
         partition.high_watermark = partition.high_watermark.min(offsets.durable).max(offsets.start);
         assert!(offsets.start <= offsets.durable && offsets.durable <= offsets.end, "{key:?}: {offsets:?}");
-        self.store.retain_from(partition.log, partition.high_watermark);
+        self.store.retain_from(partition.log, partition.retained_from());
         match &mut partition.role {
             Role::Leader(leader) => leader.cut(offsets.end),
             Role::Follower(follower) => follower.committed = follower.committed.min(offsets.end),

@@ -34,7 +34,7 @@ impl<S: Store> Partitions<S> {
         partition.producers.transactions.settle(upto);
         partition.follow_start(&mut self.store);
         if self.has_peers {
-            self.store.retain_from(partition.log, upto);
+            self.store.retain_from(partition.log, partition.retained_from());
         }
         for waiter in super::append::take_ready(&mut partition.pending, upto, &mut self.acknowledged) {
             self.release(key, waiter);

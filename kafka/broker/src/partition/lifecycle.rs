@@ -111,7 +111,7 @@ impl<S: Store> Partitions<S> {
             return;
         }
         for key in Vec::from_iter(self.by_key.keys().copied()) {
-            self.store.retain_from(self.by_key[&key].log, self.by_key[&key].high_watermark);
+            self.store.retain_from(self.by_key[&key].log, self.by_key[&key].retained_from());
             self.by_key.announce(key);
             self.note_damage(key);
         }
@@ -156,10 +156,10 @@ impl<S: Store> Partitions<S> {
             checkpointed
         };
         partition.high_watermark = checkpointed.min(partition.offsets.durable).max(partition.offsets.start);
-        if self.has_peers {
-            self.store.retain_from(log, partition.high_watermark);
-        }
         partition.role = Role::Follower(Follower::default());
+        if self.has_peers {
+            self.store.retain_from(log, partition.retained_from());
+        }
         // A clean shutdown says nothing about an unflushed log: a crash may have come before it.
         let is_flushed = spec.settings.durability == Durability::Fsync;
         if was_suspect || self.has_crashed || !is_flushed || checkpointed > partition.offsets.end {
@@ -281,6 +281,9 @@ impl<S: Store> Partitions<S> {
         }
         partition.offsets.start = partition.offsets.start.max(start);
         partition.producers.transactions.trim(partition.offsets.start, self.store.first_dirty(partition.log));
+        if self.has_peers {
+            self.store.retain_from(partition.log, partition.retained_from());
+        }
         // A fetch that waits below the new start has to learn that its offset is gone.
         self.wake(key);
     }

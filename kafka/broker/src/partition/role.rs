@@ -84,6 +84,9 @@ impl<S: Store> Partitions<S> {
             if is_new_epoch {
                 partition.role = Role::Follower(Follower::default());
             }
+            if self.has_peers {
+                self.store.retain_from(partition.log, partition.retained_from());
+            }
             partition.take_region(self.region);
             if is_new_epoch && !marks::planted!("leader: keep producers waiting as a follower") {
                 self.dismiss(key, ErrorCode::NotLeaderOrFollower);
@@ -108,6 +111,9 @@ impl<S: Store> Partitions<S> {
             });
         }
         partition.role = Role::Leader(leader);
+        if self.has_peers {
+            self.store.retain_from(partition.log, partition.retained_from());
+        }
         partition.take_region(self.region);
         for (ticket, message) in refused {
             self.tell_produced(ticket, Err(failure(ErrorCode::NotEnoughReplicasAfterAppend, message)));

@@ -254,6 +254,14 @@ impl<C> Partition<C> {
         store.end_of_epoch(self.log, i32::MAX).map_or(-1, |(epoch, _)| epoch)
     }
 
+    /// Retention may remove only what lies below this offset.
+    ///
+    /// A follower removes only what its leader has. Its own log start offset would delete the records everywhere once it leads.
+    pub(super) fn retained_from(&self) -> i64 {
+        let decides = matches!(self.role, Role::Leader(_)) || marks::planted!("follower: apply retention by itself");
+        if decides { self.high_watermark } else { self.offsets.start }
+    }
+
     /// Exclusive end of what a reader of committed records may get.
     pub(crate) fn last_stable_offset(&self) -> i64 {
         let unstable = self.producers.transactions.first_unstable();

@@ -11,6 +11,7 @@ mod repair;
 #[cfg(test)]
 mod replica;
 pub(crate) mod restore;
+pub(crate) mod retention;
 mod steps;
 pub(crate) mod transactions;
 #[cfg(test)]

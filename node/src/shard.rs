@@ -383,8 +383,8 @@ impl Shard {
                 self.act(effect);
                 self.send_responses();
             }
-            let logs = &mut self.broker.store_mut().logs;
-            logs.pump(mono, engine::time::Wall(now.wall_ms));
+            let wall = engine::time::Wall(self.broker.image().time(now).wall_ms);
+            self.broker.store_mut().logs.pump(mono, wall);
             let mut quiet = true;
             while let Some(event) = self.broker.store_mut().logs.poll_event() {
                 note(&event);

@@ -36,6 +36,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is unhealthy: {{ $labels.cause }}."
           action: "`ringlog cluster status` and the node's log describe the cause."
+      - alert: RinglogClockSkew
+        expr: ringlog_retention_suspended{cause=~"clock_.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No majority of the nodes confirms the clock of {{ $labels.instance }}, so it suspends time-based retention."
+          action: "Synchronize the clocks with NTP, and start any broker that is down. Until then the disk fills."
       - alert: RinglogBrokerFenced
         expr: max by (job) (ringlog_fenced_brokers) > 0
         for: 5m

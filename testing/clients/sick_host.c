@@ -5,6 +5,7 @@
 //   thin        every volume reports all of its blocks as free, like one that is thinly provisioned
 //   lookup-ms   as flush-ms, for lookups of names that end in ".test"
 //   NAME.test   the address of that name
+//   clock-s     the wall clock is so many seconds ahead
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netdb.h>
@@ -12,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
+#include <time.h>
 #include <unistd.h>
 
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
@@ -46,6 +48,15 @@ int statvfs(const char *path, struct statvfs *volume) {
     int is_full = read_word("full", word), is_thin = read_word("thin", word), result = REAL(statvfs)(path, volume);
     if (is_full) volume->f_bavail = 1;
     if (is_thin) volume->f_bavail = volume->f_blocks;
+    return result;
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    static __typeof__(&clock_gettime) real;
+    if (!real) real = REAL(clock_gettime);
+    char word[64];
+    int is_wrong = clock == CLOCK_REALTIME && read_word("clock-s", word), result = real(clock, time);
+    if (is_wrong) time->tv_sec += atol(word);
     return result;
 }
 

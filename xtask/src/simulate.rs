@@ -44,6 +44,7 @@ const QUICK: &[&[&str]] = &[
     &["--nodes", "--seed", "10", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],
     &["--nodes", "--seed", "4", "--seconds", "2", "--links", "tcp", "--only", "slow-flushes"],
     &["--nodes", "--seed", "2", "--seconds", "2", "--links", "tcp", "--only", "slow-dns"],
+    &["--nodes", "--seed", "2", "--seconds", "2", "--links", "tcp", "--only", "wrong-clock,idempotent,commits"],
 ];
 
 const FULL: &[&[&str]] = &[

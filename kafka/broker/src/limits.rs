@@ -51,6 +51,9 @@ pub(crate) const EARLY_BATCH_MS: u64 = 30_000;
 /// Milliseconds by which another machine's clock may be wrong: Kafka's default `message.timestamp.after.max.ms`.
 pub const CLOCK_SKEW_MS: i64 = 3_600_000;
 
+/// Milliseconds by which a node's clock may differ from the cluster's time. Nothing expires earlier than by this much.
+pub(crate) const CLOCK_TOLERANCE_MS: u64 = 60_000;
+
 /// Milliseconds for which the copy of a compacted log may pause however short `delete.retention.ms` is: a throttled one must end, too.
 pub const COPY_PAUSE_MS_MIN: u64 = 600_000;
 

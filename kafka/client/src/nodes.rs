@@ -151,7 +151,7 @@ impl Client {
                 return Ok(SelfReport::default());
             };
             let response = response.read();
-            Ok(SelfReport { sickness: Sickness::decode(response.ringlog), build: Build::decode(&response) })
+            Ok(SelfReport { sickness: Sickness::of_response(&response), build: Build::decode(&response) })
         };
         std::thread::scope(|scope| {
             let begun: Vec<_> = addresses.iter().map(|address| scope.spawn(move || examine(address))).collect();

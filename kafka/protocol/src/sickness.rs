@@ -1,12 +1,17 @@
 //! How a Ringlog node names what is wrong with it, to Ringlog's tools.
 //!
 //! A tool sends ApiVersions with [`CLIENT_SOFTWARE_NAME`]. The response's `Ringlog` field is then a set of [`Sickness`] bits. Kafka and
-//! older versions of Ringlog leave it 0.
+//! older versions of Ringlog leave it 0. Causes for which the field has no bit left are listed among the supported features.
+
+use crate::messages::api_versions::ApiVersionsResponse;
 
 /// Selects that meaning of the field.
 pub const CLIENT_SOFTWARE_NAME: &str = "ringlog-health";
 
-/// One cause, with its bit.
+/// Followed by a cause's label.
+const FEATURE_PREFIX: &str = "ringlog.cause.";
+
+/// One cause, with its bit if that is below 256.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Sickness {
@@ -28,6 +33,8 @@ pub enum Sickness {
     NotVoter = 64,
     /// It reaches the controller, but connections to or from the other brokers fail.
     CutOff = -128,
+    /// Its clock differs from the other nodes'.
+    ClockSkew = 256,
 }
 
 impl Sickness {
@@ -42,14 +49,33 @@ impl Sickness {
         Self::DiskSlow,
     ];
 
+    const WITHOUT_BIT: [Sickness; 1] = [Self::ClockSkew];
+
+    /// The features that name the causes that hold and have no bit.
+    pub fn feature_names(holds: impl Fn(Sickness) -> bool) -> Vec<String> {
+        let causes = Self::WITHOUT_BIT.into_iter().filter(|cause| holds(*cause));
+        causes.map(|cause| format!("{FEATURE_PREFIX}{}", cause.label())).collect()
+    }
+
+    /// All causes in a response.
+    pub fn of_response(response: &ApiVersionsResponse<'_>) -> Vec<Sickness> {
+        let labels = || response.supported_features.iter().filter_map(|it| it.name.strip_prefix(FEATURE_PREFIX));
+        let named = Self::WITHOUT_BIT.into_iter().filter(|cause| labels().any(|label| label == cause.label()));
+        Self::decode(response.ringlog).into_iter().chain(named).collect()
+    }
+
     /// The bits of the causes that hold.
     pub fn encode(holds: impl Fn(Sickness) -> bool) -> i8 {
-        Self::ALL.into_iter().filter(|cause| holds(*cause)).map(|cause| cause as i8).sum()
+        Self::ALL.into_iter().filter(|cause| holds(*cause)).map(Self::bit).sum()
     }
 
     /// The causes in `bits`, the worst first. Unknown bits are ignored.
     pub fn decode(bits: i8) -> Vec<Sickness> {
-        Self::ALL.into_iter().filter(|cause| bits & *cause as i8 != 0).collect()
+        Self::ALL.into_iter().filter(|cause| bits & cause.bit() != 0).collect()
+    }
+
+    fn bit(self) -> i8 {
+        i8::try_from(self as i32).unwrap_or(0)
     }
 
     /// Its name in metrics and JSON.
@@ -64,6 +90,7 @@ impl Sickness {
             Self::DiskSlow => "disk_slow",
             Self::ReplicaDamaged => "replica_damaged",
             Self::NotVoter => "not_voter",
+            Self::ClockSkew => "clock_skew",
         }
     }
 
@@ -79,6 +106,9 @@ impl Sickness {
             Self::DiskSlow => "its disk is slow to flush",
             Self::ReplicaDamaged => "a replica is damaged and not repaired yet (the node's log names the partition)",
             Self::NotVoter => "it is configured to vote, but is an observer (see kafka-metadata-quorum add-controller)",
+            Self::ClockSkew => {
+                "its clock differs from the other nodes' by over a minute, so it suspends time-based retention"
+            }
         }
     }
 }

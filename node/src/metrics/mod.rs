@@ -7,6 +7,7 @@ mod hidden;
 mod probe;
 mod regions;
 mod requests;
+mod retention;
 mod shares;
 mod summary;
 mod ways;
@@ -258,6 +259,7 @@ impl Node for Observed {
             families::ours(&readings, running, &self.certificates(), out);
             hidden::families(&readings, out);
             regions::families(&readings, out);
+            retention::families(&readings, out);
             shares::families(&readings, out);
             client_memory::families(&readings, out);
         }

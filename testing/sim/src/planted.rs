@@ -111,6 +111,8 @@ const BUGS: &[(&str, &[Feature])] = {
         ("follower: keep batches that its leader has given up", &[DamagedLastCopy]),
         ("node: overlook an unlinked segment", &[UnlinkedSegments]),
         ("node: keep leading on a hanging disk", &[SickNode]),
+        ("node: act on its own clock until a comparison", &[WrongClock]),
+        ("node: delete by a clock that no peer has confirmed", &[]),
         ("quorum: keep short timeouts on slow disks", &[SlowFlushes]),
         ("follower: inherit the journal of an earlier log", &[Reassignments, Kill, PowerCut]),
         ("leader: keep a log that its coordinator cannot read", &[Commits, Elections, Restart, DiskErrors]),
@@ -198,6 +200,7 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (groups::held_heartbeat_returns_the_new_assignment, &["broker: forget who waits with a heartbeat"]),
     (groups::coordinator_that_cannot_read_hands_over, &["leader: keep a log that its coordinator cannot read"]),
     (retention::follower_deletes_only_after_its_leader, &["follower: apply retention by itself"]),
+    (retention::two_clocks_that_differ_delete_nothing, &["node: delete by a clock that no peer has confirmed"]),
     (restore::deleted_key_stays_deleted, &["follower: go on from a log of any age"]),
     (
         crate::scenarios::directories::wrong_directory_does_not_lead,

@@ -52,6 +52,7 @@ pub const MARKS: &[&str] = &[
     "leader: asked for a successor because no follower fetches",
     "controller: moved a leadership from a broker that is cut off",
     "node: a stranded node sent its clients away",
+    "node: its clock was outvoted",
     "quorum: a damaged metadata log was fetched again",
     "quorum: a node took its leader's snapshot",
     "partition: a marker overtook a coordinator's answer",

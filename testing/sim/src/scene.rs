@@ -15,6 +15,7 @@ use broker::partition::ReplicaState;
 use engine::io::sim::{SimLink, SimWorld};
 use engine::time::Mono;
 use protocol::batch::BatchBuilder;
+use protocol::sickness::Sickness;
 use std::cell::{Cell, RefCell, RefMut};
 use std::sync::Arc;
 
@@ -169,6 +170,8 @@ impl Scene {
             let is_member = self.plan.is_single() || image.is_active(id);
             ensure!(phase == Some(Phase::Serving) && is_member, "node {id} does not serve, in {phase:?}");
             ensure!(node.version() == image.version(), "node {id} has old metadata");
+            let is_skewed = node.image().is_some_and(|own| own.health().suffers(Sickness::ClockSkew));
+            ensure!(!is_skewed, "the clock of node {id} is skewed");
             let votes = self.plan.is_single() || image.quorum().voters().contains(&(id, node.directories[0]));
             ensure!(votes == (id as usize <= self.plan.voters), "node {id} is not the voter that it should be");
         }

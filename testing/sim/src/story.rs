@@ -7,7 +7,7 @@ use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, transactor};
 use crate::cluster::process::NEVER;
-use crate::faults::{disasters, last_copy, metadata_loss, nemesis, sickness, single_node, slowness};
+use crate::faults::{clocks, disasters, last_copy, metadata_loss, nemesis, sickness, single_node, slowness};
 use crate::node::{Backup, Node};
 use crate::plan::{Feature, Links};
 use crate::scene::Scene;
@@ -81,6 +81,8 @@ async fn heal(me: &Actor) -> Checked {
     }
     if me.scene.plan.is_single() {
         single_node::end_faults(me).await?;
+    } else {
+        clocks::synchronize(&me.scene);
     }
     tracing::info!("the faults have stopped");
     if me.until(RESTART_MS, Scene::check_whole).await.is_err() {
@@ -234,6 +236,7 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
         Feature::DamagedVoters => metadata_loss::damage_all_logs(me).await?,
         Feature::UnlinkedMetadata => metadata_loss::delete_while_running(me).await?,
         Feature::LostQuorum => metadata_loss::lose_quorum(me).await?,
+        Feature::WrongClock => clocks::set_one_wrong(me).await?,
         Feature::SlowFlushes | Feature::SlowDns => slowness::check_progress(me, fault).await?,
         _ => sickness::check_progress(me).await?,
     }

@@ -3,6 +3,7 @@
 //! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
 //! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; `kafka/broker/design/cluster.md` has the whole picture.
 
+pub(crate) mod clock;
 pub(crate) mod context;
 pub(crate) mod forward;
 pub mod health;

@@ -4,6 +4,7 @@
 //! How the broker drives it is in `serve::controller_host`; what clients ask and are answered is in `api`.
 
 pub(crate) mod balancer;
+pub(crate) mod clocks;
 pub(crate) mod compare;
 pub(crate) mod disk_report;
 pub(crate) mod duplicates;
@@ -15,6 +16,7 @@ pub mod plan;
 pub mod producer_ids;
 pub mod recovery;
 pub mod sessions;
+pub(crate) mod tagged;
 
 pub use crate::random;
 

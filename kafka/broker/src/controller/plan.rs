@@ -123,7 +123,7 @@ pub struct Plan {
     placer: place::Placer,
     /// See [`Sessions::is_unreachable`].
     unreachable: Vec<i32>,
-    /// The brokers in maintenance.
+    /// The brokers in maintenance, and those with a wrong clock.
     maintenance: Vec<i32>,
     /// For the operator, if the plan is carried out.
     warnings: Vec<String>,
@@ -147,6 +147,7 @@ impl Plan {
         self.placer.sick = sessions.sick();
         self.unreachable = self.placer.sick.iter().copied().filter(|id| sessions.is_unreachable(*id)).collect();
         self.maintenance = self.image.brokers_in_maintenance();
+        self.maintenance.extend(sessions.clocks.outvoted());
         self.placer.sick.extend(&self.maintenance);
         self
     }

@@ -1,5 +1,6 @@
 //! Which brokers the active controller has heard from. None of it is written down: a new controller begins all sessions anew.
 
+use super::clocks::Clocks;
 use super::limits::{HANGING_LATENCY_RATIO, RECONNECT_MS, SESSION_CHECK_MS, SESSION_GRACE_MS_MAX, UNREACHABLE_MS};
 use crate::controller::disk_report::DiskReport;
 use crate::io::ConnId;
@@ -35,12 +36,13 @@ pub struct Sessions {
     checked_ms: u64,
     /// Added to every session while the controller is overloaded.
     grace_ms: u64,
+    pub(crate) clocks: Clocks,
 }
 
 impl Sessions {
     /// Those of a new controller. The broker beside its `predecessor` has been silent for an election already.
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
-        let mut sessions = Sessions { by_broker: BTreeMap::new(), checked_ms: now_ms, grace_ms: 0 };
+        let mut sessions = Sessions { checked_ms: now_ms, ..Sessions::default() };
         let timeouts = image.settings().cluster().quorum_timeouts;
         for id in image.brokers().into_iter().filter(|id| image.is_alive(*id)) {
             let session = sessions.touch(image, id, None, now_ms);
@@ -107,7 +109,9 @@ impl Sessions {
 
     /// The running brokers that new partitions avoid.
     pub(crate) fn sick(&self) -> Vec<i32> {
-        let is_sick = |id: i32, it: &Session| it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id);
+        let is_sick = |id: i32, it: &Session| {
+            it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id) || self.clocks.is_outvoted(id)
+        };
         self.by_broker.iter().filter(|(id, session)| is_sick(**id, session)).map(|(id, _)| *id).collect()
     }
 

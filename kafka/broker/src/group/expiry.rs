@@ -23,13 +23,15 @@ impl Coordinator {
     /// Looks at all groups, and sets the timer for the next time.
     pub(crate) fn expire(&mut self) {
         self.fx.set_timer(Timer::Expiry, self.fx.settings.retention_check_interval_ms);
+        // No offset is due at the earliest time, and groups without offsets still go.
+        let wall_ms = if self.fx.image.permits_expiry() { self.fx.now.wall_ms } else { i64::MIN };
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
             let Some(group) = self.groups.get(&id) else { continue };
             if self.check_partition(Some(group.partition)).is_err() || !group.commits_offsets() {
                 continue;
             }
-            match group.judge(self.fx.settings.offsets_retention_ms, self.fx.now.wall_ms) {
+            match group.judge(self.fx.settings.offsets_retention_ms, wall_ms) {
                 Verdict::Keep => {}
                 Verdict::Bury => self.bury_group(&id, None),
                 Verdict::Drop(removed) => group.drop_offsets(&mut self.fx, removed),

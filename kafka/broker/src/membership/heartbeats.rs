@@ -89,6 +89,7 @@ impl Membership {
             member.suspend_session();
         } else if member.epoch.is_some() && member.is_due(image, cluster, timer) {
             let heartbeat = member.heartbeat(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
+            let heartbeat = super::clock::with_reading(heartbeat, self.clock.reading(self.system));
             cx.links.call(to, Lane::Heartbeats, heartbeat, MemberCall::Heartbeat, deadline_ms);
         } else if member.epoch.is_none() && cluster.is_broker && has_caught_up && member.is_due(image, cluster, timer) {
             let registration = member.registration(image, cluster, self.replica.quorum.voters());

@@ -2,10 +2,12 @@
 //! [`probes`] of its disks and neighbours.
 
 mod balancing;
+mod clock;
 mod heartbeats;
 mod probes;
 mod quorum;
 
+use crate::cluster::clock::ClockWatch;
 use crate::cluster::health::Watchdog;
 use crate::cluster::links::Outcome;
 use crate::cluster::member::Member;
@@ -60,6 +62,9 @@ pub(crate) struct Membership {
     member: Member,
     watchdog: Watchdog,
     neighbours: Neighbours,
+    clock: ClockWatch,
+    /// The system's clocks in this turn.
+    system: Now,
     /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
     lost: (OffsetAndEpoch, i16),
     /// Requests that the quorum has yet to answer, by their [`raft::ReplyTo`].
@@ -102,6 +107,8 @@ impl Membership {
             member: Member::new(settings, &found),
             watchdog: Watchdog::new(&settings.log_dirs, now.mono_ms),
             neighbours: Neighbours::default(),
+            clock: ClockWatch::default(),
+            system: now,
             lost,
             asked: FxHashMap::default(),
             asked_count: 0,
@@ -156,6 +163,9 @@ impl Membership {
         outcome: &Outcome<impl Chunk>,
         cluster: &ClusterSettings,
     ) -> Result<(), String> {
+        if matches!(call, MemberCall::Heartbeat) {
+            self.clocks_compared(outcome, now.mono_ms);
+        }
         match call {
             MemberCall::Quorum(id, key) => self.quorum_answered(now, id, key, outcome),
             MemberCall::Registration => {

@@ -1,5 +1,6 @@
 //! A node's view of its own health, which reaches all shards with the image. `cluster::health` measures it.
 
+use super::clock::ClockHealth;
 use crate::log_dirs::DirId;
 use protocol::sickness::Sickness;
 
@@ -39,6 +40,8 @@ pub struct NodeHealth {
     pub(crate) unreachable: Vec<i32>,
     /// It reaches the controller, and its links to both neighbours are broken.
     pub(crate) is_cut_off: bool,
+    /// How its clock compares with the other nodes'.
+    pub(crate) clock: ClockHealth,
 }
 
 impl NodeHealth {
@@ -64,6 +67,7 @@ impl NodeHealth {
             Sickness::NoController => self.has_lost_controller,
             Sickness::CutOff => self.is_cut_off,
             Sickness::DiskSlow => self.is_slow,
+            Sickness::ClockSkew => self.clock.is_skewed,
             _ => false,
         }
     }

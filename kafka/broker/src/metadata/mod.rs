@@ -6,6 +6,7 @@
 //! follows images `serve`'s.
 
 pub mod batches;
+pub(crate) mod clock;
 mod coordinated;
 pub mod ensemble;
 pub mod features;

@@ -67,11 +67,26 @@ impl<S: Store> Partitions<S> {
     }
 }
 
-/// A read-only region applies no retention, since its settings may be stale. It follows the primary's log start offsets instead.
-pub(crate) fn log_settings(image: &MetadataImage, topic: &TopicImage) -> LogSettings {
-    let settings = topic.settings.log_settings();
-    if topic.internal || !image.region_role().is_read_only() {
-        return settings;
+/// What restricts the retention of all topics on this node.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Retention {
+    /// A read-only region applies none, since its settings may be stale. It follows the primary's log start offsets instead.
+    is_read_only: bool,
+    by_time: bool,
+}
+
+impl Retention {
+    pub(crate) fn of(image: &MetadataImage) -> Retention {
+        Retention { is_read_only: image.region_role().is_read_only(), by_time: image.permits_expiry() }
     }
-    LogSettings { retention_ms: -1, retention_bytes: -1, ..settings }
+}
+
+pub(crate) fn log_settings(image: &MetadataImage, topic: &TopicImage) -> LogSettings {
+    let (settings, retention) = (topic.settings.log_settings(), Retention::of(image));
+    let applies = topic.internal || !retention.is_read_only;
+    LogSettings {
+        retention_ms: if applies && retention.by_time { settings.retention_ms } else { -1 },
+        retention_bytes: if applies { settings.retention_bytes } else { -1 },
+        ..settings
+    }
 }

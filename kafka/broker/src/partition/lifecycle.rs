@@ -302,6 +302,9 @@ impl<S: Store> Partitions<S> {
 
     /// What is below the last stable offset may be compacted; a producer's last batch stays, for its sequence numbers.
     pub(super) fn compact(&mut self, key: PartitionKey, peers_first_dirty: i64) {
+        if !self.permits_expiry {
+            return;
+        }
         // Of one that is offline it is unknown what was aborted.
         let Some(partition) = self.by_key.get_mut(&key).filter(|partition| !partition.is_offline) else { return };
         // A read that is out may bring records that the last pass has removed.
@@ -337,7 +340,10 @@ impl<S: Store> Partitions<S> {
         self.producers_checked_ms = now.mono_ms;
         self.warn_of_late_transactions(now);
         self.early_batches.expire(now.mono_ms);
-        let Some(expiration_ms) = expiration_ms().filter(|_| self.baselines.permits_expiry()) else { return };
+        let Some(expiration_ms) = expiration_ms().filter(|_| self.permits_expiry && self.baselines.permits_expiry())
+        else {
+            return;
+        };
         self.by_key.update_all(|partition| partition.producers.expire(now.wall_ms, expiration_ms));
     }
 }

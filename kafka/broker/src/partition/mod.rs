@@ -153,6 +153,8 @@ pub(crate) struct Partitions<S: Store> {
     pub(crate) progressed: BTreeSet<PartitionKey>,
     /// The metadata has named another node during this run, which could lead, follow or repair these partitions.
     pub(crate) has_peers: bool,
+    /// As the metadata image says.
+    pub(crate) permits_expiry: bool,
     /// An ISR or a replica has to be looked at.
     pub(crate) wants_review: bool,
     /// A salvage epoch has changed or a log was replaced, which is stored with the high watermarks.
@@ -214,6 +216,7 @@ impl<S: Store> Partitions<S> {
             unsent: BTreeSet::new(),
             progressed: BTreeSet::new(),
             has_peers: false,
+            permits_expiry: true,
             wants_review: false,
             wants_checkpoint: false,
             has_crashed: false,

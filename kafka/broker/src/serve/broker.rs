@@ -162,7 +162,7 @@ impl<S: Store> Broker<S> {
 
     /// Takes one input, as of `now`.
     pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
-        self.begin_input(now);
+        let now = self.begin_input(now);
         match input {
             Input::Opened { conn, client } => {
                 let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);
@@ -214,16 +214,20 @@ impl<S: Store> Broker<S> {
         self.settle();
     }
 
-    pub(super) fn begin_input(&mut self, now: Now) {
-        (self.now, self.partitions.now_ms) = (now, now.mono_ms);
+    /// Returns the time to act on.
+    pub(super) fn begin_input(&mut self, system: Now) -> Now {
+        (self.now, self.partitions.now_ms) = (self.image.time(system), system.mono_ms);
+        self.cluster.system_wall_ms = system.wall_ms;
         if let Some(image) = self.cluster.first_image.take() {
             self.apply_first_image(image);
+            self.now = self.image.time(system);
         }
+        self.now
     }
 
     /// Equivalent to [`Broker::handle`] with an [`Input::Frame`], the most frequent input, without moving that large enum.
     pub fn handle_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, now: Now) {
-        (self.now, self.partitions.now_ms) = (now, now.mono_ms);
+        (self.now, self.partitions.now_ms) = (self.image.time(now), now.mono_ms);
         self.frame(conn, seq, frame);
         self.settle();
     }

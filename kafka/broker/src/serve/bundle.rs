@@ -72,7 +72,7 @@ impl<C: Chunk> ProduceBundle<C> {
 impl<S: Store> Broker<S> {
     /// Equivalent to [`Broker::handle`] with each of the bundle's messages.
     pub fn handle_bundle(&mut self, from: ShardId, bundle: ProduceBundle<S::Chunk>, now: Now) {
-        self.begin_input(now);
+        let now = self.begin_input(now);
         for entry in bundle.entries {
             match entry {
                 Entry::Append { gather, slot, key, ask } => {

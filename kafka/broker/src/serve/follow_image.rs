@@ -10,7 +10,7 @@ use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicIma
 use crate::partition::PartitionKey;
 use crate::partition::accept::AppendRules;
 use crate::partition::compressed::CompressedRules;
-use crate::partition::from_image::log_settings;
+use crate::partition::from_image::{Retention, log_settings};
 use crate::serve::effects::Effect;
 use crate::store::{Home, LogSpec, Store};
 use crate::{Broker, Message};
@@ -60,6 +60,7 @@ impl<S: Store> Broker<S> {
             }
         }
         self.partitions.follow_baselines(&self.image);
+        self.partitions.permits_expiry = self.image.permits_expiry();
         let mut last: Option<Template> = None;
         for PartitionChange { topic, partition, what } in changes {
             last.take_if(|template| template.spec.topic_id != topic.id.0);
@@ -89,7 +90,7 @@ impl<S: Store> Broker<S> {
             }
             self.drain_partitions();
         }
-        if self.image.region_role().is_read_only() != old.region_role().is_read_only() {
+        if self.has_image && Retention::of(&self.image) != Retention::of(&old) {
             for key in Vec::from_iter(self.partitions.keys().copied()) {
                 if let Some(topic) = self.image.topic_by_id(key.topic) {
                     self.partitions.follow_settings(&self.image, key, topic);

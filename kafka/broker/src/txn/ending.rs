@@ -159,7 +159,9 @@ impl TxnCoordinator {
         }
         if self.sweeps_ms.1 <= now.mono_ms {
             self.sweeps_ms.1 = now.mono_ms + self.settings.expiration_interval_ms;
-            self.forget_silent();
+            if !self.settings.is_expiry_suspended {
+                self.forget_silent();
+            }
         }
     }
 

@@ -154,6 +154,7 @@ impl Coordinator for Transactions {
         coordinator.partition_count = Coordinated::Transactions.partition_count(new);
         coordinator.settings.level = new.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);
         coordinator.settings.may_be_deposed = new.has_peers();
+        coordinator.settings.is_expiry_suspended = !new.permits_expiry();
         coordinator.take_read_only(new.region_role().is_read_only());
     }
 

@@ -21,6 +21,8 @@ pub(crate) struct TxnSettings {
     pub(crate) level: i16,
     /// The region takes no records. The other one aborts what is open, so nothing may be committed here.
     pub(crate) is_read_only: bool,
+    /// Transactional ids do not expire for now.
+    pub(crate) is_expiry_suspended: bool,
 }
 
 impl TxnSettings {
@@ -35,6 +37,7 @@ impl TxnSettings {
             may_be_deposed: false,
             level: 0,
             is_read_only: false,
+            is_expiry_suspended: false,
         }
     }
 }

@@ -124,7 +124,7 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
 pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
     let (plan, is_plain) = (me.scene.plan.clone(), name != LEDGER_TOPIC);
     let mut configs = vec![
-        ("retention.ms", "-1"),
+        ("retention.ms", if plan.has(Feature::WrongClock) { crate::faults::clocks::RETENTION_MS } else { "-1" }),
         // Clocks jump by days here. Without any bound, a follower could never trust the age of its log.
         ("message.timestamp.after.max.ms", "8640000000"),
         ("file.delete.delay.ms", me.pick(&["0", "100", "1000", "60000"])),

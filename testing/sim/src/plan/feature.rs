@@ -148,6 +148,8 @@ pub enum Feature {
     SlowFlushes,
     /// Nodes have host names, and lookups are slow or fail. The same must hold.
     SlowDns,
+    /// One node's clock is wrong by years for some seconds. Nothing may expire.
+    WrongClock,
 }
 
 impl Feature {
@@ -246,6 +248,7 @@ pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Featu
     let is_drawn = |it: &Feature| match *it {
         Idempotent | Consumers | ClockJumps | ClockDrift => false,
         ShareGroups => has_share_groups(seed),
+        WrongClock => seed >= 4_000_000 && has_own_draw(seed, "wrong clock", 15),
         Rules => stream(seed, "rules").below(3) == 0,
         Groups | Migration => has_own_draw(seed, &format!("{it:?}"), 55),
         it if !(Tails..=Yesterday).contains(&it) => has_own_draw(seed, &format!("{it:?}"), 15),

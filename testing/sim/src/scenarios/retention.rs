@@ -1,12 +1,11 @@
-//! Retention is the leader's decision.
+//! Retention is the leader's decision, and needs a clock that another node confirms.
 
 use super::steps::{create, produce, rejoin, replica, run, until_exactly};
 use crate::checks::{Checked, ensure};
+use crate::faults::clocks::{CHECKED_MS, ERROR_MS, RETENTION_MS, is_skewed};
 use crate::faults::disasters::segments;
 
 const RECORDS: i64 = 3;
-/// Longer than any interval between two retention checks.
-const CHECKED_MS: u64 = 6_000;
 
 /// The records expire while the leader does not check its retention, and later when it does.
 pub(crate) fn follower_deletes_only_after_its_leader() -> Checked {
@@ -39,6 +38,25 @@ pub(crate) fn follower_deletes_only_after_its_leader() -> Checked {
             let is_freed = files.values().flatten().all(|path| !path.ends_with(format!("{:020}.log", 0)));
             ensure!(is_freed, "node {id} keeps {files:?}");
         }
+        Ok(())
+    })
+}
+
+/// The node of the only replica boots with a wrong clock while one of the two others is down.
+pub(crate) fn two_clocks_that_differ_delete_nothing() -> Checked {
+    run(&[], async |mut me| {
+        create(&mut me, &[1], &[("retention.ms", RETENTION_MS)]).await?;
+        produce(&mut me, 0, 0, Some(b"stays")).await?;
+        me.stop(&[3]).await?;
+        me.sleep(CHECKED_MS).await;
+        me.stop(&[1]).await?;
+        me.scene.node(1).machine.jump_wall(ERROR_MS);
+        me.start(&[1]);
+
+        until_exactly(&me, |scene| is_skewed(scene, 1) && is_skewed(scene, 2)).await?;
+        me.sleep(CHECKED_MS).await;
+        let state = replica(&me.scene, 1);
+        ensure!(state.is_some_and(|it| it.leads && it.offsets.start == 0), "the record is not served: {state:?}");
         Ok(())
     })
 }

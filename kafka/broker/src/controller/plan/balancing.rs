@@ -82,7 +82,7 @@ impl Plan {
     }
 
     /// Moves up to [`REBALANCED_MAX`] leaderships away from the brokers in maintenance.
-    pub(in crate::controller) fn drain_leaders(&mut self) {
+    pub(crate) fn drain_leaders(&mut self) {
         if self.maintenance.is_empty() {
             return;
         }

@@ -3,6 +3,7 @@
 use crate::Now;
 use crate::access::Access;
 use crate::controller::Controller;
+use crate::controller::clocks::TimedResponse;
 use crate::controller::plan::{Plan, Rejection};
 use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
@@ -88,6 +89,7 @@ answers! {
     UpdateFeatures UpdateFeaturesResponse<'static>,
     BrokerRegistration BrokerRegistrationResponse,
     BrokerHeartbeat BrokerHeartbeatResponse,
+    TimedHeartbeat TimedResponse,
     UnregisterBroker UnregisterBrokerResponse<'static>,
     UnregisterController UnregisterControllerResponse<'static>,
     AllocateProducerIds AllocateProducerIdsResponse,
@@ -148,7 +150,9 @@ impl Answer {
             Self::BrokerRegistration(answer) => {
                 *answer = BrokerRegistrationResponse { error_code, ..Default::default() }
             }
-            Self::BrokerHeartbeat(answer) => *answer = BrokerHeartbeatResponse { error_code, ..Default::default() },
+            Self::BrokerHeartbeat(answer) | Self::TimedHeartbeat(TimedResponse { response: answer, .. }) => {
+                *answer = BrokerHeartbeatResponse { error_code, ..Default::default() }
+            }
             Self::AllocateProducerIds(answer) => {
                 *answer = AllocateProducerIdsResponse { error_code, ..Default::default() }
             }

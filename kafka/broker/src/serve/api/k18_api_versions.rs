@@ -85,6 +85,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         if &*body.client_software_name == sickness::CLIENT_SOFTWARE_NAME && is_authenticated {
             let name = Build::current().feature_name().into();
             response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
+            for name in Sickness::feature_names(|cause| broker.cluster.ailments.suffers(&broker.image, cause)) {
+                response.supported_features.push(SupportedFeatureKey {
+                    name: name.into(),
+                    min_version: 1,
+                    max_version: 1,
+                });
+            }
         }
         ApiVersionsResponse { ringlog, ..response }
     };

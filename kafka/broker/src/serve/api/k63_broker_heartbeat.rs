@@ -3,12 +3,16 @@
 //! Behaviour: keeps a broker's session, unfences it once it has read its own registration, and leads it through a controlled shutdown.
 //!
 //! KIPs: 631, 858 (failed directories), 1066 (cordoned ones). Deviations: a heartbeat that changes nothing waits for no other change.
-//! That of a Ringlog broker carries a [`DiskReport`], and waits for a commit only to end a controlled shutdown.
+//! That of a Ringlog broker carries a [`DiskReport`] and a [`Reading`] of its clock, and waits for a commit only to end a controlled
+//! shutdown.
 
-use super::answer::{Change, Planning};
+use super::answer::{Answer, Change, Planning};
+use crate::controller::clocks::{Reading, TimedResponse};
 use crate::controller::disk_report::DiskReport;
+use crate::controller::plan::Plan;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
+use protocol::ErrorCode;
 use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 /// Takes a heartbeat.
@@ -22,10 +26,35 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let outcome = plan.heartbeat(&mut planning.controller.sessions, &body, request.origin.conn, planning.now.mono_ms);
     let response =
         outcome.unwrap_or_else(|code| BrokerHeartbeatResponse { error_code: code.code(), ..Default::default() });
+    let should_shut_down = response.should_shut_down;
+    let answer = compare_clocks(planning, &mut plan, request, body.broker_id, response)?;
 
     // Responses keep their order. Behind a slow commit, the broker would take the controller for lost and drop the connection.
-    if (plan.is_empty() || plan.image().is_ringlog(body.broker_id)) && !response.should_shut_down {
-        return Ok(Change { plan: Some(plan), answer: response.into(), timeout_ms: None });
+    if (plan.is_empty() || plan.image().is_ringlog(body.broker_id)) && !should_shut_down {
+        return Ok(Change { plan: Some(plan), answer, timeout_ms: None });
     }
-    Ok(Change::of(plan, response))
+    Ok(Change::of(plan, answer))
+}
+
+/// Adds the verdict on the clocks to a successful response, and moves leaderships from a broker whose clock is wrong.
+fn compare_clocks<C: Chunk>(
+    planning: &mut Planning<'_>,
+    plan: &mut Plan,
+    request: &Request<C>,
+    broker_id: i32,
+    response: BrokerHeartbeatResponse,
+) -> Result<Answer, Disconnect> {
+    if response.error_code != ErrorCode::None.code() {
+        return Ok(response.into());
+    }
+    let (clocks, now_ms) = (&mut planning.controller.sessions.clocks, planning.now.mono_ms);
+    let reading = request.body(|reader, _| Reading::decode(reader))?;
+    clocks.note(broker_id, reading, now_ms);
+    let Some(reading) = reading else { return Ok(response.into()) };
+
+    if reading.is_outvoted {
+        plan.drain_leaders();
+    }
+    let verdict = clocks.compare(plan.image(), now_ms);
+    Ok(TimedResponse { response, sent_ms: reading.system.mono_ms, verdict }.into())
 }

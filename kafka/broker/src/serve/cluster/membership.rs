@@ -2,6 +2,7 @@
 
 use super::{Cluster, context};
 use crate::cluster::ClusterEffect;
+use crate::cluster::health::NodeHealth;
 use crate::controller::ChangeTicket;
 use crate::cores::Endpoint;
 use crate::io::Timer;
@@ -135,7 +136,9 @@ impl<S: Store> Broker<S> {
             while let Some(dir) = membership.poll_dir_probe(timer) {
                 self.effects.push_back(Effect::Cluster(ClusterEffect::ProbeDir(dir)));
             }
-            membership.check_health(context!(self), self.controller_host.controller.as_ref(), cluster, timer)
+            let controller = &mut self.controller_host.controller;
+            let clock = membership.check_clock(context!(self), self.cluster.system_wall_ms, controller.as_mut());
+            NodeHealth { clock, ..membership.check_health(context!(self), controller.as_ref(), cluster, timer) }
         };
         self.drain_quorum();
 

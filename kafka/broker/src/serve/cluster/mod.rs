@@ -94,6 +94,8 @@ pub(crate) struct Cluster<C> {
     pub(super) ailments: sickness::Ailments,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(crate) wake_ms: u64,
+    /// The system's time at this input. The broker acts on [`MetadataImage::time`].
+    pub(super) system_wall_ms: i64,
     /// The node has handed over what it could.
     has_left: bool,
 }
@@ -115,6 +117,7 @@ impl<C: Chunk> Cluster<C> {
             is_stranded: false,
             ailments: Default::default(),
             wake_ms: 0,
+            system_wall_ms: 0,
             has_left: false,
         }
     }

@@ -1,0 +1,33 @@
+//! A tagged field of Ringlog's in a Kafka message whose type does not have it. Kafka and earlier releases skip it.
+
+use protocol::{DecodeError, Reader};
+
+/// Above every other tag in these messages, since tags must ascend.
+const TAG: u32 = 7100;
+
+/// Adds the field to an encoded body that has its count of tagged fields at byte `count_at`.
+pub(crate) fn append(body: &mut Vec<u8>, count_at: usize, field: &[u8]) {
+    assert!(body[count_at] < 0x7f, "the count has one byte");
+    body[count_at] += 1;
+    for mut number in [TAG as usize, field.len()] {
+        while number >= 0x80 {
+            body.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        body.push(number as u8);
+    }
+    body.extend(field);
+}
+
+/// The field in such a body, if it has one.
+pub(crate) fn find<'a>(body: &mut Reader<'a>, count_at: usize) -> Result<Option<Reader<'a>>, DecodeError> {
+    body.take(count_at)?;
+    for _ in 0..body.varint()? {
+        let (tag, size) = (body.varint()?, body.varint()?);
+        let field = body.take(size as usize)?;
+        if tag == TAG {
+            return Ok(Some(Reader::new(field)));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,55 @@
+//! Carries the [comparison of clocks](crate::cluster::clock) on the heartbeats.
+
+use super::{Context, Membership};
+use crate::Chunk;
+use crate::cluster::links::{Call, Outcome};
+use crate::controller::Controller;
+use crate::controller::clocks::{Reading, TimedResponse, Verdict};
+use crate::io::Now;
+use crate::metadata::clock::ClockHealth;
+use protocol::messages::BrokerHeartbeatResponse;
+use protocol::{ErrorCode, Writer};
+
+impl Membership {
+    /// Takes the system's time. That in the context may be the cluster's.
+    pub(crate) fn check_clock(
+        &mut self,
+        cx: &mut Context<'_>,
+        system_wall_ms: i64,
+        controller: Option<&mut Controller>,
+    ) -> ClockHealth {
+        self.system = Now { wall_ms: system_wall_ms, ..cx.now };
+        let now_ms = cx.now.mono_ms;
+
+        // A controller without the broker role sends no heartbeats.
+        if let Some(controller) = controller.filter(|_| !cx.settings.cluster().is_broker) {
+            let clocks = &mut controller.sessions.clocks;
+            clocks.note(cx.settings.node_id, Some(self.clock.reading(self.system)), now_ms);
+            self.clock.handle_verdict(clocks.compare(cx.image, now_ms), now_ms, now_ms);
+        }
+        self.clock.review(self.system)
+    }
+
+    /// Takes the verdict from the response to a heartbeat.
+    pub(super) fn clocks_compared(&mut self, outcome: &Outcome<impl Chunk>, now_ms: u64) {
+        if outcome.read(BrokerHeartbeatResponse::decode).is_ok_and(|it| it.error_code == ErrorCode::None.code())
+            && let Ok(verdict) = outcome.read(|body, _| TimedResponse::decode_verdict(body))
+        {
+            let (sent_ms, verdict) = verdict.unwrap_or((now_ms, Verdict::Unchecked));
+            self.clock.handle_verdict(verdict, sent_ms, now_ms);
+        }
+    }
+}
+
+/// Adds a reading of this node's clocks to a heartbeat.
+pub(super) fn with_reading(Call { key, versions, encode: encode_plain }: Call, reading: Reading) -> Call {
+    let encode = move |writer: &mut Writer, version| {
+        let mut plain = Writer::new();
+        encode_plain(&mut plain, version)?;
+        let mut body = plain.as_bytes().to_vec();
+        reading.append_to(&mut body);
+        writer.put_encoded(&body);
+        Ok(())
+    };
+    Call { key, versions, encode: Box::new(encode) }
+}

@@ -1,0 +1,61 @@
+//! The time that a node acts on, and whether it may delete anything by it. `cluster::clock` finds out; the result reaches all shards
+//! with the image.
+//!
+//! The cluster's time is kept as an offset from the monotonic clock. So a jump of the system clock has no effect even before the next
+//! comparison has found it.
+
+use super::MetadataImage;
+use crate::io::Now;
+use crate::limits::CLOCK_TOLERANCE_MS;
+
+/// What a node knows of the time on which the majority of the nodes agrees.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ClusterTime {
+    /// No other clock has confirmed a time yet.
+    #[default]
+    Unknown,
+    /// There is no clock to compare with: the others run Kafka or a release before 0.4, or are not brokers.
+    Unchecked,
+    /// It is so many milliseconds ahead of the monotonic clock.
+    Known { offset_ms: i64 },
+}
+
+/// A node's view of its clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ClockHealth {
+    pub(crate) time: ClusterTime,
+    /// The system clock differs from the cluster's time, or the nodes agree on none.
+    pub(crate) is_skewed: bool,
+}
+
+impl MetadataImage {
+    /// The time to act on, given the system's clocks. The system's time counts unless it is far from the cluster's.
+    #[inline]
+    pub fn time(&self, system: Now) -> Now {
+        let ClockHealth { time: ClusterTime::Known { offset_ms }, is_skewed } = self.health().clock else {
+            return system;
+        };
+        if marks::planted!("node: act on its own clock until a comparison") {
+            return system;
+        }
+
+        let cluster_ms = offset_ms.saturating_add_unsigned(system.mono_ms);
+        let tolerance_ms = if is_skewed { 0 } else { CLOCK_TOLERANCE_MS };
+        let (earliest_ms, latest_ms) =
+            (cluster_ms.saturating_sub_unsigned(tolerance_ms), cluster_ms.saturating_add_unsigned(tolerance_ms));
+        Now { wall_ms: system.wall_ms.clamp(earliest_ms, latest_ms), ..system }
+    }
+
+    /// Whether this node's clock is good enough to delete by.
+    pub fn trusts_clock(&self) -> bool {
+        let ClockHealth { time, is_skewed } = self.health().clock;
+        (time != ClusterTime::Unknown && !is_skewed)
+            || !self.has_local_peers()
+            || marks::planted!("node: delete by a clock that no peer has confirmed")
+    }
+
+    /// Whether records, offsets, producers and transactional ids expire, and logs are compacted.
+    pub(crate) fn permits_expiry(&self) -> bool {
+        self.trusts_clock()
+    }
+}

@@ -122,7 +122,9 @@ fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
         let mut names = settings.listeners.iter().map(|listener| &listener.name).chain(controller);
         named.is_some_and(|(named, _)| !names.any(|name| name.eq_ignore_ascii_case(named)))
     };
-    let is_internal = |key: &str| key.starts_with(ensemble::PREFIX) || key == features::UPGRADE_PENDING;
+    let is_internal = |key: &str| {
+        key.starts_with(ensemble::PREFIX) || [features::UPGRADE_PENDING, broker::metadata::recovery::KEY].contains(&key)
+    };
     let mut ignored =
         layers.broker.iter().chain(layers.cluster).filter(|(key, _)| !is_internal(key)).filter(|(key, value)| {
             judge(key, value) != Ok(Standing::Used)

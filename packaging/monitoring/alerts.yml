@@ -43,6 +43,13 @@ groups:
         annotations:
           summary: "No majority of the nodes confirms the clock of {{ $labels.instance }}, so it suspends time-based retention."
           action: "Synchronize the clocks with NTP, and start any broker that is down. Until then the disk fills."
+      - alert: RinglogRecoveryUnfinished
+        expr: max by (job) (ringlog_retention_suspended{cause="recovery_unfinished"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The controller quorum was recovered, and retention is suspended."
+          action: "Check the topics and their settings, then run `ringlog cluster recover --finish`. Until then the disks fill."
       - alert: RinglogBrokerFenced
         expr: max by (job) (ringlog_fenced_brokers) > 0
         for: 5m

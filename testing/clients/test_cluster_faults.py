@@ -276,7 +276,7 @@ def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
 
         files = {file: file.read_bytes() for file in (cluster[3].data / "__cluster_metadata-0").iterdir()}
         report = ours(*recover, "--dry-run").out.decode()
-        assert "1 partition with every committed record" in report
+        assert "1 partition with a replica that was in sync then; whether it still is, is unknown" in report
         assert "which restart empty: gone-0" in report
         assert "neither a voter nor a broker" in ours(*recover, "--lost", "1,22", "--yes", code=2).err
         assert "nothing was changed" in ours(*recover, stdin=b"no\n", code=1).err
@@ -317,7 +317,9 @@ def test_recover_on_a_stale_controller_keeps_what_the_brokers_have(tmp_path):
         power_cut(cluster)
 
         assert b"brokers [1, 2] have started" in ours("cluster", "recover", cluster[9].file, "--yes").out
-        cluster[9].start()
+        cluster[2].start()
+        cluster[9].start().says("the recovery continues from the metadata of node 2")
+        cluster[2].kill()
         cluster[1].start().ready()
         cluster[9].says("t-0 stays offline: the quorum was recovered, and broker 2 may have its newest records")
         cluster[2].start().ready()

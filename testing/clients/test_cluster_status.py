@@ -83,6 +83,8 @@ def test_controllers_that_recovery_left_as_observers_are_reported(tmp_path):
         cluster.stop(3, 2, 1)
         ours("cluster", "recover", survivor.file, "--yes")
         survivor.start().ready()
+        # The others may have a few more records.
+        ours("cluster", "recover", "--finish", "-b", survivor.address)
         cluster.start()
         wait_for(lambda: status(survivor) == (1, {2: ["not_voter"], 3: ["not_voter"]}))
 

@@ -508,6 +508,7 @@ def test_recovery_from_the_last_disk(network, page):
     assert "is now the only voter" in survivor.run("echo yes | " + page.take("cluster recover"))
     for host in [survivor, *lost]:
         host.serve("ringlog server.properties")
+    assert "The recovery is finished" in survivor.run(page.take("--finish"))
     survivor.await_healthy()
     lost[0].run("echo lamp | ringlog produce orders")
     assert lost[0].run("ringlog consume orders --group billing --offset start --exit") == "lamp\n"

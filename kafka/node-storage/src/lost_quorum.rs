@@ -3,6 +3,7 @@
 use super::quorum_log::{Inspected, Membership, QuorumLog};
 use broker::controller::recovery;
 use broker::metadata::MetadataImage;
+use broker::metadata::recovery::Recovery;
 use broker::metadata::replay::Replay;
 use engine::shard::Io;
 use raft::{DiskOp, OffsetAndEpoch, ReplicaKey, Voter, VoterSet};
@@ -50,11 +51,49 @@ impl Survivor {
         self.image().quorum().voters() == [(key.id, key.directory_id)]
     }
 
+    /// Whether a completed run has to be repeated: a node has appeared with newer metadata, or before the first election the operator
+    /// names other nodes as `lost`.
+    pub fn needs_another_run(&self, lost: &[i32]) -> bool {
+        self.unfinished().is_some_and(|it| {
+            let is_same = it.lost.iter().all(|id| lost.contains(id)) && lost.iter().all(|id| it.lost.contains(id));
+            !it.refused.is_empty() || !(lost.is_empty() || is_same)
+        })
+    }
+
+    /// The recovery that another run would continue. One that has served without refusing a node is history, even if it is unfinished.
+    pub fn unfinished(&self) -> Option<Recovery> {
+        let (end, _) = self.inspected.before_recovery();
+        self.image().recovery().filter(|it| !it.refused.is_empty() || it.last_epoch >= end.epoch)
+    }
+
+    /// What a run on node `id` records, but for its epochs. `None` if no other node voted, so that none can have newer metadata.
+    pub fn recovery(&self, id: i32, lost: &[i32]) -> Option<Recovery> {
+        let ((included, first_forced), quorum) = (self.inspected.before_recovery(), self.image().quorum());
+        let mut recovery = self.unfinished().unwrap_or_else(|| {
+            let mut new = Recovery::default();
+            (new.included, new.first_epoch) = (included, first_forced.unwrap_or(i32::MAX));
+            if first_forced.is_some() || quorum.voters().is_empty() {
+                new.voters.extend(quorum.electorate());
+            } else {
+                new.voters.extend(quorum.voters().into_iter().map(|(id, _)| id));
+            }
+            new
+        });
+        recovery.voters.append(&mut recovery.refused);
+        recovery.lost.clear();
+        recovery.lost.extend(lost);
+
+        let was_alone = recovery.voters.iter().eq([&id]) && first_forced.is_none() && !self.image().is_recovering();
+        (!was_alone).then_some(recovery)
+    }
+
     /// Makes `voter` the only voter, durably, after the nodes `lost` have lost their disks.
     ///
     /// An interruption leaves the old voters or the new one, and the call can be repeated.
     pub async fn force(self, io: &Io, voter: Voter, lost: &[i32]) -> io::Result<()> {
-        let (end, is_void, is_done) = (self.end(), !self.inspected.meets_snapshot(), self.is_recovered(voter.key));
+        let (end, is_void) = (self.end(), !self.inspected.meets_snapshot());
+        let is_done = self.is_recovered(voter.key) && !self.needs_another_run(lost);
+        let unfinished = self.recovery(voter.key.id, lost);
         let voters = VoterSet::new(vec![voter]).map_err(io::Error::other)?;
 
         // Opening flushes what an interrupted run has left in the page cache.
@@ -69,7 +108,13 @@ impl Survivor {
         // The voters come first. Under the old ones, a record of the new epoch could win an election for this stale log.
         let ([save_state, mut append, flush], end) = raft::force_voters(&found.state, end, &voters, io.wall().0);
         if let DiskOp::Append(batches) = &mut append {
-            batches.extend(recovery::batches(&self.replay, lost, end));
+            batches.extend(match unfinished {
+                Some(mut unfinished) => {
+                    unfinished.first_epoch = unfinished.first_epoch.min(end.epoch);
+                    recovery::unfinished_batches(&self.replay, &unfinished, end)
+                }
+                None => recovery::batches(&self.replay, lost, end),
+            });
         }
         log.run(save_state).await?;
         log.run(append).await?;

@@ -8,6 +8,9 @@ use crate::messages::api_versions::ApiVersionsResponse;
 /// Selects that meaning of the field.
 pub const CLIENT_SOFTWARE_NAME: &str = "ringlog-health";
 
+/// The cluster-wide broker config that exists while [`Sickness::RecoveryUnfinished`] holds.
+pub const RECOVERY_KEY: &str = "ringlog.recovery";
+
 /// Followed by a cause's label.
 const FEATURE_PREFIX: &str = "ringlog.cause.";
 
@@ -35,6 +38,10 @@ pub enum Sickness {
     CutOff = -128,
     /// Its clock differs from the other nodes'.
     ClockSkew = 256,
+    /// The quorum was recovered, and the operator has not confirmed its metadata. All nodes report this.
+    RecoveryUnfinished = 512,
+    /// Some node cannot join, because it has newer metadata than the recovered quorum. All other nodes report this.
+    NewerMetadata = 1024,
 }
 
 impl Sickness {
@@ -49,7 +56,7 @@ impl Sickness {
         Self::DiskSlow,
     ];
 
-    const WITHOUT_BIT: [Sickness; 1] = [Self::ClockSkew];
+    const WITHOUT_BIT: [Sickness; 3] = [Self::ClockSkew, Self::NewerMetadata, Self::RecoveryUnfinished];
 
     /// The features that name the causes that hold and have no bit.
     pub fn feature_names(holds: impl Fn(Sickness) -> bool) -> Vec<String> {
@@ -91,6 +98,8 @@ impl Sickness {
             Self::ReplicaDamaged => "replica_damaged",
             Self::NotVoter => "not_voter",
             Self::ClockSkew => "clock_skew",
+            Self::RecoveryUnfinished => "recovery_unfinished",
+            Self::NewerMetadata => "newer_metadata",
         }
     }
 
@@ -106,6 +115,14 @@ impl Sickness {
             Self::DiskSlow => "its disk is slow to flush",
             Self::ReplicaDamaged => "a replica is damaged and not repaired yet (the node's log names the partition)",
             Self::NotVoter => "it is configured to vote, but is an observer (see kafka-metadata-quorum add-controller)",
+            Self::RecoveryUnfinished => {
+                "the quorum was recovered, and retention is suspended: check the topics and their settings, then run \
+                 `ringlog cluster recover --finish`"
+            }
+            Self::NewerMetadata => {
+                "a node cannot join, because it has newer metadata than the recovered quorum (the active controller's log names it): \
+                 repeat the recovery to use that metadata"
+            }
             Self::ClockSkew => {
                 "its clock differs from the other nodes' by over a minute, so it suspends time-based retention"
             }

@@ -38,6 +38,7 @@ pub struct Recovery {
     /// leader's snapshot and emptying its own log, and the log is void.
     pub(crate) meets_snapshot: bool,
     pub(crate) lost_end: Option<OffsetAndEpoch>,
+    pub(crate) is_held: bool,
 }
 
 impl Recovery {
@@ -48,7 +49,13 @@ impl Recovery {
             return Err(StartError::MissingSnapshot { log_start_offset, snapshot_end_offset });
         }
         let log = Log::new(snapshot, VoterSet::default());
-        Ok(Recovery { state, log, meets_snapshot: log_start_offset == snapshot_end_offset, lost_end: None })
+        Ok(Recovery {
+            state,
+            log,
+            meets_snapshot: log_start_offset == snapshot_end_offset,
+            lost_end: None,
+            is_held: false,
+        })
     }
 
     /// Declares that the replica once had a log up to `end`, and may have acknowledged it.
@@ -61,6 +68,12 @@ impl Recovery {
             lost_end: Some(end).filter(|_| !marks::planted!("quorum: forget what a damaged log had acknowledged")),
             ..self
         }
+    }
+
+    /// Keeps the replica from standing for election until [`Quorum::release`](crate::Quorum::release).
+    #[must_use]
+    pub fn held(self) -> Self {
+        Recovery { is_held: true, ..self }
     }
 
     /// The voters that the snapshot and the replayed batches name.

@@ -81,7 +81,7 @@ fn node_problems(
     for (_, _, cause) in readings.sickness().into_iter().filter(|(_, holds, _)| *holds) {
         problems.push(((true, format!("this node: {cause}; see Log")), Subject::Log));
     }
-    problems.extend(super::retention::problems(readings).into_iter().map(|text| ((false, text), Subject::Log)));
+    problems.extend(super::retention::problems(readings).into_iter().map(|(text, subject)| ((false, text), subject)));
     let unhealthy = readings.replicas.iter().filter(|it| it.is_ailing).count();
     if unhealthy > 0 {
         let text = format!("replicas on this node that are corrupt or not writable: {unhealthy}; see Log");

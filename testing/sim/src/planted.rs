@@ -5,7 +5,7 @@
 use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
-use crate::scenarios::{groups, restore, retention, transactions};
+use crate::scenarios::{groups, recovery, restore, retention, transactions};
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
@@ -145,6 +145,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("quorum: forget what a damaged log had acknowledged", &[DamagedMetadata]),
         ("quorum: overlook deleted files", &[UnlinkedMetadata]),
         ("recover: report success before the flush", &[LostQuorum]),
+        ("recover: overlook newer metadata", &[LostQuorum]),
         ("partition: take the high watermark for stable", &[Transactions]),
         ("partition: keep a transaction ended whose marker was cut", &[Transactions, Elections, Partitions, Relay]),
         ("partition: believe a coordinator after a marker", &[Transactions, OneWay]),
@@ -201,6 +202,7 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (groups::coordinator_that_cannot_read_hands_over, &["leader: keep a log that its coordinator cannot read"]),
     (retention::follower_deletes_only_after_its_leader, &["follower: apply retention by itself"]),
     (retention::two_clocks_that_differ_delete_nothing, &["node: delete by a clock that no peer has confirmed"]),
+    (recovery::stale_survivor_takes_the_newest_metadata, &["recover: overlook newer metadata"]),
     (restore::deleted_key_stays_deleted, &["follower: go on from a log of any age"]),
     (
         crate::scenarios::directories::wrong_directory_does_not_lead,

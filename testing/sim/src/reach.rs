@@ -55,6 +55,7 @@ pub const MARKS: &[&str] = &[
     "node: its clock was outvoted",
     "quorum: a damaged metadata log was fetched again",
     "quorum: a node took its leader's snapshot",
+    "quorum: a recovery took another node's metadata",
     "partition: a marker overtook a coordinator's answer",
     "coordinator: a producer ran out of epochs",
     "coordinator: a decided transaction was found at a start",

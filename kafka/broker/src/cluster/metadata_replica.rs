@@ -5,6 +5,7 @@
 use super::links::IN_PROCESS;
 use super::{FoundMetadata, empty_image};
 use crate::controller::limits::SNAPSHOT_EVERY_BYTES;
+use crate::controller::recovery::is_before_election;
 use crate::io::Now;
 use crate::metadata::features::RINGLOG_VERSION;
 use crate::metadata::replay::{Replay, ReplayError};
@@ -30,6 +31,8 @@ impl From<Now> for raft::Now {
 pub(crate) struct MetadataReplica {
     pub(crate) quorum: Quorum,
     replay: Replay,
+    /// On a controller, the metadata at the end of the log that it started with, if that has an unfinished recovery.
+    pub(crate) recovered: Option<MetadataImage>,
     /// The batches of the log behind the image, each with its end offset.
     unapplied: VecDeque<(i64, Vec<u8>)>,
     /// What the controller has computed for those batches. It replaces their replay once they are committed.
@@ -76,10 +79,15 @@ impl MetadataReplica {
         if !cluster.has_quorum_address() {
             make_only_voter(&mut config, settings, recovery.voters())?;
         }
+        let recovered = cluster.controller.as_ref().and_then(|_| recovered_image(&replay, &found.log));
+        if recovered.as_ref().is_some_and(|image| is_before_election(image, settings.node_id)) {
+            recovery = recovery.held();
+        }
         let quorum = Quorum::new(now.into(), config, recovery)?;
         let mut replica = Self {
             quorum,
             replay,
+            recovered,
             unapplied: VecDeque::new(),
             planned: None,
             incoming: Vec::new(),
@@ -221,6 +229,13 @@ impl MetadataReplica {
         (id > self.snapshot.0 && self.replay.is_understood()).then(|| (id, snapshot::encode(self.image())))
     }
 
+    /// A snapshot of the metadata at the end of the log, committed or not.
+    pub(crate) fn snapshot_of_whole_log(&self) -> Option<Vec<u8>> {
+        let mut replay = self.replay.clone();
+        self.unapplied.iter().try_for_each(|(_, batch)| replay.batches(batch).map(drop)).ok()?;
+        Some(snapshot::encode(&replay.finish().ok()?))
+    }
+
     /// It is durable. The log is kept from the snapshot before it on, for followers that are a little behind.
     pub(crate) fn snapshot_stored(&mut self, id: OffsetAndEpoch, size_bytes: u64) {
         self.quorum.handle_snapshot_written(id, size_bytes);
@@ -231,6 +246,18 @@ impl MetadataReplica {
             self.quorum.delete_before(id);
         }
     }
+}
+
+/// What `log` makes of the `restored` snapshot, if that has an unfinished recovery.
+fn recovered_image(restored: &Replay, log: &[u8]) -> Option<MetadataImage> {
+    // Other starts are spared a second replay.
+    let key = crate::metadata::recovery::KEY.as_bytes();
+    if !restored.image().is_recovering() && !log.windows(key.len()).any(|it| it[0] == key[0] && it == key) {
+        return None;
+    }
+    let mut replay = restored.clone();
+    replay.batches(log).ok()?;
+    replay.image().is_recovering().then(|| replay.image().clone())
 }
 
 fn config(settings: &BrokerSettings, cluster: &ClusterSettings) -> Result<raft::Config, raft::VotersError> {

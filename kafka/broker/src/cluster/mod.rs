@@ -11,6 +11,7 @@ pub(crate) mod links;
 pub(crate) mod member;
 pub(crate) mod metadata_replica;
 pub(crate) mod neighbours;
+pub(crate) mod newest_log;
 pub(crate) mod review;
 pub mod tiered;
 

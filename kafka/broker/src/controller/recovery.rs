@@ -1,26 +1,32 @@
-//! The records that `ringlog cluster recover` appends to the survivor's metadata log.
+//! The records that `ringlog cluster recover` appends to the survivor's metadata log, or to a newer one that replaces it.
 //!
-//! That log may be older than the brokers' partition logs, by any amount. So nothing that the lost voters may have given out since
+//! Even the newest log may be older than the brokers' partition logs, by any amount. So nothing that the lost voters may have given out since
 //! is given out again, and no ISR is believed where surviving logs can be compared instead.
 
 use crate::config::Values;
+use crate::io::Now;
 use crate::metadata::batches::{Batches, NO_TIMESTAMP};
 use crate::metadata::image::was_in_sync;
 use crate::metadata::record::{self, Record};
+use crate::metadata::recovery::Recovery;
 use crate::metadata::region::{first_epoch, generation_of};
 use crate::metadata::replay::Replay;
-use crate::metadata::{MetadataImage, PartitionImage};
+use crate::metadata::{MetadataImage, PartitionImage, snapshot};
 use crate::settings::{BrokerSettings, ClusterSettings};
 use protocol::batch::{BatchView, Limits};
 use protocol::messages::AbortTransactionRecord;
 use protocol::metadata_record::MetadataRecord;
-use raft::OffsetAndEpoch;
+use raft::limits::SNAPSHOT_OFFSET_MAX;
+use raft::{DiskOp, OffsetAndEpoch, Quorum, QuorumState};
+use std::error::Error;
 use std::sync::Arc;
 
 /// Leader elections of one partition that the survivor may have missed. A region's generation has room for a hundred such gaps.
 pub(super) const LEADER_EPOCH_GAP: i32 = 10_000;
 /// Producer ids that it may have missed: a hundred a second for a year, in whole blocks.
 const PRODUCER_ID_GAP: i64 = 4_000_000 * super::limits::PRODUCER_IDS_PER_BLOCK;
+/// Puts a replaced log's end beyond every other node's, so that each takes its snapshot, whatever it has committed.
+const OFFSET_GAP: i64 = 1_000_000;
 /// Keeps a batch far below the quorum's limit.
 const BATCH_RECORDS: usize = 1_000;
 
@@ -39,6 +45,70 @@ pub fn is_last(batch: &BatchView<'_>) -> bool {
 
 /// The batches for a log that `replay` has read up to `end`, after the nodes `lost` have lost their disks.
 pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
+    encode(replay, lost, None, end)
+}
+
+/// As [`batches`], for a recovery that looks for newer metadata and that the operator has to finish.
+pub fn unfinished_batches(replay: &Replay, recovery: &Recovery, end: OffsetAndEpoch) -> Vec<u8> {
+    let recovery = Recovery { last_epoch: end.epoch, ..recovery.clone() };
+    encode(replay, &Vec::from_iter(recovery.lost.iter().copied()), Some(recovery.record()), end)
+}
+
+/// Whether `image` is the end of a recovered log, whose only voter `me` has not led yet.
+pub(crate) fn is_before_election(image: &MetadataImage, me: i32) -> bool {
+    image.recovery().is_some_and(|it| it.last_epoch == image.quorum().epoch)
+        && matches!(image.quorum().voters()[..], [(id, _)] if id == me)
+}
+
+/// Repeats `recovery` on the `snapshot` of a log that ends at `newer`, and replaces the survivor's log by the result, in one step.
+/// Returns the new metadata, or `None` if the log cannot be replaced right now.
+pub(crate) fn adopt(
+    snapshot: &[u8],
+    newer: OffsetAndEpoch,
+    (own, recovery): (&MetadataImage, &Recovery),
+    quorum: &mut Quorum,
+    now: Now,
+) -> Result<Option<(MetadataImage, Recovery)>, Box<dyn Error>> {
+    let offset = newer.offset.max(quorum.log_end().offset).min(SNAPSHOT_OFFSET_MAX) + OFFSET_GAP;
+    let mut replay = Replay::new(empty_image());
+    replay.restore(offset, snapshot)?;
+    replay.check_known()?;
+
+    let state = QuorumState { epoch: quorum.leader().epoch, ..QuorumState::default() };
+    let start = OffsetAndEpoch { epoch: newer.epoch, offset };
+    let ([_, append, _], end) = raft::force_voters(&state, start, quorum.voters(), now.wall_ms);
+    let DiskOp::Append(mut batches) = append else { unreachable!("the voters are appended") };
+    let recovery = Recovery { included: newer, last_epoch: end.epoch, ..recovery.clone() };
+    batches.extend(unfinished_batches(&replay, &recovery, end));
+    replay.batches(&batches)?;
+    let end = OffsetAndEpoch { offset: replay.next_offset(), ..end };
+    replay.batches(&catch_up(replay.image(), own, end))?;
+
+    let image = replay.finish()?;
+    let id = OffsetAndEpoch { epoch: end.epoch, offset: image.version() };
+    let now = raft::Now { mono_ms: now.mono_ms, wall_ms: now.wall_ms };
+    Ok(quorum.replace_log(now, id, snapshot::encode(&image))?.then_some((image, recovery)))
+}
+
+/// The batches that raise leader epochs and producer ids to the survivor's `own`. It may have given those out after an earlier recovery.
+fn catch_up(image: &MetadataImage, own: &MetadataImage, end: OffsetAndEpoch) -> Vec<u8> {
+    let raised = image.partitions().filter_map(|new| {
+        let leader_epoch = own.topic_by_id(new.topic_id)?.partition(new.partition_id)?.leader_epoch;
+        (leader_epoch > new.leader_epoch).then(|| Record::Partition(PartitionImage { leader_epoch, ..new.clone() }))
+    });
+    let mut records: Vec<Record> = raised.collect();
+    if own.next_producer_id() > image.next_producer_id() {
+        records.push(record::producer_ids(own.next_producer_id()));
+    }
+
+    let mut out = Batches::new(end.offset, end.epoch, NO_TIMESTAMP);
+    for records in records.chunks(BATCH_RECORDS) {
+        out.data(records.iter().cloned(), image.metadata_version());
+    }
+    out.bytes
+}
+
+fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: OffsetAndEpoch) -> Vec<u8> {
     let image = replay.image();
     // The next controller would abort these records together with an open transaction.
     let mut records = Vec::from_iter(replay.is_in_transaction().then(|| AbortTransactionRecord::default().into()));
@@ -63,6 +133,7 @@ pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
         }
         records.push(Record::Partition(new));
     }
+    records.extend(unfinished);
     records.push(record::producer_ids(image.next_producer_id().saturating_add(PRODUCER_ID_GAP)));
 
     let mut out = Batches::new(end.offset, end.epoch, NO_TIMESTAMP);

@@ -4,8 +4,10 @@
 mod balancing;
 mod clock;
 mod heartbeats;
+mod offer;
 mod probes;
 mod quorum;
+mod recovery;
 
 use crate::cluster::clock::ClockWatch;
 use crate::cluster::health::Watchdog;
@@ -39,6 +41,8 @@ pub(crate) enum MemberCall {
     ControllerRegistration,
     Heartbeat,
     Probe(Peer),
+    /// A piece of this node's metadata, for a recovery.
+    Offer,
 }
 
 /// What the shard has to do.
@@ -90,6 +94,8 @@ pub(crate) struct Membership {
     /// When the operator is told that there is no controller.
     warn_ms: u64,
     is_leaving_quorum: bool,
+    recovering: recovery::Recovering,
+    offer: offer::Offer,
 }
 
 impl Membership {
@@ -123,6 +129,8 @@ impl Membership {
             register_ms: Some(0),
             warn_ms: now.mono_ms + CONTROLLER_WAIT_MS,
             is_leaving_quorum: false,
+            recovering: recovery::Recovering::default(),
+            offer: offer::Offer::default(),
         })
     }
 
@@ -176,6 +184,7 @@ impl Membership {
             // The metadata shows whether it has worked.
             MemberCall::ControllerRegistration => {}
             MemberCall::Heartbeat => self.member.heard(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms),
+            MemberCall::Offer => self.offer_answered(now, outcome),
             MemberCall::Probe(peer) => {
                 let response = outcome.read(ApiVersionsResponse::decode).ok().map(|response| response.ringlog == 1);
                 self.neighbours.probed(peer, response, probes::timeout_ms(cluster), now.mono_ms);

@@ -70,6 +70,11 @@ impl Membership {
                 CallError::Broken => raft::Failure::Unreachable,
                 CallError::Version => raft::Failure::UnsupportedVersion,
             });
+        if let Ok(fetched @ raft::Response::Fetch(_)) = &response
+            && fetched.error() != ErrorCode::None
+        {
+            self.fetch_failed(now, fetched.error());
+        }
         self.replica.quorum.handle_response(now.into(), id, response);
     }
 
@@ -166,6 +171,7 @@ impl Membership {
         {
             self.rebalance_ms = timer.after(ms);
         }
+        self.record_refusals(&mut plan);
         if may_name_disks(&self.replica.quorum, plan.image()) {
             // It is refused until all voters have said their directories.
             let _ = self.replica.quorum.upgrade_kraft_version(now.into());
@@ -206,6 +212,9 @@ impl Membership {
                         encode: Box::new(|w, version| request.encode(w, version)),
                     };
                     let to = self.replica.route(&to, &cluster.controller_listener_name);
+                    if key == ApiKey::Fetch {
+                        self.offer.fetched_from = Some(to.clone());
+                    }
                     let deadline_ms =
                         cx.now.mono_ms + cluster.quorum_timeouts.request_ms + self.replica.quorum.slack_ms();
                     cx.links.call(to, lane, call, MemberCall::Quorum(id, key), deadline_ms);

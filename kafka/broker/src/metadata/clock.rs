@@ -56,6 +56,6 @@ impl MetadataImage {
 
     /// Whether records, offsets, producers and transactional ids expire, and logs are compacted.
     pub(crate) fn permits_expiry(&self) -> bool {
-        self.trusts_clock()
+        self.trusts_clock() && !self.is_recovering()
     }
 }

@@ -73,11 +73,16 @@ pub(crate) struct Retention {
     /// A read-only region applies none, since its settings may be stale. It follows the primary's log start offsets instead.
     is_read_only: bool,
     by_time: bool,
+    by_size: bool,
 }
 
 impl Retention {
     pub(crate) fn of(image: &MetadataImage) -> Retention {
-        Retention { is_read_only: image.region_role().is_read_only(), by_time: image.permits_expiry() }
+        Retention {
+            is_read_only: image.region_role().is_read_only(),
+            by_time: image.permits_expiry(),
+            by_size: !image.is_recovering(),
+        }
     }
 }
 
@@ -86,7 +91,7 @@ pub(crate) fn log_settings(image: &MetadataImage, topic: &TopicImage) -> LogSett
     let applies = topic.internal || !retention.is_read_only;
     LogSettings {
         retention_ms: if applies && retention.by_time { settings.retention_ms } else { -1 },
-        retention_bytes: if applies { settings.retention_bytes } else { -1 },
+        retention_bytes: if applies && retention.by_size { settings.retention_bytes } else { -1 },
         ..settings
     }
 }

@@ -178,6 +178,21 @@ impl Inspected {
             && batches().last().is_some_and(|last| !recovery::is_last(&last))
     }
 
+    /// Where the log ended before the runs of `ringlog cluster recover` that no election has followed, and the epoch of the first run.
+    pub fn before_recovery(&self) -> (OffsetAndEpoch, Option<i32>) {
+        let (mut end, mut epoch, mut first_forced) = (self.snapshot_id(), self.snapshot_id().epoch, None);
+        let batches = iter_batches(if self.meets_snapshot() { &self.found.log[..] } else { &[] }).flatten();
+        for batch in batches.filter(|it| it.next_offset() > self.snapshot_id().offset) {
+            if std::mem::replace(&mut epoch, batch.leader_epoch()) < epoch {
+                first_forced = raft::is_forced(&batch).then(|| first_forced.unwrap_or(epoch));
+            }
+            if first_forced.is_none() {
+                end = OffsetAndEpoch { epoch, offset: batch.next_offset() };
+            }
+        }
+        (end, first_forced)
+    }
+
     /// Whether the quorum had no other voter at the last flush.
     pub fn is_only_voter(&self) -> bool {
         self.private_from.is_some()

@@ -7,6 +7,7 @@ mod election;
 mod epoch;
 mod follow;
 mod guard;
+mod held;
 mod lead;
 mod own_entry;
 mod progress;
@@ -54,6 +55,8 @@ pub struct Quorum {
     log: Log,
     /// See [`Recovery::lost_until`]. Between events it is beyond the end of `log`.
     lost_end: Option<OffsetAndEpoch>,
+    /// See [`Recovery::held`].
+    is_held: bool,
     /// The highest that any leader has told. It never falls, and the log is never cut below it.
     high_watermark: i64,
     /// The log is durable below this.
@@ -99,7 +102,7 @@ impl Quorum {
     /// Starts from what was on disk. The host has applied the snapshot of `recovery`, and nothing of the log.
     pub fn new(now: Now, config: Config, recovery: Recovery) -> Result<Self, StartError> {
         config.check()?;
-        let Recovery { state, mut log, meets_snapshot, lost_end } = recovery;
+        let Recovery { state, mut log, meets_snapshot, lost_end, is_held } = recovery;
         log.static_voters = config.static_voters.clone();
         if log.voters().iter().len() == 0 && config.bootstrap_servers.is_empty() {
             return Err(StartError::Config { expected: "voters or bootstrap servers" });
@@ -116,6 +119,7 @@ impl Quorum {
             state,
             leader_endpoints: Endpoints::default(),
             lost_end: lost_end.filter(|end| *end > log.end()),
+            is_held,
             log,
             high_watermark: start_offset,
             // What a killed process wrote can be read, and may not be on the device yet.

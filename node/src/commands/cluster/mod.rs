@@ -46,7 +46,8 @@ pub enum ClusterCommand {
     /// Restore the controller quorum after most controllers have lost their disks.
     ///
     /// Run it on one surviving controller while all nodes are stopped. It reports which partitions survive, asks for confirmation,
-    /// and makes this node the only voter. It is safe to interrupt and to repeat.
+    /// and makes this node the only voter. It is safe to interrupt and to repeat. At its start, the node takes the newest metadata
+    /// of all surviving nodes. Retention is suspended until you run the command with --finish.
     Recover(RecoverArgs),
     /// Even out replicas and leaders, repair rack placement, and relieve full disks.
     Rebalance(JobArgs),

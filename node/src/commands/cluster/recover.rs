@@ -1,5 +1,5 @@
 //! `ringlog cluster recover`: makes a stopped controller the only voter, after a majority of the controllers has lost its disks.
-//! With `--merge` it rebuilds the controller's damaged metadata log instead.
+//! With `--merge` it rebuilds the controller's damaged metadata log instead. `--finish` is `cli`'s.
 
 use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
@@ -10,10 +10,12 @@ use crate::config::Config;
 use crate::log_dirs::Places;
 use crate::{identity, stopped};
 use broker::controller::recovery;
-use broker::metadata::{MetadataImage, PartitionImage};
+use broker::metadata::PartitionImage;
 use clap::Args;
+use cli::cluster::recovery::Consent;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
+use cli::options::ClusterArgs;
 use cli::progress::counted;
 use protocol::btree::CollectBTree;
 use raft::{Address, Endpoints, KRAFT_VERSIONS, OffsetAndEpoch, ReplicaKey, Voter};
@@ -24,7 +26,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, Args)]
 pub struct RecoverArgs {
     /// The server.properties of the surviving controller. For a node without one, give its --controller and --data-dir.
-    #[arg(value_name = "server.properties", required_unless_present = "controller")]
+    #[arg(value_name = "server.properties", required_unless_present_any = ["controller", "finish"])]
     file: Option<PathBuf>,
     /// The node's controller listener, as at its start.
     #[arg(long, value_name = "HOST:PORT")]
@@ -41,17 +43,22 @@ pub struct RecoverArgs {
     /// Override one property, as at the node's start; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// The nodes whose disks are lost; partitions wait for the others [default: all other voters].
+    /// The nodes whose disks are lost; the recovery waits for the others [default: all other voters].
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     lost: Vec<i32>,
     /// Instead, rebuild this node's damaged metadata log, and keep the voters. Each DIR holds copies of another node's meta.properties
     /// and __cluster_metadata-0* directories, which may be damaged too.
     #[arg(long, value_name = "DIR,…", value_delimiter = ',', conflicts_with = "lost")]
     merge: Vec<PathBuf>,
+    /// Once the cluster runs again, confirm its topics and settings, and resume retention.
+    #[arg(long, conflicts_with_all = ["file", "controller", "data_dir", "node_id", "join", "overrides", "lost", "merge"])]
+    finish: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
     /// Print the report and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation.
+    /// Do not ask for confirmation. With --finish, also give up the newer metadata of nodes that came too late.
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
 }
@@ -59,7 +66,8 @@ pub struct RecoverArgs {
 /// What the loss means for one partition, by the survivor's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    Complete,
+    /// It may have fallen behind since, or the partition may have moved.
+    InSync,
     /// Only replicas that were out of sync are left.
     Incomplete,
     Lost,
@@ -67,6 +75,18 @@ enum Fate {
 
 impl RecoverArgs {
     pub(super) fn run(&self, io: &mut Io<'_>) -> Outcome {
+        if self.finish {
+            let consent = match (self.dry_run, self.yes) {
+                (true, _) => Consent::DryRun,
+                (_, true) => Consent::Always,
+                _ => Consent::IfComplete,
+            };
+            return cli::cluster::recovery::finish(&self.cluster, consent, io);
+        } else if self.cluster.bootstrap_server.is_some() || self.cluster.command_config.is_some() {
+            return Err(Failure::usage("--bootstrap-server and --command-config need --finish")
+                .hint("the recovery itself works on the files of a stopped node"));
+        }
+
         let args = StartArgs {
             properties: self.file.clone(),
             controller: self.controller.clone(),
@@ -109,7 +129,7 @@ impl RecoverArgs {
                 .within(&home)
                 .hint("run this on a controller whose metadata log is intact, or rebuild this one with --merge; nothing was changed")
         })?;
-        if survivor.is_recovered(key) {
+        if survivor.is_recovered(key) && !survivor.needs_another_run(&self.lost) {
             // The run that made it so may have been interrupted before its flush.
             if !self.dry_run {
                 force(survivor, voter, Vec::new(), &home)?;
@@ -118,14 +138,16 @@ impl RecoverArgs {
         }
 
         let mut voters: Vec<i32> = survivor.image().quorum().voters().into_iter().map(|(id, _)| id).collect();
-        if voters.is_empty() || survivor.is_only_voter(key) {
+        if let Some(unfinished) = survivor.unfinished().filter(|_| survivor.is_only_voter(key)) {
+            voters = unfinished.voters.into_iter().collect();
+        } else if voters.is_empty() || survivor.is_only_voter(key) {
             voters = cluster.voters.keys().copied().collect();
         }
         if voters.is_empty() && self.lost.is_empty() {
             return Err(Failure::usage("an interrupted run has replaced the old voters")
                 .hint("name the lost nodes with --lost"));
         }
-        let lost = self.lost_nodes(survivor.image(), id, &voters)?;
+        let lost = self.lost_nodes(&survivor, id, &voters)?;
         report(&survivor, id, &voters, &lost, io)?;
         if self.dry_run {
             return Ok(writeln!(io.out, "Nothing was changed.")?);
@@ -184,23 +206,25 @@ impl RecoverArgs {
         Ok(writeln!(io.out, "The metadata log of node {id} is rebuilt. Start the node.")?)
     }
 
-    /// A mistyped id would make lost partitions look complete, so it is refused.
-    fn lost_nodes(&self, image: &MetadataImage, id: i32, voters: &[i32]) -> Result<Vec<i32>, Failure> {
+    /// A mistyped id would hide lost partitions, so it is refused.
+    fn lost_nodes(&self, survivor: &Survivor, id: i32, voters: &[i32]) -> Result<Vec<i32>, Failure> {
+        let (image, known) = (survivor.image(), survivor.recovery(id, &[]).unwrap_or_default().voters);
         if self.lost.contains(&id) {
             return Err(Failure::usage(format!("--lost names node {id}, which is the survivor")));
         }
         let has_replicas =
             |node| image.topics().flat_map(|topic| &topic.partitions).any(|it| it.replicas.contains(node));
-        let is_known = |node| voters.contains(node) || image.broker(*node).is_some() || has_replicas(node);
+        let is_known =
+            |node| voters.contains(node) || known.contains(node) || image.broker(*node).is_some() || has_replicas(node);
         if let Some(unknown) = self.lost.iter().find(|node| !is_known(*node)) {
             return Err(Failure::usage(format!(
                 "--lost names node {unknown}, which is neither a voter nor a broker of this cluster"
             )));
         }
-        Ok(if self.lost.is_empty() {
-            voters.iter().copied().filter(|voter| *voter != id).collect()
-        } else {
-            self.lost.clone()
+        Ok(match survivor.unfinished() {
+            _ if !self.lost.is_empty() => self.lost.clone(),
+            Some(unfinished) => unfinished.lost.difference(&unfinished.refused).copied().collect(),
+            None => voters.iter().copied().filter(|voter| *voter != id).collect(),
         })
     }
 }
@@ -225,17 +249,25 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
         io.out,
         "The metadata log of node {id} ends at offset {offset} in epoch {epoch}, with the voters {voters:?}."
     )?;
-    if voters.iter().any(|voter| *voter != id && !lost.contains(voter)) {
+    let recovery = survivor.recovery(id, lost);
+    let awaited = Vec::from_iter(recovery.iter().flat_map(|it| it.awaited(image, id)));
+    if !awaited.is_empty() {
         writeln!(
             io.out,
-            "Of the surviving voters, recover only the one with the highest epoch, then the highest offset."
+            "At its start it waits for nodes {awaited:?}, and continues from the newest metadata that any node has."
         )?;
     }
-    writeln!(io.out, "Later changes to topics, settings and ACLs, if the other voters had any, are lost.")?;
-    writeln!(
-        io.out,
-        "So are later reassignments. Such a partition can restart empty, with its records in a -stray directory."
-    )?;
+    if recovery.is_some() {
+        writeln!(io.out, "Later changes to topics, settings and ACLs, if only the lost nodes had them, are lost.")?;
+        writeln!(
+            io.out,
+            "So are later reassignments. Such a partition can restart empty, with its records in a -stray directory."
+        )?;
+        writeln!(
+            io.out,
+            "Retention is suspended until you confirm the result with `ringlog cluster recover --finish`."
+        )?;
+    }
     writeln!(io.out, "This report comes from the metadata. Run `ringlog verify` to check the surviving logs.")?;
     if image.broker(id).is_some() {
         writeln!(
@@ -245,7 +277,7 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
     }
     writeln!(io.out, "Without the disks of nodes {lost:?}:")?;
     for (wanted, text) in [
-        (Fate::Complete, "with every committed record"),
+        (Fate::InSync, "with a replica that was in sync then; whether it still is, is unknown"),
         (Fate::Incomplete, "that may lack their newest records"),
         (Fate::Lost, "without any replica left, which restart empty"),
     ] {
@@ -254,7 +286,7 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
         let names: Vec<String> =
             partitions.map(|(name, partition)| format!("{name}-{}", partition.partition_id)).collect();
         write!(io.out, "  {} {text}", counted(names.len() as u64, "partition"))?;
-        if wanted != Fate::Complete && !names.is_empty() {
+        if wanted != Fate::InSync && !names.is_empty() {
             write!(io.out, ": {}", names.join(", "))?;
         }
         writeln!(io.out)?;
@@ -275,7 +307,7 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
 fn fate(partition: &PartitionImage, lost: &[i32]) -> Fate {
     let survives = |id: &i32| !lost.contains(id);
     if partition.isr.iter().chain(partition.eligible_leader_replicas.iter().flatten()).any(survives) {
-        Fate::Complete
+        Fate::InSync
     } else if partition.replicas.iter().any(survives) {
         Fate::Incomplete
     } else {

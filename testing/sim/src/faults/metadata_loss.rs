@@ -7,6 +7,7 @@ use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::cluster::process::DATA;
 use crate::faults::disasters::{blackout, placed_batches};
+use crate::scene::Scene;
 use engine::io::sim::{End, SimWorld};
 use engine::shard::Io;
 use node::cluster::lost_quorum::Survivor;
@@ -149,10 +150,39 @@ pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
         return Ok(());
     }
     let survivor = me.pick(&candidates);
-    blackout(me).await?;
 
+    // The survivor may have been down, if the brokers without a vote have everything.
+    let has_broker = |ids: &[i32]| ids.iter().any(|id| !voters.contains(id));
+    if image.partitions().all(|it| has_broker(&it.replicas)) && me.scene.plan.rng("stale survivor").below(4) > 0 {
+        leave_behind(me, survivor).await?;
+        me.sleep_about(3_000).await;
+        me.scene.count_fault("StaleSurvivor".to_owned());
+        let are_in_sync = |scene: &Scene| scene.image().partitions().all(|it| has_broker(&it.isr));
+        me.wait_for(PATIENCE_MS, "the brokers without a vote are not in sync", are_in_sync).await?;
+        await_metadata(me, survivor).await?;
+    }
+    recover_on(me, survivor).await
+}
+
+/// Cuts a node's power, and waits until the others have changed the metadata without it.
+pub(crate) async fn leave_behind(me: &Actor, id: i32) -> Checked {
+    me.crash(id);
+    me.wait_for(PATIENCE_MS, &format!("node {id} is not fenced"), |scene| !scene.image().is_alive(id)).await
+}
+
+/// Returns at a moment when all nodes but `absent` have the newest metadata.
+pub(crate) async fn await_metadata(me: &Actor, absent: i32) -> Checked {
+    me.wait_for(PATIENCE_MS, "the metadata does not reach all nodes", |scene| {
+        scene.ids().into_iter().all(|id| id == absent || scene.node(id).version() == scene.image().version())
+    })
+    .await
+}
+
+/// All machines lose power, and all other voters their disks. The operator recovers the quorum, and finishes the recovery.
+pub(crate) async fn recover_on(me: &mut Actor, survivor: i32) -> Checked {
+    blackout(me).await?;
     tracing::info!("of the voters, only node {survivor} keeps its disk");
-    for id in voters.filter(|id| *id != survivor) {
+    for id in (1..=me.scene.plan.voters as i32).filter(|id| *id != survivor) {
         let mut node = me.scene.node(id);
         node.wipe();
         // A real node learns this when it joins.
@@ -175,7 +205,30 @@ pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
     machine.crash();
 
     me.start_within(me.scene.ids(), 3_000);
-    await_registrations(me).await
+    // Meanwhile the survivor may be replacing its log.
+    if me.scene.plan.nodes > me.scene.plan.voters {
+        interrupt(me, &machine, 10).await;
+    }
+    await_registrations(me).await?;
+    finish(me).await
+}
+
+/// The request of `ringlog cluster recover --finish`.
+async fn finish(me: &mut Actor) -> Checked {
+    const BROKER: i8 = 4;
+    const DELETE: i8 = 1;
+    let mut request = requests::set_configs(BROKER, "", &[(broker::metadata::recovery::KEY, "")]);
+    request.resources[0].configs[0].config_operation = DELETE;
+
+    ensure!(me.scene.image().is_recovering(), "retention is not suspended");
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while me.scene.image().is_recovering() {
+        ensure!(me.now() < deadline, "stuck: the recovery cannot be finished");
+        let to = me.any_node();
+        me.ask(to, 1, &request).await?;
+        me.sleep(200).await;
+    }
+    Ok(())
 }
 
 /// Runs the core of `ringlog cluster recover` on a stopped node; false if its process was ended meanwhile.

@@ -142,7 +142,7 @@ pub enum Feature {
     DamagedVoters,
     /// Files of the metadata log are deleted under all running nodes, which later lose power.
     UnlinkedMetadata,
-    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on a survivor.
+    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on a survivor, which may have been down.
     LostQuorum,
     /// Every flush on every node is slow. No node may be fenced, and a killed controller must be replaced.
     SlowFlushes,

@@ -6,6 +6,7 @@ pub(crate) mod directories;
 pub(crate) mod groups;
 #[cfg(test)]
 mod idle;
+pub(crate) mod recovery;
 #[cfg(test)]
 mod repair;
 #[cfg(test)]

@@ -23,21 +23,27 @@ pub(super) fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
 
 #[cfg(test)]
 pub(super) fn play_with(change: fn(&mut LogLimits), script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
-    run_with(&[], change, script).unwrap();
+    run_with(3, &[], change, script).unwrap();
 }
 
 /// `features` only select the nodes' settings: the script is the whole workload.
 pub(super) fn run(features: &[Feature], script: impl AsyncFnOnce(Actor) -> Checked + 'static) -> Checked {
-    run_with(features, |_| {}, script)
+    run_with(3, features, |_| {}, script)
+}
+
+/// The nodes after the third are only brokers.
+pub(super) fn run_on(nodes: usize, script: impl AsyncFnOnce(Actor) -> Checked + 'static) -> Checked {
+    run_with(nodes, &[], |_| {}, script)
 }
 
 fn run_with(
+    nodes: usize,
     features: &[Feature],
     change: fn(&mut LogLimits),
     script: impl AsyncFnOnce(Actor) -> Checked + 'static,
 ) -> Checked {
     let features = features.iter().copied().collect();
-    let scene = Rc::new(Scene::new(&Plan { features, nodes: 3, voters: 3, links: Links::Tcp, ..Plan::draw(1) }));
+    let scene = Rc::new(Scene::new(&Plan { features, nodes, voters: 3, links: Links::Tcp, ..Plan::draw(1) }));
     for node in scene.nodes.borrow_mut().iter_mut() {
         let limits = &mut node.setup.log_limits;
         (limits.segment_bytes_max, limits.scrub_interval_ms) = (8 << 10, 0);

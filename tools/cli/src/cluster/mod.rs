@@ -10,6 +10,7 @@ pub mod maintenance;
 pub mod metadata_quorum;
 pub mod nodes;
 pub mod reassign;
+pub mod recovery;
 pub mod safe_to_stop;
 pub mod status;
 pub mod survey;

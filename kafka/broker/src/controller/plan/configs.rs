@@ -173,6 +173,7 @@ impl Plan {
 fn is_cluster_state(key: &str) -> bool {
     STATE_KEYS.contains(&key)
         || key == MANUAL_MOVES
+        || key == crate::metadata::recovery::KEY
         || ["ringlog.upgrade.", "zookeeper.mode."].iter().any(|prefix| key.starts_with(prefix))
 }
 

@@ -39,7 +39,7 @@ impl<S: Store> Broker<S> {
     pub(in crate::serve) fn start_quorum(&mut self) {
         let (found, restored) = (std::mem::take(&mut self.cluster.found), self.cluster.restored.take().map(|it| *it));
         match Membership::new(self.now, &self.settings, self.shards, found, restored, self.cluster.lost) {
-            Ok(membership) => self.cluster.membership = Some(Box::new(membership)),
+            Ok(membership) => self.cluster.membership.insert(Box::new(membership)).resume_recovery(self.now),
             Err(reason) => self.give_up(reason),
         }
         self.drain_quorum();
@@ -53,7 +53,13 @@ impl<S: Store> Broker<S> {
                 self.forward_request(request);
             }
         } else if let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster()) {
-            membership.handle_request(context!(self), request, &body, cluster);
+            if let Some(code) = membership.intercept(self.now, request, &body) {
+                let reply = raft::Reply::from(body.refusal(code));
+                self.respond(request.origin, &request.header, |writer, version| reply.encode(writer, version));
+                self.cluster.wake_ms = 0;
+            } else {
+                membership.handle_request(context!(self), request, &body, cluster);
+            }
             self.drain_quorum();
         }
         Ok(())
@@ -111,6 +117,8 @@ impl<S: Store> Broker<S> {
     /// Acts on time, for the quorum and the controller.
     pub(super) fn drive_quorum(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let Some(membership) = &mut self.cluster.membership else { return };
+        membership.drive_recovery(self.now, timer);
+        membership.send_offer(context!(self), cluster);
         self.effects.extend(membership.drive_quorum(self.now, cluster).map(Effect::Cluster));
         if let Some(controller) = self.controller_host.controller()
             && membership.review_brokers(self.now, controller, cluster, timer)

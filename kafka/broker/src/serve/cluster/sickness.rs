@@ -27,6 +27,8 @@ impl Ailments {
         match cause {
             Sickness::ReplicaDamaged => !self.damaged_shards.is_empty(),
             Sickness::NotVoter => self.has_lost_vote,
+            Sickness::RecoveryUnfinished => image.is_recovering(),
+            Sickness::NewerMetadata => image.recovery().is_some_and(|it| !it.refused.is_empty()),
             _ => image.health().suffers(cause),
         }
     }

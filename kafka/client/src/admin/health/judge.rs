@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 /// A voter that has not fetched for so long counts as gone. One that runs fetches at least twice a second.
 const FETCH_AGE_MS_MAX: i64 = 5000;
 
+/// Every node reports these, and none is at fault.
+const OF_CLUSTER: [Sickness; 2] = [Sickness::NewerMetadata, Sickness::RecoveryUnfinished];
+
 /// What the cluster says of itself.
 #[derive(Debug, Default)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
@@ -125,6 +128,7 @@ impl Picture {
             |it: &Node| it.is_broker && it.silence.is_none() && !it.sickness.contains(&Sickness::NoController);
         let is_its_own = |cause: &Sickness| match cause {
             Sickness::DiskSlow => false,
+            cause if OF_CLUSTER.contains(cause) => false,
             // If no broker reaches a controller, the fault is the quorum's.
             Sickness::NoController => self.quorum.is_some() || self.nodes.values().any(has_controller),
             // The node's metadata may be behind the leader's.
@@ -132,6 +136,11 @@ impl Picture {
             _ => true,
         };
         node.sickness.iter().copied().filter(is_its_own).collect()
+    }
+
+    /// Whether any node reports this cause.
+    pub fn reports(&self, cause: Sickness) -> bool {
+        self.nodes.values().any(|node| node.sickness.contains(&cause))
     }
 
     /// A word for a node that is not well, and the reason.
@@ -179,6 +188,7 @@ impl Picture {
             .into_iter()
             .chain(nodes)
             .chain(self.shared_addresses())
+            .chain(OF_CLUSTER.into_iter().filter(|it| self.reports(*it)).map(|it| it.description().to_owned()))
             .collect()
     }
 

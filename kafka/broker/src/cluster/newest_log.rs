@@ -1,0 +1,237 @@
+//! The search for the newest metadata log, between `ringlog cluster recover` and the survivor's first election.
+//!
+//! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end has all that the
+//! other has committed. Brokers cannot be fetched from, so the node with the newest log is asked to send its metadata, as a snapshot.
+//!
+//! Each [`Piece`] of that is a [tagged field](crate::controller::tagged) of a FetchSnapshot request without topics:
+//!
+//! ```text
+//! node id i32 | epoch i32 | end offset i64 | position i64 | size i64 | bytes        big-endian
+//! ```
+
+use crate::controller::tagged;
+use crate::io::Timer;
+use crate::metadata::recovery::Recovery;
+use protocol::messages::FetchSnapshotRequest;
+use protocol::{DecodeError, EncodeError, Reader, Writer};
+use raft::OffsetAndEpoch;
+use raft::limits::SNAPSHOT_BYTES_MAX;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The search lasts at least so many milliseconds, for running nodes that the survivor does not know.
+const SEARCH_MS_MIN: u64 = 3_000;
+/// After so many milliseconds of silence, a node or its transfer counts as interrupted.
+const SILENCE_MS: u64 = 5_000;
+/// A node that has been asked for so many milliseconds, and has sent nothing, runs Kafka or a release before 0.4.
+const UNABLE_MS: u64 = 15_000;
+/// The fields of a FetchSnapshot request without topics, before its count of tagged fields.
+const FIXED_BYTES: usize = 9;
+
+/// Calling order: [`Search::handle_fetch`] and [`Search::handle_piece`] until [`Search::is_over`]. Each complete snapshot is followed by
+/// [`Search::adopt`] or [`Search::pass_over`].
+#[derive(Debug)]
+pub(crate) struct Search {
+    pub(crate) recovery: Recovery,
+    awaited: BTreeSet<i32>,
+    heard: BTreeMap<i32, Heard>,
+    /// Their metadata cannot be had.
+    passed_over: BTreeSet<i32>,
+    incoming: Option<Incoming>,
+    earliest_end_ms: u64,
+}
+
+#[derive(Debug)]
+struct Heard {
+    end: OffsetAndEpoch,
+    last_ms: u64,
+    /// Since when it has been asked in vain.
+    asked_ms: u64,
+}
+
+#[derive(Debug)]
+struct Incoming {
+    node: i32,
+    end: OffsetAndEpoch,
+    bytes: Vec<u8>,
+    last_ms: u64,
+}
+
+/// A part of the snapshot of a node whose log ends at `end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Piece<'a> {
+    pub(crate) node: i32,
+    pub(crate) end: OffsetAndEpoch,
+    pub(crate) position: u64,
+    pub(crate) size_bytes: u64,
+    pub(crate) bytes: &'a [u8],
+}
+
+/// What came of a piece.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Received {
+    Unwanted,
+    Partial,
+    Complete(Vec<u8>),
+}
+
+impl Search {
+    pub(crate) fn new(recovery: Recovery, awaited: BTreeSet<i32>, now_ms: u64) -> Search {
+        let (heard, passed_over) = (BTreeMap::new(), BTreeSet::new());
+        Search { recovery, awaited, heard, passed_over, incoming: None, earliest_end_ms: now_ms + SEARCH_MS_MIN }
+    }
+
+    /// Returns whether the node is to send its metadata.
+    pub(crate) fn handle_fetch(&mut self, node: i32, end: OffsetAndEpoch, now_ms: u64) -> bool {
+        self.incoming.take_if(|it| now_ms > it.last_ms + SILENCE_MS);
+        let asked_ms = self.heard.get(&node).filter(|it| now_ms <= it.last_ms + SILENCE_MS).map(|it| it.asked_ms);
+        self.heard.insert(node, Heard { end, last_ms: now_ms, asked_ms: now_ms });
+        if self.incoming.is_some() || !self.is_wanted(node, end) {
+            return false;
+        }
+
+        let asked_ms = asked_ms.unwrap_or(now_ms);
+        if now_ms > asked_ms + UNABLE_MS {
+            tracing::warn!("node {node} has newer metadata and does not send it, which needs release 0.4 or later");
+            self.pass_over(node);
+            return false;
+        }
+        self.heard.insert(node, Heard { end, last_ms: now_ms, asked_ms });
+        true
+    }
+
+    pub(crate) fn handle_piece(&mut self, piece: Piece<'_>, now_ms: u64) -> Received {
+        let Piece { node, end, position, size_bytes, bytes } = piece;
+        if !self.is_wanted(node, end) || size_bytes > SNAPSHOT_BYTES_MAX {
+            return Received::Unwanted;
+        }
+        if position == 0 && self.incoming.as_ref().is_none_or(|it| it.node == node || it.end < end) {
+            self.incoming = Some(Incoming { node, end, bytes: Vec::new(), last_ms: now_ms });
+        }
+        let continues = |it: &mut Incoming| (it.node, it.end, it.bytes.len() as u64) == (node, end, position);
+        let Some(mut incoming) = self.incoming.take_if(continues) else { return Received::Unwanted };
+
+        incoming.bytes.extend(bytes);
+        self.heard.values_mut().for_each(|it| it.asked_ms = now_ms);
+        if incoming.bytes.len() as u64 >= size_bytes {
+            return Received::Complete(incoming.bytes);
+        }
+        self.incoming = Some(Incoming { last_ms: now_ms, ..incoming });
+        Received::Partial
+    }
+
+    /// The survivor's log has been replaced. Its new metadata may name more nodes.
+    pub(crate) fn adopt(&mut self, recovery: Recovery, awaited: BTreeSet<i32>) {
+        (self.recovery, self.awaited) = (recovery, awaited);
+    }
+
+    pub(crate) fn pass_over(&mut self, node: i32) {
+        self.passed_over.insert(node);
+    }
+
+    /// The nodes that have not shown their logs, or have yet to send a newer one.
+    pub(crate) fn missing(&self) -> Vec<i32> {
+        let unheard = self.awaited.iter().filter(|id| !self.heard.contains_key(*id));
+        unheard.chain(self.newer().map(|(id, _)| id)).copied().collect()
+    }
+
+    pub(crate) fn is_over(&self, timer: &mut Timer) -> bool {
+        timer.is_due(self.earliest_end_ms) && self.missing().is_empty()
+    }
+
+    fn newer(&self) -> impl Iterator<Item = (&i32, &Heard)> {
+        self.heard.iter().filter(|(id, it)| self.recovery.lacks(it.end) && !self.passed_over.contains(*id))
+    }
+
+    fn is_wanted(&self, node: i32, end: OffsetAndEpoch) -> bool {
+        self.newer().any(|(id, it)| (*id, it.end) == (node, end)) && self.newer().all(|(_, it)| it.end <= end)
+    }
+}
+
+impl<'a> Piece<'a> {
+    /// Writes the body of its request.
+    pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        let field: [&[u8]; 6] = [
+            &self.node.to_be_bytes(),
+            &self.end.epoch.to_be_bytes(),
+            &self.end.offset.to_be_bytes(),
+            &self.position.to_be_bytes(),
+            &self.size_bytes.to_be_bytes(),
+            self.bytes,
+        ];
+        let mut plain = Writer::new();
+        FetchSnapshotRequest::default().encode(&mut plain, version)?;
+        let mut body = plain.as_bytes().to_vec();
+        tagged::append(&mut body, FIXED_BYTES, &field.concat());
+        writer.put_encoded(&body);
+        Ok(())
+    }
+
+    /// Reads the body of a FetchSnapshot request without topics.
+    pub(crate) fn decode(body: &mut Reader<'a>) -> Result<Option<Piece<'a>>, DecodeError> {
+        let Some(mut field) = tagged::find(body, FIXED_BYTES)? else { return Ok(None) };
+        let (node, end) = (field.i32()?, OffsetAndEpoch { epoch: field.i32()?, offset: field.i64()? });
+        let (position, size_bytes) = (field.i64()?.cast_unsigned(), field.i64()?.cast_unsigned());
+        let rest = field.remaining();
+        Ok(Some(Piece { node, end, position, size_bytes, bytes: field.take(rest)? }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn end(offset: i64) -> OffsetAndEpoch {
+        OffsetAndEpoch { epoch: 1, offset }
+    }
+
+    fn recovery(offset: i64) -> Recovery {
+        Recovery { included: end(offset), first_epoch: 1001, ..Recovery::default() }
+    }
+
+    fn piece(node: i32, offset: i64, position: u64) -> Piece<'static> {
+        Piece { node, end: end(offset), position, size_bytes: 4, bytes: b"ab" }
+    }
+
+    fn is_over(search: &Search, now_ms: u64) -> bool {
+        search.is_over(&mut Timer { now_ms, wake_ms: u64::MAX })
+    }
+
+    #[test]
+    fn the_newest_log_is_taken_from_one_node_at_a_time() {
+        let mut search = Search::new(recovery(10), [4, 5, 6, 7].into(), 0);
+        let asked =
+            [(4, 10), (5, 30), (6, 20), (7, 30)].map(|(node, offset)| search.handle_fetch(node, end(offset), 0));
+        assert_eq!(asked, [false, true, false, true]);
+
+        assert_eq!(search.handle_piece(piece(6, 20, 0), 0), Received::Unwanted);
+        assert_eq!(search.handle_piece(piece(5, 30, 0), 0), Received::Partial);
+        assert_eq!(search.handle_piece(piece(7, 30, 0), 0), Received::Unwanted);
+        assert_eq!(search.handle_piece(piece(5, 30, 2), 0), Received::Complete(b"abab".to_vec()));
+
+        search.adopt(recovery(30), [4, 5, 8].into());
+        assert_eq!(search.missing(), [8]);
+        search.handle_fetch(8, end(0), 0);
+        assert!(!is_over(&search, 0) && is_over(&search, SEARCH_MS_MIN));
+    }
+
+    #[test]
+    fn a_node_that_has_stopped_is_waited_for_and_one_that_never_sends_is_not() {
+        let mut search = Search::new(recovery(10), BTreeSet::new(), 0);
+        assert!(search.handle_fetch(4, end(20), 0));
+        assert!(search.handle_fetch(4, end(20), 60_000));
+        assert!(!is_over(&search, 60_000));
+
+        for now_ms in (61_000..80_000).step_by(1_000) {
+            search.handle_fetch(4, end(20), now_ms);
+        }
+        assert!(is_over(&search, 80_000));
+    }
+
+    #[test]
+    fn a_piece_round_trips_in_a_valid_request() {
+        let (piece, mut writer) = (Piece { bytes: &[7; 300], ..piece(5, 30, 2) }, Writer::new());
+        piece.encode(&mut writer, 1).unwrap();
+        assert_eq!(Piece::decode(&mut Reader::new(writer.as_bytes())), Ok(Some(piece)));
+        assert!(FetchSnapshotRequest::decode(&mut Reader::new(writer.as_bytes()), 1).unwrap().topics.is_empty());
+    }
+}

@@ -1,0 +1,169 @@
+//! The controller's side of an unfinished [recovery](crate::metadata::recovery). The other nodes' side is in `offer`.
+//!
+//! The survivor does not stand for election until it has [the newest log](crate::cluster::newest_log). A newer one that appears later is
+//! refused, because the quorum's ordinary response would truncate it.
+
+use super::Membership;
+use super::offer::{NEWER_REFUSED, NEWER_WANTED};
+use crate::Chunk;
+use crate::cluster::newest_log::{Piece, Received, Search};
+use crate::controller::plan::Plan;
+use crate::controller::recovery;
+use crate::io::{Now, Timer};
+use crate::limits::CONTROLLER_WAIT_MS;
+use crate::metadata::MetadataImage;
+use crate::metadata::recovery::Recovery;
+use crate::request::Request;
+use protocol::ErrorCode;
+use protocol::messages::FetchRequest;
+use raft::OffsetAndEpoch;
+use std::collections::BTreeMap;
+
+/// Milliseconds between two warnings that name the same nodes.
+const WARN_AGAIN_MS: u64 = 60_000;
+
+/// What a possible controller knows of a recovery, beyond the committed metadata.
+#[derive(Debug, Default)]
+pub(super) struct Recovering {
+    /// With the metadata at the end of the log.
+    search: Option<(Search, MetadataImage)>,
+    /// The recovery at the end of the log, and that offset, until it has been applied. A new leader serves fetches before that.
+    logged: Option<(Recovery, i64)>,
+    /// Whether each node's last fetch was refused, since that was last recorded.
+    refusals: BTreeMap<i32, bool>,
+    /// The nodes that the operator was last told to start, and when that is repeated.
+    warned: (Vec<i32>, u64),
+}
+
+impl Membership {
+    /// Takes up the recovery that the log had at the start, if any.
+    pub(crate) fn resume_recovery(&mut self, now: Now) {
+        let Some(image) = self.replica.recovered.take() else { return };
+        let (Some(recovery), me) = (image.recovery(), image.settings().node_id) else { return };
+        if recovery::is_before_election(&image, me) {
+            self.recovering.search =
+                Some((Search::new(recovery.clone(), recovery.awaited(&image, me), now.mono_ms), image.clone()));
+        }
+        self.recovering.logged = Some((recovery, image.version()));
+    }
+
+    /// The error code of the response, if a recovery keeps this request from the quorum.
+    pub(crate) fn intercept(
+        &mut self,
+        now: Now,
+        request: &Request<impl Chunk>,
+        body: &raft::Request<'_>,
+    ) -> Option<ErrorCode> {
+        match body {
+            raft::Request::Fetch(fetch) => self.intercept_fetch(now, fetch),
+            raft::Request::FetchSnapshot(fetch) if fetch.topics.is_empty() => {
+                let piece = request.body(|body, _| Piece::decode(body)).ok()??;
+                Some(if self.take_piece(now, piece) { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower })
+            }
+            _ => None,
+        }
+    }
+
+    fn intercept_fetch(&mut self, now: Now, fetch: &FetchRequest<'_>) -> Option<ErrorCode> {
+        let (image, node) = (self.replica.image(), fetch.replica_state.replica_id);
+        let position = fetch.topics.first()?.partitions.first()?;
+        let end = OffsetAndEpoch { epoch: position.last_fetched_epoch, offset: position.fetch_offset };
+        if node < 0 || fetch.cluster_id.as_deref().is_some_and(|id| Some(id) != image.settings().cluster_id.as_deref())
+        {
+            return None;
+        }
+
+        if let Some((search, _)) = &mut self.recovering.search {
+            let is_wanted = search.handle_fetch(node, end, now.mono_ms);
+            return Some(if is_wanted { NEWER_WANTED } else { ErrorCode::NotLeaderOrFollower });
+        } else if self.replica.quorum.state() != raft::State::Leader {
+            return None;
+        }
+
+        let is_newer = match &self.recovering.logged {
+            Some((recovery, offset)) if image.version() < *offset => recovery.lacks(end),
+            _ => image.recovery()?.lacks(end),
+        };
+        self.recovering.refusals.insert(node, is_newer);
+        is_newer.then_some(NEWER_REFUSED)
+    }
+
+    /// Returns whether the sender should go on.
+    fn take_piece(&mut self, now: Now, piece: Piece<'_>) -> bool {
+        let me = self.replica.image().settings().node_id;
+        let (Some((search, own)), quorum) = (&mut self.recovering.search, &mut self.replica.quorum) else {
+            return false;
+        };
+        let snapshot = match search.handle_piece(piece, now.mono_ms) {
+            Received::Unwanted => return false,
+            Received::Partial => return true,
+            Received::Complete(snapshot) => snapshot,
+        };
+
+        let Piece { node, end, .. } = piece;
+        match recovery::adopt(&snapshot, end, (&*own, &search.recovery), quorum, now) {
+            Ok(None) => return false,
+            Ok(Some((image, recovery))) => {
+                marks::reached!("quorum: a recovery took another node's metadata");
+                tracing::info!(
+                    "the recovery continues from the metadata of node {node}, which ends at offset {} in epoch {}",
+                    end.offset,
+                    end.epoch
+                );
+                search.adopt(recovery.clone(), recovery.awaited(&image, me));
+                self.recovering.logged = Some((recovery, image.version()));
+                *own = image;
+            }
+            Err(error) => {
+                tracing::error!("node {node} has newer metadata, which this node cannot use: {error}");
+                search.pass_over(node);
+            }
+        }
+        true
+    }
+
+    /// Ends the search once it is over, and says meanwhile what it waits for.
+    pub(crate) fn drive_recovery(&mut self, now: Now, timer: &mut Timer) {
+        let Recovering { search: Some((search, _)), warned, .. } = &mut self.recovering else { return };
+        // That there is no controller has another reason than the usual warning gives.
+        self.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
+
+        if search.is_over(timer) {
+            self.recovering.search = None;
+            tracing::warn!(
+                "the quorum is recovered. Nothing expires until you have checked the topics and their settings, and have run \
+                 `ringlog cluster recover --finish`"
+            );
+            return self.replica.quorum.release(now.into());
+        }
+
+        let missing = search.missing();
+        if !missing.is_empty() && (missing != warned.0 || timer.is_due(warned.1)) {
+            tracing::warn!(
+                "the recovery waits for nodes {missing:?}, which may have newer metadata. Start them. If one is lost, stop this node, \
+                 and repeat `ringlog cluster recover` with all lost nodes in --lost"
+            );
+            *warned = (missing, timer.after(WARN_AGAIN_MS));
+        }
+    }
+
+    /// Records which nodes are refused, so that every broker can report it.
+    pub(super) fn record_refusals(&mut self, plan: &mut Plan) {
+        let refusals = std::mem::take(&mut self.recovering.refusals);
+        let Some(old) = plan.image().recovery() else { return };
+        let mut new = old.clone();
+        for (node, is_refused) in refusals {
+            if !is_refused {
+                new.refused.remove(&node);
+            } else if new.refused.insert(node) {
+                tracing::error!(
+                    "node {node} has newer metadata than the recovered quorum, so it cannot join. Repeat the recovery to use that \
+                     metadata, or give it up with `ringlog cluster recover --finish --yes`"
+                );
+            }
+        }
+        if new != old {
+            plan.push(new.record());
+        }
+    }
+}

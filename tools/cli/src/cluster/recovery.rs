@@ -1,0 +1,44 @@
+//! `ringlog cluster recover --finish`: the operator's confirmation of the recovered metadata. The recovery itself is `node`'s.
+
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::ClusterArgs;
+use client::admin::configs::resource::{BROKER_DEFAULTS, Change};
+use client::admin::health;
+use protocol::sickness::{RECOVERY_KEY, Sickness};
+
+/// How far the command may go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Consent {
+    /// It changes nothing.
+    DryRun,
+    /// It finishes a recovery that is not known to lack anything.
+    IfComplete,
+    /// It also gives up newer metadata.
+    Always,
+}
+
+/// Resumes retention, and lets nodes with newer metadata truncate it.
+pub fn finish(cluster: &ClusterArgs, consent: Consent, io: &mut Io<'_>) -> Outcome {
+    let mut client = cluster.connect(io)?;
+    let picture = health::describe(&mut client)?;
+    if !picture.reports(Sickness::RecoveryUnfinished) {
+        return Ok(writeln!(io.out, "The cluster has no unfinished recovery.")?);
+    }
+
+    if picture.reports(Sickness::NewerMetadata) {
+        let loss = "a node has newer metadata than the recovered quorum, and would discard it";
+        if consent == Consent::IfComplete {
+            return Err(Failure::failed(format!("{loss}; nothing was changed"))
+                .hint("repeat the recovery to use that metadata, or pass --yes to give it up"));
+        }
+        io.notice(format!("{loss}. Its partitions that the cluster does not know become stray directories"));
+    }
+    if consent == Consent::DryRun {
+        return Ok(writeln!(io.out, "Retention and compaction would resume. Nothing was changed.")?);
+    }
+
+    BROKER_DEFAULTS.change(&mut client, &[Change::Delete(RECOVERY_KEY.to_owned())], false)?;
+    Ok(writeln!(io.out, "The recovery is finished. Retention and compaction resume.")?)
+}

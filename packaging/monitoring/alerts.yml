@@ -42,7 +42,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No majority of the nodes confirms the clock of {{ $labels.instance }}, so it suspends time-based retention."
-          action: "Synchronize the clocks with NTP, and start any broker that is down. Until then the disk fills."
+          action: "Synchronize the clocks with NTP, and start or unregister any broker that is down. Until then the disk fills."
       - alert: RinglogRecoveryUnfinished
         expr: max by (job) (ringlog_retention_suspended{cause="recovery_unfinished"}) == 1
         for: 5m

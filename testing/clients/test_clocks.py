@@ -1,6 +1,6 @@
 """One node's clock deletes nothing. `sick_host.c` sets the clocks."""
 import pytest
-from clusters import LONG_TIMEOUTS, Cluster
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
 from test_cluster_status import status
 from test_sick_hosts import SickNode
@@ -88,3 +88,19 @@ def test_two_clocks_that_differ_suspend_retention_by_time_only(sick_host, tmp_pa
         set_clock(controller, 30 * DAY_S)
         wait_for(lambda: not has_first_segment(broker, "timed"), seconds=60)
         wait_for(lambda: status(broker) == (0, {}), seconds=60)
+
+
+@pytest.mark.full
+def test_a_broker_without_a_second_clock_says_that_it_suspends_retention(tmp_path):
+    with Cluster([Node(tmp_path, 1), Node(tmp_path, 2, "broker")], {**EAGER, "min.insync.replicas": 1}) as cluster:
+        node = cluster.start()[1]
+        cluster.stop(2, 1)
+        cluster.start_nodes(1)
+        cluster.create("t", 1, 1, config={"retention.ms": "1"})
+        assert cluster.write("t", VALUES) == []
+        wait_for(lambda: status(node) == (1, {1: ["clock_unconfirmed"]}), seconds=120, every=1)
+        assert suspended(node, "clock_unconfirmed") and has_first_segment(node, "t")
+
+        ours("kafka-cluster", "unregister", "--bootstrap-server", node.address, "--id", 2)
+        wait_for(lambda: not has_first_segment(node, "t"), seconds=60)
+        wait_for(lambda: status(node) == (0, {}), seconds=60)

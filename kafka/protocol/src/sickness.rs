@@ -42,6 +42,8 @@ pub enum Sickness {
     RecoveryUnfinished = 512,
     /// Some node cannot join, because it has newer metadata than the recovered quorum. All other nodes report this.
     NewerMetadata = 1024,
+    /// It has no other clock to compare its own with.
+    ClockUnconfirmed = 2048,
 }
 
 impl Sickness {
@@ -56,7 +58,8 @@ impl Sickness {
         Self::DiskSlow,
     ];
 
-    const WITHOUT_BIT: [Sickness; 3] = [Self::ClockSkew, Self::NewerMetadata, Self::RecoveryUnfinished];
+    const WITHOUT_BIT: [Sickness; 4] =
+        [Self::ClockSkew, Self::ClockUnconfirmed, Self::NewerMetadata, Self::RecoveryUnfinished];
 
     /// The features that name the causes that hold and have no bit.
     pub fn feature_names(holds: impl Fn(Sickness) -> bool) -> Vec<String> {
@@ -98,6 +101,7 @@ impl Sickness {
             Self::ReplicaDamaged => "replica_damaged",
             Self::NotVoter => "not_voter",
             Self::ClockSkew => "clock_skew",
+            Self::ClockUnconfirmed => "clock_unconfirmed",
             Self::RecoveryUnfinished => "recovery_unfinished",
             Self::NewerMetadata => "newer_metadata",
         }
@@ -122,6 +126,9 @@ impl Sickness {
             Self::NewerMetadata => {
                 "a node cannot join, because it has newer metadata than the recovered quorum (the active controller's log names it): \
                  repeat the recovery to use that metadata"
+            }
+            Self::ClockUnconfirmed => {
+                "no other node confirms its clock, so it suspends time-based retention: start or unregister the other brokers"
             }
             Self::ClockSkew => {
                 "its clock differs from the other nodes' by over a minute, so it suspends time-based retention"

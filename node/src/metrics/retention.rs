@@ -6,25 +6,21 @@ use console::exposition::Exposition;
 use console::exposition::Kind::Gauge;
 use protocol::sickness::Sickness;
 
+const OF_CLOCK: [Sickness; 2] = [Sickness::ClockSkew, Sickness::ClockUnconfirmed];
+
 pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
     let image = readings.image();
-    let is_skewed = image.health().suffers(Sickness::ClockSkew);
-    let is_unconfirmed = image.settings().cluster.as_ref().is_some_and(|it| it.is_broker) && !image.trusts_clock();
-
+    let of_clock = OF_CLOCK.map(|cause| (cause, image.health().suffers(cause)));
     out.family("ringlog_retention_suspended", Gauge, "1 while this node suspends retention for this cause.");
-    for (cause, holds) in [
-        (Sickness::ClockSkew.label(), is_skewed),
-        ("clock_unconfirmed", is_unconfirmed && !is_skewed),
-        (Sickness::RecoveryUnfinished.label(), image.is_recovering()),
-    ] {
-        out.series(&[("cause", &cause)], u64::from(holds));
+    for (cause, holds) in of_clock.into_iter().chain([(Sickness::RecoveryUnfinished, image.is_recovering())]) {
+        out.series(&[("cause", &cause.label())], u64::from(holds));
     }
 }
 
 pub(super) fn problems(readings: &Readings) -> Vec<(String, Subject)> {
     let (image, mut problems) = (readings.image(), Vec::new());
-    if image.health().suffers(Sickness::ClockSkew) {
-        problems.push((format!("this node: {}; see Log", Sickness::ClockSkew.description()), Subject::Log));
+    for cause in OF_CLOCK.into_iter().filter(|cause| image.health().suffers(*cause)) {
+        problems.push((format!("this node: {}; see Log", cause.description()), Subject::Log));
     }
     if image.is_recovering() {
         problems.push((Sickness::RecoveryUnfinished.description().to_owned(), Subject::Cluster));

@@ -10,6 +10,8 @@ use crate::metadata::clock::{ClockHealth, ClusterTime};
 const SETTLE_MS: u64 = 3_000;
 /// A verdict counts for so many milliseconds.
 const VERDICT_MS: u64 = 10_000;
+/// A broker reports after so many milliseconds that it has no clock to compare with.
+const UNCONFIRMED_MS: u64 = 30_000;
 /// The cluster's time is corrected in steps of at least so many milliseconds, because each goes to all shards.
 const STEP_MS: u64 = 5_000;
 
@@ -21,6 +23,8 @@ pub(crate) struct ClockWatch {
     verdict: Option<(Verdict, u64)>,
     /// When `is_skewed` changes, unless the clock is back where it was by then.
     change_ms: Option<u64>,
+    /// Since when nothing expires for want of a second clock.
+    waiting_since_ms: Option<u64>,
 }
 
 impl ClockWatch {
@@ -71,6 +75,19 @@ impl ClockWatch {
         self.health
     }
 
+    /// Call it before [`ClockWatch::review`]. `needs_peer` is whether this is a broker with other nodes in its cluster.
+    pub(crate) fn note_wait(&mut self, needs_peer: impl FnOnce() -> bool, now_ms: u64) {
+        let is_waiting = self.health.time == ClusterTime::Unknown && !self.health.is_skewed && needs_peer();
+        self.waiting_since_ms = self.waiting_since_ms.or(Some(now_ms)).filter(|_| is_waiting);
+        let is_unconfirmed = self.waiting_since_ms.is_some_and(|ms| now_ms >= ms + UNCONFIRMED_MS);
+        if !std::mem::replace(&mut self.health.is_unconfirmed, is_unconfirmed) && is_unconfirmed {
+            tracing::warn!(
+                "no other node confirms this broker's clock, so it suspends time-based retention and compaction. Start the other \
+                 brokers, or unregister those that will not return"
+            );
+        }
+    }
+
     /// What the next heartbeat says. Without a majority it is unknown whose clock is wrong, so no leadership moves.
     pub(crate) fn reading(&self, system: Now) -> Reading {
         let is_outvoted = self.health.is_skewed
@@ -87,9 +104,7 @@ impl ClockWatch {
 
     fn log_change(&self, ahead_ms: Option<i64>) {
         match ahead_ms {
-            _ if self.health.time == ClusterTime::Unknown && !self.health.is_skewed => {
-                tracing::warn!("no other node confirms this node's clock, so nothing expires here until one does");
-            }
+            _ if self.health.time == ClusterTime::Unknown && !self.health.is_skewed => {}
             _ if !self.health.is_skewed => tracing::info!("this node's clock agrees with the other nodes' again"),
             Some(ms) => {
                 marks::reached!("node: its clock was outvoted");

@@ -27,6 +27,8 @@ impl Membership {
             clocks.note(cx.settings.node_id, Some(self.clock.reading(self.system)), now_ms);
             self.clock.handle_verdict(clocks.compare(cx.image, now_ms), now_ms, now_ms);
         }
+        let is_broker = cx.image.cluster_id().is_some() && cx.settings.cluster().is_broker;
+        self.clock.note_wait(|| is_broker && cx.image.has_local_peers(), now_ms);
         self.clock.review(self.system)
     }
 

@@ -26,13 +26,35 @@ pub(crate) struct ClockHealth {
     pub(crate) time: ClusterTime,
     /// The system clock differs from the cluster's time, or the nodes agree on none.
     pub(crate) is_skewed: bool,
+    /// This broker has waited too long for another clock to compare with.
+    pub(crate) is_unconfirmed: bool,
+}
+
+/// Notices when the time that a node acts on moves forward at once, as it does when a wrong clock first meets the cluster's time.
+#[derive(Debug, Default)]
+pub(crate) struct ForwardJumps {
+    previous: Option<Now>,
+    /// In monotonic milliseconds.
+    last_jump_ms: Option<u64>,
+}
+
+impl ForwardJumps {
+    /// Returns how many milliseconds ago the last jump was noticed.
+    pub(crate) fn note(&mut self, now: Now) -> Option<u64> {
+        let previous = self.previous.replace(now)?;
+        let latest_ms = now.mono_ms.saturating_sub(previous.mono_ms) + CLOCK_TOLERANCE_MS;
+        if now.wall_ms > previous.wall_ms.saturating_add_unsigned(latest_ms) {
+            self.last_jump_ms = Some(now.mono_ms);
+        }
+        Some(now.mono_ms.saturating_sub(self.last_jump_ms?))
+    }
 }
 
 impl MetadataImage {
     /// The time to act on, given the system's clocks. The system's time counts unless it is far from the cluster's.
     #[inline]
     pub fn time(&self, system: Now) -> Now {
-        let ClockHealth { time: ClusterTime::Known { offset_ms }, is_skewed } = self.health().clock else {
+        let ClockHealth { time: ClusterTime::Known { offset_ms }, is_skewed, .. } = self.health().clock else {
             return system;
         };
         if marks::planted!("node: act on its own clock until a comparison") {
@@ -47,8 +69,8 @@ impl MetadataImage {
     }
 
     /// Whether this node's clock is good enough to delete by.
-    pub fn trusts_clock(&self) -> bool {
-        let ClockHealth { time, is_skewed } = self.health().clock;
+    fn trusts_clock(&self) -> bool {
+        let ClockHealth { time, is_skewed, .. } = self.health().clock;
         (time != ClusterTime::Unknown && !is_skewed)
             || !self.has_local_peers()
             || marks::planted!("node: delete by a clock that no peer has confirmed")
@@ -57,5 +79,18 @@ impl MetadataImage {
     /// Whether records, offsets, producers and transactional ids expire, and logs are compacted.
     pub(crate) fn permits_expiry(&self) -> bool {
         self.trusts_clock() && !self.is_recovering()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_jump_forward_beyond_the_tolerance_counts() {
+        let mut jumps = ForwardJumps::default();
+        let times = [(0, 0), (100_000, 160_000), (101_000, -500_000), (102_000, 0), (105_000, 3_000)];
+        let ages = times.map(|(mono_ms, wall_ms)| jumps.note(Now { mono_ms, wall_ms }));
+        assert_eq!(ages, [None, None, None, Some(0), Some(3_000)]);
     }
 }

@@ -68,6 +68,7 @@ impl NodeHealth {
             Sickness::CutOff => self.is_cut_off,
             Sickness::DiskSlow => self.is_slow,
             Sickness::ClockSkew => self.clock.is_skewed,
+            Sickness::ClockUnconfirmed => self.clock.is_unconfirmed,
             _ => false,
         }
     }

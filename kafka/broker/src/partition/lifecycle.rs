@@ -330,6 +330,7 @@ impl<S: Store> Partitions<S> {
     /// From now on producers are looked at for being silent.
     pub(crate) fn start(&mut self, now: Now) {
         self.producers_checked_ms = now.mono_ms;
+        self.clock_jumps.note(now);
     }
 
     /// Forgets producers that were silent too long, now and then. `expiration_ms` is asked only when it is time to look.
@@ -344,6 +345,10 @@ impl<S: Store> Partitions<S> {
         else {
             return;
         };
+        // Producers that were seen before the clock was set forward look older than they are.
+        if self.clock_jumps.note(now).is_some_and(|age_ms| self.has_peers && age_ms < expiration_ms.unsigned_abs()) {
+            return;
+        }
         self.by_key.update_all(|partition| partition.producers.expire(now.wall_ms, expiration_ms));
     }
 }

@@ -155,6 +155,7 @@ pub(crate) struct Partitions<S: Store> {
     pub(crate) has_peers: bool,
     /// As the metadata image says.
     pub(crate) permits_expiry: bool,
+    clock_jumps: crate::metadata::clock::ForwardJumps,
     /// An ISR or a replica has to be looked at.
     pub(crate) wants_review: bool,
     /// A salvage epoch has changed or a log was replaced, which is stored with the high watermarks.
@@ -217,6 +218,7 @@ impl<S: Store> Partitions<S> {
             progressed: BTreeSet::new(),
             has_peers: false,
             permits_expiry: true,
+            clock_jumps: Default::default(),
             wants_review: false,
             wants_checkpoint: false,
             has_crashed: false,

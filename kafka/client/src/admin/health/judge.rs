@@ -268,8 +268,12 @@ impl Picture {
 
     fn why_missing(&self, id: i32, partition: &Partition) -> String {
         let node = self.nodes.get(&id).filter(|node| node.is_broker);
-        let affects_all =
-            |cause: &Sickness| !matches!(cause, Sickness::ReplicaDamaged | Sickness::NotVoter | Sickness::ClockSkew);
+        let affects_all = |cause: &Sickness| {
+            !matches!(
+                cause,
+                Sickness::ReplicaDamaged | Sickness::NotVoter | Sickness::ClockSkew | Sickness::ClockUnconfirmed
+            )
+        };
         if let Some(cause) = node.and_then(|node| self.causes(node).into_iter().find(affects_all)) {
             return format!("node {id}: {}", cause.description());
         }

@@ -19,16 +19,19 @@ def files_of(directory):
 
 def single_node(tmp_path, has_listener):
     node = Node(tmp_path, 1)
-    listeners = {"listeners": f"PLAINTEXT://{node.address}"}
+    settings = {"group.initial.rebalance.delay.ms": 0}
     if has_listener:
-        node.configure({"controller.quorum.voters": f"1@{node.controller}"})
+        node.configure({**settings, "controller.quorum.voters": f"1@{node.controller}"})
         node.format()
     else:
-        servers.write_properties(node.file, {**listeners, "log.dirs": node.data, **servers.HTTP_PORTS})
+        servers.write_properties(node.file, {**settings, "listeners": f"PLAINTEXT://{node.address}", "log.dirs": node.data, **servers.HTTP_PORTS})
     return node
 
 
-@pytest.mark.parametrize(("has_listener", "damage"), [(False, "missing"), (False, "corrupt"), (True, "missing"), (True, "corrupt")])
+@pytest.mark.parametrize(("has_listener", "damage"), [
+    (False, "corrupt"), (True, "missing"),
+    pytest.param(False, "missing", marks=pytest.mark.full), pytest.param(True, "corrupt", marks=pytest.mark.full),
+])
 def test_records_and_offsets_survive(tmp_path, has_listener, damage):
     node = single_node(tmp_path, has_listener)
     client = {"bootstrap.servers": node.address, "enable.idempotence": True}

@@ -107,7 +107,7 @@ def test_a_skipped_marker_changes_no_outcome(tmp_path, command):
             producer.produce("t", value, partition=0)
             assert producer.flush(60) == 0
             (producer.abort_transaction if value == b"aborted" else producer.commit_transaction)(60)
-        wait_for(lambda: consume(broker) == [b"committed", b"last"])
+        wait_for(lambda: consume(broker, "--committed") == [b"committed", b"last"])
         broker.terminate()
         corrupt(broker.folder / "t-0", b"aborted", len(b"aborted") + 70)
 
@@ -116,7 +116,7 @@ def test_a_skipped_marker_changes_no_outcome(tmp_path, command):
         broker.start()
         if command == "skip-corrupt":
             assert offsets_in(skip(broker)) == [1]
-        assert consume(broker) == [b"committed", b"last"]
+        assert consume(broker, "--committed") == [b"committed", b"last"]
 
 
 def test_a_coordinator_loads_its_partition_after_a_skip(tmp_path):

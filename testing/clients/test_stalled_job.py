@@ -3,7 +3,8 @@ import pytest
 from clusters import Cluster, Node
 from ours import wait_for
 from test_balancing import SETTINGS, await_copying, fill, report, run
-from test_skip_corrupt import corrupt
+from test_cluster_faults import VALUES
+from test_skip_corrupt import corrupt, offsets_in, without
 from watched import address_in, http, series
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
@@ -38,19 +39,22 @@ def test_a_job_that_waits_for_a_broker_is_stalled(cluster):
     wait_for(lambda: metric(cluster) == [0] and not stalls(cluster), seconds=90)
 
 
-def test_a_decommission_that_a_corrupt_batch_blocks_is_stalled(cluster):
+@pytest.mark.parametrize(("found", "cause"), [("in service", "broker 1 has stopped copying"), ("at startup", "t-0 is offline")])
+def test_a_decommission_that_a_corrupt_batch_blocks_is_stalled(cluster, found, cause):
     run(cluster, "configs set broker default balancer.interval.ms=1000")
     cluster.create("t", 1, -1, replica_assignment=[[2]])
-    assert cluster.write("t", [b"corrupt"]) == cluster.write("t", [b"intact"]) == []
+    assert cluster.write("t", VALUES, **{"batch.size": 4000}) == []
     cluster.stop(2)
-    corrupt(cluster[2].data / "t-0", b"corrupt")
+    segment = corrupt(cluster[2].data / "t-0", VALUES[250])
+    if found == "at startup":
+        segment.with_suffix(".ridx").unlink()
     cluster.start_nodes(2)
     cluster.leader("t")
 
     run(cluster, "cluster decommission 2 --no-wait")
     [stall] = wait_for(lambda: stalls(cluster), seconds=120)
-    assert "broker 1 has stopped copying" in stall and "t-0" in report(cluster, "cluster moves", None)["obstacle"]
+    assert cause in stall and "t-0" in report(cluster, "cluster moves", None)["obstacle"]
 
-    run(cluster, "skip-corrupt t-0")
+    lost = offsets_in(run(cluster, "skip-corrupt t-0"))
     wait_for(lambda: run(cluster, "cluster status", None).code == 0 and cluster.partitions("t")[0].replicas == [1], seconds=90)
-    assert cluster.read("t") == {0: [b"intact"]}
+    assert cluster.read("t") == {0: without(lost)}

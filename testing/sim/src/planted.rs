@@ -5,7 +5,7 @@
 use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
-use crate::scenarios::{groups, recovery, restore, retention, transactions};
+use crate::scenarios::{directories, groups, recovery, restore, retention, transactions};
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
@@ -204,15 +204,9 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (retention::two_clocks_that_differ_delete_nothing, &["node: delete by a clock that no peer has confirmed"]),
     (recovery::stale_survivor_takes_the_newest_metadata, &["recover: overlook newer metadata"]),
     (restore::deleted_key_stays_deleted, &["follower: go on from a log of any age"]),
-    (
-        crate::scenarios::directories::wrong_directory_does_not_lead,
-        &["controller: take any directory for the one that had a replica"],
-    ),
-    (crate::scenarios::directories::restored_snapshot_does_not_lead_alone, &["follower: trust a log after a crash"]),
-    (
-        crate::scenarios::directories::duplicate_does_not_take_over,
-        &["controller: forget a duplicate when the broker stops"],
-    ),
+    (directories::wrong_directory_does_not_lead, &["controller: take any directory for the one that had a replica"]),
+    (directories::restored_snapshot_does_not_lead_alone, &["follower: trust a log after a crash"]),
+    (directories::duplicate_does_not_take_over, &["controller: forget a duplicate when the broker stops"]),
     (transactions::marker_overtakes_a_verification, &["partition: believe a coordinator after a marker"]),
     (transactions::deposed_coordinator_fences_no_producer, &["coordinator: refuse from memory"]),
     (

@@ -7,6 +7,7 @@ use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, transactor};
 use crate::cluster::process::NEVER;
+use crate::faults::mistakes::{self, Mistake};
 use crate::faults::{clocks, disasters, last_copy, metadata_loss, nemesis, sickness, single_node, slowness};
 use crate::node::{Backup, Node};
 use crate::plan::{Feature, Links};
@@ -187,7 +188,6 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
 
 /// The operator who replaces disks also starts nodes on the wrong ones.
 async fn make_mistake(me: &mut Actor, loss: Feature) -> Checked {
-    use crate::faults::mistakes::{self, Mistake};
     let mistake = if loss == Feature::Wipe {
         me.pick(&[Mistake::UnmountedVolume, Mistake::DuplicateId])
     } else {

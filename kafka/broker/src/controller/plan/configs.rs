@@ -64,7 +64,7 @@ impl Plan {
         let after = match how {
             How::Replace(values) if *target == Target::AllBrokers => {
                 let mut after = before.clone();
-                after.retain(|key, _| is_cluster_state(key) || key == protocol::duplicate::KEY);
+                after.retain(|key, _| is_cluster_state(key));
                 after.extend(values.clone());
                 after
             }
@@ -173,6 +173,7 @@ impl Plan {
 fn is_cluster_state(key: &str) -> bool {
     STATE_KEYS.contains(&key)
         || key == MANUAL_MOVES
+        || key == protocol::duplicate::KEY
         || key == crate::metadata::recovery::KEY
         || ["ringlog.upgrade.", "zookeeper.mode."].iter().any(|prefix| key.starts_with(prefix))
 }

@@ -271,7 +271,11 @@ impl Picture {
         let affects_all = |cause: &Sickness| {
             !matches!(
                 cause,
-                Sickness::ReplicaDamaged | Sickness::NotVoter | Sickness::ClockSkew | Sickness::ClockUnconfirmed
+                Sickness::ReplicaDamaged
+                    | Sickness::NotVoter
+                    | Sickness::Duplicated
+                    | Sickness::ClockSkew
+                    | Sickness::ClockUnconfirmed
             )
         };
         if let Some(cause) = node.and_then(|node| self.causes(node).into_iter().find(affects_all)) {

@@ -562,8 +562,15 @@ fn every_key_is_read_or_reported() {
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut pending = Vec::from(
-        ["kafka/broker/src", "kafka/balancer/src", "node/src", "kafka/node-storage/src", "kafka/security/src"]
-            .map(|dir| root.join(dir)),
+        [
+            "kafka/broker/src",
+            "kafka/balancer/src",
+            "node/src",
+            "kafka/node-storage/src",
+            "kafka/security/src",
+            "kafka/protocol/src",
+        ]
+        .map(|dir| root.join(dir)),
     );
     let mut code = String::new();
     while let Some(path) = pending.pop() {

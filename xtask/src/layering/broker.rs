@@ -8,7 +8,7 @@ use std::path::Path;
 const SOURCES: &str = "kafka/broker/src";
 
 /// From the lowest layer up.
-const ORDER: &str = "io random limits loggers log_dirs config store client quota settings \
+const ORDER: &str = "io random limits loggers log_dirs config memory store client quota settings \
     metadata cores counters request access replication partition connections controller hand_back \
     cluster coordinator share_state group txn share membership region fetcher serve compat testing";
 

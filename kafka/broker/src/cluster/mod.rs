@@ -15,9 +15,8 @@ pub(crate) mod newest_log;
 pub(crate) mod review;
 pub mod tiered;
 
-use crate::controller::random::Random;
 use crate::log_dirs::DirId;
-use crate::metadata::{MetadataImage, random_uuid};
+use crate::metadata::MetadataImage;
 use crate::settings::BrokerSettings;
 use crate::store::Durability;
 use protocol::Uuid;
@@ -133,8 +132,7 @@ impl Predecessors {
 
 /// What this process registers as.
 pub fn incarnation_id(settings: &BrokerSettings) -> Uuid {
-    let mut random = Random::new(!settings.incarnation);
-    random_uuid(&mut || random.draw())
+    crate::metadata::image::incarnation_id(settings.incarnation)
 }
 
 /// The image before the first record. The log does not say the cluster's id; `meta.properties` does.

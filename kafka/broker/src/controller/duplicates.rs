@@ -10,8 +10,8 @@
 use super::history::History;
 use super::plan::{Plan, Rejection};
 use super::sessions::Sessions;
-use crate::cluster::incarnation_id;
 use crate::config::resource::ResourceType;
+use crate::metadata::image::incarnation_id;
 use crate::metadata::record;
 use protocol::duplicate::{Duplicate, KEY};
 use protocol::messages::{NoOpRecord, RegisterBrokerRecord};
@@ -65,7 +65,8 @@ impl Attempts {
         let session = sessions.of(id);
         let is_awaited = || plan.is_awaited(new, history);
         let is_free = holder.is_none() || (session.is_none() && (!duplicates.iter().any(is_known) || is_awaited()));
-        let is_this_node = id == image.settings().node_id && new.incarnation_id != incarnation_id(image.settings());
+        let is_this_node =
+            id == image.settings().node_id && new.incarnation_id != incarnation_id(image.settings().incarnation);
         if is_free && !is_this_node {
             duplicates.retain(|it| it.broker_id != id || !processes.contains(&it.incarnation_id));
             store(plan, &duplicates);

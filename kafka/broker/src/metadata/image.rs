@@ -35,6 +35,7 @@ pub use clients::{Clients, Token, acl_record, credential_record, quota_record};
 pub(crate) use diff::diff_of_shard;
 pub use diff::{Change, PartitionChange, diff};
 pub(crate) use history::Absence;
+pub(crate) use id::incarnation_id;
 pub use id::{cluster_id, random_uuid};
 pub use members::Members;
 pub use shards::ShardMap;

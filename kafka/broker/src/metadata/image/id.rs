@@ -1,9 +1,16 @@
 //! New ids: random 128-bit numbers that tools can print and take back.
 
+use crate::random::Random;
 use protocol::Uuid;
 
 /// Kafka reserves it for its own metadata topic.
 const ONE: u128 = 1;
+
+/// The id that a process registers with, from the random number that it drew at its start.
+pub(crate) fn incarnation_id(incarnation: u64) -> Uuid {
+    let mut random = Random::new(!incarnation);
+    random_uuid(&mut || random.draw())
+}
 
 /// A random (version 4) id that is none of Kafka's reserved ones and whose base64 form does not start with a dash, which
 /// command lines would take for an option. `random` is asked again until that holds.

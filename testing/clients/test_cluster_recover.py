@@ -133,6 +133,8 @@ def test_the_operator_can_give_up_a_late_brokers_metadata(tmp_path):
 def test_a_lost_broker_is_named_in_a_second_run(tmp_path):
     with Cluster(nodes(tmp_path, 1, 2), SETTINGS) as cluster:
         cluster.start().await_voters()
+        cluster.create("shared", 1, 2)
+        assert cluster.write("shared", VALUES) == []
         lose_quorum(cluster)
         recover(cluster)
         cluster[1].start()
@@ -142,6 +144,32 @@ def test_a_lost_broker_is_named_in_a_second_run(tmp_path):
         assert "it waits for nodes [1]" in recover(cluster, "--lost", "2,7,8")
         cluster.start_nodes(9)
         cluster[1].ready()
+        assert cluster.read("shared") == {0: VALUES}
+
+
+@pytest.mark.full
+def test_an_only_copy_that_a_recovery_sets_aside_is_reported(tmp_path):
+    with Cluster(nodes(tmp_path, 1), {**SETTINGS, "metadata.log.max.record.bytes.between.snapshots": 1 << 20}) as cluster:
+        cluster.start().await_voters()
+        cluster.create("moved", 1, 1)
+        assert cluster.write("moved", VALUES) == []
+        cluster[9].stop()
+        late = cluster.add(Node(tmp_path, 2, "broker"))
+        late.start().ready()
+        plan = tmp_path / "plan.json"
+        plan.write_text('{"version": 1, "partitions": [{"topic": "moved", "partition": 0, "replicas": [2]}]}')
+        ours("kafka-reassign-partitions", "--bootstrap-server", late.address, "--reassignment-json-file", plan, "--execute")
+        wait_for(lambda: not cluster[1].segment("moved-0").exists(), seconds=60)
+        lose_quorum(cluster)
+        shutil.rmtree(cluster[1].data)
+
+        recover(cluster, "--lost", "1,7,8")
+        cluster[9].start()
+        cluster[1].start().ready()
+        finish(cluster[1], "--yes")
+        late.start().ready()
+        wait_for(lambda: list(late.data.glob("moved-0*-stray")), seconds=60)
+        wait_for(lambda: reports(late, "set aside"), seconds=60)
 
 
 @pytest.mark.full

@@ -8,7 +8,7 @@ use crate::io::Now;
 use crate::metadata::batches::{Batches, NO_TIMESTAMP};
 use crate::metadata::image::was_in_sync;
 use crate::metadata::record::{self, Record};
-use crate::metadata::recovery::Recovery;
+use crate::metadata::recovery::{LEADER_EPOCH_GAP, Recovery};
 use crate::metadata::region::{first_epoch, generation_of};
 use crate::metadata::replay::Replay;
 use crate::metadata::{MetadataImage, PartitionImage, snapshot};
@@ -21,8 +21,6 @@ use raft::{DiskOp, OffsetAndEpoch, Quorum, QuorumState};
 use std::error::Error;
 use std::sync::Arc;
 
-/// Leader elections of one partition that the survivor may have missed. A region's generation has room for a hundred such gaps.
-pub(super) const LEADER_EPOCH_GAP: i32 = 10_000;
 /// Producer ids that it may have missed: a hundred a second for a year, in whole blocks.
 const PRODUCER_ID_GAP: i64 = 4_000_000 * super::limits::PRODUCER_IDS_PER_BLOCK;
 /// Puts a replaced log's end beyond every other node's, so that each takes its snapshot, whatever it has committed.
@@ -125,6 +123,7 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
             (new.eligible_leader_replicas, new.last_known_elr) = (Some(eligible), Some(survivors));
         } else if image.has_elr() {
             // The operator has given the lost replicas up, so no election waits for them or for their log directories.
+            new.last_known_elr.take_if(|awaited| awaited.len() > 1);
             new.isr.retain(|id| !lost.contains(id));
             new.eligible_leader_replicas.iter_mut().for_each(|ids| ids.retain(|id| !lost.contains(id)));
             if lost.contains(&old.leader) {

@@ -3,11 +3,28 @@
 
 use super::MetadataImage;
 use super::record::{self, Record};
+use super::region::generation_of;
 use crate::config::resource::ResourceType;
 pub use protocol::sickness::RECOVERY_KEY as KEY;
 use raft::OffsetAndEpoch;
 use std::collections::BTreeSet;
 use std::fmt;
+
+/// Leader elections of one partition that the survivor may have missed. A region's generation has room for a hundred such gaps.
+pub(crate) const LEADER_EPOCH_GAP: i32 = 10_000;
+
+/// How many recoveries have raised a partition's `leader_epoch` since its log was written in `log_epoch`.
+pub(crate) fn recoveries_since(log_epoch: i32, leader_epoch: i32) -> i32 {
+    if generation_of(log_epoch) != generation_of(leader_epoch) {
+        return 0;
+    }
+    (leader_epoch.max(0) - log_epoch.max(0) + LEADER_EPOCH_GAP / 2).max(0) / LEADER_EPOCH_GAP
+}
+
+/// Whether the metadata knew the end of `log_epoch` before a recovery. After a repeated one, that cannot be told any more.
+pub(crate) fn is_superseded(log_epoch: i32, leader_epoch: i32) -> bool {
+    recoveries_since(log_epoch, leader_epoch) == 1 && log_epoch < leader_epoch - LEADER_EPOCH_GAP
+}
 
 /// The config's value, as in `included=7:512 epochs=1007:1007 lost=2,3 voters=1,2,3 refused=`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,6 +126,19 @@ mod tests {
         let text = "included=7:512 epochs=1007:2007 lost=2,3 voters=1,2,3 refused=";
         assert_eq!((recovery().to_string().as_str(), Recovery::parse(text)), (text, Some(recovery())));
         assert_eq!(Recovery::parse("included=7"), None);
+    }
+
+    #[test]
+    fn a_repeated_recovery_supersedes_no_log() {
+        // The metadata had reached epoch 5, and the logs end in epochs 4, 5 and 6.
+        let after = |runs: i32| [4, 5, 6].map(|log_epoch| is_superseded(log_epoch, 5 + runs * LEADER_EPOCH_GAP));
+        assert_eq!([0, 1, 2].map(after), [[false; 3], [true, false, false], [false; 3]]);
+    }
+
+    #[test]
+    fn a_region_failover_is_no_recovery() {
+        let leader_epochs = [3, 900, 10_005, 20_005, crate::metadata::region::first_epoch(1)];
+        assert_eq!(leader_epochs.map(|leader_epoch| recoveries_since(6, leader_epoch)), [0, 0, 1, 2, 0]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::state::Partition;
 use super::{PartitionKey, Partitions};
 use crate::metadata::MetadataImage;
 use crate::metadata::image::Absence;
+use crate::metadata::recovery::recoveries_since;
 use crate::store::{LogId, Store};
 use protocol::strays::{Cause, Label};
 
@@ -38,8 +39,10 @@ impl<S: Store> Partitions<S> {
 
             let (state, absence) = (image.partition(key), image.absence(key, self.settings.node_id));
             let last_epoch = self.store.end_of_epoch(log, i32::MAX).map(|(epoch, _)| epoch);
-            // The metadata is older than the log, as after a recovery of the quorum.
-            let is_ahead = last_epoch > state.map(|state| state.leader_epoch);
+            // The metadata may be older than the log. A recovery of the quorum hides that by raising the leader epochs.
+            let is_recovered =
+                last_epoch.zip(state).is_some_and(|(epoch, state)| recoveries_since(epoch, state.leader_epoch) > 0);
+            let is_ahead = last_epoch > state.map(|state| state.leader_epoch) || (is_recovered && absence.is_none());
             let has_copies = state.is_some_and(|state| state.leader >= 0 && state.isr.len() > 1);
             if absence == Some(Absence::Released) && has_copies && !is_ahead {
                 tracing::info!("{name}-{index} was reassigned while this broker was down, and is removed");

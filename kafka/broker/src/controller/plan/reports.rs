@@ -5,10 +5,10 @@ use super::Plan;
 use crate::PartitionKey;
 use crate::controller::compare::{self, Choice, LogReports, Policy, Replica, Round, Wait};
 use crate::controller::elect::{self, Election};
-use crate::controller::recovery::LEADER_EPOCH_GAP;
 use crate::controller::sessions::Sessions;
 use crate::metadata::PartitionImage;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, directory_of, was_in_sync};
+use crate::metadata::recovery::is_superseded;
 use crate::replication::report::{Condition, Kind, Report};
 use protocol::ErrorCode;
 
@@ -175,7 +175,7 @@ impl Plan {
                     && state.last_known_elr.as_ref().is_some_and(|it| it.len() > 1 && it.contains(&id)),
                 is_active: self.image.is_active(id),
                 is_unreachable: sessions.is_unreachable(id) || round.is_some_and(|it| it.resigned == Some(id)),
-                is_superseded: log.is_some_and(|(log, _)| log.last_epoch < state.leader_epoch - LEADER_EPOCH_GAP),
+                is_superseded: log.is_some_and(|(log, _)| is_superseded(log.last_epoch, state.leader_epoch)),
                 was_leader: state.last_known_elr.as_deref() == Some(&[id]) && self.image.is_usable(state, id),
                 log,
             }

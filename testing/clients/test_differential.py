@@ -16,6 +16,7 @@ DELIBERATE = [
     (r"config of the broker (core\..*|legacy\.clients|log\.scrub\..*|group\.(members\.bytes\.max|heartbeat\.hold\.ms)|zookeeper\.listener|region\..*|inter\.broker\.transport)",
      "settings of ours"),
     (r"config of the broker (group\.consumer\.reconciliation\..*|offsets\.topic\.delete\.enable)", "settings of ours"),
+    (r"config of the broker (fetch\.sessions|group\.offsets|producer\.state|responses|transaction\.state)\.bytes\.max", "settings of ours"),
     (r"config of the broker ((admin|metrics)\.listener|burrow\..*)", "settings of ours"),
     (r"config of the broker (admin\.token|log\.journal\.dirs|balancer\..*|(decommissioned|duplicate|maintenance)\.brokers)", "settings of ours"),
     (r"config of the broker share\.coordinator\.state\.topic\.prune\.interval\.ms", "Kafka has it too, and does not list it"),

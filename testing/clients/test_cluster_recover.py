@@ -149,21 +149,21 @@ def test_a_lost_broker_is_named_in_a_second_run(tmp_path):
 
 @pytest.mark.full
 def test_an_only_copy_that_a_recovery_sets_aside_is_reported(tmp_path):
-    with Cluster(nodes(tmp_path, 1), {**SETTINGS, "metadata.log.max.record.bytes.between.snapshots": 1 << 20}) as cluster:
+    with Cluster(nodes(tmp_path, 1, 3), {**SETTINGS, "metadata.log.max.record.bytes.between.snapshots": 1 << 20}) as cluster:
         cluster.start().await_voters()
-        cluster.create("moved", 1, 1)
+        cluster.create("moved", 1, 2)
         assert cluster.write("moved", VALUES) == []
-        cluster[9].stop()
+        cluster[9].kill()
+        cluster[1].kill()
         late = cluster.add(Node(tmp_path, 2, "broker"))
         late.start().ready()
-        plan = tmp_path / "plan.json"
-        plan.write_text('{"version": 1, "partitions": [{"topic": "moved", "partition": 0, "replicas": [2]}]}')
-        ours("kafka-reassign-partitions", "--bootstrap-server", late.address, "--reassignment-json-file", plan, "--execute")
-        wait_for(lambda: not cluster[1].segment("moved-0").exists(), seconds=60)
+        cluster.await_isr("moved", 1)
+        late.reassign("moved", [2])
+        wait_for(lambda: not cluster[3].segment("moved-0").exists(), seconds=60)
         lose_quorum(cluster)
-        shutil.rmtree(cluster[1].data)
+        shutil.rmtree(cluster[3].data)
 
-        recover(cluster, "--lost", "1,7,8")
+        recover(cluster, "--lost", "3,7,8")
         cluster[9].start()
         cluster[1].start().ready()
         finish(cluster[1], "--yes")

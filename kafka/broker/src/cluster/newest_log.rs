@@ -44,7 +44,7 @@ pub(crate) struct Search {
 struct Heard {
     end: OffsetAndEpoch,
     last_ms: u64,
-    /// Since when it has been asked in vain.
+    /// When the first unanswered request was sent to it.
     asked_ms: u64,
 }
 

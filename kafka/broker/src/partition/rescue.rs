@@ -40,8 +40,8 @@ impl<S: Store> Partitions<S> {
     /// The replicas that are known to need a repair.
     pub(crate) fn damaged(&self) -> Vec<PartitionKey> {
         let suspects = self.store.suspect_logs();
-        let ailing = self.by_key.iter().filter(|(_, it)| it.health != Health::Good || suspects.contains(&it.log));
-        ailing.filter(|(_, it)| self.store.needs_repair(it.log)).map(|(key, _)| *key).take(LISTED_MAX).collect()
+        let faulty = self.by_key.iter().filter(|(_, it)| it.health != Health::Good || suspects.contains(&it.log));
+        faulty.filter(|(_, it)| self.store.needs_repair(it.log)).map(|(key, _)| *key).take(LISTED_MAX).collect()
     }
 
     /// Begins an inspection, unless a skip is running.

@@ -305,7 +305,7 @@ def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
 
 
 @pytest.mark.full
-def test_recover_says_that_a_lost_sole_replica_needs_an_unclean_election(tmp_path):
+def test_a_lost_sole_replica_restarts_empty_as_recover_says(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_TIMEOUTS) as cluster:
         cluster.start().await_voters()
         cluster.create("t", 1, -1, replica_assignment=[[3]])
@@ -315,11 +315,8 @@ def test_recover_says_that_a_lost_sole_replica_needs_an_unclean_election(tmp_pat
             shutil.rmtree(cluster[node].data)
 
         report = ours("cluster", "recover", cluster[1].file, "--yes").out.decode()
-        assert "one replica may stay offline until you run an unclean leader election" in report
+        assert "without any replica left, which restart empty" in report
         cluster.start()
-        cluster[3].says("t-0 stays offline")
-
-        elect(cluster[1], "unclean")
         assert cluster.write("t", [b"new"]) == []
         assert cluster.read("t") == {0: [b"new"]}
 

@@ -14,7 +14,7 @@ use crate::metadata::replay::Replay;
 use crate::metadata::{MetadataImage, PartitionImage, snapshot};
 use crate::settings::{BrokerSettings, ClusterSettings};
 use protocol::batch::{BatchView, Limits};
-use protocol::messages::AbortTransactionRecord;
+use protocol::messages::{AbortTransactionRecord, BrokerRegistrationChangeRecord};
 use protocol::metadata_record::MetadataRecord;
 use raft::limits::SNAPSHOT_OFFSET_MAX;
 use raft::{DiskOp, OffsetAndEpoch, Quorum, QuorumState};
@@ -111,6 +111,14 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
     let image = replay.image();
     // The next controller would abort these records together with an open transaction.
     let mut records = Vec::from_iter(replay.is_in_transaction().then(|| AbortTransactionRecord::default().into()));
+
+    // The first election would otherwise choose a lost broker again, and its partitions would then wait for its log directories.
+    for &broker_id in lost.iter().filter(|id| image.has_elr() && image.is_alive(**id)) {
+        let broker_epoch = image.broker_epoch(broker_id);
+        records
+            .push(BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into());
+    }
+
     for old in image.partitions() {
         let last_epoch = first_epoch(generation_of(old.leader_epoch) + 1).wrapping_sub(1);
         let leader_epoch =

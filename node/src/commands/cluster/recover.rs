@@ -295,18 +295,6 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
         writeln!(io.out)?;
     }
 
-    // A lost broker that is not fenced yet is elected again, and the partition then waits for its log directory.
-    if image
-        .topics()
-        .flat_map(|topic| &topic.partitions)
-        .any(|it| it.replicas.len() == 1 && fate(it, lost) == Fate::Lost)
-    {
-        writeln!(
-            io.out,
-            "A lost partition with one replica may stay offline until you run an unclean leader election."
-        )?;
-    }
-
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     let awaited = partitions.flat_map(|it| recovery::awaited(image, it, lost)).collect_set();
     if !awaited.is_empty() {

@@ -1,6 +1,7 @@
 """A restored, cloned or reformatted voter, and an old copy of one disk, never replace what was committed."""
 import itertools
 import shutil
+import subprocess
 import time
 
 import needs
@@ -291,6 +292,20 @@ def test_a_first_node_that_is_formatted_again_does_not_stay_a_second_cluster(tmp
         assert first.start().process.wait(60) == 1
         assert "this node has created a second cluster" in first.said()
         assert cluster.read("t") == {0: VALUES}
+
+        # An established node of another cluster may take over the address.
+        cluster.kill()
+        shutil.rmtree(first.data)
+        ours("kafka-storage", "format", "--standalone", "-t", "b3RoZXItY2x1c3Rlci0wMQ", "-c", first.file)
+        ours("topics", "create", "own", "-b", first.start().ready().address)
+        first.stop()
+        for node in others:
+            node.start()
+        for node in others:
+            node.ready()
+        first.start().ready()
+        with pytest.raises(subprocess.TimeoutExpired):
+            first.process.wait(5)
 
 
 @pytest.mark.full

@@ -3,7 +3,7 @@
 //!
 //! | The sender | What follows |
 //! |---|---|
-//! | calls this node as its voter, and this node has just started as a cluster of its own | this node exits |
+//! | calls this node as its voter, and this node has just started as a cluster of its own, with the sender's cluster id or no topics | this node exits |
 //! | has a log of another [origin](crate::cluster::provenance::LogOrigin) | it is refused, and keeps its log |
 //! | knows of committed records that this leader lacks | the same |
 //! | knows of committed records that this voter lacks | this voter [elects no log without them](raft::Quorum::learn_committed) |
@@ -152,7 +152,10 @@ impl Membership {
             raft::Request::BeginQuorumEpoch(begin) => begin.voter_id,
             _ => return false,
         };
+        // A node with topics under a cluster id of its own is established, and the sender has a stale voter.
+        let is_established = image.topic_count() > 0 && body.cluster_id() != image.settings().cluster_id.as_deref();
         receiver == me
+            && !is_established
             && sender.committed.offset > 0
             && now.mono_ms < self.screen.started_ms + NEW_CLUSTER_MS
             && self.replica.quorum.leader().leader_id == Some(me)

@@ -103,6 +103,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has set aside records that the cluster may have lost."
           action: "`ringlog strays list` shows them. Save them with `ringlog strays read`, then delete them; see docs/recovery.md."
+      - alert: RinglogMetadataConflict
+        expr: ringlog_metadata_conflict == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A controller lacks metadata that {{ $labels.instance }} has committed."
+          action: "Voters were restored from a backup or formatted again. Stop all nodes, and run `ringlog cluster recover`; see docs/recovery.md."
       - alert: RinglogJobStalled
         expr: ringlog_job_stalled == 1
         for: 10m

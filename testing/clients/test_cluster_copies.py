@@ -11,6 +11,7 @@ from clusters import CLUSTER_ID, LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
 from test_cluster_faults import VALUES
 from test_cluster_identity import create, snapshot, swap, waiting
+from watched import series
 
 pytestmark = pytest.mark.ours
 cluster = faults.cluster
@@ -89,6 +90,7 @@ def test_a_restored_only_voter_is_reported_and_recovers_the_brokers_metadata(tmp
             broker.says(LACKS)
             status = ours("cluster", "status", "-b", broker.address, code=1)
             assert "node 3 does not fetch the metadata log" in status.out.decode() + status.err
+            wait_for(lambda: series(broker.get("/metrics").text, "ringlog_metadata_conflict") == [1])
         cluster.kill()
 
         assert b"it waits for nodes [3]" in ours("cluster", "recover", voter.file, "--yes").out
@@ -98,6 +100,7 @@ def test_a_restored_only_voter_is_reported_and_recovers_the_brokers_metadata(tmp
         assert cluster.read("young") == cluster.read("old") == {0: VALUES}
         ours("cluster", "recover", "--finish", "-b", broker.address)
         wait_for(lambda: ours("cluster", "status", "-b", broker.address, code=None).code == 0, seconds=60)
+        wait_for(lambda: series(broker.get("/metrics").text, "ringlog_metadata_conflict") == [0], seconds=60)
 
 
 def recover_on_9(cluster):

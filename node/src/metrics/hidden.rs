@@ -22,6 +22,8 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
     .series(&[], hiding);
     out.family("ringlog_job_stalled", Gauge, "1 on the active controller while its job makes no progress.")
         .series(&[], u8::from(job_stall(readings).is_some()));
+    out.family("ringlog_metadata_conflict", Gauge, "1 while a controller lacks metadata that this node has committed.")
+        .series(&[], u8::from(has_metadata_conflict(readings)));
 }
 
 pub(super) fn problems(readings: &Readings) -> Vec<String> {
@@ -29,7 +31,14 @@ pub(super) fn problems(readings: &Readings) -> Vec<String> {
     let set_aside = (hiding > 0).then(|| {
         format!("stray directories on this node with records that the cluster may have lost: {hiding}; run ringlog strays list")
     });
-    set_aside.into_iter().chain(job_stall(readings).cloned()).collect()
+    let conflict = has_metadata_conflict(readings).then(|| {
+        "a controller lacks metadata that this node has committed; the node's log says how to recover".to_owned()
+    });
+    set_aside.into_iter().chain(job_stall(readings).cloned()).chain(conflict).collect()
+}
+
+fn has_metadata_conflict(readings: &Readings) -> bool {
+    readings.supplements.iter().any(|shard| shard.has_metadata_conflict)
 }
 
 fn job_stall(readings: &Readings) -> Option<&String> {

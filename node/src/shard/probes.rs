@@ -44,6 +44,7 @@ impl Shard {
             records_set_aside: self.broker.records_set_aside(),
             repairs_completed: self.broker.repairs_completed(),
             job_stall: self.broker.job_stall(),
+            has_metadata_conflict: self.broker.has_metadata_conflict(),
             regions: self.broker.region_reports(),
             region_skipped_records: self.broker.region_skipped_records(),
             replication: self.broker.replication_counters(),

@@ -32,6 +32,8 @@ pub(super) const OTHER_HISTORY: ErrorCode = ErrorCode::InconsistentTopicId;
 /// For so many milliseconds after its start, a single node exits if it is called as a voter. Running peers call within one second.
 const NEW_CLUSTER_MS: u64 = 10_000;
 const WARN_AGAIN_MS: u64 = 60_000;
+/// A conflict is reported for so many milliseconds after the last refusal. The node retries far more often.
+const CONFLICT_MS: u64 = 15_000;
 /// Duplicates that wait for the controller's next review.
 const PROVEN_MAX: usize = 64;
 
@@ -57,6 +59,8 @@ pub(super) struct Screen {
     /// Duplicates that have fetched since the last review, each with the processes in its log directory.
     proven: BTreeMap<Uuid, (Duplicate, Vec<Uuid>)>,
     started_ms: u64,
+    /// When a controller last refused this node with [`OTHER_HISTORY`].
+    refused_ms: Option<u64>,
     /// When the operator is told again of a refusal by this node, and of one by another.
     warn_ms: [u64; 2],
 }
@@ -173,8 +177,14 @@ impl Membership {
             || epoch.is_some_and(|epoch| self.replica.quorum.leads_without(epoch, sender.committed))
     }
 
+    /// Whether a controller lacks metadata that this node knows to be committed, so that the node cannot follow it.
+    pub(crate) fn has_metadata_conflict(&self, now: Now) -> bool {
+        self.screen.refused_ms.is_some_and(|refused_ms| now.mono_ms < refused_ms + CONFLICT_MS)
+    }
+
     /// A response has had [`OTHER_HISTORY`].
     pub(super) fn history_refused(&mut self, now: Now) {
+        self.screen.refused_ms = Some(now.mono_ms);
         // That there is no controller would be the wrong warning.
         self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
         if is_due(&mut self.screen.warn_ms[1], now) {

@@ -171,6 +171,11 @@ impl<S: Store> Broker<S> {
         Some(self.cluster.membership.as_ref()?.quorum())
     }
 
+    /// On the first shard: whether a controller lacks metadata that this node knows to be committed.
+    pub fn has_metadata_conflict(&self) -> bool {
+        self.cluster.membership.as_ref().is_some_and(|membership| membership.has_metadata_conflict(self.now))
+    }
+
     /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
         !self.settings.cluster().has_quorum_address() || self.cluster.has_left

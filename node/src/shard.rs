@@ -96,6 +96,7 @@ pub struct Shard {
     turn_times: LatencyHistogram,
     /// `log.journal.dirs` waits for its feature level, which was logged.
     external_journals: disks::ExternalJournals,
+    probed_dirs: disks::ProbedDirs,
     stray_result: strays::StrayResult,
     dones: Vec<Done>,
     /// Empty between turns; kept for its capacity.
@@ -152,6 +153,7 @@ impl Shard {
             counts_told,
             turn_times: LatencyHistogram::default(),
             external_journals: disks::ExternalJournals::default(),
+            probed_dirs: disks::ProbedDirs::default(),
             stray_result: Rc::default(),
             dones,
             events: VecDeque::new(),

@@ -275,6 +275,24 @@ def test_a_new_metadata_disk_whose_first_start_fails_delays_no_partition(tmp_pat
         assert cluster.read("single") == {0: VALUES}
 
 
+def test_a_log_directory_that_vanishes_under_its_broker_goes_offline_and_returns_whole(tmp_path):
+    controller, node = nodes = [Node(tmp_path, 1), Node(tmp_path, 3, "broker")]
+    with Cluster(nodes, LONG_TIMEOUTS) as cluster:
+        create(cluster.start(), "single", [3])
+        await_later_generation(node.data)
+        original = node.data.rename(tmp_path / "original")
+        (node.data / ".ringlog").mkdir(parents=True, exist_ok=True)
+        node.says("the directory was unmounted, moved or deleted")
+        ours("cluster", "status", "-b", controller.address, code=1)
+
+        node.kill()
+        shutil.rmtree(node.data)
+        original.rename(node.data)
+        node.start().ready()
+        cluster.settled("single")
+        assert cluster.read("single") == {0: VALUES}
+
+
 @pytest.mark.full
 def test_a_first_node_that_is_formatted_again_does_not_stay_a_second_cluster(tmp_path):
     first, *others = nodes = [Node(tmp_path, n) for n in (1, 2, 3)]

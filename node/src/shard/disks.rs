@@ -7,10 +7,14 @@ use broker::Input;
 use broker::cluster::ClusterInput;
 use broker::cluster::health::Probed;
 use broker::log_dirs::DirId;
+use std::cell::RefCell;
 use std::rc::Rc;
 
 /// How long a probe waits for preallocated space to be released. The wait counts as the disk's latency, and must not look like a hang.
 const RELEASE_MS: u64 = 200;
+
+/// The log directories in which this process has written a probe.
+pub(super) type ProbedDirs = Rc<RefCell<Vec<DirId>>>;
 
 /// What a shard tracks for journals on other devices.
 #[derive(Default)]
@@ -32,11 +36,20 @@ impl Shard {
         let journal = self.broker.store().logs.journal_prefix(&path);
         let journal = journal.map(|prefix| (prefix, Rc::clone(&self.external_journals.probes)));
         let contents = self.broker.probe_contents(dir);
+        let probed_dirs = Rc::clone(&self.probed_dirs);
+        let was_probed = probed_dirs.borrow().contains(&dir);
         self.io.spawn(async move {
             if let Some((prefix, _probing)) = journal {
                 disk_probe::probe_journal(&io, &prefix).await;
             }
-            let mut result = disk_probe::probe(&io, &path, &contents).await;
+            let presence = if was_probed { disk_probe::check_present(&io, &path).await } else { Ok(()) };
+            let mut result = match presence {
+                Ok(()) => disk_probe::probe(&io, &path, &contents).await,
+                Err(failure) => failure,
+            };
+            if !was_probed && matches!(result, Probed::Written(_)) {
+                probed_dirs.borrow_mut().push(dir);
+            }
             // Preallocated space goes before a producer is refused.
             if matches!(&result, Probed::Written(volume) if volume.usable_bytes < volume.reserve_bytes()) {
                 release.await;

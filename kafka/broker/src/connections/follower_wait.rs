@@ -23,7 +23,7 @@ impl FollowerWait {
 
     /// A request has come at this position. Returns the gather that may be waiting.
     #[inline]
-    pub(crate) fn hurry(&mut self, seq: u64) -> Option<u64> {
+    pub(crate) fn interrupt(&mut self, seq: u64) -> Option<u64> {
         self.hurried_seq = self.hurried_seq.max(seq);
         self.gather.take()
     }

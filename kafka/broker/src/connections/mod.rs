@@ -3,9 +3,9 @@
 //! [`client`] is who asks, `login` how far it has proven that. [`sessions`] remembers what consumers fetch (KIP-227), [`traffic`] which shard a connection works
 //! for, [`heartbeat_wait`] whether its client waits for news, `follower_wait` whether a follower's fetches do.
 
+pub(crate) mod auth;
 pub(crate) mod follower_wait;
 mod header_cache;
-pub(crate) mod login;
 pub(crate) mod sender;
 pub mod sessions;
 pub(crate) mod throttle;
@@ -16,10 +16,10 @@ pub use heartbeat_wait::HeartbeatWait;
 pub use traffic::MovedState;
 
 use crate::io::{ConnId, Origin};
+use auth::Authentication;
 use follower_wait::FollowerWait;
 use header_cache::HeaderCache;
 use heartbeat_wait::OpenHeartbeat;
-use login::Login;
 use protocol::ApiKey;
 use rustc_hash::FxHashMap;
 use std::collections::hash_map::Entry;
@@ -44,11 +44,11 @@ pub(crate) struct Conn {
     /// It has fetched as a replica.
     pub(crate) is_follower: bool,
     /// At a listener with SASL, and where the connection is turned away.
-    pub(crate) login: Option<Box<Login>>,
+    pub(crate) auth: Option<Box<Authentication>>,
     /// Once there are quotas.
     pub(crate) throttle: Option<Box<Throttle>>,
     /// Its requests that have no answer yet: position, key, and since when in microseconds.
-    pub(crate) asked: VecDeque<(u64, ApiKey, u64)>,
+    pub(crate) in_flight: VecDeque<(u64, ApiKey, u64)>,
     /// When it first sent a request that only a leader or coordinator serves, in microseconds.
     pub(crate) routed_since_us: Option<u64>,
     /// It is librdkafka's, and has sent AddOffsetsToTxn but no EndTxn yet.
@@ -60,7 +60,7 @@ pub(crate) struct Conn {
     /// Name and version, as its ApiVersions has said.
     pub(crate) software: Option<Box<(String, String)>>,
     /// Once it has asked which of its metrics are wanted.
-    pub(crate) pushes: Option<Box<Pushes>>,
+    pub(crate) telemetry: Option<Box<TelemetryState>>,
 }
 
 impl Conn {
@@ -75,22 +75,22 @@ impl Conn {
             open_heartbeat: None,
             follower_wait,
             is_follower: false,
-            login: None,
+            auth: None,
             throttle: None,
-            asked: VecDeque::new(),
+            in_flight: VecDeque::new(),
             routed_since_us: None,
             is_committing_offsets: false,
             stall_check_ms: 0,
             quorum_epoch: None,
             software: None,
-            pushes: None,
+            telemetry: None,
         }
     }
 
     #[inline(always)]
     pub(crate) fn note_request(&mut self, seq: u64, frame: &[u8], now_us: u64) {
         let Some(Ok(key)) = frame.first_chunk().map(|key| ApiKey::try_from(i16::from_be_bytes(*key))) else { return };
-        self.asked.push_back((seq, key, now_us));
+        self.in_flight.push_back((seq, key, now_us));
 
         use ApiKey::{ConsumerGroupHeartbeat, EndTxn, Fetch, Heartbeat, JoinGroup, OffsetCommit, Produce};
         if matches!(
@@ -114,8 +114,8 @@ impl Conn {
 
     /// Whether its listener asks for no login, or it has one that holds.
     #[inline]
-    pub(crate) fn is_served(&self, now: crate::Now) -> bool {
-        self.login.as_ref().is_none_or(|login| login.holds(now.mono_ms))
+    pub(crate) fn is_authenticated(&self, now: crate::Now) -> bool {
+        self.auth.as_ref().is_none_or(|login| login.is_valid(now.mono_ms))
     }
 }
 
@@ -124,9 +124,9 @@ impl Conn {
 pub(crate) struct Connections {
     pub(crate) by_id: FxHashMap<ConnId, Conn>,
     /// What happens to them when, in monotonic milliseconds.
-    pub(crate) dues: BTreeMap<(u64, ConnId), Due>,
+    pub(crate) timers: BTreeMap<(u64, ConnId), ConnTimer>,
     /// How many have reached us at each address.
-    pub(crate) counts: HashMap<std::net::SocketAddr, usize>,
+    pub(crate) count_by_address: HashMap<std::net::SocketAddr, usize>,
     /// When a broker last left the metadata, in monotonic milliseconds.
     pub(crate) broker_left_ms: Option<u64>,
     /// When to check whose transaction has stalled. A connection has one entry at most.
@@ -136,13 +136,13 @@ pub(crate) struct Connections {
 impl Connections {
     pub(crate) fn add(&mut self, id: ConnId, conn: Conn) {
         self.remove(id);
-        *self.counts.entry(conn.client.local).or_default() += 1;
+        *self.count_by_address.entry(conn.client.local).or_default() += 1;
         self.by_id.insert(id, conn);
     }
 
     pub(crate) fn remove(&mut self, id: ConnId) -> Option<Conn> {
         let conn = self.by_id.remove(&id)?;
-        if let Entry::Occupied(mut count) = self.counts.entry(conn.client.local) {
+        if let Entry::Occupied(mut count) = self.count_by_address.entry(conn.client.local) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();
@@ -154,20 +154,20 @@ impl Connections {
 
 /// Something that a connection waits for.
 #[derive(Debug)]
-pub(crate) enum Due {
+pub(crate) enum ConnTimer {
     /// It is read again.
     Unmute,
     /// It ends for this reason, behind the answer to one request if there is such.
-    End(String, Option<(u64, Vec<u8>)>),
+    Close(String, Option<(u64, Vec<u8>)>),
 }
 
 /// A connection's telemetry pushes (KIP-714).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pushes {
+pub(crate) struct TelemetryState {
     /// When it has last asked or pushed, in monotonic milliseconds.
     pub(crate) last_ms: u64,
     pub(crate) has_pushed: bool,
     /// Its last push was refused, so it may ask at once.
-    pub(crate) may_ask: bool,
-    pub(crate) has_ended: bool,
+    pub(crate) may_resubscribe: bool,
+    pub(crate) is_terminating: bool,
 }

@@ -1,6 +1,6 @@
 //! Who sends a Fetch, and what the metadata says of that for each partition.
 
-use crate::connections::sessions::Want;
+use crate::connections::sessions::FetchPosition;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ask::{Fetcher, ReplicaFetch};
 use crate::partition::lookup::DEBUGGING_REPLICA;
@@ -23,31 +23,33 @@ pub(crate) const QUIET_RACK: &str = "quiet";
 
 /// Who sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Sender {
-    OldConsumer,
+pub(crate) enum FetchSender {
+    LeaderOnlyConsumer,
     Observer,
     QuietObserver,
     Consumer { rack: Box<str> },
     Replica { id: i32, broker_epoch: i64 },
 }
 
-impl Sender {
+impl FetchSender {
     pub(crate) fn of(body: &FetchRequest<'_>, version: i16) -> Self {
         match if version >= REPLICA_STATE_SINCE { body.replica_state.replica_id } else { body.replica_id } {
-            id @ (0.. | REPAIRING_REPLICA) => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
-            OBSERVER if &*body.rack_id == QUIET_RACK => Sender::QuietObserver,
-            OBSERVER => Sender::Observer,
+            id @ (0.. | REPAIRING_REPLICA) => {
+                FetchSender::Replica { id, broker_epoch: body.replica_state.replica_epoch }
+            }
+            OBSERVER if &*body.rack_id == QUIET_RACK => FetchSender::QuietObserver,
+            OBSERVER => FetchSender::Observer,
             id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => {
                 let rack = if body.rack_id.len() <= RACK_BYTES_MAX { &*body.rack_id } else { "" };
-                Sender::Consumer { rack: rack.into() }
+                FetchSender::Consumer { rack: rack.into() }
             }
-            _ => Sender::OldConsumer,
+            _ => FetchSender::LeaderOnlyConsumer,
         }
     }
 
     /// Whether it is a follower, or an observer in another region.
     pub(crate) fn is_node(&self) -> bool {
-        matches!(self, Sender::Replica { .. } | Sender::Observer | Sender::QuietObserver)
+        matches!(self, FetchSender::Replica { .. } | FetchSender::Observer | FetchSender::QuietObserver)
     }
 
     /// What it is to one partition.
@@ -56,28 +58,32 @@ impl Sender {
         image: &MetadataImage,
         topic: &TopicImage,
         index: i32,
-        want: &Want,
+        want: &FetchPosition,
     ) -> Result<Fetcher, ErrorCode> {
         let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let me = image.settings().node_id;
         match *self {
-            Sender::OldConsumer | Sender::Observer | Sender::QuietObserver => Ok(Fetcher::OfLeader),
+            FetchSender::LeaderOnlyConsumer | FetchSender::Observer | FetchSender::QuietObserver => {
+                Ok(Fetcher::OfLeader)
+            }
             // At a replica that has fallen behind it would wait for records that the leader has.
-            Sender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
-            Sender::Consumer { ref rack } => {
+            FetchSender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
+            FetchSender::Consumer { ref rack } => {
                 let selects = image.settings().cluster().selects_by_rack;
                 let is_nearer = |id: &i32| selects && image.rack(me) != Some(rack) && image.rack(*id) == Some(rack);
                 Ok(Fetcher::OfAnyReplica { nearest: state.isr.iter().copied().find(is_nearer) })
             }
-            Sender::Replica { id, broker_epoch } if broker_epoch != -1 && broker_epoch < image.broker_epoch(id) => {
+            FetchSender::Replica { id, broker_epoch }
+                if broker_epoch != -1 && broker_epoch < image.broker_epoch(id) =>
+            {
                 Err(ErrorCode::NotLeaderOrFollower)
             }
-            Sender::Replica { id, broker_epoch } => Ok(Fetcher::Replica(ReplicaFetch {
+            FetchSender::Replica { id, broker_epoch } => Ok(Fetcher::Replica(ReplicaFetch {
                 id,
                 broker_epoch,
                 partition_epoch: want.partition_epoch,
-                flushed: want.flushed,
-                log_start: want.log_start,
+                flushed: want.flushed_offset,
+                log_start: want.log_start_offset,
                 high_watermark: want.high_watermark,
                 may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),
                 // A repair always gets a batch, so charging it would only starve the followers.
@@ -98,7 +104,7 @@ mod tests {
     fn an_oversized_rack_is_not_kept() {
         for (sent, kept) in [(RACK_BYTES_MAX, RACK_BYTES_MAX), (RACK_BYTES_MAX + 1, 0)] {
             let request = FetchRequest { replica_id: -1, rack_id: "r".repeat(sent).into(), ..Default::default() };
-            assert!(matches!(Sender::of(&request, 12), Sender::Consumer { rack } if rack.len() == kept));
+            assert!(matches!(FetchSender::of(&request, 12), FetchSender::Consumer { rack } if rack.len() == kept));
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) use session::Session;
 
 use super::client::Identity;
 use crate::access::Access;
-use crate::connections::sender::Sender;
+use crate::connections::sender::FetchSender;
 use crate::io::ShardId;
 use crate::limits::{
     NODE_SESSIONS_DIVISOR, NODE_SESSIONS_PER_REPLICA, SESSION_BYTES, SESSION_EVICTION_MS, SESSION_PARTITION_BYTES,
@@ -63,24 +63,24 @@ impl TopicRef {
 
 /// What a consumer wants of one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Want {
-    pub(crate) offset: i64,
+pub(crate) struct FetchPosition {
+    pub(crate) fetch_offset: i64,
     pub(crate) bytes_max: i32,
-    pub(crate) current_epoch: i32,
-    pub(crate) last_epoch: i32,
+    pub(crate) current_leader_epoch: i32,
+    pub(crate) last_fetched_epoch: i32,
     /// These four say where a follower stands.
     pub(crate) partition_epoch: i32,
-    pub(crate) flushed: i64,
-    pub(crate) log_start: i64,
+    pub(crate) flushed_offset: i64,
+    pub(crate) log_start_offset: i64,
     pub(crate) high_watermark: i64,
 }
 
 /// One partition of a fetch, by its topic and index.
-pub(crate) type Place = (TopicRef, i32);
+pub(crate) type TopicPartition = (TopicRef, i32);
 
 /// What a fetch found in one partition, as far as sessions care.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct News {
+pub(crate) struct FetchOutcome {
     pub(crate) told: Told,
     pub(crate) has_records: bool,
     /// For a follower: the offset behind those records, and the epoch of the last.
@@ -94,7 +94,7 @@ pub(crate) struct News {
 pub(crate) struct Requester {
     pub(crate) identity: Option<Arc<Identity>>,
     pub(crate) host: IpAddr,
-    pub(crate) sender: Sender,
+    pub(crate) sender: FetchSender,
     pub(crate) by_id: bool,
     pub(crate) read_committed: bool,
 }
@@ -186,7 +186,7 @@ impl Sessions {
     }
 
     /// Takes a session out, for another shard.
-    pub(crate) fn take(&mut self, id: i32) -> Option<Session> {
+    pub(crate) fn take_for_move(&mut self, id: i32) -> Option<Session> {
         let mut session = self.by_id.remove(&id)?;
         // Watches and gathers are addressed by shard.
         session.activate_all(&mut self.outbox);
@@ -195,7 +195,7 @@ impl Sessions {
     }
 
     /// Takes over a session of another shard, whose ids are none of ours; false if there is no room.
-    pub(crate) fn put(&mut self, id: i32, session: Session, now_ms: u64) -> bool {
+    pub(crate) fn adopt_moved(&mut self, id: i32, session: Session, now_ms: u64) -> bool {
         let has_room = self.make_room(&session, session.len(), now_ms);
         if has_room {
             self.insert(id, session);
@@ -222,8 +222,8 @@ impl Sessions {
         id: i32,
         epoch: i32,
         requester: Requester,
-        wanted: Vec<(Place, Want)>,
-        forgotten: &[Place],
+        wanted: Vec<(TopicPartition, FetchPosition)>,
+        forgotten: &[TopicPartition],
         now_ms: u64,
     ) -> Result<Option<&mut Session>, ErrorCode> {
         let session = self.by_id.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -258,7 +258,7 @@ impl Sessions {
         session.charge.resize(bytes);
 
         // It follows the commands above, so it does not count for partitions whose position has changed.
-        if let Sender::Replica { .. } = requester.sender {
+        if let FetchSender::Replica { .. } = requester.sender {
             session.idle.heartbeat(now_ms, &mut self.outbox);
         }
         (session.requester, session.gather) = (Some(requester), None);
@@ -268,7 +268,12 @@ impl Sessions {
     }
 
     /// Opens a session for a full fetch that is being answered, if there is room. Returns its id, or 0.
-    pub(crate) fn open(&mut self, sender: &Sender, parts: Vec<(Place, Want, News)>, now_ms: u64) -> i32 {
+    pub(crate) fn open(
+        &mut self,
+        sender: &FetchSender,
+        parts: Vec<(TopicPartition, FetchPosition, FetchOutcome)>,
+        now_ms: u64,
+    ) -> i32 {
         let Some(((topic, _), ..)) = parts.first() else { return 0 };
         let mut id = self.ids.next();
         while self.by_id.contains_key(&id) {
@@ -292,7 +297,12 @@ impl Sessions {
     }
 
     /// Which of these partitions the answer of a resumed session carries; remembers what it tells. `epoch` is the request's.
-    pub(crate) fn select(&mut self, id: i32, epoch: i32, news: &[(Place, News)]) -> Result<Vec<bool>, ErrorCode> {
+    pub(crate) fn select(
+        &mut self,
+        id: i32,
+        epoch: i32,
+        news: &[(TopicPartition, FetchOutcome)],
+    ) -> Result<Vec<bool>, ErrorCode> {
         let session = self.by_id.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != next_epoch(epoch) {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -301,19 +311,29 @@ impl Sessions {
     }
 
     /// The partitions that may become idle after the last [`Sessions::select`].
-    pub(crate) fn take_quiet(&mut self, id: i32) -> Vec<(Place, Want, Told)> {
+    pub(crate) fn take_quiet(&mut self, id: i32) -> Vec<(TopicPartition, FetchPosition, Told)> {
         self.by_id.get_mut(&id).map(|session| std::mem::take(&mut session.quiet)).unwrap_or_default()
     }
 
     /// Makes one of them idle.
-    pub(crate) fn watch(&mut self, id: i32, place: Place, location: (ShardId, PartitionKey), fetch: IdleFetch) {
+    pub(crate) fn watch(
+        &mut self,
+        id: i32,
+        place: TopicPartition,
+        location: (ShardId, PartitionKey),
+        fetch: IdleFetch,
+    ) {
         if let Some(session) = self.by_id.get_mut(&id) {
             session.watch(place, location, fetch, &mut self.outbox);
         }
     }
 
     /// Makes the watch's partition active. Returns it with the gather of a fetch that may be waiting for it.
-    pub(crate) fn watch_fired(&mut self, id: i32, watch: WatchId) -> Option<(u64, Place, Want, Told)> {
+    pub(crate) fn watch_fired(
+        &mut self,
+        id: i32,
+        watch: WatchId,
+    ) -> Option<(u64, TopicPartition, FetchPosition, Told)> {
         let session = self.by_id.get_mut(&id)?;
         let (place, _) = session.idle.remove(watch, &mut self.outbox)?;
         let (want, told) = session.activate(place.clone())?;
@@ -371,17 +391,17 @@ impl Sessions {
 mod tests {
     use super::*;
 
-    const WANT: Want = Want {
-        offset: 0,
+    const WANT: FetchPosition = FetchPosition {
+        fetch_offset: 0,
         bytes_max: 100,
-        current_epoch: -1,
-        last_epoch: -1,
+        current_leader_epoch: -1,
+        last_fetched_epoch: -1,
         partition_epoch: -1,
-        flushed: 0,
-        log_start: 0,
+        flushed_offset: 0,
+        log_start_offset: 0,
         high_watermark: 0,
     };
-    const QUIET: News = News {
+    const QUIET: FetchOutcome = FetchOutcome {
         told: Told { high_watermark: 5, last_stable_offset: 5, log_start: 0 },
         has_records: false,
         end: None,
@@ -391,20 +411,27 @@ mod tests {
     #[test]
     fn a_fetch_that_continues_is_taken_as_if_the_answers_before_it_had_come() {
         let sessions = &mut sessions(1);
-        let urgent = News { has_records: true, end: Some((9, 2)), is_trouble: true, ..QUIET };
-        let id = sessions.open(&Sender::OldConsumer, vec![(place(0), WANT, urgent)], 0);
+        let urgent = FetchOutcome { has_records: true, end: Some((9, 2)), is_trouble: true, ..QUIET };
+        let id = sessions.open(&FetchSender::LeaderOnlyConsumer, vec![(place(0), WANT, urgent)], 0);
         let session = sessions.resume(id, 1, by_name(), Vec::new(), &[], 0).unwrap().unwrap();
-        assert_eq!(session.in_turn(true)[0].1, Want { offset: 9, last_epoch: 2, high_watermark: 5, ..WANT });
+        assert_eq!(
+            session.in_turn(true)[0].1,
+            FetchPosition { fetch_offset: 9, last_fetched_epoch: 2, high_watermark: 5, ..WANT }
+        );
         assert_eq!([false, true].map(|continues| session.in_turn(continues)[0].1.offset), [0, 0]);
     }
 
     #[test]
     fn a_partition_that_rewinds_in_the_quiet_queue_is_named_without_records() {
         let sessions = &mut sessions(1);
-        let id = sessions.open(&Sender::QuietObserver, vec![(place(0), Want { offset: 5, ..WANT }, QUIET)], 0);
+        let id = sessions.open(
+            &FetchSender::QuietObserver,
+            vec![(place(0), FetchPosition { fetch_offset: 5, ..WANT }, QUIET)],
+            0,
+        );
         for (epoch, offset, is_named) in [(1, 5, false), (2, 0, true)] {
-            let requester = Requester { sender: Sender::QuietObserver, ..by_name() };
-            let wanted = vec![(place(0), Want { offset, ..WANT })];
+            let requester = Requester { sender: FetchSender::QuietObserver, ..by_name() };
+            let wanted = vec![(place(0), FetchPosition { fetch_offset: offset, ..WANT })];
             sessions.resume(id, epoch, requester, wanted, &[], 0).unwrap().unwrap().in_turn(false);
             assert_eq!(sessions.select(id, epoch, &[(place(0), QUIET)]).unwrap(), [is_named]);
         }
@@ -412,10 +439,10 @@ mod tests {
 
     fn by_name() -> Requester {
         let host = IpAddr::from([127, 0, 0, 1]);
-        Requester { identity: None, host, sender: Sender::OldConsumer, by_id: false, read_committed: false }
+        Requester { identity: None, host, sender: FetchSender::LeaderOnlyConsumer, by_id: false, read_committed: false }
     }
 
-    fn place(index: i32) -> Place {
+    fn place(index: i32) -> TopicPartition {
         (TopicRef::Name(Arc::from("t")), index)
     }
 
@@ -424,7 +451,11 @@ mod tests {
     }
 
     fn open(sessions: &mut Sessions, parts: i32, now_ms: u64) -> i32 {
-        sessions.open(&Sender::OldConsumer, (0..parts).map(|index| (place(index), WANT, QUIET)).collect(), now_ms)
+        sessions.open(
+            &FetchSender::LeaderOnlyConsumer,
+            (0..parts).map(|index| (place(index), WANT, QUIET)).collect(),
+            now_ms,
+        )
     }
 
     fn resumed(sessions: &mut Sessions, id: i32, epoch: i32) -> Result<Vec<i32>, ErrorCode> {
@@ -437,13 +468,13 @@ mod tests {
         let mut sessions = sessions(10);
         let id = open(&mut sessions, 4, 0);
         assert_eq!(resumed(&mut sessions, id, 1), Ok(vec![0, 1, 2, 3]));
-        let moved = News { told: Told { high_watermark: 6, last_stable_offset: 6, log_start: 0 }, ..QUIET };
-        let trouble = News {
+        let moved = FetchOutcome { told: Told { high_watermark: 6, last_stable_offset: 6, log_start: 0 }, ..QUIET };
+        let trouble = FetchOutcome {
             told: Told { high_watermark: -1, last_stable_offset: -1, log_start: -1 },
             is_trouble: true,
             ..QUIET
         };
-        let records = News { has_records: true, ..QUIET };
+        let records = FetchOutcome { has_records: true, ..QUIET };
         let news = [(place(0), QUIET), (place(1), moved), (place(2), trouble), (place(3), records)];
         assert_eq!(sessions.select(id, 1, &news), Ok(vec![false, true, true, true]));
         assert_eq!(resumed(&mut sessions, id, 2), Ok(vec![0, 1, 2, 3]));
@@ -456,7 +487,7 @@ mod tests {
         let mut sessions = sessions(10);
         let id = open(&mut sessions, 3, 0);
         resumed(&mut sessions, id, 1).unwrap();
-        sessions.select(id, 1, &[(place(0), News { has_records: true, ..QUIET })]).unwrap();
+        sessions.select(id, 1, &[(place(0), FetchOutcome { has_records: true, ..QUIET })]).unwrap();
         assert_eq!(resumed(&mut sessions, id, 2), Ok(vec![1, 2, 0]));
     }
 
@@ -464,7 +495,7 @@ mod tests {
     fn partitions_are_added_changed_and_forgotten() {
         let mut sessions = sessions(10);
         let id = open(&mut sessions, 2, 0);
-        let further = Want { offset: 9, ..WANT };
+        let further = FetchPosition { fetch_offset: 9, ..WANT };
         let wanted = vec![(place(7), WANT), (place(0), further)];
         let parts = sessions.resume(id, 1, by_name(), wanted, &[place(1)], 0).unwrap().unwrap().in_turn(false);
         assert_eq!(parts, [(place(0), further), (place(7), WANT)]);
@@ -507,7 +538,7 @@ mod tests {
 
     #[test]
     fn consumers_cannot_take_the_slots_of_followers() {
-        let (sessions, follower) = (&mut sessions(1), Sender::Replica { id: 2, broker_epoch: 1 });
+        let (sessions, follower) = (&mut sessions(1), FetchSender::Replica { id: 2, broker_epoch: 1 });
         let consumer = open(sessions, 5, 0);
         let ids = [(); 4].map(|()| sessions.open(&follower, vec![(place(0), WANT, QUIET)], 0));
         assert_eq!(ids.map(|id| id != 0), [true, true, true, false]);
@@ -518,7 +549,7 @@ mod tests {
 
     #[test]
     fn followers_have_memory_for_the_shards_replicas_and_little_more() {
-        let (sessions, follower) = (&mut Sessions::new(100, 1 << 20, 1, ShardId(0), 1), Sender::Observer);
+        let (sessions, follower) = (&mut Sessions::new(100, 1 << 20, 1, ShardId(0), 1), FetchSender::Observer);
         let opens = |sessions: &mut Sessions| {
             sessions.open(&follower, (0..1_000).map(|index| (place(index), WANT, QUIET)).collect(), 0) != 0
         };

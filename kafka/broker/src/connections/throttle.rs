@@ -21,7 +21,7 @@ pub(crate) struct Throttle {
     pub(crate) is_exempt: bool,
     pub(crate) has_mutation_quota: bool,
     /// Of requests whose delay the controller decides: where the answer's frame will have it.
-    pub(crate) mutations: FxHashMap<u64, usize>,
+    pub(crate) throttle_time_positions: FxHashMap<u64, usize>,
     /// In monotonic milliseconds.
     pub(crate) muted_until_ms: Option<u64>,
 }

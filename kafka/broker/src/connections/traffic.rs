@@ -22,7 +22,7 @@ pub(crate) struct Traffic {
 
 impl Traffic {
     /// Counts `bytes` of `owner`'s partitions. The end of a window of `window` bytes names the shard that had nearly all.
-    pub(crate) fn note(&mut self, owner: ShardId, bytes: u64, window: u64) -> Option<ShardId> {
+    pub(crate) fn record(&mut self, owner: ShardId, bytes: u64, window: u64) -> Option<ShardId> {
         if self.all == 0 {
             self.favourite = owner;
         }
@@ -39,7 +39,7 @@ impl Traffic {
 /// What a connection takes along to another shard.
 #[derive(Debug)]
 pub struct MovedState {
-    pub(crate) login: Option<Box<super::login::Login>>,
+    pub(crate) auth: Option<Box<super::auth::Authentication>>,
     pub(crate) software: Option<Box<(String, String)>>,
     pub(crate) client: Client,
     pub(crate) share_identity: Option<Origin>,
@@ -53,7 +53,10 @@ mod tests {
 
     fn verdicts(owners: &[(u16, u64)], window: u64) -> Vec<Option<u16>> {
         let mut traffic = Traffic::default();
-        owners.iter().map(|(owner, bytes)| traffic.note(ShardId(*owner), *bytes, window).map(|shard| shard.0)).collect()
+        owners
+            .iter()
+            .map(|(owner, bytes)| traffic.record(ShardId(*owner), *bytes, window).map(|shard| shard.0))
+            .collect()
     }
 
     #[test]

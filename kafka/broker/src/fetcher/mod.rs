@@ -161,7 +161,7 @@ impl Fetchers {
     }
 
     /// Whether the other region's metadata should be refreshed. Resets the flag.
-    pub(crate) fn take_peer_doubt(&mut self) -> bool {
+    pub(crate) fn take_region_refresh(&mut self) -> bool {
         std::mem::take(&mut self.doubts_peer)
     }
 
@@ -231,7 +231,7 @@ impl Fetchers {
             // Each of those in flight may wait in its turn.
             let fetch_deadline_ms = deadline_ms
                 + if is_observing { OBSERVING_IN_FLIGHT as u64 * cluster.replica_fetch_wait_max_ms } else { 0 };
-            let free_ms = if lane == Lane::Throttled { self.throttle.free_ms() } else { 0 };
+            let free_ms = if lane == Lane::Throttled { self.throttle.throttled_until_ms() } else { 0 };
             let may_continue = |it: &Fetcher| {
                 is_ringlog && lane != Lane::Throttled && it.step == Step::Current && it.session.has_room(in_flight_max)
             };
@@ -375,7 +375,7 @@ impl Fetchers {
                 continue;
             }
             let is_taken = asked.as_ref().is_some_and(|asked| partitions.follow(cx.now, key, asked, answer));
-            if session::is_setback(answer) {
+            if session::has_error_or_divergence(answer) {
                 fetcher.step = fetcher.step.max(Step::Outdated);
             } else if !is_taken {
                 fetcher.stale.insert(key);

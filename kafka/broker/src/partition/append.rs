@@ -439,7 +439,7 @@ impl<C> Partition<C> {
         let leader = self.leader()?;
         self.check_online()?;
         if acks == Acks::All && !leader.has_min_isr() {
-            return Err(failure(ErrorCode::NotEnoughReplicas, leader.shortfall()));
+            return Err(failure(ErrorCode::NotEnoughReplicas, leader.min_isr_error_message()));
         }
         if self.is_replicated && self.pending.len() >= PENDING_APPENDS_MAX {
             return Err(failure(ErrorCode::NotEnoughReplicas, "an in-sync replica is not responding".to_owned()));

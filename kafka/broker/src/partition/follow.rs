@@ -10,7 +10,7 @@ use crate::io::{LeaderEpoch, Now, Offset, Timer};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN, FETCH_PAUSE_MS};
 use crate::metadata::region::{first_epoch, generation_of};
 use crate::replication::report::Condition;
-use crate::replication::session::{is_setback, place};
+use crate::replication::session::{fetch_point, has_error_or_divergence};
 use crate::store::{AppendRefused, Store, VerbatimRefused};
 use protocol::ErrorCode;
 use protocol::batch::message_set::upgrade_fetched;
@@ -107,7 +107,8 @@ impl<S: Store> Partitions<S> {
 
     /// Whether the follower still is where it was when it asked.
     fn is_at(&self, key: &PartitionKey, asked: &FetchPartition) -> bool {
-        self.position(key, &mut Timer { now_ms: u64::MAX, wake_ms: 0 }).is_some_and(|now| place(&now) == place(asked))
+        self.position(key, &mut Timer { now_ms: u64::MAX, wake_ms: 0 })
+            .is_some_and(|now| fetch_point(&now) == fetch_point(asked))
     }
 
     /// The leader's answer to `asked`. False if the follower is elsewhere by now.
@@ -147,7 +148,7 @@ impl<S: Store> Partitions<S> {
             return;
         };
         let Role::Follower(follower) = &mut partition.role else { return };
-        if is_setback(answer) {
+        if has_error_or_divergence(answer) {
             return;
         }
         follower.has_reached_leader = true;
@@ -171,7 +172,7 @@ impl<S: Store> Partitions<S> {
             return;
         };
         observer.peer_end = Some(answer.high_watermark.max(0));
-        if is_setback(answer) || partition.is_truncating {
+        if has_error_or_divergence(answer) || partition.is_truncating {
             return;
         }
         (observer.tail, observer.is_tail_sure, observer.peer_start) = (None, false, answer.log_start_offset);
@@ -278,7 +279,7 @@ impl<S: Store> Partitions<S> {
         assert!(offsets.start <= offsets.durable && offsets.durable <= offsets.end, "{key:?}: {offsets:?}");
         self.store.retain_from(partition.log, partition.retained_from());
         match &mut partition.role {
-            Role::Leader(leader) => leader.cut(offsets.end),
+            Role::Leader(leader) => leader.handle_truncation(offsets.end),
             Role::Follower(follower) => follower.committed = follower.committed.min(offsets.end),
         }
         if let Some(observer) = &mut partition.observer {

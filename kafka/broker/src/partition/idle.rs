@@ -212,7 +212,9 @@ impl IdleWatch {
     fn holds<S: Store>(&self, store: &mut S, partition: &Partition<S::Chunk>) -> bool {
         let IdleFetch { ask, told, partition_epoch } = &self.fetch;
         let is_known = match &ask.fetcher {
-            Fetcher::Replica(fetch) => partition.leader().is_ok_and(|it| it.is_repeat(fetch, partition.offsets.end)),
+            Fetcher::Replica(fetch) => {
+                partition.leader().is_ok_and(|it| it.is_idle_fetch(fetch, partition.offsets.end))
+            }
             Fetcher::OfLeader | Fetcher::OfAnyReplica { .. } => true,
         };
         is_known && *partition_epoch == partition.partition_epoch && peek(store, partition, ask) == Some(*told)
@@ -220,7 +222,7 @@ impl IdleWatch {
 
     fn apply_heartbeat(&self, role: &mut Role, watcher: &Watcher) {
         if let (Role::Leader(leader), Some(id)) = (role, self.follower()) {
-            leader.repeated(id, watcher.heartbeat_ms);
+            leader.record_idle_fetch(id, watcher.heartbeat_ms);
         }
     }
 }

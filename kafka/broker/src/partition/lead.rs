@@ -20,11 +20,11 @@ impl<S: Store> Partitions<S> {
         let committed = match &partition.role {
             Role::Leader(leader) => {
                 let previous = self.store.previous_start(partition.log).unwrap_or(i64::MAX);
-                let start = leader.lowest_start(partition.intended_start().min(previous));
+                let start = leader.low_watermark(partition.intended_start().min(previous));
                 let deleted = partition.deleting.extract_if(.., |(_, offset)| *offset <= start);
                 self.outputs
                     .extend(deleted.map(|(ticket, _)| super::PartitionOutput::Tell(ticket, Tell::Deleted(Ok(start)))));
-                leader.committed(partition.offsets.durable, self.now_ms)
+                leader.committed_offset(partition.offsets.durable, self.now_ms)
             }
             Role::Follower(follower) => Some(follower.committed.min(partition.offsets.durable)),
         };
@@ -59,8 +59,8 @@ impl<S: Store> Partitions<S> {
             && diverging(&self.store, partition, ask).is_none()
             && let Role::Leader(leader) = &mut partition.role
         {
-            leader.fetched(fetch, ask.offset, offsets.end, self.now_ms)?;
-            self.wants_review |= leader.can_grow(partition.high_watermark, self.now_ms);
+            leader.record_fetch(fetch, ask.offset, offsets.end, self.now_ms)?;
+            self.wants_review |= leader.can_expand_isr(partition.high_watermark, self.now_ms);
             self.commit(key);
         }
         Ok(())
@@ -87,15 +87,16 @@ impl<S: Store> Partitions<S> {
             let Some(partition) = self.by_key.get_mut(key).filter(|it| it.is_serving()) else { continue };
             let Role::Leader(leader) = &mut partition.role else { continue };
             let mut lag_ms_max = cluster.replica_lag_time_max_ms;
-            if partition.has_reports && leader.would_stand_alone(lag_ms_max, self.now_ms) {
+            if partition.has_reports && leader.would_shrink_to_leader(lag_ms_max, self.now_ms) {
                 // The fault may be this leader's, and a successor has to be in the ISR.
                 lag_ms_max = lag_ms_max.max(cluster.unheard_ms() + 3 * REVIEW_MS);
             }
             // It comes after a handover, and grows with the setting: on a slow link, one response can take long to arrive.
             let silence_ms_max = (cluster.replica_lag_time_max_ms / 5).max(cluster.unheard_ms() + 2 * REVIEW_MS);
-            leader.note_cut_off(if partition.has_reports { silence_ms_max } else { u64::MAX }, self.now_ms);
+            leader
+                .mark_unreachable_followers(if partition.has_reports { silence_ms_max } else { u64::MAX }, self.now_ms);
             let Some(followers) =
-                leader.propose(partition.high_watermark, partition.offsets.end, lag_ms_max, self.now_ms)
+                leader.propose_isr(partition.high_watermark, partition.offsets.end, lag_ms_max, self.now_ms)
             else {
                 continue;
             };
@@ -125,7 +126,7 @@ impl<S: Store> Partitions<S> {
         if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role)
             && leader.partition_epoch == partition_epoch
         {
-            leader.withdraw(self.now_ms + REVIEW_MS);
+            leader.withdraw_proposal(self.now_ms + REVIEW_MS);
             self.commit(key);
         }
     }

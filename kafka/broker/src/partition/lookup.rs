@@ -186,7 +186,8 @@ impl<S: Store> Partitions<S> {
 fn check_listing<C>(partition: &Partition<C>, ask: &ListAsk) -> Result<(), ErrorCode> {
     if ask.timestamp == FROZEN_END {
         let (leader, end) = (partition.check_leader(ask.current_epoch)?, partition.offsets.end);
-        let is_level = partition.high_watermark == end && leader.committed(end, u64::MAX).is_none_or(|it| it == end);
+        let is_level =
+            partition.high_watermark == end && leader.committed_offset(end, u64::MAX).is_none_or(|it| it == end);
         // Nothing is revoked in a partition without transactions, so its high watermark will do.
         let is_plain = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
         return match (partition.is_frozen(), is_level || (is_plain && partition.high_watermark >= leader.epoch_start)) {

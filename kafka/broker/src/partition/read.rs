@@ -55,7 +55,7 @@ impl<S: Store> Partitions<S> {
     /// Reads one part and tells it, unless it has to come from the disk.
     fn read_part(&mut self, ticket: PartTicket, key: PartitionKey, ask: &FetchAsk, budget: &mut Budget) {
         let is_throttled = matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.is_throttled);
-        let is_held_back = is_throttled && self.leader_throttle.free_ms() > self.now_ms;
+        let is_held_back = is_throttled && self.leader_throttle.throttled_until_ms() > self.now_ms;
         let ask = &FetchAsk { bytes_max: if is_held_back { 0 } else { ask.bytes_max }, ..*ask };
         let found = match self.by_key.get(&key) {
             Some(partition) if is_for_repair(ask) => find_for_repair(&mut self.store, partition, ask),
@@ -240,7 +240,7 @@ fn find<S: Store>(
         return Err(ErrorCode::OffsetOutOfRange);
     }
     if let (Fetcher::OfAnyReplica { nearest: Some(id) }, Role::Leader(leader)) = (ask.fetcher, &partition.role)
-        && leader.can_serve(id, ask.offset)
+        && leader.follower_has_offset(id, ask.offset)
     {
         return Ok(Found::Now(Fetched { preferred_replica: Some(id), is_urgent: true, ..fetched }));
     }

@@ -12,7 +12,7 @@ use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
 use crate::limits::REPAIRS_AT_ONCE;
 use crate::metadata::{MetadataImage, PartitionImage};
-use crate::replication::repair::{Refusal, Repair, Status, Wanted};
+use crate::replication::repair::{MissingRange, PeerFailure, Repair, Status};
 use crate::replication::report::Condition;
 use crate::store::{RepairError, RepairEvent, RepairPolicy, Store};
 use protocol::ErrorCode;
@@ -35,7 +35,7 @@ pub(crate) struct RepairFetch {
 /// What a [`RepairFetch`] is for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FetchPurpose {
-    /// The batches of a hole. `id` numbers the fetch, and `next_epoch` is that of [`Wanted`].
+    /// The batches of a hole. `id` numbers the fetch, and `next_epoch` is that of [`MissingRange`].
     Range { id: u64, next_epoch: i32 },
     /// See [`source_check`](super::source_check).
     SourceCheck { leader_epoch: i32 },
@@ -75,7 +75,7 @@ impl<S: Store> Partitions<S> {
             match event {
                 RepairEvent::Wanted { offsets, next_epoch } => {
                     if let Some(repair) = self.repair_mut(key) {
-                        repair.want(Wanted { offsets, next_epoch });
+                        repair.request_range(MissingRange { offsets, next_epoch });
                     }
                 }
                 RepairEvent::Reopened { snapshot, batches } => self.reopened(now, key, snapshot, batches),
@@ -128,12 +128,12 @@ impl<S: Store> Partitions<S> {
                 running += 1;
             }
 
-            while let Some(wanted) = repair.to_fetch() {
+            while let Some(wanted) = repair.range_to_fetch() {
                 self.repair_fetches += 1;
                 match repair.next_peer(&peers(state, me), self.repair_fetches) {
                     None => self.store.supply_nothing(*log),
-                    Some(peer) if !image.sends_reports(peer) => repair.refused(peer, Refusal::Unusable),
-                    Some(peer) if !image.is_alive(peer) => repair.refused(peer, Refusal::Unavailable),
+                    Some(peer) if !image.sends_reports(peer) => repair.record_failure(peer, PeerFailure::Unusable),
+                    Some(peer) if !image.is_alive(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
                     Some(peer) => {
                         let purpose = FetchPurpose::Range { id: self.repair_fetches, next_epoch: wanted.next_epoch };
                         fetches.push(RepairFetch { key, peer, offset: wanted.offsets.start, purpose });
@@ -154,23 +154,33 @@ impl<S: Store> Partitions<S> {
     }
 
     fn range_fetched(&mut self, fetch: RepairFetch, id: u64, response: Option<&PartitionData<'_>>) {
-        let Some(wanted) = self.repair_mut(fetch.key).and_then(|repair| repair.fetched_by(id)) else { return };
-        let supplied = response.ok_or(Refusal::Unavailable).and_then(|response| self.supply(fetch, &wanted, response));
+        let Some(wanted) = self.repair_mut(fetch.key).and_then(|repair| repair.range_of_fetch(id)) else { return };
+        let supplied =
+            response.ok_or(PeerFailure::Unavailable).and_then(|response| self.supply(fetch, &wanted, response));
         let Some(repair) = self.repair_mut(fetch.key) else { return };
         match supplied {
-            Ok(()) => repair.supplied(),
-            Err(refusal) => repair.refused(fetch.peer, refusal),
+            Ok(()) => repair.record_success(),
+            Err(refusal) => repair.record_failure(fetch.peer, refusal),
         }
     }
 
-    fn supply(&mut self, fetch: RepairFetch, wanted: &Wanted, response: &PartitionData<'_>) -> Result<(), Refusal> {
-        let partition = self.by_key.get(&fetch.key).ok_or(Refusal::Unavailable)?;
+    fn supply(
+        &mut self,
+        fetch: RepairFetch,
+        wanted: &MissingRange,
+        response: &PartitionData<'_>,
+    ) -> Result<(), PeerFailure> {
+        let partition = self.by_key.get(&fetch.key).ok_or(PeerFailure::Unavailable)?;
         let records = response.records.bytes().unwrap_or_default();
         if response.error_code == ErrorCode::OffsetOutOfRange.code() {
             let start = response.log_start_offset;
-            return Err(if start > wanted.offsets.start { Refusal::StartsAt(start) } else { Refusal::EndsBefore });
+            return Err(if start > wanted.offsets.start {
+                PeerFailure::StartsAt(start)
+            } else {
+                PeerFailure::EndsBefore
+            });
         } else if records.is_empty() {
-            return Err(Refusal::Unavailable);
+            return Err(PeerFailure::Unavailable);
         }
 
         let forgotten_below =
@@ -191,7 +201,7 @@ impl<S: Store> Partitions<S> {
                 partition.name,
                 key.index
             );
-            if response.last_stable_offset < wanted.offsets.end { Refusal::Partial } else { Refusal::Unusable }
+            if response.last_stable_offset < wanted.offsets.end { PeerFailure::Partial } else { PeerFailure::Unusable }
         })
     }
 
@@ -213,7 +223,7 @@ impl<S: Store> Partitions<S> {
         }
         let is_start_lost =
             matches!(result, Err(RepairError::NoCopy(offset)) if Some(*offset) == partition.missing_start);
-        if let Some(oldest) = repair.oldest_elsewhere().filter(|_| is_start_lost) {
+        if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
             **repair = Repair::new();
             self.raise_missing_start(key, oldest);
         } else if let Some(error) = result.as_ref().err().filter(|_| repair.status != before) {
@@ -269,7 +279,7 @@ impl<S: Store> Partitions<S> {
         // The same fault may have hit the end of the log, where it looks like a torn write.
         partition.condition = Condition::Suspect;
         if let Role::Leader(leader) = &mut partition.role {
-            leader.cut(offsets.end);
+            leader.handle_truncation(offsets.end);
         }
         if !self.store.is_fenced(log) {
             partition.health = Health::Damaged;

@@ -100,13 +100,13 @@ impl<S: Store> Partitions<S> {
             _ => Leader::new(partition.offsets.end),
         };
         leader.wants_successor = wants_successor;
-        leader.assign(state, topic.min_isr_to_commit(state), self.now_ms);
+        leader.update_assignment(state, topic.min_isr_to_commit(state), self.now_ms);
         let mut refused = Vec::new();
         if !leader.has_min_isr() {
             // The coordinator's appends go on waiting: it would take their failure to mean that they are not in the log.
             partition.pending.retain(|pending| {
                 let Waiter::Produce(ticket, _) = pending.waiter else { return true };
-                refused.push((ticket, leader.shortfall()));
+                refused.push((ticket, leader.min_isr_error_message()));
                 false
             });
         }

@@ -81,7 +81,7 @@ impl<S: Store> Partitions<S> {
         let is_watched_by = |id| partition.idle_watches.iter().any(|watch| watch.follower() == Some(id));
         let is_at_rest = match &partition.role {
             Role::Leader(leader) => {
-                leader.is_at_rest(is_watched_by, self.now_ms)
+                leader.is_quiescent(is_watched_by, self.now_ms)
                     && partition.high_watermark == partition.offsets.end
                     && partition.producers.transactions.open().next().is_none()
             }

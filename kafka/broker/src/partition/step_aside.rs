@@ -52,7 +52,7 @@ impl<S: Store> Partitions<S> {
             partition.stays_out = partition.is_disk_full && is_spare && !is_member;
 
             if let Role::Leader(leader) = &mut partition.role {
-                leader.note_eligible(|id| image.running_eligible(state).any(|it| it == id), self.now_ms);
+                leader.update_eligible(|id| image.running_eligible(state).any(|it| it == id), self.now_ms);
             }
 
             let is_intact = super::intact::vouches(&mut self.store, partition, state, me);
@@ -92,7 +92,7 @@ impl<S: Store> Partitions<S> {
     /// Whether this shard leads a partition whose in-sync followers have all stopped fetching.
     pub(crate) fn has_silent_followers(&self, for_ms: u64) -> bool {
         self.unsettled()
-            .any(|(_, it)| matches!(&it.role, Role::Leader(leader) if leader.is_unheard(for_ms, self.now_ms)))
+            .any(|(_, it)| matches!(&it.role, Role::Leader(leader) if leader.is_isr_silent(for_ms, self.now_ms)))
     }
 }
 
@@ -136,14 +136,14 @@ fn wants_handover<C>(
 ) -> bool {
     let (for_ms, epoch) = (cluster.unheard_ms(), partition.leader_epoch);
     let (last, interval_ms) = match &partition.role {
-        Role::Leader(leader) if leader.is_unheard(for_ms, now_ms) => (&mut partition.handover, HANDOVER_INTERVAL_MS),
-        Role::Leader(leader) if leader.is_deserted(for_ms, now_ms) => {
+        Role::Leader(leader) if leader.is_isr_silent(for_ms, now_ms) => (&mut partition.handover, HANDOVER_INTERVAL_MS),
+        Role::Leader(leader) if leader.is_isolated(for_ms, now_ms) => {
             (&mut partition.resignation, RESIGNATION_INTERVAL_MS)
         }
         role => {
             // Once leadership has come to rest, here or at the successor, the next fault is a new one.
             let is_at_rest = match role {
-                Role::Leader(leader) => leader.was_reached(),
+                Role::Leader(leader) => leader.has_isr_fetched(),
                 Role::Follower(follower) => follower.has_reached_leader && is_in_sync,
             };
             let is_over = is_at_rest && !partition.cannot_repair_itself();

@@ -94,10 +94,10 @@ impl Leader {
     }
 
     /// Takes replicas and ISR as the metadata has them.
-    pub(crate) fn assign(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
+    pub(crate) fn update_assignment(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
         let partition_epoch = PartitionEpoch(state.partition_epoch);
         if partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a proposal for ever") {
-            self.withdraw(0);
+            self.withdraw_proposal(0);
         }
         let follower = |id: &i32| {
             let new = Progress { id: *id, caught_up_ms: now_ms, fetched_ms: now_ms, ..Progress::default() };
@@ -117,7 +117,7 @@ impl Leader {
     }
 
     /// The log has been cut at `end`, so what the followers have acknowledged counts no more.
-    pub(crate) fn cut(&mut self, end: i64) {
+    pub(crate) fn handle_truncation(&mut self, end: i64) {
         self.epoch_start = end;
         self.followers.iter_mut().for_each(|it| (it.fetch, it.goal) = (None, None));
     }
@@ -128,7 +128,7 @@ impl Leader {
     }
 
     /// Why it is not, for a producer.
-    pub(crate) fn shortfall(&self) -> String {
+    pub(crate) fn min_isr_error_message(&self) -> String {
         format!("{} replica(s) are in sync, and min.insync.replicas is {}", self.isr_count(), self.min_isr)
     }
 
@@ -137,7 +137,7 @@ impl Leader {
     }
 
     /// Up to where all replicas that count have flushed; `None` while the high watermark stands still.
-    pub(crate) fn committed(&self, own_flushed: i64, now_ms: u64) -> Option<i64> {
+    pub(crate) fn committed_offset(&self, own_flushed: i64, now_ms: u64) -> Option<i64> {
         let own_flushed = if marks::planted!("leader: commit before its own flush") { i64::MAX } else { own_flushed };
         let counts = |it: &&Progress| {
             it.is_in_isr
@@ -149,7 +149,7 @@ impl Leader {
     }
 
     /// The lowest start of the logs in sync.
-    pub(crate) fn lowest_start(&self, own: i64) -> i64 {
+    pub(crate) fn low_watermark(&self, own: i64) -> i64 {
         self.followers
             .iter()
             .filter(|it| it.is_in_isr)
@@ -158,32 +158,32 @@ impl Leader {
     }
 
     /// Whether there are followers in the ISR, and none of them has fetched for so many milliseconds.
-    pub(crate) fn is_unheard(&self, for_ms: u64, now_ms: u64) -> bool {
+    pub(crate) fn is_isr_silent(&self, for_ms: u64, now_ms: u64) -> bool {
         let last_ms = self.followers.iter().filter(|it| it.is_in_isr).map(|it| it.fetched_ms).max();
         last_ms.is_some_and(|ms| now_ms >= ms + for_ms)
     }
 
     /// Notes which followers could lead although they are outside the ISR.
-    pub(crate) fn note_eligible(&mut self, is_eligible: impl Fn(i32) -> bool, now_ms: u64) {
+    pub(crate) fn update_eligible(&mut self, is_eligible: impl Fn(i32) -> bool, now_ms: u64) {
         for it in &mut self.followers {
             it.eligible_since_ms = is_eligible(it.id).then(|| it.eligible_since_ms.unwrap_or(now_ms));
         }
     }
 
     /// Whether it is alone in the ISR, and for so many milliseconds no follower has fetched although an eligible one was running.
-    pub(crate) fn is_deserted(&self, for_ms: u64, now_ms: u64) -> bool {
+    pub(crate) fn is_isolated(&self, for_ms: u64, now_ms: u64) -> bool {
         self.followers.iter().all(|it| !it.is_in_isr && now_ms >= it.fetched_ms + for_ms)
             && self.followers.iter().any(|it| it.eligible_since_ms.is_some_and(|ms| now_ms >= ms + for_ms))
     }
 
     /// Whether a follower in the ISR has fetched in this epoch.
-    pub(crate) fn was_reached(&self) -> bool {
+    pub(crate) fn has_isr_fetched(&self) -> bool {
         self.followers.iter().any(|it| it.is_in_isr && it.fetch.is_some())
     }
 
-    /// Lets [`Leader::propose`] remove the followers that have not fetched for so many milliseconds, if others have and min ISR holds.
+    /// Lets [`Leader::propose_isr`] remove the followers that have not fetched for so many milliseconds, if others have and min ISR holds.
     /// The controller does not fence a broker that reaches it but not this leader.
-    pub(crate) fn note_cut_off(&mut self, for_ms: u64, now_ms: u64) {
+    pub(crate) fn mark_unreachable_followers(&mut self, for_ms: u64, now_ms: u64) {
         let is_heard = |it: &Progress, within_ms: u64| now_ms < it.fetched_ms.saturating_add(within_ms);
         // When the leader is the one that is cut off, its followers fall silent one shortly after the other.
         let heard = self.followers.iter().filter(|it| it.is_in_isr && is_heard(it, for_ms / 2)).count();
@@ -192,19 +192,19 @@ impl Leader {
     }
 
     /// Whether removing the followers that lag by so many milliseconds would leave the leader alone and under min ISR.
-    pub(crate) fn would_stand_alone(&self, lag_ms_max: u64, now_ms: u64) -> bool {
+    pub(crate) fn would_shrink_to_leader(&self, lag_ms_max: u64, now_ms: u64) -> bool {
         let mut in_sync = self.followers.iter().filter(|it| it.is_in_isr);
         self.min_isr > 1 && in_sync.all(|it| now_ms > it.caught_up_ms.saturating_add(lag_ms_max))
     }
 
     /// Whether a consumer finds `offset` at this follower.
-    pub(crate) fn can_serve(&self, id: i32, offset: i64) -> bool {
+    pub(crate) fn follower_has_offset(&self, id: i32, offset: i64) -> bool {
         let fetch = self.followers.iter().find(|it| it.id == id && it.is_in_isr).and_then(|it| it.fetch);
         fetch.is_some_and(|fetch| (fetch.log_start..=fetch.flushed).contains(&offset))
     }
 
     /// A follower whose log agrees with ours up to `offset` fetches. Ours ends at `end`.
-    pub(crate) fn fetched(
+    pub(crate) fn record_fetch(
         &mut self,
         mut fetch: ReplicaFetch,
         offset: i64,
@@ -248,7 +248,7 @@ impl Leader {
     }
 
     /// Whether the fetch shows only that a follower in the ISR is still at `end`.
-    pub(crate) fn is_repeat(&self, fetch: &ReplicaFetch, end: i64) -> bool {
+    pub(crate) fn is_idle_fetch(&self, fetch: &ReplicaFetch, end: i64) -> bool {
         let last = self.followers.iter().find(|it| it.id == fetch.id && it.is_in_isr).and_then(|it| it.fetch);
         last.is_some_and(|last| {
             (last.broker_epoch, last.partition_epoch) == (fetch.broker_epoch, fetch.partition_epoch)
@@ -258,7 +258,7 @@ impl Leader {
     }
 
     /// The follower sent such a fetch at `at_ms`. Records may have been appended since.
-    pub(crate) fn repeated(&mut self, id: i32, at_ms: u64) {
+    pub(crate) fn record_idle_fetch(&mut self, id: i32, at_ms: u64) {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id == id && it.is_in_isr) else { return };
         follower.fetched_ms = follower.fetched_ms.max(at_ms);
         follower.caught_up_ms = follower.caught_up_ms.max(at_ms);
@@ -267,7 +267,7 @@ impl Leader {
     }
 
     /// Whether no ISR change or handover can become due while the idle followers repeat their fetches and nothing else happens.
-    pub(crate) fn is_at_rest(&self, is_idle: impl Fn(i32) -> bool, now_ms: u64) -> bool {
+    pub(crate) fn is_quiescent(&self, is_idle: impl Fn(i32) -> bool, now_ms: u64) -> bool {
         let is_at_rest = |it: &Progress| match it.is_in_isr {
             true => is_idle(it.id),
             false => now_ms >= it.heard_until_ms && it.eligible_since_ms.is_none(),
@@ -275,8 +275,8 @@ impl Leader {
         self.proposal.is_none() && !self.is_recovering && !self.wants_successor && self.followers.iter().all(is_at_rest)
     }
 
-    /// Whether [`Leader::propose`] would add a follower now.
-    pub(crate) fn can_grow(&self, high_watermark: i64, now_ms: u64) -> bool {
+    /// Whether [`Leader::propose_isr`] would add a follower now.
+    pub(crate) fn can_expand_isr(&self, high_watermark: i64, now_ms: u64) -> bool {
         let may_join = |it: &Progress| {
             !it.is_in_isr && it.may_join(high_watermark.max(self.epoch_start), self.partition_epoch, now_ms)
         };
@@ -284,7 +284,7 @@ impl Leader {
     }
 
     /// The followers that should be in the ISR, if the controller has to be told so now.
-    pub(crate) fn propose(
+    pub(crate) fn propose_isr(
         &mut self,
         high_watermark: i64,
         end: i64,
@@ -315,7 +315,7 @@ impl Leader {
     }
 
     /// The proposal will not be taken any more; the next one is not made before `next_ms`.
-    pub(crate) fn withdraw(&mut self, next_ms: u64) {
+    pub(crate) fn withdraw_proposal(&mut self, next_ms: u64) {
         (self.proposal, self.propose_ms) = (None, next_ms);
         self.followers.iter_mut().for_each(|it| it.is_proposed = false);
     }
@@ -328,7 +328,7 @@ mod tests {
     fn assign(leader: &mut Leader, partition_epoch: i32, isr: &[i32]) {
         let state =
             PartitionImage { leader: 1, replicas: vec![1, 2], isr: isr.into(), partition_epoch, ..Default::default() };
-        leader.assign(&state, 1, 0);
+        leader.update_assignment(&state, 1, 0);
     }
 
     fn fetch(leader: &mut Leader, partition_epoch: i32, flushed: i64) {
@@ -342,7 +342,7 @@ mod tests {
             may_join: true,
             is_throttled: false,
         };
-        leader.fetched(fetch, flushed, 100, 0).unwrap();
+        leader.record_fetch(fetch, flushed, 100, 0).unwrap();
     }
 
     #[test]
@@ -350,12 +350,12 @@ mod tests {
         let leader = &mut Leader::new(0);
         assign(leader, 5, &[1]);
         fetch(leader, 4, 100);
-        assert_eq!(leader.propose(50, 100, 1_000, 0), None);
+        assert_eq!(leader.propose_isr(50, 100, 1_000, 0), None);
         fetch(leader, 5, 60);
-        assert_eq!(leader.propose(50, 100, 1_000, 0), Some(vec![BrokerState { broker_id: 2, broker_epoch: 9 }]));
+        assert_eq!(leader.propose_isr(50, 100, 1_000, 0), Some(vec![BrokerState { broker_id: 2, broker_epoch: 9 }]));
         assign(leader, 6, &[1, 2]);
         fetch(leader, 4, 100);
-        assert_eq!(leader.committed(100, 0), Some(60));
+        assert_eq!(leader.committed_offset(100, 0), Some(60));
     }
 
     #[test]
@@ -363,10 +363,10 @@ mod tests {
         for (min_isr, heard_ms, expected) in [(2, 5_000, Some(1)), (3, 5_000, None), (1, 500, None)] {
             let leader = &mut Leader::new(0);
             let state = PartitionImage { leader: 1, replicas: vec![1, 2, 3], isr: vec![1, 2, 3], ..Default::default() };
-            leader.assign(&state, min_isr, 0);
+            leader.update_assignment(&state, min_isr, 0);
             leader.followers[0].fetched_ms = heard_ms;
-            leader.note_cut_off(5_000, 5_000);
-            assert_eq!(leader.propose(0, 100, 30_000, 5_000).map(|followers| followers.len()), expected);
+            leader.mark_unreachable_followers(5_000, 5_000);
+            assert_eq!(leader.propose_isr(0, 100, 30_000, 5_000).map(|followers| followers.len()), expected);
         }
     }
 
@@ -375,9 +375,9 @@ mod tests {
         let leader = &mut Leader::new(0);
         assign(leader, 5, &[1]);
         fetch(leader, 5, 60);
-        assert!(!leader.was_reached());
+        assert!(!leader.has_isr_fetched());
         assign(leader, 6, &[1, 2]);
-        assert!(leader.was_reached());
+        assert!(leader.has_isr_fetched());
     }
 
     #[test]
@@ -385,13 +385,13 @@ mod tests {
         let leader = &mut Leader::new(0);
         assign(leader, 5, &[1]);
         fetch(leader, -1, 100);
-        assert!(leader.can_grow(50, 0));
+        assert!(leader.can_expand_isr(50, 0));
         let directories = vec![LOST_DIRECTORY; 2];
-        leader.assign(
+        leader.update_assignment(
             &PartitionImage { leader: 1, replicas: vec![1, 2], isr: vec![1], directories, ..Default::default() },
             1,
             0,
         );
-        assert!(!leader.can_grow(50, 0));
+        assert!(!leader.can_expand_isr(50, 0));
     }
 }

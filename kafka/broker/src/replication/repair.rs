@@ -1,7 +1,7 @@
 //! One replica's repair: which peer is asked next, what a failed pass means, and when to try again. Storage does the rebuilding.
 //!
-//! Calling order: [`Repair::begin`] when it is due; for each range that storage wants, [`Repair::want`], then [`Repair::next_peer`]
-//! and [`Repair::refused`] until one has [supplied](Repair::supplied) it or none is left; [`Repair::end`] when storage ends the pass.
+//! Calling order: [`Repair::begin`] when it is due; for each range that storage wants, [`Repair::request_range`], then [`Repair::next_peer`]
+//! and [`Repair::record_failure`] until one has [supplied](Repair::record_success) it or none is left; [`Repair::end`] when storage ends the pass.
 
 use crate::limits::{REPAIR_RETRY_MS, REPAIR_RETRY_MS_MAX};
 use crate::store::RepairError;
@@ -31,7 +31,7 @@ pub(crate) enum Status {
 
 /// Why a peer did not supply a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum PeerFailure {
     /// It is down or busy, or has damage of its own there.
     Unavailable,
     /// Its log starts later, at this offset.
@@ -46,7 +46,7 @@ pub(crate) enum Refusal {
 
 /// A range that storage waits for.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct MissingRange {
     pub(crate) offsets: Range<i64>,
     /// The leader epoch of the batch after it, or -1.
     pub(crate) next_epoch: i32,
@@ -59,13 +59,13 @@ pub(crate) struct Repair {
     pub(crate) due_ms: Option<u64>,
     /// Changes when a peer registers, is fenced or changes its role.
     pub(crate) peers_version: (i32, i64),
-    wanted: Option<Wanted>,
+    wanted: Option<MissingRange>,
     /// The fetch that is in flight.
     fetch: Option<u64>,
     /// By peer, for the range that is wanted.
-    refusals: Vec<(i32, Refusal)>,
+    refusals: Vec<(i32, PeerFailure)>,
     /// The same for the first range of this pass that no peer supplied.
-    unsupplied: Option<Vec<(i32, Refusal)>>,
+    unsupplied: Option<Vec<(i32, PeerFailure)>>,
     failures: u32,
 }
 
@@ -79,13 +79,13 @@ impl Repair {
         (self.due_ms, self.unsupplied) = (None, None);
     }
 
-    pub(crate) fn want(&mut self, wanted: Wanted) {
+    pub(crate) fn request_range(&mut self, wanted: MissingRange) {
         (self.wanted, self.fetch) = (Some(wanted), None);
         self.refusals.clear();
     }
 
     /// The range to fetch now, unless a fetch is in flight.
-    pub(crate) fn to_fetch(&self) -> Option<Wanted> {
+    pub(crate) fn range_to_fetch(&self) -> Option<MissingRange> {
         self.wanted.clone().filter(|_| self.fetch.is_none())
     }
 
@@ -103,16 +103,16 @@ impl Repair {
     }
 
     /// The range, if the fetch `id` is the one in flight.
-    pub(crate) fn fetched_by(&self, id: u64) -> Option<Wanted> {
+    pub(crate) fn range_of_fetch(&self, id: u64) -> Option<MissingRange> {
         self.wanted.clone().filter(|_| self.fetch == Some(id))
     }
 
-    pub(crate) fn refused(&mut self, peer: i32, refusal: Refusal) {
+    pub(crate) fn record_failure(&mut self, peer: i32, refusal: PeerFailure) {
         self.refusals.push((peer, refusal));
         self.fetch = None;
     }
 
-    pub(crate) fn supplied(&mut self) {
+    pub(crate) fn record_success(&mut self) {
         (self.wanted, self.fetch) = (None, None);
     }
 
@@ -131,12 +131,14 @@ impl Repair {
         self.failures += 1;
 
         let refusals = self.unsupplied.as_deref().unwrap_or_default();
-        let lacks = |(_, refusal): &(i32, Refusal)| *refusal != Refusal::Unavailable;
+        let lacks = |(_, refusal): &(i32, PeerFailure)| *refusal != PeerFailure::Unavailable;
         let is_hopeless = refusals.iter().all(lacks) || refusals.iter().any(|it| Some(it.0) == decisive && lacks(it));
         self.status = match error {
             _ if self.failures < PASSES_MIN => self.status,
             RepairError::Failed(_) => Status::Failed,
-            RepairError::NoCopy(_) if refusals.iter().all(|it| lacks(it) && it.1 != Refusal::Unusable) => Status::Lost,
+            RepairError::NoCopy(_) if refusals.iter().all(|it| lacks(it) && it.1 != PeerFailure::Unusable) => {
+                Status::Lost
+            }
             RepairError::NoCopy(_) if is_hopeless => Status::Failed,
             RepairError::NoCopy(_) => Status::Stalled,
             RepairError::Interrupted(_) => Status::Blocked,
@@ -155,29 +157,29 @@ impl Repair {
     }
 
     /// If every peer has said that it does not have the unsupplied offset: the lowest later offset that one of them has.
-    pub(crate) fn oldest_elsewhere(&self) -> Option<i64> {
+    pub(crate) fn oldest_peer_offset(&self) -> Option<i64> {
         self.unsupplied.as_ref()?.iter().try_fold(i64::MAX, |oldest, (_, refusal)| match refusal {
-            Refusal::StartsAt(start) => Some(oldest.min(*start)),
-            Refusal::EndsBefore => Some(oldest),
-            Refusal::Unavailable | Refusal::Partial | Refusal::Unusable => None,
+            PeerFailure::StartsAt(start) => Some(oldest.min(*start)),
+            PeerFailure::EndsBefore => Some(oldest),
+            PeerFailure::Unavailable | PeerFailure::Partial | PeerFailure::Unusable => None,
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Refusal::*;
+    use super::PeerFailure::*;
     use super::*;
 
     /// After passes in which peers 0 and 1 refuse like this.
-    fn refused(refusals: [Refusal; 2], decisive: Option<i32>) -> Repair {
+    fn refused(refusals: [PeerFailure; 2], decisive: Option<i32>) -> Repair {
         let mut repair = Repair::new();
         for _ in 0..PASSES_MIN {
             assert_eq!(repair.status, Status::Active);
             repair.begin();
-            repair.want(Wanted { offsets: 5..9, next_epoch: 0 });
+            repair.request_range(MissingRange { offsets: 5..9, next_epoch: 0 });
             while let Some(peer) = repair.next_peer(&[0, 1], 7) {
-                repair.refused(peer, refusals[peer as usize]);
+                repair.record_failure(peer, refusals[peer as usize]);
             }
             repair.end(&Err(RepairError::NoCopy(5)), decisive, 0);
         }
@@ -187,12 +189,12 @@ mod tests {
     #[test]
     fn records_are_not_given_up_while_a_peer_may_have_them() {
         let waiting = refused([StartsAt(8), Unavailable], None);
-        assert_eq!((waiting.status, waiting.oldest_elsewhere()), (Status::Stalled, None));
+        assert_eq!((waiting.status, waiting.oldest_peer_offset()), (Status::Stalled, None));
         assert_eq!(refused([StartsAt(8), Unavailable], Some(1)).status, Status::Stalled);
         assert_eq!(refused([StartsAt(8), Unavailable], Some(0)).status, Status::Failed);
 
         let lost = refused([StartsAt(8), EndsBefore], None);
-        assert_eq!((lost.status, lost.oldest_elsewhere()), (Status::Lost, Some(8)));
-        assert_eq!(refused([StartsAt(8), Unusable], None).oldest_elsewhere(), None);
+        assert_eq!((lost.status, lost.oldest_peer_offset()), (Status::Lost, Some(8)));
+        assert_eq!(refused([StartsAt(8), Unusable], None).oldest_peer_offset(), None);
     }
 }

@@ -1,6 +1,6 @@
 //! A follower's side of a fetch session (KIP-227): what the leader was told, so that a request has only what changed since.
 //!
-//! A request that is sent while others are in flight continues them. Both sides then reckon by [`end_of`] which offset its answer is for.
+//! A request that is sent while others are in flight continues them. Both sides then reckon by [`end_of_batches`] which offset its answer is for.
 
 use crate::PartitionKey;
 use protocol::ErrorCode;
@@ -25,7 +25,7 @@ struct Entry {
     wanted: Option<FetchPartition>,
     /// What the leader has from the last request.
     asked: Option<FetchPartition>,
-    /// What the next response is for. Only its [`place`] is kept current.
+    /// What the next response is for. Only its [`fetch_point`] is kept current.
     answering: Option<FetchPartition>,
     /// The number of the request with which it [joined](Session::join); otherwise 0.
     joined_at: u64,
@@ -33,7 +33,7 @@ struct Entry {
 
 impl Entry {
     fn is_in_step(&self) -> bool {
-        self.joined_at == NOT_YET || self.wanted.as_ref().map(place) == self.answering.as_ref().map(place)
+        self.joined_at == NOT_YET || self.wanted.as_ref().map(fetch_point) == self.answering.as_ref().map(fetch_point)
     }
 }
 
@@ -197,11 +197,11 @@ impl Session {
         let next = entry.answering.as_mut().filter(|next| next.fetch_offset != NOWHERE)?;
         self.dirty.insert(*key);
         let asked = next.clone();
-        if is_setback(answer) {
+        if has_error_or_divergence(answer) {
             next.fetch_offset = NOWHERE;
         } else if let Some(records) = answer.records.bytes().filter(|it| !it.is_empty()) {
             // The leader goes on behind what it has sent. Behind bytes that cannot be read, that would leave a gap in the log.
-            (next.fetch_offset, next.last_fetched_epoch) = end_of(records).unwrap_or((NOWHERE, -1));
+            (next.fetch_offset, next.last_fetched_epoch) = end_of_batches(records).unwrap_or((NOWHERE, -1));
             self.is_flowing = true;
         }
         Some(asked)
@@ -222,17 +222,17 @@ impl Session {
 }
 
 /// Whether the follower cannot go on from where it asked.
-pub(crate) fn is_setback(answer: &PartitionData<'_>) -> bool {
+pub(crate) fn has_error_or_divergence(answer: &PartitionData<'_>) -> bool {
     answer.error_code != ErrorCode::None.code() || answer.diverging_epoch.epoch >= 0
 }
 
 /// The offset behind these batches, and the epoch of the last; `None` unless all are whole.
-pub(crate) fn end_of(batches: &[u8]) -> Option<(i64, i32)> {
+pub(crate) fn end_of_batches(batches: &[u8]) -> Option<(i64, i32)> {
     iter_batches(batches).last()?.ok().map(|last| (last.next_offset(), last.leader_epoch()))
 }
 
 /// What of a position decides which records the answer has.
-pub(crate) fn place(at: &FetchPartition) -> (i32, i64, i32) {
+pub(crate) fn fetch_point(at: &FetchPartition) -> (i32, i64, i32) {
     (at.current_leader_epoch, at.fetch_offset, at.last_fetched_epoch)
 }
 

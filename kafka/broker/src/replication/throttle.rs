@@ -25,7 +25,7 @@ impl Throttle {
     }
 
     /// When more may go, in monotonic milliseconds.
-    pub(crate) fn free_ms(&self) -> u64 {
+    pub(crate) fn throttled_until_ms(&self) -> u64 {
         self.allowance.as_ref().map_or(0, Allowance::free_ms)
     }
 
@@ -80,7 +80,7 @@ mod tests {
 
             // One second was saved up.
             shards[0].charge(3000, 10_000);
-            assert_eq!(shards.map(|shard| shard.free_ms()), [12_000; 2]);
+            assert_eq!(shards.map(|shard| shard.throttled_until_ms()), [12_000; 2]);
         }
     }
 }

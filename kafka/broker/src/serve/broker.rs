@@ -176,8 +176,8 @@ impl<S: Store> Broker<S> {
                 if let Some(identity) = self.connections.by_id.get(&conn).and_then(|known| known.share_identity) {
                     (0..self.shards).for_each(|to| self.send_share(ShardId(to), ShareMessage::Disconnected(identity)));
                 }
-                if let Some(ms) = self.connections.remove(conn).and_then(|known| known.login?.deadline_ms) {
-                    self.connections.dues.remove(&(ms, conn));
+                if let Some(ms) = self.connections.remove(conn).and_then(|known| known.auth?.deadline_ms) {
+                    self.connections.timers.remove(&(ms, conn));
                 }
                 self.drop_polls(conn);
                 if let Some(controller) = self.controller_host.controller() {
@@ -245,9 +245,9 @@ impl<S: Store> Broker<S> {
     /// A connection goes to another shard. None of its requests is under way; later answers to it would be lost.
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.remove(conn)?;
-        let session = known.session.and_then(|id| Some((id, Box::new(self.sessions.take(id)?))));
-        let Conn { client, login, software, share_identity, .. } = known;
-        Some(MovedState { client, session, login, software, share_identity })
+        let session = known.session.and_then(|id| Some((id, Box::new(self.sessions.take_for_move(id)?))));
+        let Conn { client, auth, software, share_identity, .. } = known;
+        Some(MovedState { client, session, auth, software, share_identity })
     }
 
     /// Notes whose partitions a connection of ours works on, and lets it go there if that is nearly all it does.
@@ -257,7 +257,7 @@ impl<S: Store> Broker<S> {
         }
         let window = self.settings.core_connection_moves_bytes;
         let Some(conn) = self.connections.by_id.get_mut(&origin.conn) else { return };
-        if let Some(to) = conn.traffic.note(owner, bytes as u64 + REQUEST_BYTES, window)
+        if let Some(to) = conn.traffic.record(owner, bytes as u64 + REQUEST_BYTES, window)
             && to != self.me
         {
             self.effects.push_back(Effect::Move { conn: origin.conn, to });
@@ -283,7 +283,7 @@ impl<S: Store> Broker<S> {
         let partitions = Some(self.partitions.next_deadline(self.now));
         let suspects = self.hanging.next_deadline();
         let cluster = Some(self.cluster.wake_ms.min(self.persister.next_deadline().unwrap_or(u64::MAX)));
-        let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
+        let connections = self.connections.timers.first_key_value().map(|((ms, _), _)| *ms);
         let (coordinators, changes) = (self.coordinators.next_deadline(), self.controller_host.deadline());
         [produces, waits, partitions, coordinators, suspects, cluster, changes, connections, self.audit.deadline()]
             .into_iter()
@@ -350,8 +350,8 @@ impl<S: Store> Broker<S> {
     /// The log that a connection's large batch for this partition would be appended to, if that is one of this shard which takes
     /// batches as they come, now: there, room may be made for it while it arrives.
     pub fn place_of(&self, conn: ConnId, topic: &TopicRef<'_>, partition: i32, batch_bytes: usize) -> Option<LogId> {
-        let known = self.connections.by_id.get(&conn).filter(|known| known.is_served(self.now))?;
-        api::k00_produce::place_of(self, &known.client, topic, partition, batch_bytes)
+        let known = self.connections.by_id.get(&conn).filter(|known| known.is_authenticated(self.now))?;
+        api::k00_produce::log_for_in_place_receive(self, &known.client, topic, partition, batch_bytes)
     }
 
     fn frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
@@ -363,12 +363,12 @@ impl<S: Store> Broker<S> {
 
         let (origin, client, bytes) = (Origin { shard: self.me, conn, seq }, known.client.clone(), &frame[..]);
         known.note_request(seq, bytes, self.clock_us);
-        if !known.is_served(self.now) {
+        if !known.is_authenticated(self.now) {
             return self.frame_without_login(origin, client, frame);
         }
 
         let (decoded, size) = (known.header_cache.decode(bytes), bytes.len());
-        if let Some(gather) = known.follower_wait.hurry(seq)
+        if let Some(gather) = known.follower_wait.interrupt(seq)
             && self.gathers.expire(gather)
         {
             self.finish(gather);
@@ -390,7 +390,7 @@ impl<S: Store> Broker<S> {
         known.note_request(seq, &frame, self.clock_us);
         let (origin, client, bytes) =
             (Origin { shard: self.me, conn, seq }, known.client.clone(), frame.len() + records.len());
-        if !known.is_served(self.now) {
+        if !known.is_authenticated(self.now) {
             return self.frame_without_login(origin, client, frame);
         }
         let served = Request::decode(origin, client, frame).and_then(|mut request| {
@@ -465,7 +465,7 @@ impl<S: Store> Broker<S> {
                 self.coordinators.groups.end_hold(self.now, from, conn, ending);
                 self.drain_groups();
             }
-            Message::Answer { origin, parts } => self.answer(origin, parts),
+            Message::Answer { origin, parts } => self.deliver_response(origin, parts),
             Message::Close { origin, reason } => {
                 self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
             }

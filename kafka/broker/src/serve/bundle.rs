@@ -3,7 +3,7 @@
 //! On a large host nearly every request crosses shards twice. A bundle shares the mailbox slot, the allocation that the receiver
 //! frees, and the receiver's bookkeeping after an input.
 
-use super::pending_produces::Part;
+use super::pending_produces::ProduceStatus;
 use crate::api::k00_produce;
 use crate::partition::ask::{Ask, PartTicket, ProduceAsk, Produced, Tell};
 use crate::{Broker, Chunk, Message, Now, PartitionKey, ShardId, Store};
@@ -78,7 +78,9 @@ impl<S: Store> Broker<S> {
                 Entry::Append { gather, slot, key, ask } => {
                     self.partitions.produce(now, PartTicket { shard: from, gather, slot }, key, ask);
                 }
-                Entry::Appended(ticket, produced) => k00_produce::resolve(self, ticket, Part::Appended(produced)),
+                Entry::Appended(ticket, produced) => {
+                    k00_produce::resolve(self, ticket, ProduceStatus::Appended(produced))
+                }
             }
         }
         self.drain_partitions();

@@ -2,9 +2,9 @@
 
 use super::effects::{Control, Effect};
 use super::users::Kept;
-use crate::connections::login::{Login, Stage};
+use crate::connections::auth::{Authentication, SaslState};
 use crate::connections::sessions::Sessions;
-use crate::connections::{Conn, Connections, Due, MovedState};
+use crate::connections::{Conn, ConnTimer, Connections, MovedState};
 use crate::counters::Counters;
 use crate::io::{ConnId, Now, ReplyPart};
 use crate::metadata::MetadataImage;
@@ -53,16 +53,16 @@ impl Connections {
         state: MovedState,
     ) {
         let mut known = Conn {
-            login: state.login,
+            auth: state.auth,
             software: state.software,
             share_identity: state.share_identity,
             ..Conn::new(state.client)
         };
-        if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
+        if known.auth.as_ref().is_some_and(|login| matches!(login.state, SaslState::Failed)) {
             cx.control(conn, Control::End("it was rejected while moving to another shard".to_owned()));
         }
         if let Some((id, session)) = state.session
-            && sessions.put(id, *session, cx.now.mono_ms)
+            && sessions.adopt_moved(id, *session, cx.now.mono_ms)
         {
             known.session = Some(id);
         }
@@ -79,15 +79,17 @@ impl Connections {
         answer: Option<(u64, Vec<u8>)>,
     ) {
         self.refuse_further(cx, conn);
-        self.dues.insert((cx.now.mono_ms + delay_ms, conn), Due::End(reason, answer));
+        self.timers.insert((cx.now.mono_ms + delay_ms, conn), ConnTimer::Close(reason, answer));
     }
 
     pub(super) fn refuse_further(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId) {
         let Some(known) = self.by_id.get_mut(&conn) else { return };
-        if let Some(ms) =
-            known.login.replace(Login::new(Arc::default(), Stage::Refused, None)).and_then(|it| it.deadline_ms)
+        if let Some(ms) = known
+            .auth
+            .replace(Authentication::new(Arc::default(), SaslState::Failed, None))
+            .and_then(|it| it.deadline_ms)
         {
-            self.dues.remove(&(ms, conn));
+            self.timers.remove(&(ms, conn));
         }
         cx.control(conn, Control::Mute(true));
     }
@@ -95,12 +97,12 @@ impl Connections {
     /// Does what connections have waited for.
     pub(super) fn on_time(&mut self, cx: &mut Context<'_, impl Chunk>) {
         self.close_stalled(cx);
-        while let Some(entry) = self.dues.first_entry().filter(|entry| entry.key().0 <= cx.now.mono_ms) {
+        while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().0 <= cx.now.mono_ms) {
             match entry.remove_entry() {
-                ((_, conn), Due::Unmute) => self.unmute(cx, conn),
-                ((_, conn), Due::End(reason, answer)) => {
+                ((_, conn), ConnTimer::Unmute) => self.unmute(cx, conn),
+                ((_, conn), ConnTimer::Close(reason, answer)) => {
                     let Some(known) = self.by_id.get_mut(&conn) else { continue };
-                    known.login = Some(Login::new(Arc::default(), Stage::Refused, None));
+                    known.auth = Some(Authentication::new(Arc::default(), SaslState::Failed, None));
                     cx.effects.extend(answer.map(|(seq, bytes)| Effect::Reply {
                         conn,
                         seq,

@@ -3,8 +3,8 @@
 
 use super::admin_log::Requester;
 use super::deadlines::Deadlines;
-use super::pending_produces::Part;
-use crate::connections::sessions::{Place, Told, Want};
+use super::pending_produces::ProduceStatus;
+use crate::connections::sessions::{FetchPosition, Told, TopicPartition};
 use crate::io::{ConnId, Origin, ShardId};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
@@ -39,7 +39,7 @@ pub(crate) struct AskedTopic {
 /// What kind of request waits, and what its answer needs besides the parts.
 #[derive(Debug)]
 pub(crate) enum GatherKind {
-    Fetch(api::k01_fetch::FetchWait),
+    Fetch(api::k01_fetch::DelayedFetch),
     ListOffsets,
     DeleteRecords(Box<Requester>),
     EpochEnd,
@@ -160,7 +160,7 @@ impl<C: Chunk> Gathers<C> {
     fn is_complete(&mut self, id: u64) -> bool {
         let Some(gather) = self.by_id.get(&id) else { return false };
         let GatherKind::Fetch(wait) = &gather.kind else { return true };
-        if self.ready.contains(&id) || !wait.is_enough(&gather.slots) {
+        if self.ready.contains(&id) || !wait.can_complete(&gather.slots) {
             return false;
         }
         if wait.is_replica {
@@ -180,7 +180,7 @@ impl<C: Chunk> Gathers<C> {
         match &mut gather.kind {
             // Batches are on their way from a disk or another shard: not a wait for data.
             GatherKind::Fetch(wait) if gather.open > 0 => {
-                wait.expired = true;
+                wait.is_expired = true;
                 if let Some(deadline_ms) = gather.deadline_ms.take() {
                     self.deadlines.remove(deadline_ms, id);
                 }
@@ -200,7 +200,13 @@ impl<C: Chunk> Gathers<C> {
     }
 
     /// Adds a partition to a waiting fetch. The slot starts with what the client already has, so the response never waits for it.
-    pub(super) fn add_fetch_slot(&mut self, id: u64, (place, want): (Place, Want), told: Told, owner: Option<ShardId>) {
+    pub(super) fn add_fetch_slot(
+        &mut self,
+        id: u64,
+        (place, want): (TopicPartition, FetchPosition),
+        told: Told,
+        owner: Option<ShardId>,
+    ) {
         let Some(gather) = self.by_id.get_mut(&id) else { return };
         let GatherKind::Fetch(wait) = &mut gather.kind else { return };
         let (name, id) = place.0.name_and_id();
@@ -212,9 +218,9 @@ impl<C: Chunk> Gathers<C> {
         let Told { high_watermark, last_stable_offset, log_start } = told;
         let unchanged = Fetched { high_watermark, last_stable_offset, log_start, ..Fetched::failed(ErrorCode::None) };
         gather.slots.push(Some(Tell::Fetched(unchanged)));
-        wait.places.push((place, want));
-        if let Some(owner) = owner.filter(|owner| !wait.watchers.contains(owner)) {
-            wait.watchers.push(owner);
+        wait.positions.push((place, want));
+        if let Some(owner) = owner.filter(|owner| !wait.watching_shards.contains(owner)) {
+            wait.watching_shards.push(owner);
         }
     }
 }
@@ -344,7 +350,11 @@ impl<S: Store> Broker<S> {
     /// An answer arrived. It may be late, or come again for a fetch that waits.
     pub(crate) fn told(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
         if let Tell::Produced(result) = tell {
-            return api::k00_produce::resolve(self, ticket, result.map_or_else(Part::failed, Part::Appended));
+            return api::k00_produce::resolve(
+                self,
+                ticket,
+                result.map_or_else(ProduceStatus::failed, ProduceStatus::Appended),
+            );
         }
         if matches!(ticket.slot, leader::SLOT | dead_letters::SLOT) {
             return self.share_log_read(ticket, tell);
@@ -386,8 +396,8 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    fn end_watches(&mut self, id: u64, wait: &api::k01_fetch::FetchWait) {
-        for &owner in &wait.watchers {
+    fn end_watches(&mut self, id: u64, wait: &api::k01_fetch::DelayedFetch) {
+        for &owner in &wait.watching_shards {
             if owner == self.me {
                 self.partitions.unwatch(self.me, id);
             } else {

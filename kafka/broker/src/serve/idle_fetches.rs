@@ -8,8 +8,8 @@
 //! ```
 
 use super::gather::GatherKind;
-use crate::api::k01_fetch::FetchWait;
-use crate::connections::sessions::{Sessions, Told, TopicRef, Want};
+use crate::api::k01_fetch::DelayedFetch;
+use crate::connections::sessions::{FetchPosition, Sessions, Told, TopicRef};
 use crate::io::{ConnId, ShardId};
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
@@ -64,14 +64,14 @@ impl<S: Store> Broker<S> {
     }
 
     /// Makes the partitions idle for which a fetch that is complete, and those before it, have found nothing.
-    pub(crate) fn watch_quiet_partitions(&mut self, session_id: i32, conn: ConnId, wait: &FetchWait) {
+    pub(crate) fn watch_quiet_partitions(&mut self, session_id: i32, conn: ConnId, wait: &DelayedFetch) {
         for (place, want, told) in self.sessions.take_quiet(session_id) {
             let Ok((location, fetch)) = self.resolve_idle(conn, wait, &place, &want, told) else { continue };
             // The owner would refuse a client that is behind, which might lose its turn meanwhile.
             let is_at_end = match fetch.ask.fetcher {
-                Fetcher::Replica(_) => want.flushed >= told.high_watermark.max(want.offset),
-                _ if fetch.ask.read_committed => want.offset >= told.last_stable_offset,
-                _ => want.offset >= told.high_watermark,
+                Fetcher::Replica(_) => want.flushed_offset >= told.high_watermark.max(want.fetch_offset),
+                _ if fetch.ask.read_committed => want.fetch_offset >= told.last_stable_offset,
+                _ => want.fetch_offset >= told.high_watermark,
             };
             if is_at_end {
                 self.sessions.watch(session_id, place, location, fetch);
@@ -120,15 +120,15 @@ impl<S: Store> Broker<S> {
     fn resolve_idle(
         &self,
         conn: ConnId,
-        wait: &FetchWait,
+        wait: &DelayedFetch,
         (topic, index): &(TopicRef, i32),
-        want: &Want,
+        want: &FetchPosition,
         told: Told,
     ) -> Result<((ShardId, PartitionKey), IdleFetch), ErrorCode> {
         let client = &self.connections.by_id.get(&conn).ok_or(ErrorCode::NetworkException)?.client;
         let access = self.access_of(client, ApiKey::Fetch);
         let topic = topic.authorize(&if wait.is_replica { access.as_node() } else { access })?;
-        let ask = wait.part(&self.image, &topic, *index, want)?;
+        let ask = wait.partition_params(&self.image, &topic, *index, want)?;
         let state = topic.partition(*index);
         let fetch = IdleFetch { ask, told, partition_epoch: state.map_or(-1, |state| state.partition_epoch) };
         Ok((self.locate(&topic, *index)?, fetch))

@@ -8,9 +8,9 @@
 use super::connections::{Context, connection_context};
 use super::effects::{Control, Effect};
 use super::users::KnownUsers;
+use crate::connections::auth::{Authentication, SaslState};
 use crate::connections::client::Identity;
-use crate::connections::login::{Login, Stage};
-use crate::connections::{Conn, Connections, Due};
+use crate::connections::{Conn, ConnTimer, Connections};
 use crate::io::ReplyPart;
 use crate::limits::{GUESS_DELAY_MS, LOGIN_MS};
 use crate::request::{Header, Request};
@@ -59,9 +59,10 @@ impl Connections {
                 refusal = Some("the client presented no certificate, and ssl.client.auth is required".to_owned());
             }
             (Some(it), _) if it.protocol.has_sasl() => {
-                login = Some(Login::new(Arc::clone(it), Stage::Handshake, Some(cx.now.mono_ms + LOGIN_MS)));
-                let late = Due::End(format!("it did not authenticate on {name} within {LOGIN_MS} ms"), None);
-                self.dues.insert((cx.now.mono_ms + LOGIN_MS, conn), late);
+                login =
+                    Some(Authentication::new(Arc::clone(it), SaslState::Handshake, Some(cx.now.mono_ms + LOGIN_MS)));
+                let late = ConnTimer::Close(format!("it did not authenticate on {name} within {LOGIN_MS} ms"), None);
+                self.timers.insert((cx.now.mono_ms + LOGIN_MS, conn), late);
                 cx.control(conn, Control::FrameBytesMax(Some(settings.security.login_bytes_max)));
             }
             (Some(it), Some(subject)) if it.certificates != Certificates::None => {
@@ -82,15 +83,15 @@ impl Connections {
         }
         let is_of_nodes = client.is_at_controller || settings.inter_broker_listener() == Some(name);
         let quorum_epoch = quorum_epoch.filter(|_| client.is_at_controller);
-        self.add(conn, Conn { login, quorum_epoch, ..Conn::new(client) });
+        self.add(conn, Conn { auth: login, quorum_epoch, ..Conn::new(client) });
         match refusal {
             Some(reason) => self.turn_away(cx, conn, 0, reason, None),
             None => self.limit_connection_rate(cx, conn, is_of_nodes),
         }
     }
 
-    pub(super) fn login_of(&mut self, conn: ConnId) -> Option<&mut Login> {
-        self.by_id.get_mut(&conn)?.login.as_deref_mut()
+    pub(super) fn login_of(&mut self, conn: ConnId) -> Option<&mut Authentication> {
+        self.by_id.get_mut(&conn)?.auth.as_deref_mut()
     }
 
     /// Takes one message of the mechanism. `None` if it gets no response.
@@ -100,11 +101,12 @@ impl Connections {
         conn: ConnId,
         message: &[u8],
     ) -> Option<(SaslAuthenticateResponse<'static>, Option<Failure>)> {
-        let Conn { login: Some(login), client, .. } = self.by_id.get_mut(&conn)? else { return None };
-        let Stage::Messages { exchange, are_bare } = std::mem::replace(&mut login.stage, Stage::Refused) else {
+        let Conn { auth: Some(login), client, .. } = self.by_id.get_mut(&conn)? else { return None };
+        let SaslState::Authenticate { exchange, is_raw } = std::mem::replace(&mut login.state, SaslState::Failed)
+        else {
             return None;
         };
-        let (offer, is_first) = (&login.listener.offers[login.offer], login.deadline_ms.is_some());
+        let (offer, is_first) = (&login.listener.offers[login.offer_index], login.deadline_ms.is_some());
         let mut users =
             KnownUsers { image: cx.image, kept: cx.users, is_at_controller: client.is_at_controller, now: cx.now };
         let step = match exchange.step(offer, message, cx.now.wall_ms, &mut users) {
@@ -128,7 +130,7 @@ impl Connections {
                 return None;
             }
             Step::Challenge(message, exchange) => {
-                (login.stage, response.auth_bytes) = (Stage::Messages { exchange, are_bare }, message.into())
+                (login.state, response.auth_bytes) = (SaslState::Authenticate { exchange, is_raw }, message.into())
             }
             Step::Refused(Refusal { told, why, guessed }) => {
                 let meters = &cx.settings.security.meters;
@@ -152,14 +154,15 @@ impl Connections {
                 // 0 would say that it never ends.
                 let left_ms = expires_ms.map(|ms| ms.saturating_sub(cx.now.wall_ms).max(1).unsigned_abs());
                 let life_ms = left_ms.into_iter().chain(offer.reauth_ms).min();
-                (login.stage, login.ends_ms) = (Stage::Done, life_ms.map(|ms| cx.now.mono_ms.saturating_add(ms)));
+                (login.state, login.session_expiry_ms) =
+                    (SaslState::Complete, life_ms.map(|ms| cx.now.mono_ms.saturating_add(ms)));
                 (response.auth_bytes, response.session_lifetime_ms) =
                     (message.into(), life_ms.map_or(0, u64::cast_signed));
                 cx.counters.logins += 1;
                 tracing::debug!(peer = %client.peer, "User:{} authenticated", printable(&name));
                 client.identity = Some(Arc::new(Identity { principal: format!("User:{name}"), by_token }));
                 if let Some(ms) = login.deadline_ms.take() {
-                    self.dues.remove(&(ms, conn));
+                    self.timers.remove(&(ms, conn));
                     cx.control(conn, Control::FrameBytesMax(None));
                 }
             }
@@ -185,26 +188,26 @@ impl<S: Store> Broker<S> {
     pub(super) fn frame_without_login(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
         let Some(login) = self.connections.login_of(origin.conn) else { return };
         let is_first = login.deadline_ms.is_some();
-        let why = match login.stage {
-            Stage::Refused => return,
-            Stage::Messages { are_bare: true, .. } => return self.take_message(origin, None, &frame),
-            Stage::Messages { ref exchange, .. } => {
+        let why = match login.state {
+            SaslState::Failed => return,
+            SaslState::Authenticate { is_raw: true, .. } => return self.take_message(origin, None, &frame),
+            SaslState::Authenticate { ref exchange, .. } => {
                 exchange.failure().unwrap_or("it did not complete authentication").to_owned()
             }
-            Stage::Done => {
+            SaslState::Complete => {
                 marks::reached!("access: a request came after its session's end");
                 "its session has expired (connections.max.reauth.ms, or its token), and it has not re-authenticated"
                     .to_owned()
             }
-            Stage::Handshake => {
+            SaslState::Handshake => {
                 format!(
                     "this listener requires SASL authentication: give the client security.protocol={} and sasl.mechanism",
                     login.listener.protocol.name()
                 )
             }
         };
-        let is_greeting = is_first && matches!(login.stage, Stage::Handshake);
-        let is_exchanging = is_first && matches!(login.stage, Stage::Messages { .. });
+        let is_greeting = is_first && matches!(login.state, SaslState::Handshake);
+        let is_exchanging = is_first && matches!(login.state, SaslState::Authenticate { .. });
         let reason = match Request::decode(origin, client, frame) {
             Ok(request) => match request.header.key {
                 ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return self.serve_request(&request),
@@ -241,7 +244,7 @@ impl<S: Store> Broker<S> {
             (None, Some(failure)) => self.connections.fail_login(connection_context!(self), origin.conn, failure, None),
             (None, None) => {
                 let frame = [&(response.auth_bytes.len() as u32).to_be_bytes()[..], &response.auth_bytes].concat();
-                self.answer(origin, vec![ReplyPart::Bytes(frame)]);
+                self.deliver_response(origin, vec![ReplyPart::Bytes(frame)]);
             }
         }
     }

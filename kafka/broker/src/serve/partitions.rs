@@ -7,7 +7,7 @@ use crate::partition::ask::Tell;
 use crate::partition::lifecycle::RecoveredLog;
 use crate::partition::replay::ReplayOf;
 use crate::serve::effects::Effect;
-use crate::serve::pending_produces::Part;
+use crate::serve::pending_produces::ProduceStatus;
 use crate::store::{LogId, Store, StoreEvent};
 use crate::{Broker, CallBack, PartitionKey};
 use protocol::Uuid;
@@ -109,7 +109,7 @@ impl<S: Store> Broker<S> {
     fn drain_acknowledged(&mut self) {
         while let Some((ticket, produced)) = self.partitions.poll_acknowledged() {
             if ticket.shard == self.me {
-                k00_produce::resolve(self, ticket, Part::Appended(produced));
+                k00_produce::resolve(self, ticket, ProduceStatus::Appended(produced));
             } else {
                 self.tell(ticket, Tell::Produced(Ok(produced)));
             }

@@ -10,17 +10,17 @@ use protocol::flat_produce::FlatProduce;
 
 /// The state of one partition of a request.
 #[derive(Debug)]
-pub(crate) enum Part {
+pub(crate) enum ProduceStatus {
     /// This shard owns the partition and has not reported yet.
     Waiting(ShardId),
     Appended(Produced),
     Failed(Box<Failure>),
 }
 
-impl Part {
+impl ProduceStatus {
     #[cold]
-    pub(crate) fn failed(failure: impl Into<Failure>) -> Part {
-        Part::Failed(Box::new(failure.into()))
+    pub(crate) fn failed(failure: impl Into<Failure>) -> ProduceStatus {
+        ProduceStatus::Failed(Box::new(failure.into()))
     }
 }
 
@@ -39,8 +39,8 @@ pub(crate) struct PendingProduce {
     /// One for each topic of `body`; zero if it is unknown or denied.
     pub(crate) topic_ids: Vec<Uuid>,
     /// One for each partition of `body`.
-    pub(crate) parts: Vec<Part>,
-    /// The number of [`Part::Waiting`].
+    pub(crate) parts: Vec<ProduceStatus>,
+    /// The number of [`ProduceStatus::Waiting`].
     pub(crate) waiting: usize,
 }
 
@@ -90,11 +90,11 @@ impl PendingProduces {
 
     /// Records the result of one partition, and returns the request if that was its last. The request may have timed out.
     #[inline]
-    pub(crate) fn resolve(&mut self, ticket: PartTicket, result: Part) -> Option<Box<PendingProduce>> {
+    pub(crate) fn resolve(&mut self, ticket: PartTicket, result: ProduceStatus) -> Option<Box<PendingProduce>> {
         let slot = self.slots.get_mut(slot_of(ticket.gather))?;
         let pending = slot.as_mut().filter(|pending| pending.id == ticket.gather)?;
         let part = pending.parts.get_mut(ticket.slot as usize)?;
-        assert!(matches!(part, Part::Waiting(_)), "a partition reports each append once");
+        assert!(matches!(part, ProduceStatus::Waiting(_)), "a partition reports each append once");
         *part = result;
         pending.waiting -= 1;
         slot.take_if(|pending| pending.waiting == 0)
@@ -169,7 +169,7 @@ mod tests {
 
     fn insert(table: &mut PendingProduces, deadline_ms: u64) -> u64 {
         let mut pending = table.reserve();
-        pending.parts.push(Part::Waiting(ShardId(0)));
+        pending.parts.push(ProduceStatus::Waiting(ShardId(0)));
         (pending.deadline_ms, pending.waiting) = (Some(deadline_ms), 1);
         let id = pending.id;
         table.insert(pending);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     fn completes(table: &mut PendingProduces, id: u64) -> bool {
-        let result = Part::Appended(Produced { base_offset: 0, append_time_ms: -1, log_start: 0 });
+        let result = ProduceStatus::Appended(Produced { base_offset: 0, append_time_ms: -1, log_start: 0 });
         let complete = table.resolve(PartTicket { shard: ShardId(0), gather: id, slot: 0 }, result);
         complete.map(|pending| table.release(pending)).is_some()
     }

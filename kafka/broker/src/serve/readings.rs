@@ -16,7 +16,7 @@ impl<S: Store> Broker<S> {
     /// Records the latencies of consecutive requests whose responses leave now.
     pub(super) fn record_latencies(&mut self, conn: ConnId, seqs: Range<u64>) {
         let Some(conn) = self.connections.by_id.get_mut(&conn) else { return };
-        let asked = &mut conn.asked;
+        let asked = &mut conn.in_flight;
         let mut seq = seqs.start;
         while seq < seqs.end {
             let request = asked.iter().position(|it| it.0 == seq).and_then(|at| asked.remove(at));
@@ -62,7 +62,7 @@ impl<S: Store> Broker<S> {
     /// Each listener's name, and how many connections it has here.
     pub fn connections_by_listener(&self) -> Vec<(String, usize)> {
         let of = |name: &str| {
-            let counts = self.connections.counts.iter();
+            let counts = self.connections.count_by_address.iter();
             counts.filter(|(local, _)| self.settings.listener_at(**local) == name).map(|(_, count)| count).sum()
         };
         self.settings.listeners.iter().map(|listener| (listener.name.clone(), of(&listener.name))).collect()

@@ -47,7 +47,7 @@ impl<S: Store> Broker<S> {
         match frame {
             Ok(writer) => {
                 let parts = into_parts(writer.finish(), records);
-                self.answer(origin, parts);
+                self.deliver_response(origin, parts);
             }
             Err(error) => {
                 tracing::error!(api = header.key.name(), version = header.version, %error, "cannot encode the response");
@@ -64,7 +64,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Hands a framed answer to the shard that holds the connection.
-    pub(crate) fn answer(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
+    pub(crate) fn deliver_response(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
         if !self.admit_response(origin, &parts) {
             let reason = "too many large responses at once for this core's share of responses.bytes.max";
             self.close(origin, &Disconnect::Unanswerable(reason.to_owned()));
@@ -90,7 +90,7 @@ impl<S: Store> Broker<S> {
             return k58_envelope::answer(self, origin, &header, Err(ErrorCode::InvalidRequest));
         }
         if origin.conn == IN_PROCESS_CONN {
-            return self.answer(origin, Vec::new());
+            return self.deliver_response(origin, Vec::new());
         }
         self.send(origin.shard, Message::Close { origin, reason: refusal.to_string() });
     }

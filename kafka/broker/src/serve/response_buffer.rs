@@ -73,7 +73,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Responds with the one frame that `encode` appends. Not for heartbeats or requests that the controller serves, whose
-    /// responses [`Broker::answer`] has to see.
+    /// responses [`Broker::deliver_response`] has to see.
     #[inline]
     pub(crate) fn respond_buffered(&mut self, origin: Origin, encode: impl FnOnce(&mut Writer)) {
         assert!(origin.shard == self.me, "the buffer is for this shard's connections");

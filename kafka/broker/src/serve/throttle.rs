@@ -3,9 +3,9 @@
 
 use super::connections::{Context, connection_context};
 use super::effects::Control;
-use crate::connections::login::Stage;
+use crate::connections::auth::SaslState;
 use crate::connections::throttle::Throttle;
-use crate::connections::{Connections, Due};
+use crate::connections::{ConnTimer, Connections};
 use crate::io::ReplyPart;
 use crate::metadata::MetadataImage;
 use crate::quota::{Allowance, Kind};
@@ -55,7 +55,7 @@ impl Connections {
             (throttle.quotas, throttle.client_id) = (Arc::clone(&image.clients().quotas), id.clone());
         }
         if throttle.has_mutation_quota {
-            throttle.mutations.extend(place_of_delay(&request.header).map(|at| (request.origin.seq, at)));
+            throttle.throttle_time_positions.extend(place_of_delay(&request.header).map(|at| (request.origin.seq, at)));
         }
         throttle.is_exempt = throttle.request.is_none() || is_exempt(request);
         let for_bytes = throttle
@@ -79,7 +79,9 @@ impl Connections {
         parts: &[ReplyPart<C>],
     ) {
         let throttle = self.by_id.get_mut(&origin.conn).and_then(|conn| conn.throttle.as_mut());
-        let Some(at) = throttle.and_then(|throttle| throttle.mutations.remove(&origin.seq)) else { return };
+        let Some(at) = throttle.and_then(|throttle| throttle.throttle_time_positions.remove(&origin.seq)) else {
+            return;
+        };
         let bytes = parts.iter().flat_map(|part| match part {
             ReplyPart::Bytes(bytes) => &bytes[..],
             ReplyPart::Chunk(chunk) => chunk,
@@ -149,7 +151,7 @@ impl Connections {
         let was_muted = muted.is_some();
         *muted = (*muted).max(Some(until_ms));
         if !was_muted {
-            self.dues.entry((until_ms, conn)).or_insert(Due::Unmute);
+            self.timers.entry((until_ms, conn)).or_insert(ConnTimer::Unmute);
             cx.control(conn, Control::Mute(true));
         }
         delay_ms
@@ -160,8 +162,8 @@ impl Connections {
         let Some(known) = self.by_id.get_mut(&conn) else { return };
         let Some(throttle) = &mut known.throttle else { return };
         if let Some(ms) = throttle.muted_until_ms.filter(|ms| *ms > cx.now.mono_ms) {
-            self.dues.entry((ms, conn)).or_insert(Due::Unmute);
-        } else if known.login.as_ref().is_none_or(|login| !matches!(login.stage, Stage::Refused)) {
+            self.timers.entry((ms, conn)).or_insert(ConnTimer::Unmute);
+        } else if known.auth.as_ref().is_none_or(|login| !matches!(login.state, SaslState::Failed)) {
             throttle.muted_until_ms = None;
             cx.control(conn, Control::Mute(false));
         }
@@ -199,7 +201,7 @@ fn is_exempt<C: Chunk>(request: &Request<C>) -> bool {
         ApiKey::AddPartitionsToTxn => request.header.version >= crate::api::k24_add_partitions_to_txn::OF_BROKERS_SINCE,
         ApiKey::Fetch => request
             .body(FetchRequest::decode)
-            .is_ok_and(|it| crate::connections::sender::Sender::of(&it, request.header.version).is_node()),
+            .is_ok_and(|it| crate::connections::sender::FetchSender::of(&it, request.header.version).is_node()),
         _ => false,
     }
 }

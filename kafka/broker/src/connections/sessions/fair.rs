@@ -2,7 +2,7 @@
 //!
 //! Each partition has a tag that grows by the bytes that it is sent, and the lowest tag is read first.
 
-use super::Place;
+use super::TopicPartition;
 use std::collections::BTreeMap;
 
 /// Bytes that a new or idle partition is sent ahead of the backlogged ones.
@@ -12,21 +12,21 @@ const DEBT_BYTES_MAX: i64 = 256 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
-    tags: BTreeMap<Place, i64>,
+    tags: BTreeMap<TopicPartition, i64>,
     /// The tag that the backlogged partitions have reached.
     virtual_time: i64,
     /// Its turn came, but lighter partitions preceded it, and only the first batch of a response may exceed the limit.
-    skipped: Option<Place>,
+    skipped: Option<TopicPartition>,
 }
 
 impl FairQueue {
     /// The sort key of a partition in the next fetch.
-    pub(super) fn rank(&self, place: &Place) -> i64 {
+    pub(super) fn rank(&self, place: &TopicPartition) -> i64 {
         if self.skipped.as_ref() == Some(place) { i64::MIN } else { self.tag(place) }
     }
 
     /// Accounts for a response. Each partition comes in the order of reading, with the bytes sent and whether it has more.
-    pub(crate) fn charge<'a>(&mut self, response: impl Iterator<Item = (&'a Place, usize, bool)>) {
+    pub(crate) fn charge<'a>(&mut self, response: impl Iterator<Item = (&'a TopicPartition, usize, bool)>) {
         self.skipped = None;
         let mut has_backlog = false;
         for (place, bytes, is_behind) in response {
@@ -46,11 +46,11 @@ impl FairQueue {
         }
     }
 
-    pub(super) fn forget(&mut self, place: &Place) {
+    pub(super) fn forget(&mut self, place: &TopicPartition) {
         self.tags.remove(place);
     }
 
-    fn tag(&self, place: &Place) -> i64 {
+    fn tag(&self, place: &TopicPartition) -> i64 {
         self.tags.get(place).copied().unwrap_or(-CREDIT_BYTES)
     }
 }
@@ -60,7 +60,7 @@ mod tests {
     use super::super::TopicRef;
     use super::*;
 
-    fn place(index: usize) -> Place {
+    fn place(index: usize) -> TopicPartition {
         (TopicRef::Id(protocol::Uuid::ZERO), index as i32)
     }
 

@@ -1,6 +1,6 @@
 //! The idle partitions of a fetch session, which its fetches skip. Each has a watch at the shard that owns it (`partition/idle.rs`).
 
-use super::Place;
+use super::TopicPartition;
 use crate::io::ShardId;
 use crate::limits::SESSION_HEARTBEAT_MS;
 use crate::partition::PartitionKey;
@@ -22,7 +22,7 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 pub(crate) struct IdlePartitions {
     session_id: i32,
-    by_watch: FxHashMap<WatchId, (Place, ShardId, Uuid)>,
+    by_watch: FxHashMap<WatchId, (TopicPartition, ShardId, Uuid)>,
     next_watch: WatchId,
     /// The number of watches at each shard; never 0.
     owners: BTreeMap<ShardId, usize>,
@@ -65,7 +65,7 @@ impl IdlePartitions {
 
     pub(super) fn watch(
         &mut self,
-        place: Place,
+        place: TopicPartition,
         (owner, key): (ShardId, PartitionKey),
         fetch: IdleFetch,
         outbox: &mut Outbox,
@@ -89,7 +89,7 @@ impl IdlePartitions {
     }
 
     /// Returns the partitions that were idle, in no particular order.
-    pub(super) fn unwatch_all(&mut self, outbox: &mut Outbox) -> Vec<Place> {
+    pub(super) fn unwatch_all(&mut self, outbox: &mut Outbox) -> Vec<TopicPartition> {
         outbox.fetch_counts.extend(self.fetch_counts());
         self.topics.clear();
         for owner in std::mem::take(&mut self.owners).into_keys() {
@@ -99,7 +99,7 @@ impl IdlePartitions {
     }
 
     /// Forgets a watch without notifying its owner.
-    pub(super) fn remove(&mut self, id: WatchId, outbox: &mut Outbox) -> Option<(Place, ShardId)> {
+    pub(super) fn remove(&mut self, id: WatchId, outbox: &mut Outbox) -> Option<(TopicPartition, ShardId)> {
         let (place, owner, topic_id) = self.by_watch.remove(&id)?;
         let (Entry::Occupied(mut count), Entry::Occupied(mut topic)) =
             (self.owners.entry(owner), self.topics.entry(topic_id))

@@ -2,8 +2,8 @@
 
 use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};
-use super::{INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want, next_epoch};
-use crate::connections::sender::Sender;
+use super::{FetchOutcome, FetchPosition, INITIAL_EPOCH, Requester, Told, TopicPartition, TopicRef, next_epoch};
+use crate::connections::sender::FetchSender;
 use crate::io::ShardId;
 use crate::limits::QUIET_FETCHES_MAX;
 use crate::memory::Charge;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug)]
 struct Cached {
-    want: Want,
+    want: FetchPosition,
     told: Option<Told>,
     /// Where the answers to a follower ended, since its last fetch that continued none.
     end: Option<(i64, i32)>,
@@ -40,20 +40,20 @@ pub(crate) struct Session {
     /// The gather of the latest fetch, if that may be waiting.
     pub(crate) gather: Option<u64>,
     /// Each is either active or idle.
-    parts: BTreeMap<Place, Cached>,
+    parts: BTreeMap<TopicPartition, Cached>,
     /// Partitions that had records go to the end, so that a full response does not starve the others.
-    active: BTreeMap<u64, Place>,
+    active: BTreeMap<u64, TopicPartition>,
     /// Overrides that order for a follower region's bulk queue.
     pub(crate) fair_queue: Option<Box<FairQueue>>,
     pub(crate) idle: IdlePartitions,
     /// Active partitions that may become idle after the current response.
-    pub(super) quiet: Vec<(Place, Want, Told)>,
+    pub(super) quiet: Vec<(TopicPartition, FetchPosition, Told)>,
     next_turn: u64,
     pub(super) charge: Charge,
 }
 
 impl Session {
-    pub(super) fn new(id: i32, sender: &Sender, topic: &TopicRef, now_ms: u64) -> Session {
+    pub(super) fn new(id: i32, sender: &FetchSender, topic: &TopicRef, now_ms: u64) -> Session {
         Session {
             epoch: next_epoch(INITIAL_EPOCH),
             by_id: matches!(topic, TopicRef::Id(_)),
@@ -64,7 +64,7 @@ impl Session {
             gather: None,
             parts: BTreeMap::new(),
             active: BTreeMap::new(),
-            fair_queue: matches!(sender, Sender::Observer).then(Box::default),
+            fair_queue: matches!(sender, FetchSender::Observer).then(Box::default),
             idle: IdlePartitions::new(id),
             quiet: Vec::new(),
             next_turn: 0,
@@ -79,20 +79,21 @@ impl Session {
 
     /// The partitions to read, in order. A fetch that `continues` those before it was sent before their responses arrived, and is
     /// treated as if the follower had them.
-    pub(crate) fn in_turn(&mut self, continues: bool) -> Vec<(Place, Want)> {
+    pub(crate) fn in_turn(&mut self, continues: bool) -> Vec<(TopicPartition, FetchPosition)> {
         assert_eq!(self.active.len() + self.idle.len(), self.parts.len(), "a partition is either active or idle");
-        let is_quiet_queue = self.requester.as_ref().is_some_and(|it| it.sender == Sender::QuietObserver);
-        let wanted = |place: &Place| {
+        let is_quiet_queue = self.requester.as_ref().is_some_and(|it| it.sender == FetchSender::QuietObserver);
+        let wanted = |place: &TopicPartition| {
             let cached = self.parts.get_mut(place)?;
             let mut want = cached.want;
             if continues {
                 marks::reached!("leader: a fetch continued the one before it");
-                (want.offset, want.last_epoch) = cached.end.unwrap_or((want.offset, want.last_epoch));
+                (want.fetch_offset, want.last_fetched_epoch) =
+                    cached.end.unwrap_or((want.fetch_offset, want.last_fetched_epoch));
                 want.high_watermark = want.high_watermark.max(cached.high_watermark);
             } else {
                 cached.end = None;
                 // After a rewind its records may be withheld. Only a response that names it moves it to a bulk queue.
-                cached.told.take_if(|told| is_quiet_queue && want.offset < told.high_watermark);
+                cached.told.take_if(|told| is_quiet_queue && want.fetch_offset < told.high_watermark);
             }
             Some((place.clone(), want))
         };
@@ -100,17 +101,17 @@ impl Session {
         if let Some(queue) = &self.fair_queue {
             // After an outage all ranks are equal, and the shortest backlog goes first.
             places.sort_by_cached_key(|(place, want)| {
-                (queue.rank(place), self.parts[place].high_watermark.saturating_sub(want.offset))
+                (queue.rank(place), self.parts[place].high_watermark.saturating_sub(want.fetch_offset))
             });
         }
         places
     }
 
-    pub(super) fn put(&mut self, place: Place, want: Want, outbox: &mut Outbox) {
+    pub(super) fn put(&mut self, place: TopicPartition, want: FetchPosition, outbox: &mut Outbox) {
         match self.parts.get_mut(&place) {
             Some(cached) if cached.want == want => {}
             Some(cached) => {
-                cached.end.take_if(|_| want.current_epoch != cached.want.current_epoch);
+                cached.end.take_if(|_| want.current_leader_epoch != cached.want.current_leader_epoch);
                 (cached.want, cached.quiet_count) = (want, 0);
                 if let Some(watch) = cached.watch {
                     self.idle.unwatch(watch, outbox);
@@ -128,7 +129,7 @@ impl Session {
         }
     }
 
-    pub(super) fn forget(&mut self, place: &Place, outbox: &mut Outbox) {
+    pub(super) fn forget(&mut self, place: &TopicPartition, outbox: &mut Outbox) {
         self.fair_queue.iter_mut().for_each(|queue| queue.forget(place));
         match self.parts.remove(place) {
             Some(Cached { watch: Some(watch), .. }) => self.idle.unwatch(watch, outbox),
@@ -138,7 +139,7 @@ impl Session {
     }
 
     /// Whether the response has to include the partition; if so, remembers that it did.
-    pub(super) fn tell(&mut self, place: &Place, news: News) -> bool {
+    pub(super) fn tell(&mut self, place: &TopicPartition, news: FetchOutcome) -> bool {
         let Some(cached) = self.parts.get_mut(place) else { return news.is_trouble };
         let must = news.is_trouble || news.has_records || cached.told != Some(news.told);
         cached.told = (!news.is_trouble).then_some(news.told);
@@ -152,7 +153,8 @@ impl Session {
         }
 
         // Until the follower confirms the records in flight, the offset to read depends on whether a fetch continues.
-        let is_confirmed = cached.end.is_none_or(|end| end == (cached.want.offset, cached.want.last_epoch));
+        let is_confirmed =
+            cached.end.is_none_or(|end| end == (cached.want.fetch_offset, cached.want.last_fetched_epoch));
         cached.quiet_count = if must || !is_confirmed { 0 } else { cached.quiet_count + 1 };
         if cached.quiet_count == QUIET_FETCHES_MAX {
             cached.quiet_count = 0;
@@ -163,7 +165,7 @@ impl Session {
 
     pub(super) fn watch(
         &mut self,
-        place: Place,
+        place: TopicPartition,
         location: (ShardId, PartitionKey),
         fetch: IdleFetch,
         outbox: &mut Outbox,
@@ -174,7 +176,7 @@ impl Session {
     }
 
     /// Has fetches read a partition again whose watch has ended. Returns what the client wants and has of it.
-    pub(super) fn activate(&mut self, place: Place) -> Option<(Want, Told)> {
+    pub(super) fn activate(&mut self, place: TopicPartition) -> Option<(FetchPosition, Told)> {
         let cached = self.parts.get_mut(&place)?;
         assert!(cached.watch.take().is_some(), "{place:?} is active already");
         self.active.insert(cached.turn, place);

@@ -45,7 +45,7 @@ use crate::partition::overtaking_failure;
 use crate::partition::producers::Sequenced;
 use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
-use crate::serve::pending_produces::{Part, PendingProduce};
+use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
 use crate::store::{Chunk, LogId};
 use crate::{Broker, Client, Message, PartitionKey, ShardId, Store};
 use protocol::batch::iter_batches;
@@ -82,7 +82,7 @@ pub(crate) fn handle_split<S: Store>(
 
 /// Where a large batch would be appended: None unless the partition is on this shard and takes batches as they come, now.
 /// A promise of nothing.
-pub(crate) fn place_of<S: Store>(
+pub(crate) fn log_for_in_place_receive<S: Store>(
     broker: &Broker<S>,
     client: &Client,
     topic: &TopicRef<'_>,
@@ -178,10 +178,10 @@ fn route<S: Store>(
             }
             match refusal.map_or(owner, Err) {
                 Ok(owner) => {
-                    pending.parts.push(Part::Waiting(owner));
+                    pending.parts.push(ProduceStatus::Waiting(owner));
                     pending.waiting += 1;
                 }
-                Err(code) => pending.parts.push(Part::failed(code)),
+                Err(code) => pending.parts.push(ProduceStatus::failed(code)),
             }
         }
     }
@@ -203,13 +203,13 @@ fn keep_order<S: Store>(
             let Some(batch) = Sequenced::peek(apart.unwrap_or(&body[partition.records.clone()])) else { continue };
             let route = (request.origin.conn, pending.body.name(topic), topic.id, partition.index);
             match &pending.parts[slot] {
-                Part::Failed(failure)
+                ProduceStatus::Failed(failure)
                     if matches!(failure.code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) =>
                 {
                     early_batches.insert(route, &batch, now_ms);
                 }
-                Part::Waiting(_) if early_batches.rejects(route, &batch, now_ms) => {
-                    pending.parts[slot] = Part::failed(overtaking_failure());
+                ProduceStatus::Waiting(_) if early_batches.rejects(route, &batch, now_ms) => {
+                    pending.parts[slot] = ProduceStatus::failed(overtaking_failure());
                     pending.waiting -= 1;
                 }
                 _ => {}
@@ -237,7 +237,7 @@ fn submit<S: Store>(
     let first_effect = broker.effects.len();
     for (data, &topic) in pending.body.topics().iter().zip(&pending.topic_ids) {
         for slot in data.partitions.clone() {
-            let Part::Waiting(owner) = pending.parts[slot] else { continue };
+            let ProduceStatus::Waiting(owner) = pending.parts[slot] else { continue };
             let partition = &pending.body.partitions()[slot];
             let in_frame = request.body + partition.records.start..request.body + partition.records.end;
             let ask = ProduceAsk {

@@ -30,8 +30,10 @@
 //! An unknown partition beside known ones does not end the wait. A large fetch does not wait while `responses.bytes.max` is used up.
 
 use super::observer_fetch;
-use crate::connections::sender::Sender;
-use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want};
+use crate::connections::sender::FetchSender;
+use crate::connections::sessions::{
+    FINAL_EPOCH, FetchOutcome, FetchPosition, INITIAL_EPOCH, Requester, Told, TopicPartition, TopicRef,
+};
 use crate::controller::limits::TOPIC_NAME_BYTES_MAX;
 use crate::io::ShardId;
 use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
@@ -40,7 +42,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell, is_trouble};
 use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
 use crate::partition::restore::restore;
-use crate::replication::session::end_of;
+use crate::replication::session::end_of_batches;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::connections::connection_context;
 use crate::serve::gather::{Gather, GatherKind, Parts};
@@ -57,21 +59,21 @@ const IDS_SINCE: i16 = 13;
 
 /// What the answer to a fetch needs besides its parts.
 #[derive(Debug)]
-pub(crate) struct FetchWait {
+pub(crate) struct DelayedFetch {
     bytes_min: usize,
     bytes_max: usize,
     read_committed: bool,
     version: i16,
-    sender: Sender,
+    sender: FetchSender,
     session: SessionUse,
     /// What each slot was asked.
-    pub(crate) places: Vec<(Place, Want)>,
+    pub(crate) positions: Vec<(TopicPartition, FetchPosition)>,
     /// Slots that no shard was asked about, since there is no such partition; ascending.
     absent: Vec<usize>,
     /// Shards that may be watching partitions for this fetch.
-    pub(crate) watchers: SmallVec<[ShardId; 8]>,
+    pub(crate) watching_shards: SmallVec<[ShardId; 8]>,
     /// The wait is over; only parts that are under way are waited for.
-    pub(crate) expired: bool,
+    pub(crate) is_expired: bool,
     /// How often it may still be read on, where there was nothing for an old client.
     skips_left: u8,
     /// A follower asks, or an observer in another region.
@@ -105,7 +107,7 @@ enum SessionUse {
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FetchRequest::decode)?;
     let by_id = request.header.version >= IDS_SINCE;
-    let sender = Sender::of(&body, request.header.version);
+    let sender = FetchSender::of(&body, request.header.version);
     let is_replica = sender.is_node();
     let planned = if is_replica
         && (!broker.settings.has_inter_broker_listener() || broker.access(request).as_node().cluster().is_err())
@@ -114,7 +116,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     } else {
         plan(broker, &request.client, &body, request.header.version)
     };
-    let (session, places) = match planned {
+    let (session, positions) = match planned {
         Ok(planned) => planned,
         Err(code) => {
             refuse(broker, request.origin, &request.header, code);
@@ -130,22 +132,22 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let waits =
         body.max_wait_ms > 0 && follower.is_none_or(|it| it.follower_wait.allows(request.origin.seq, body.continues));
-    let counted = if waits && !is_replica { places.len() } else { 0 };
+    let counted = if waits && !is_replica { positions.len() } else { 0 };
     let charge = broker.response_memory.charge_wait(counted, broker.now.mono_ms);
     let waits = waits && charge.is_some();
     let pause_ms = if charge.is_some() { 0 } else { body.max_wait_ms.min(UNWAITED_PAUSE_MS.into()) as u8 };
     let bytes_min = if waits { (body.min_bytes.max(0).unsigned_abs() as usize).min(bytes_max) } else { 0 };
-    let mut wait = FetchWait {
+    let mut wait = DelayedFetch {
         bytes_min,
         bytes_max,
         read_committed: body.isolation_level == 1,
         version: request.header.version,
         sender,
         session,
-        places,
+        positions,
         absent: Vec::new(),
-        watchers: SmallVec::new(),
-        expired: !waits,
+        watching_shards: SmallVec::new(),
+        is_expired: !waits,
         skips_left: SKIPS_MAX,
         is_replica,
         _charge: charge,
@@ -181,7 +183,7 @@ fn plan<S: Store>(
     client: &Client,
     body: &FetchRequest<'_>,
     version: i16,
-) -> Result<(SessionUse, Vec<(Place, Want)>), ErrorCode> {
+) -> Result<(SessionUse, Vec<(TopicPartition, FetchPosition)>), ErrorCode> {
     let by_id = version >= IDS_SINCE;
     let id = body.session_id;
     let epoch = body.session_epoch;
@@ -197,7 +199,7 @@ fn plan<S: Store>(
             Ok((session, wants(body, by_id)))
         }
         _ => {
-            let forgotten: Vec<Place> = body
+            let forgotten: Vec<TopicPartition> = body
                 .forgotten_topics_data
                 .iter()
                 .flat_map(|topic| {
@@ -208,7 +210,7 @@ fn plan<S: Store>(
             let requester = Requester {
                 identity: client.identity.clone(),
                 host: client.peer.ip(),
-                sender: Sender::of(body, version),
+                sender: FetchSender::of(body, version),
                 by_id,
                 read_committed: body.isolation_level == 1,
             };
@@ -231,23 +233,23 @@ fn topic_ref(name: &str, id: Uuid, by_id: bool) -> TopicRef {
     if by_id { TopicRef::Id(id) } else { TopicRef::Name(Arc::from(name)) }
 }
 
-fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
+fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(TopicPartition, FetchPosition)> {
     let mut wants = Vec::with_capacity(body.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &body.topics {
         let name = topic_ref(&topic.topic, topic.topic_id, by_id);
         wants.extend(topic.partitions.iter().map(|partition| {
-            let want = Want {
-                offset: partition.fetch_offset,
+            let want = FetchPosition {
+                fetch_offset: partition.fetch_offset,
                 bytes_max: partition.partition_max_bytes,
-                current_epoch: partition.current_leader_epoch,
-                last_epoch: partition.last_fetched_epoch,
+                current_leader_epoch: partition.current_leader_epoch,
+                last_fetched_epoch: partition.last_fetched_epoch,
                 partition_epoch: partition.partition_epoch,
-                flushed: if partition.flushed_offset < 0 {
+                flushed_offset: if partition.flushed_offset < 0 {
                     partition.fetch_offset
                 } else {
                     partition.flushed_offset.min(partition.fetch_offset)
                 },
-                log_start: partition.log_start_offset,
+                log_start_offset: partition.log_start_offset,
                 high_watermark: partition.high_watermark,
             };
             ((name.clone(), partition.partition), want)
@@ -257,7 +259,7 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
 }
 
 /// The parts of a fetch, in order; consecutive partitions of one topic share its entry in the answer.
-fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> Parts<S::Chunk> {
+fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut DelayedFetch) -> Parts<S::Chunk> {
     let access = broker.access_of(client, ApiKey::Fetch);
     let access = if wait.is_replica { access.as_node() } else { access };
     let is_refused =
@@ -265,7 +267,7 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> P
     let mut parts = Parts::new();
     let mut last: Option<&TopicRef> = None;
     let mut topic = Err(ErrorCode::UnknownTopicOrPartition);
-    for ((name, index), want) in &wait.places {
+    for ((name, index), want) in &wait.positions {
         if last != Some(name) {
             last = Some(name);
             topic = name.authorize(&access);
@@ -274,9 +276,9 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> P
         }
         let place = match &topic {
             _ if is_refused => Err(ErrorCode::TopicAuthorizationFailed),
-            Ok(topic) => {
-                broker.locate(topic, *index).and_then(|at| Ok((at, wait.part(&broker.image, topic, *index, want)?)))
-            }
+            Ok(topic) => broker
+                .locate(topic, *index)
+                .and_then(|at| Ok((at, wait.partition_params(&broker.image, topic, *index, want)?))),
             Err(code) => Err(*code),
         };
         match place {
@@ -287,8 +289,8 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> P
                 parts.told(*index, Tell::Fetched(Fetched::failed(code)));
             }
             Ok(((owner, key), ask)) => {
-                if wait.bytes_min > 0 && !wait.watchers.contains(&owner) {
-                    wait.watchers.push(owner);
+                if wait.bytes_min > 0 && !wait.watching_shards.contains(&owner) {
+                    wait.watching_shards.push(owner);
                 }
                 parts.ask(owner, key, Ask::Fetch(ask));
             }
@@ -296,7 +298,7 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> P
     }
 
     // An observer's response is selected from everything that was read.
-    if broker.shards > 1 && !matches!(wait.sender, Sender::Observer | Sender::QuietObserver) {
+    if broker.shards > 1 && !matches!(wait.sender, FetchSender::Observer | FetchSender::QuietObserver) {
         divide_limit(&mut parts, wait, broker.shards);
     }
     parts
@@ -306,7 +308,7 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> P
 ///
 /// The shards read at the same time, and what exceeded the limit would be discarded. Idle partitions leave a fetch session, so
 /// the limit soon goes to those that have records. Each shard still returns a first batch of any size.
-fn divide_limit<C>(parts: &mut Parts<C>, wait: &FetchWait, shards: u16) {
+fn divide_limit<C>(parts: &mut Parts<C>, wait: &DelayedFetch, shards: u16) {
     let mut wanted: SmallVec<[u64; 64]> = smallvec::smallvec![0; usize::from(shards)];
     let mut largest = 0;
     for (owner, ask) in parts.fetches() {
@@ -333,21 +335,25 @@ fn fetched_of<C>(slot: &Option<Tell<C>>) -> Option<&Fetched<C>> {
     }
 }
 
-impl FetchWait {
+impl DelayedFetch {
     /// What this fetch requests from one partition.
-    pub(crate) fn part(
+    pub(crate) fn partition_params(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,
         index: i32,
-        want: &Want,
+        want: &FetchPosition,
     ) -> Result<FetchAsk, ErrorCode> {
         Ok(FetchAsk {
-            offset: want.offset,
+            offset: want.fetch_offset,
             bytes_max: want.bytes_max.max(0).unsigned_abs() as usize,
-            budget: if matches!(self.sender, Sender::QuietObserver) { QUIET_READ_BYTES_MAX } else { self.bytes_max },
-            current_epoch: want.current_epoch,
-            last_epoch: want.last_epoch,
+            budget: if matches!(self.sender, FetchSender::QuietObserver) {
+                QUIET_READ_BYTES_MAX
+            } else {
+                self.bytes_max
+            },
+            current_epoch: want.current_leader_epoch,
+            last_epoch: want.last_fetched_epoch,
             bytes_min: self.bytes_min,
             first_of_each: self.version < FETCH_WHOLE_FIRST_SINCE,
             read_committed: self.read_committed,
@@ -360,13 +366,13 @@ impl FetchWait {
     fn fits_session(&self) -> bool {
         let is_too_long = |topic: &TopicRef| matches!(topic, TopicRef::Name(name) if name.len() > TOPIC_NAME_BYTES_MAX);
         self.absent.len() <= SESSION_ABSENT_PARTITIONS_MAX
-            && !self.places.iter().any(|((topic, _), _)| is_too_long(topic))
+            && !self.positions.iter().any(|((topic, _), _)| is_too_long(topic))
     }
 
     /// Whether the answer need not wait any longer.
-    pub(crate) fn is_enough<C: Chunk>(&self, slots: &[Option<Tell<C>>]) -> bool {
+    pub(crate) fn can_complete<C: Chunk>(&self, slots: &[Option<Tell<C>>]) -> bool {
         let has_idle = matches!(self.session, SessionUse::Resume { has_idle: true, .. });
-        if self.expired || self.bytes_min == 0 || (self.absent.len() == slots.len() && !has_idle) {
+        if self.is_expired || self.bytes_min == 0 || (self.absent.len() == slots.len() && !has_idle) {
             return true;
         }
         let mut found = 0;
@@ -387,7 +393,7 @@ fn refuse<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, cod
 }
 
 /// Answers with what the parts found.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, wait: &FetchWait) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, wait: &DelayedFetch) {
     let lost = Fetched::failed(ErrorCode::UnknownServerError);
     let converted: Vec<Fetched<S::Chunk>>;
     let mut fetched: SmallVec<[&Fetched<S::Chunk>; 8]> =
@@ -396,11 +402,11 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let quota = || broker.connections.fetch_bytes_max(&broker.image, broker.now, gather.origin.conn);
     let allowed = if wait.is_replica { usize::MAX } else { quota() };
     let mut records = match wait.sender {
-        Sender::QuietObserver => observer_fetch::select_quiet(&wait.places, &fetched, wait.bytes_max),
+        FetchSender::QuietObserver => observer_fetch::select_quiet(&wait.positions, &fetched, wait.bytes_max),
         _ => within(gather, wait.bytes_max.min(allowed)),
     };
-    if matches!(wait.sender, Sender::Observer) {
-        observer_fetch::trim_bulk(&wait.places, &fetched, wait.bytes_max, &mut records);
+    if matches!(wait.sender, FetchSender::Observer) {
+        observer_fetch::trim_bulk(&wait.positions, &fetched, wait.bytes_max, &mut records);
     }
     if allowed == 0 {
         records.iter_mut().for_each(Vec::clear);
@@ -420,7 +426,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         Err(code) => return refuse(broker, gather.origin, &gather.header, code),
     };
     if let Some(queue) = broker.sessions.get_mut(session_id).and_then(|it| it.fair_queue.as_mut()) {
-        queue.charge(wait.places.iter().zip(&fetched).zip(&records).map(|(((place, want), fetched), pieces)| {
+        queue.charge(wait.positions.iter().zip(&fetched).zip(&records).map(|(((place, want), fetched), pieces)| {
             (place, pieces.iter().map(|piece| piece.len()).sum(), observer_fetch::is_behind(want, fetched, pieces))
         }));
     }
@@ -490,21 +496,21 @@ fn known_to(version: i16, code: ErrorCode) -> ErrorCode {
 fn down_convert_all<S: Store>(
     broker: &mut Broker<S>,
     version: i16,
-    wait: &FetchWait,
+    wait: &DelayedFetch,
     fetched: &[&Fetched<S::Chunk>],
     records: &[Vec<S::Chunk>],
-) -> Result<Vec<Fetched<S::Chunk>>, Box<FetchWait>> {
+) -> Result<Vec<Fetched<S::Chunk>>, Box<DelayedFetch>> {
     let mut told = Vec::with_capacity(fetched.len());
-    let mut places = wait.places.clone();
+    let mut positions = wait.positions.clone();
     let mut onward = false;
     let Broker { partitions, settings, .. } = broker;
     let store = partitions.store_mut();
-    for (((_, want), fetched), pieces) in places.iter_mut().zip(fetched).zip(records) {
-        match down_convert(store, settings, version, want.offset, want.bytes_max, fetched, pieces) {
+    for (((_, want), fetched), pieces) in positions.iter_mut().zip(fetched).zip(records) {
+        match down_convert(store, settings, version, want.fetch_offset, want.bytes_max, fetched, pieces) {
             DownConverted::Told(converted) => told.push(converted),
             DownConverted::Onward(offset) => {
                 onward = true;
-                want.offset = offset;
+                want.fetch_offset = offset;
                 told.push(Fetched { pieces: Vec::new(), ..(*fetched).clone() });
             }
         }
@@ -512,18 +518,18 @@ fn down_convert_all<S: Store>(
     if !onward || wait.skips_left == 0 {
         return Ok(told);
     }
-    let FetchWait { bytes_min, bytes_max, read_committed, session, expired, .. } = *wait;
-    Err(Box::new(FetchWait {
+    let DelayedFetch { bytes_min, bytes_max, read_committed, session, is_expired, .. } = *wait;
+    Err(Box::new(DelayedFetch {
         bytes_min,
         bytes_max,
         read_committed,
         version,
-        sender: Sender::OldConsumer,
+        sender: FetchSender::LeaderOnlyConsumer,
         session,
-        places,
+        positions,
         absent: Vec::new(),
-        watchers: SmallVec::new(),
-        expired,
+        watching_shards: SmallVec::new(),
+        is_expired,
         skips_left: wait.skips_left - 1,
         is_replica: false,
         _charge: None,
@@ -532,7 +538,7 @@ fn down_convert_all<S: Store>(
 }
 
 /// Begins an old client's fetch again, further on.
-fn read_on<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, mut wait: FetchWait) {
+fn read_on<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, mut wait: DelayedFetch) {
     let Some(conn) = broker.connections.by_id.get(&gather.origin.conn) else { return };
     let parts = ask(broker, &conn.client, &mut wait);
     broker.gather(gather.origin, &gather.header, gather.deadline_ms, parts, GatherKind::Fetch(wait));
@@ -556,14 +562,14 @@ fn within<C: Chunk>(gather: &Gather<C>, bytes_max: usize) -> SmallVec<[Vec<C>; 8
 /// The session id to answer with and, in a resumed session, which slots are told.
 fn settle<S: Store>(
     broker: &mut Broker<S>,
-    wait: &FetchWait,
+    wait: &DelayedFetch,
     fetched: &[&Fetched<S::Chunk>],
     records: &[Vec<S::Chunk>],
 ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
-    let news = wait.places.iter().zip(fetched).zip(records).map(|(((place, want), fetched), records)| {
+    let news = wait.positions.iter().zip(fetched).zip(records).map(|(((place, want), fetched), records)| {
         let told = Told::of(fetched);
-        let end = records.last().filter(|_| wait.is_replica).and_then(|piece| end_of(piece));
-        let news = News { told, end, has_records: !records.is_empty(), is_trouble: is_trouble(fetched) };
+        let end = records.last().filter(|_| wait.is_replica).and_then(|piece| end_of_batches(piece));
+        let news = FetchOutcome { told, end, has_records: !records.is_empty(), is_trouble: is_trouble(fetched) };
         (place.clone(), *want, news)
     });
     match wait.session {

@@ -59,7 +59,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 Some(Box::new((body.client_software_name.to_string(), body.client_software_version.to_string())));
         }
         let is_authenticated =
-            broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_served(broker.now));
+            broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_authenticated(broker.now));
         let ringlog = match &*body.client_software_name {
             "ringlog" => 1 + i8::from(broker.has_joined()),
             neighbours::CLIENT_SOFTWARE_NAME if is_authenticated => body

@@ -6,7 +6,7 @@
 //! KIPs: 152, 368. Deviations: SCRAM refuses an unknown user at the second message, as a wrong password. Another request in the
 //! middle of a login ends the connection without an answer.
 
-use crate::connections::login::Stage;
+use crate::connections::auth::SaslState;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
 use protocol::ErrorCode;
@@ -15,14 +15,14 @@ use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 /// Goes on with a login.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(SaslAuthenticateRequest::decode)?;
-    let stage = broker.connections.login_of(request.origin.conn).map(|login| &login.stage);
+    let stage = broker.connections.login_of(request.origin.conn).map(|login| &login.state);
     let refusal = match stage {
-        Some(Stage::Messages { .. }) => {
+        Some(SaslState::Authenticate { .. }) => {
             broker.take_message(request.origin, Some(&request.header), &body.auth_bytes);
             return Ok(());
         }
-        Some(Stage::Handshake | Stage::Refused) => Some("it has not completed SaslHandshake".to_owned()),
-        Some(Stage::Done) | None => None,
+        Some(SaslState::Handshake | SaslState::Failed) => Some("it has not completed SaslHandshake".to_owned()),
+        Some(SaslState::Complete) | None => None,
     };
 
     let message = if stage.is_some() { "No authentication is in progress" } else { "This listener has no SASL" };

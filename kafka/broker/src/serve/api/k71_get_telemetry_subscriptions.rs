@@ -6,7 +6,7 @@
 //! KIPs: 714. Deviations: see [`telemetry`](super::telemetry). Sums are asked for as totals, which is what Prometheus wants; Kafka asks for deltas.
 
 use super::telemetry;
-use crate::connections::Pushes;
+use crate::connections::TelemetryState;
 use crate::metadata::image::random_uuid;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
@@ -31,14 +31,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
     let wanted = telemetry::wanted(&mut broker.patterns, &broker.image, conn, request, instance);
     let (now_ms, telemetry_max_bytes) = (broker.now.mono_ms, telemetry::bytes_max(&broker.settings));
-    let is_early = |it: &Pushes| !it.may_ask && now_ms < it.last_ms + u64::from(wanted.interval_ms.unsigned_abs());
-    let response = if conn.pushes.as_deref().is_some_and(is_early) {
+    let is_early =
+        |it: &TelemetryState| !it.may_resubscribe && now_ms < it.last_ms + u64::from(wanted.interval_ms.unsigned_abs());
+    let response = if conn.telemetry.as_deref().is_some_and(is_early) {
         GetTelemetrySubscriptionsResponse {
             error_code: ErrorCode::ThrottlingQuotaExceeded.code(),
             ..Default::default()
         }
     } else {
-        conn.pushes = Some(Box::new(Pushes { last_ms: now_ms, ..Pushes::default() }));
+        conn.telemetry = Some(Box::new(TelemetryState { last_ms: now_ms, ..TelemetryState::default() }));
         GetTelemetrySubscriptionsResponse {
             client_instance_id: instance,
             subscription_id: wanted.id,

@@ -19,18 +19,18 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
     let wanted = telemetry::wanted(&mut broker.patterns, &broker.image, conn, request, body.client_instance_id);
     let (now_ms, bytes_max) = (broker.now.mono_ms, telemetry::bytes_max(&broker.settings).unsigned_abs() as usize);
-    let pushes = conn.pushes.get_or_insert_default();
+    let pushes = conn.telemetry.get_or_insert_default();
     let is_early = pushes.has_pushed && now_ms < pushes.last_ms + u64::from(wanted.interval_ms.unsigned_abs());
-    let taken = if body.client_instance_id == Uuid::ZERO || pushes.has_ended {
+    let taken = if body.client_instance_id == Uuid::ZERO || pushes.is_terminating {
         Err(ErrorCode::InvalidRequest)
     } else if is_early && !body.terminating {
         Err(ErrorCode::ThrottlingQuotaExceeded)
     } else {
         let taken = unpack(&body, &wanted, bytes_max);
-        (pushes.last_ms, pushes.has_pushed, pushes.has_ended) = (now_ms, true, body.terminating);
+        (pushes.last_ms, pushes.has_pushed, pushes.is_terminating) = (now_ms, true, body.terminating);
         // The last push is exempt from the interval, so it counts even if it fails, and lifts no throttle.
         let is_stale = matches!(taken, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
-        pushes.may_ask = is_stale && !body.terminating;
+        pushes.may_resubscribe = is_stale && !body.terminating;
         taken
     };
     let error_code = taken.as_ref().err().map_or(0, |code| code.code());

@@ -1,9 +1,9 @@
 //! Which of the records that were read go into a response to a follower region. `replication::wan` is the follower's side.
 
 use crate::Chunk;
-use crate::connections::sessions::{Place, Want};
+use crate::connections::sessions::{FetchPosition, TopicPartition};
 use crate::partition::ask::Fetched;
-use crate::replication::session::end_of;
+use crate::replication::session::end_of_batches;
 use smallvec::{SmallVec, smallvec};
 
 /// The records of each slot.
@@ -12,7 +12,7 @@ type Selection<C> = SmallVec<[Vec<C>; 8]>;
 /// For the quiet queue: only partitions that catch up within both limits, smallest first. There is no exception for a first batch,
 /// which could occupy the stream for seconds. The follower sees which partitions were left behind, and fetches them in bulk.
 pub(super) fn select_quiet<C: Chunk>(
-    places: &[(Place, Want)],
+    places: &[(TopicPartition, FetchPosition)],
     fetched: &[&Fetched<C>],
     bytes_max: usize,
 ) -> Selection<C> {
@@ -37,7 +37,7 @@ pub(super) fn select_quiet<C: Chunk>(
 /// For a bulk queue: one backlogged partition per response. Otherwise one with small batches would get the remainder of every
 /// response, out of turn. This does not apply where a partition's own limit keeps it from filling a response.
 pub(super) fn trim_bulk<C: Chunk>(
-    places: &[(Place, Want)],
+    places: &[(TopicPartition, FetchPosition)],
     fetched: &[&Fetched<C>],
     bytes_max: usize,
     records: &mut [Vec<C>],
@@ -49,6 +49,7 @@ pub(super) fn trim_bulk<C: Chunk>(
 }
 
 /// Whether the partition has committed records beyond `pieces`.
-pub(super) fn is_behind<C: Chunk>(want: &Want, fetched: &Fetched<C>, pieces: &[C]) -> bool {
-    pieces.last().and_then(|piece| end_of(piece)).map_or(want.offset, |(end, _)| end) < fetched.high_watermark
+pub(super) fn is_behind<C: Chunk>(want: &FetchPosition, fetched: &Fetched<C>, pieces: &[C]) -> bool {
+    pieces.last().and_then(|piece| end_of_batches(piece)).map_or(want.fetch_offset, |(end, _)| end)
+        < fetched.high_watermark
 }

@@ -49,7 +49,7 @@ impl<S: Store> Broker<S> {
         let (served, request) = match (asker, answer) {
             (Asker::Client(request), Ok(answer)) => {
                 let frame = [&(answer.len() as u32).to_be_bytes()[..], &answer].concat();
-                return self.answer(request.origin, vec![ReplyPart::Bytes(frame)]);
+                return self.deliver_response(request.origin, vec![ReplyPart::Bytes(frame)]);
             }
             (Asker::Client(request), Err(why)) => (self.refuse(&request, &why), request),
             (Asker::FirstUsers, answer) => {

@@ -278,7 +278,7 @@ impl<S: Store> Broker<S> {
             }
             Purpose::Fetch(call) => {
                 self.cluster.fetchers.handle_response(context!(self), &mut self.partitions, call, outcome, cluster);
-                if self.cluster.fetchers.take_peer_doubt() {
+                if self.cluster.fetchers.take_region_refresh() {
                     self.cluster.region.doubt();
                 }
             }

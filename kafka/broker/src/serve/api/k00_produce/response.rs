@@ -4,7 +4,7 @@ use crate::cluster::NO_CONTROLLER;
 use crate::partition::ask::{Failure, PartTicket};
 use crate::request::{Disconnect, Header};
 use crate::serve::effects::Effect;
-use crate::serve::pending_produces::{Part, PendingProduce};
+use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
 use crate::share::dead_letters;
 use crate::{Broker, ConnId, Store};
 use protocol::flat_produce::PartitionSuccess;
@@ -21,11 +21,11 @@ const ABORTABLE_SINCE: i16 = 11;
 
 /// Takes the result of one partition, and responds if it was the request's last.
 #[inline(always)]
-pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, result: Part) {
+pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, result: ProduceStatus) {
     if ticket.slot == dead_letters::SLOT {
         broker.dead_letters_written(
             ticket.gather,
-            if let Part::Failed(failure) = result { failure.code } else { ErrorCode::None },
+            if let ProduceStatus::Failed(failure) = result { failure.code } else { ErrorCode::None },
         );
     } else if let Some(complete) = broker.produces.resolve(ticket, result) {
         finish(broker, complete);
@@ -38,8 +38,8 @@ pub(crate) fn expire<S: Store>(broker: &mut Broker<S>) {
         let has_controller = broker.image.controller_id().is_some();
         let message =
             (!has_controller).then(|| format!("A replica is not responding, and stays in the ISR. {NO_CONTROLLER}"));
-        for part in expired.parts.iter_mut().filter(|part| matches!(part, Part::Waiting(_))) {
-            *part = Part::failed(Failure { message: message.clone(), ..ErrorCode::RequestTimedOut.into() });
+        for part in expired.parts.iter_mut().filter(|part| matches!(part, ProduceStatus::Waiting(_))) {
+            *part = ProduceStatus::failed(Failure { message: message.clone(), ..ErrorCode::RequestTimedOut.into() });
         }
         finish(broker, expired);
     }
@@ -50,8 +50,8 @@ pub(super) fn finish<S: Store>(broker: &mut Broker<S>, request: Box<PendingProdu
     let mut first_error = None;
     for (topic, id) in request.body.topics().iter().zip(&request.topic_ids) {
         let error = request.parts[topic.partitions.clone()].iter().find_map(|part| match part {
-            Part::Failed(failure) => Some(failure.code),
-            Part::Appended(_) | Part::Waiting(_) => None,
+            ProduceStatus::Failed(failure) => Some(failure.code),
+            ProduceStatus::Appended(_) | ProduceStatus::Waiting(_) => None,
         });
         first_error = first_error.or(error);
 
@@ -81,7 +81,9 @@ pub(super) fn finish<S: Store>(broker: &mut Broker<S>, request: Box<PendingProdu
 
 fn respond_success<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
     let success_of = |at: usize| {
-        let Part::Appended(produced) = request.parts[at] else { unreachable!("every partition has succeeded") };
+        let ProduceStatus::Appended(produced) = request.parts[at] else {
+            unreachable!("every partition has succeeded")
+        };
         PartitionSuccess {
             base_offset: produced.base_offset,
             log_append_time_ms: produced.append_time_ms,
@@ -139,17 +141,17 @@ fn name_leaders<S: Store>(broker: &Broker<S>, conn: ConnId, response: &mut Produ
     }
 }
 
-fn partition_response(version: i16, index: i32, part: &Part) -> PartitionProduceResponse<'_> {
+fn partition_response(version: i16, index: i32, part: &ProduceStatus) -> PartitionProduceResponse<'_> {
     match part {
-        Part::Waiting(_) => unreachable!("every partition has a result"),
-        Part::Appended(produced) => PartitionProduceResponse {
+        ProduceStatus::Waiting(_) => unreachable!("every partition has a result"),
+        ProduceStatus::Appended(produced) => PartitionProduceResponse {
             index,
             base_offset: produced.base_offset,
             log_append_time_ms: produced.append_time_ms,
             log_start_offset: produced.log_start,
             ..PartitionProduceResponse::default()
         },
-        Part::Failed(failure) => {
+        ProduceStatus::Failed(failure) => {
             let record_errors = failure.records.iter().map(|(batch_index, message)| BatchIndexAndErrorMessage {
                 batch_index: *batch_index,
                 batch_index_error_message: Some(message.into()),

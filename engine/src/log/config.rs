@@ -1,6 +1,6 @@
 //! What a log is told: its name, its topic's settings, and the shard's bounds.
 
-use super::limits::{JOURNAL_BYTES_MAX, JOURNAL_BYTES_MIN, JOURNAL_UNIT};
+use crate::log::limits::{JOURNAL_BYTES_MAX, JOURNAL_BYTES_MIN, JOURNAL_UNIT};
 use std::path::{Path, PathBuf};
 
 /// One log of a [`LogSet`](super::LogSet). Never reused within a process.
@@ -162,14 +162,14 @@ pub struct LogLimits {
 impl LogLimits {
     /// The largest journal for `shards` sets with these limits; `None` where it would be too small. Recovery holds it in memory, so it is
     /// no larger than their write buffers.
-    pub(super) fn journal(&self, shards: usize) -> Option<u64> {
+    pub(crate) fn journal(&self, shards: usize) -> Option<u64> {
         let buffers = self.unwritten_bytes_max.saturating_mul(shards) as u64;
         let bytes = self.journal_bytes.min(buffers).min(JOURNAL_BYTES_MAX) / JOURNAL_UNIT * JOURNAL_UNIT;
         (bytes >= JOURNAL_BYTES_MIN).then_some(bytes)
     }
 
     /// A topic's settings within these bounds.
-    pub(super) fn bound(&self, config: LogConfig) -> LogConfig {
+    pub(crate) fn bound(&self, config: LogConfig) -> LogConfig {
         LogConfig { segment_bytes: config.segment_bytes.min(self.segment_bytes_max), ..config }
     }
 }

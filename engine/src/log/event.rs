@@ -1,8 +1,8 @@
 //! What a log set answers and reports: results of calls, errors by cause, and events.
 
-use super::config::LogId;
-use super::scan::Damage;
-use super::shortage::Shortage;
+use crate::log::config::LogId;
+use crate::log::format::scan::Damage;
+use crate::log::shortage::Shortage;
 use crate::mem::Lease;
 use std::path::PathBuf;
 
@@ -42,18 +42,18 @@ pub struct LeasedAppend {
 
 /// What both kinds of append say of their batch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Facts {
-    pub(super) len: usize,
-    pub(super) base_offset: i64,
-    pub(super) last_offset: i64,
-    pub(super) leader_epoch: i32,
-    pub(super) max_timestamp: i64,
-    pub(super) offset_of_max_timestamp: i64,
+pub(crate) struct Facts {
+    pub(crate) len: usize,
+    pub(crate) base_offset: i64,
+    pub(crate) last_offset: i64,
+    pub(crate) leader_epoch: i32,
+    pub(crate) max_timestamp: i64,
+    pub(crate) offset_of_max_timestamp: i64,
 }
 
 /// The bytes of a batch and where they lie.
 #[derive(Debug)]
-pub(super) enum Body<'a> {
+pub(crate) enum Body<'a> {
     /// Somebody else's memory.
     Elsewhere(&'a [u8]),
     /// Memory that a log lent, not necessarily still the next bytes of it.
@@ -61,7 +61,7 @@ pub(super) enum Body<'a> {
 }
 
 impl Body<'_> {
-    pub(super) fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         match self {
             Body::Elsewhere(bytes) => bytes,
             Body::Leased(lease) => lease.as_slice(),
@@ -70,7 +70,7 @@ impl Body<'_> {
 }
 
 impl Append<'_> {
-    pub(super) fn facts(&self) -> Facts {
+    pub(crate) fn facts(&self) -> Facts {
         let Append { bytes, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp } = *self;
         let len = bytes.len();
         Facts { len, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp }
@@ -78,7 +78,7 @@ impl Append<'_> {
 }
 
 impl LeasedAppend {
-    pub(super) fn facts(&self) -> Facts {
+    pub(crate) fn facts(&self) -> Facts {
         Facts {
             len: self.lease.as_slice().len(),
             base_offset: self.base_offset,

@@ -1,123 +1,79 @@
-//! Partition logs: append, read, flush, recovery, retention. What lies on disk is stated in `engine/FORMAT.md`.
+//! Partition logs: append, read, flush, recovery, retention. `engine/FORMAT.md` specifies the files.
 //!
-//! Reading order: [`LogConfig`] and the events are the vocabulary; `chunk` is a log's memory, `writer` its way to the
-//! device, `policy` how it commits, `device` what the shards share of a disk, `index` and `scan` what is known and proven of a segment, `reader` the cold reads; [`LogSet`] puts them
-//! together for one shard, and `recovery` brings logs back. Offsets, epochs and producer state are decided by the owner
-//! above; nothing here knows a Kafka request.
+//! [`LogSet`] holds all logs of one shard. Its owner decides offsets, leader epochs and producer state; nothing here
+//! knows a Kafka request. The modules are declared from the bottom up.
 
-mod config;
-mod event;
 mod limits;
 mod shortage;
 
-pub(crate) mod names;
+mod config;
+mod event;
 
-mod envelope;
+mod disk;
 
-mod checkpoint;
-mod copies;
-mod epochs;
-mod gaps;
-mod index;
-mod kafka_files;
-mod kafka_indexes;
-mod peek;
-mod scan;
+mod format;
 
-mod old_messages;
+mod kafka;
 
-mod check;
+mod dirs;
 
-mod journal;
+mod write;
 
-mod versions;
-pub use versions::check_version;
-
-mod compact;
-
-mod chunk;
-#[cfg(test)]
-mod chunk_oracle;
 mod device;
-mod policy;
-mod rate;
-mod scheduler;
-mod space;
-mod stats;
-mod writer;
 
-mod descriptors;
-mod files;
-mod index_cache;
-mod new_segment;
-mod place;
-mod read_ahead;
-mod read_cache;
-mod reader;
-mod tasks;
+mod read;
 
-mod aside;
-mod lost_file;
-mod relocate;
-mod repair;
-mod retention;
-mod scrub;
+mod maintenance;
 mod state;
-
-mod set;
 
 mod recovery;
 
-mod accept;
-mod accept_corruption;
-mod at_rest;
-mod hand_back;
-mod lost_journal;
+mod set;
 
-mod dump;
-mod strays;
-mod verify;
+mod offline;
 
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use accept::{accept_loss, preview_loss};
-pub use accept_corruption::{accept_corruption, preview_corruption_and_loss};
-pub use at_rest::read_snapshot;
-pub use checkpoint::{CheckpointEntry, CheckpointFile};
 pub use config::{Durability, LogConfig, LogId, LogLimits, LogName};
-pub use copies::{TopicSeal, first_difference, open_copy, seal_copy};
 pub use device::Devices;
-pub use dump::{DumpEnd, DumpError, UNDERSTOOD, dump};
-pub use envelope::EnvelopeError;
-pub use epochs::Epochs;
+pub use dirs::strays::{StrayLabel, list_strays, remove_stray};
+#[cfg(feature = "embedded")]
+pub(crate) use disk::file_ops::free_bytes;
+pub use disk::file_ops::{make_folder, read_through, read_whole, replace, unlink};
+pub(crate) use disk::names;
+pub use disk::names::{CATALOG, COPY, is_log_folder, log_of_folder, stray_folder};
 pub use event::{Append, AppendError, AppendInfo, LeasedAppend, LogEvent, LogOffsets, ReadError, VerbatimError};
-pub use hand_back::{remove_at_once, remove_our_files, remove_private_folder};
-pub use index::{IndexEntry, SegmentIndex};
-pub use journal::unplaced::LogKey;
-pub use kafka_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
+pub use format::checkpoint::{CheckpointEntry, CheckpointFile};
+pub use format::envelope::EnvelopeError;
+pub use format::epochs::Epochs;
+pub use format::index::{IndexEntry, SegmentIndex};
+pub use format::scan::{Damage, Stop};
+pub use format::versions::check_version;
+pub use kafka::checksum_files::{TopicSeal, first_difference, open_copy, seal_copy};
+pub use kafka::text_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
 pub use limits::REPLAY_WINDOW_BYTES;
-pub use lost_journal::{accept_journal_loss, preview_journal_loss};
-pub use names::{CATALOG, COPY, is_log_folder, log_of_folder, stray_folder};
-pub use policy::CommitPolicy;
-pub use reader::{Read, ReadPlan, TimeHit};
+pub use maintenance::repair::lost_markers::KnownTransactions;
+pub use maintenance::repair::{RepairError, RepairEvent, RepairPolicy};
+pub use offline::accept_corruption::{accept_corruption, preview_corruption_and_loss};
+pub use offline::accept_journal_loss::{accept_journal_loss, preview_journal_loss};
+pub use offline::accept_loss::{accept_loss, preview_loss};
+pub use offline::dump::{DumpEnd, DumpError, UNDERSTOOD, dump};
+pub use offline::hand_back::{remove_at_once, remove_our_files, remove_private_folder};
+pub use offline::snapshot::read_snapshot;
+pub use offline::verify::{Advice, Finding, Verified, verify};
+pub use read::reader::{Read, ReadPlan, TimeHit};
+pub use recovery::journal::orphans::LogKey;
 pub use recovery::{
     Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,
     recover_each, scan_data_dir, scan_data_dir_keeping, scan_data_dir_within, settle_moves,
 };
-pub use repair::lost_markers::KnownTransactions;
-pub use repair::{RepairError, RepairEvent, RepairPolicy};
-pub use scan::{Damage, Stop};
 pub use set::{
     CompactionPace, CompactionTerms, DiskWork, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError,
 };
 pub use shortage::Shortage;
-pub use stats::CommitStats;
-pub use strays::{StrayLabel, list_strays, remove_stray};
-#[cfg(feature = "embedded")]
-pub(crate) use tasks::free_bytes;
-pub use tasks::{make_folder, read_through, read_whole, replace, unlink};
-pub use verify::{Advice, Finding, Verified, verify};
+pub use write::policy::CommitPolicy;
+pub use write::stats::CommitStats;
 
 #[doc(hidden)]
 pub use crate::compat::in_log::*;

@@ -1,23 +1,23 @@
 //! One log as the set holds it: its segments, writers, memory and health.
 
-use super::chunk::TailMemory;
-use super::compact::mark::Mark as CompactionMark;
-use super::config::{Durability, LogConfig, LogName};
-use super::epochs::Epochs;
-use super::files::OpenFile;
-use super::index::SegmentIndex;
-use super::kafka_indexes::KafkaIndexes;
-use super::limits::CHUNK_MIN;
-use super::names;
-use super::new_segment::NewSegment;
-use super::policy::{Regroup, Stagger};
-use super::rate::Rate;
-use super::read_ahead::ReadHistory;
-use super::recovery::RecoverHints;
-use super::scan::Damage;
-use super::set::{LogJournal, LogWriteBack, Relocation, RepairPass};
-use super::shortage::Shortage;
-use super::writer::{Writer, WriterFile};
+use crate::log::config::{Durability, LogConfig, LogName};
+use crate::log::disk::names;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::format::compaction_mark::Mark as CompactionMark;
+use crate::log::format::epochs::Epochs;
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::Damage;
+use crate::log::kafka::index_files::KafkaIndexes;
+use crate::log::limits::CHUNK_MIN;
+use crate::log::read::read_ahead::ReadHistory;
+use crate::log::recovery::RecoverHints;
+use crate::log::set::{LogJournal, LogWriteBack, Relocation, RepairPass};
+use crate::log::shortage::Shortage;
+use crate::log::write::new_segment::NewSegment;
+use crate::log::write::policy::{Regroup, Stagger};
+use crate::log::write::rate::Rate;
+use crate::log::write::tail_memory::TailMemory;
+use crate::log::write::writer::{Writer, WriterFile};
 use crate::time::{Mono, Wall};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -26,134 +26,134 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 #[derive(Default)]
-pub(super) struct Log {
-    pub(super) name: LogName,
+pub(crate) struct Log {
+    pub(crate) name: LogName,
     /// The index of its log directory in the set.
-    pub(super) dir: usize,
+    pub(crate) dir: usize,
     /// Topic id.
-    pub(super) uid: [u8; 16],
-    pub(super) partition: i32,
-    pub(super) config: LogConfig,
+    pub(crate) uid: [u8; 16],
+    pub(crate) partition: i32,
+    pub(crate) config: LogConfig,
     /// First readable offset; see [`Log::check_order`].
-    pub(super) start: i64,
+    pub(crate) start: i64,
     /// Where it should start, while segments below `start` are missing. Checkpoints keep saying this offset.
-    pub(super) missing_start: Option<i64>,
+    pub(crate) missing_start: Option<i64>,
     /// Next offset.
-    pub(super) end: i64,
+    pub(crate) end: i64,
     /// Everything below is durable by the log's setting.
-    pub(super) durable: i64,
-    pub(super) health: Health,
+    pub(crate) durable: i64,
+    pub(crate) health: Health,
     /// Oldest first; consecutive in offsets. Empty until the first append.
-    pub(super) segments: VecDeque<Segment>,
+    pub(crate) segments: VecDeque<Segment>,
     /// Write sides of the youngest segments; the last one is the active segment's.
-    pub(super) writers: VecDeque<Writer>,
-    pub(super) tail: TailMemory,
+    pub(crate) writers: VecDeque<Writer>,
+    pub(crate) tail: TailMemory,
     /// Bytes of its next chunk.
-    pub(super) chunk_len: usize,
-    pub(super) epochs: Epochs,
+    pub(crate) chunk_len: usize,
+    pub(crate) epochs: Epochs,
     /// The file of its oldest unnamed segment, between the tasks that allocate and name it.
-    pub(super) new_segment: Option<Box<NewSegment>>,
+    pub(crate) new_segment: Option<Box<NewSegment>>,
     /// A file made ahead for the next segment.
-    pub(super) prepared: Option<Prepared>,
+    pub(crate) prepared: Option<Prepared>,
     /// Files of ours that retention took out of service, to be written again.
-    pub(super) recycled: Vec<PathBuf>,
+    pub(crate) recycled: Vec<PathBuf>,
     /// Segments that left the log and still have their files.
-    pub(super) obsolete: Obsolete,
+    pub(crate) obsolete: Obsolete,
     /// Segments whose seal met a shortage, by base offset, and when it is tried again.
-    pub(super) unsealed: (Mono, Vec<i64>),
+    pub(crate) unsealed: (Mono, Vec<i64>),
     /// Since when its files cannot be opened.
-    pub(super) unopened: Option<Mono>,
+    pub(crate) unopened: Option<Mono>,
     /// Its file system cannot reserve space, so none of it is certain.
-    pub(super) hollow: bool,
-    pub(super) preparing: bool,
+    pub(crate) hollow: bool,
+    pub(crate) preparing: bool,
     /// After a failure. A log that retried at once would never be quiet enough for a truncation.
-    pub(super) prepare_retry_at: Mono,
+    pub(crate) prepare_retry_at: Mono,
     /// True once the folder and its metadata are durable.
-    pub(super) has_folder: bool,
+    pub(crate) has_folder: bool,
     /// Tasks that touch the log's files; deletion waits for them.
-    pub(super) tasks: u32,
+    pub(crate) tasks: u32,
     /// True while the id lies in the set's queue.
-    pub(super) is_dirty: bool,
-    pub(super) last_used: Mono,
-    pub(super) rate: Rate,
-    pub(super) regroup: Regroup,
+    pub(crate) is_dirty: bool,
+    pub(crate) last_used: Mono,
+    pub(crate) rate: Rate,
+    pub(crate) regroup: Regroup,
     /// When the next interval flush is due.
-    pub(super) flush_at: Option<Mono>,
+    pub(crate) flush_at: Option<Mono>,
     /// Bad batches that recovery found below what was durable.
-    pub(super) damaged: bool,
+    pub(crate) damaged: bool,
     /// While that is so: how to recover it again after a repair.
-    pub(super) recovered_with: Option<Box<RecoverHints>>,
-    pub(super) readback: Option<super::set::Readback>,
-    pub(super) repair: Option<Box<RepairPass>>,
+    pub(crate) recovered_with: Option<Box<RecoverHints>>,
+    pub(crate) readback: Option<super::set::Readback>,
+    pub(crate) repair: Option<Box<RepairPass>>,
     /// The truncation in progress keeps what it removes in this directory.
-    pub(super) aside: Option<PathBuf>,
+    pub(crate) aside: Option<PathBuf>,
     /// For the names of its next `-stray` directories.
-    pub(super) stray_label: Option<super::StrayLabel>,
+    pub(crate) stray_label: Option<crate::log::dirs::strays::StrayLabel>,
     /// Recovery could not read it: nothing that is known of it here is worth writing down.
-    pub(super) unreadable: bool,
+    pub(crate) unreadable: bool,
     /// Its folder is a symbolic link: no file can be renamed between it and the data folder.
-    pub(super) is_linked: bool,
+    pub(crate) is_linked: bool,
     /// Another broker began it, so a start believes any gap in it, also between segments.
-    pub(super) is_adopted: bool,
+    pub(crate) is_adopted: bool,
     /// It has taken a batch of a leader since the start.
-    pub(super) has_followed: bool,
+    pub(crate) has_followed: bool,
     /// Base of the segment that was last said to be kept by a record from the future.
-    pub(super) told_of_future: Option<i64>,
+    pub(crate) told_of_future: Option<i64>,
     /// Where its folder goes when the log leaves.
-    pub(super) leaves: Leaves,
+    pub(crate) leaves: Leaves,
     /// From the end of that rename until the log has left: whether it succeeded.
-    pub(super) was_renamed: Option<bool>,
+    pub(crate) was_renamed: Option<bool>,
     /// A move to another data folder ended so that both may have a folder with its name; a start finds out.
-    pub(super) may_lie_twice: bool,
-    pub(super) snapshot: Option<(i64, Vec<u8>)>,
+    pub(crate) may_lie_twice: bool,
+    pub(crate) snapshot: Option<(i64, Vec<u8>)>,
     /// After a failure, not before.
-    pub(super) snapshot_at: Mono,
-    pub(super) snapshot_writing: bool,
+    pub(crate) snapshot_at: Mono,
+    pub(crate) snapshot_writing: bool,
     /// Offsets of the snapshots on disk, ascending.
-    pub(super) snapshots: Vec<i64>,
-    pub(super) jitter_ms: i64,
-    pub(super) journal: LogJournal,
-    pub(super) write_back: LogWriteBack,
+    pub(crate) snapshots: Vec<i64>,
+    pub(crate) jitter_ms: i64,
+    pub(crate) journal: LogJournal,
+    pub(crate) write_back: LogWriteBack,
     /// A truncation that was asked for and met a full disk, or a log that was changing its folder.
-    pub(super) truncate_to: Option<i64>,
+    pub(crate) truncate_to: Option<i64>,
     /// Retention removes nothing from this offset on; `i64::MAX` for a log without other replicas.
-    pub(super) retained_from: i64,
+    pub(crate) retained_from: i64,
     /// Compaction removes no tombstone for its age.
-    pub(super) keeps_tombstones: bool,
+    pub(crate) keeps_tombstones: bool,
     /// Every other replica has compacted the offsets below; `i64::MAX` for a log without other replicas.
-    pub(super) peers_first_dirty: i64,
+    pub(crate) peers_first_dirty: i64,
     /// The cut that was asked for takes everything, and the log then begins here.
-    pub(super) empty_at: Option<i64>,
+    pub(crate) empty_at: Option<i64>,
     /// What checkpoints go on promising until a cut knows its end: the offset that was asked for may lie in a gap.
-    pub(super) promised_before_cut: Option<i64>,
+    pub(crate) promised_before_cut: Option<i64>,
     /// It is being moved to another data folder.
-    pub(super) relocation: Option<Box<Relocation>>,
-    pub(super) compaction: Compaction,
+    pub(crate) relocation: Option<Box<Relocation>>,
+    pub(crate) compaction: Compaction,
 }
 
 /// Segments that are out of service and are to leave the disk, oldest first.
 #[derive(Default)]
-pub(super) struct Obsolete {
-    pub(super) segments: Vec<OldSegment>,
+pub(crate) struct Obsolete {
+    pub(crate) segments: Vec<OldSegment>,
     /// A task takes some away.
-    pub(super) is_leaving: bool,
+    pub(crate) is_leaving: bool,
     /// So many of them it may keep for later segments.
-    pub(super) recycling: usize,
+    pub(crate) recycling: usize,
     /// After a failure, not before.
-    pub(super) retry_at: Mono,
+    pub(crate) retry_at: Mono,
 }
 
 /// One of them.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OldSegment {
-    pub(super) base: i64,
+pub(crate) struct OldSegment {
+    pub(crate) base: i64,
     /// Bytes of a file that holds nothing but what we wrote, and so may be written again; 0 for any other.
-    pub(super) reusable_bytes: u64,
+    pub(crate) reusable_bytes: u64,
 }
 
 /// What becomes of the folder of a log that leaves the set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Leaves {
+pub(crate) enum Leaves {
     /// It is removed.
     #[default]
     Deleted,
@@ -163,22 +163,22 @@ pub(super) enum Leaves {
 
 /// Where a log stands with its compaction.
 #[derive(Default)]
-pub(super) struct Compaction {
+pub(crate) struct Compaction {
     /// As on disk, but for a first dirty offset that came down since.
-    pub(super) mark: CompactionMark,
+    pub(crate) mark: CompactionMark,
     /// Not looked at before.
-    pub(super) retry_at: Mono,
+    pub(crate) retry_at: Mono,
     /// Attempts in a row that failed.
-    pub(super) failures: u32,
+    pub(crate) failures: u32,
     /// Ends the pass that is under way.
-    pub(super) stop: Option<Rc<Cell<bool>>>,
+    pub(crate) stop: Option<Rc<Cell<bool>>>,
     /// Offsets of the segments whose files are being replaced: they cannot leave.
-    pub(super) swapping: Option<Range<i64>>,
+    pub(crate) swapping: Option<Range<i64>>,
 }
 
 /// What a log may do.
 #[derive(Default)]
-pub(super) enum Health {
+pub(crate) enum Health {
     #[default]
     Good,
     /// The system is short of something; what is in flight finishes before the rest is dropped.
@@ -197,52 +197,52 @@ pub(super) enum Health {
 
 /// What was missing when something was to be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Lack {
-    pub(super) shortage: Shortage,
+pub(crate) struct Lack {
+    pub(crate) shortage: Shortage,
     /// Free bytes that were wanted.
-    pub(super) needed: u64,
+    pub(crate) needed: u64,
 }
 
 /// Why a suffix is removed, and so what follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cut {
+pub(crate) enum Cut {
     /// The system is short of this.
     Short(Lack),
     /// The owner said so.
     Asked,
 }
 
-pub(super) struct Segment {
-    pub(super) base: i64,
+pub(crate) struct Segment {
+    pub(crate) base: i64,
     /// Exclusive end.
-    pub(super) end: i64,
-    pub(super) bytes: u64,
-    pub(super) max_timestamp: i64,
-    pub(super) offset_of_max_timestamp: i64,
+    pub(crate) end: i64,
+    pub(crate) bytes: u64,
+    pub(crate) max_timestamp: i64,
+    pub(crate) offset_of_max_timestamp: i64,
     /// Timestamp of its first batch, in milliseconds; -1 where there is none or nobody looked.
-    pub(super) first_timestamp: i64,
+    pub(crate) first_timestamp: i64,
     /// Wall clock at its creation, for batches without timestamps.
-    pub(super) created: Wall,
-    pub(super) path: PathBuf,
-    pub(super) index: SegmentIndexState,
+    pub(crate) created: Wall,
+    pub(crate) path: PathBuf,
+    pub(crate) index: SegmentIndexState,
     /// What Kafka's index files of it would hold; of importance while it is the active one.
-    pub(super) kafka_indexes: KafkaIndexes,
+    pub(crate) kafka_indexes: KafkaIndexes,
     /// False once the file is out of service; readers look before they believe what they read.
-    pub(super) alive: Rc<Cell<bool>>,
+    pub(crate) alive: Rc<Cell<bool>>,
     /// True for a file that we wrote from its first byte on and never cut: it may be recycled.
-    pub(super) ours: bool,
+    pub(crate) ours: bool,
     /// Complete, flushed, cut to its length, and indexed in a file of its own.
-    pub(super) is_sealed: bool,
+    pub(crate) is_sealed: bool,
     /// What the scrub found in it; shared with reads that are under way.
-    pub(super) damage: Rc<RefCell<Vec<Damage>>>,
+    pub(crate) damage: Rc<RefCell<Vec<Damage>>>,
     /// A repair has found the exact bounds of that damage.
-    pub(super) is_surveyed: bool,
-    pub(super) read_history: Rc<ReadHistory>,
+    pub(crate) is_surveyed: bool,
+    pub(crate) read_history: Rc<ReadHistory>,
     /// The file, while its name changes.
-    pub(super) unsettled: Option<Rc<OpenFile>>,
+    pub(crate) unsettled: Option<Rc<OpenFile>>,
 }
 
-pub(super) enum SegmentIndexState {
+pub(crate) enum SegmentIndexState {
     /// In memory, growing or just sealed.
     Memory(Rc<SegmentIndex>),
     /// In its own file, loaded when wanted.
@@ -250,17 +250,17 @@ pub(super) enum SegmentIndexState {
 }
 
 /// An open file under a private name.
-pub(super) struct Prepared {
-    pub(super) path: PathBuf,
-    pub(super) file: Rc<OpenFile>,
-    pub(super) reserved: u64,
-    pub(super) stale: bool,
+pub(crate) struct Prepared {
+    pub(crate) path: PathBuf,
+    pub(crate) file: Rc<OpenFile>,
+    pub(crate) reserved: u64,
+    pub(crate) stale: bool,
     /// The space is not reserved, only the length is there.
-    pub(super) hollow: bool,
+    pub(crate) hollow: bool,
 }
 
 impl Log {
-    pub(super) fn new(name: LogName, uid: [u8; 16], partition: i32, config: LogConfig, start: i64) -> Log {
+    pub(crate) fn new(name: LogName, uid: [u8; 16], partition: i32, config: LogConfig, start: i64) -> Log {
         Log {
             name,
             uid,
@@ -277,43 +277,43 @@ impl Log {
     }
 
     /// True when durable means flushed.
-    pub(super) fn flushes(&self) -> bool {
+    pub(crate) fn flushes(&self) -> bool {
         self.config.durability == Durability::Fsync
     }
 
     /// True when its batches are written to the page cache.
-    pub(super) fn is_cached(&self) -> bool {
+    pub(crate) fn is_cached(&self) -> bool {
         self.config.durability == Durability::None
     }
 
-    pub(super) fn stagger(&self) -> Stagger {
+    pub(crate) fn stagger(&self) -> Stagger {
         Stagger::of(&self.uid, self.partition)
     }
 
     /// True when nothing of the log is in flight and no task touches its files.
-    pub(super) fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         self.tasks == 0 && !self.is_copied() && self.journal.in_flight == 0 && self.writers.iter().all(Writer::is_quiet)
     }
 
     /// True while a step of its move to another data folder is under way.
-    pub(super) fn is_copied(&self) -> bool {
+    pub(crate) fn is_copied(&self) -> bool {
         self.relocation.as_ref().is_some_and(|moving| moving.is_busy)
     }
 
     /// The one rule of the offsets: start, durable and end ascend, whatever was asked in whatever order. On disk it is
     /// start ≤ durable ≤ what recovery finds (see [`Log::promise`]), so that no record ever lies below the start.
-    pub(super) fn check_order(&self) {
+    pub(crate) fn check_order(&self) {
         let (start, durable, end) = (self.start, self.durable, self.end);
         assert!(start <= durable && durable <= end, "{}: {start}..{durable}..{end}", self.name.dir.display());
     }
 
     /// Ends a pass over the log, because its files are needed for something else.
-    pub(super) fn stop_compaction(&self) {
+    pub(crate) fn stop_compaction(&self) {
         self.compaction.stop.iter().for_each(|stop| stop.set(true));
     }
 
     /// The log ends here at the latest, and so do the other offsets.
-    pub(super) fn lower_end(&mut self, end: i64) {
+    pub(crate) fn lower_end(&mut self, end: i64) {
         self.compaction.mark.first_dirty = self.compaction.mark.first_dirty.min(end);
         self.end = self.end.min(end);
         self.durable = self.durable.min(end);
@@ -321,7 +321,7 @@ impl Log {
     }
 
     /// How far the start may rise: what is durable and not about to be removed.
-    pub(super) fn start_max(&self) -> i64 {
+    pub(crate) fn start_max(&self) -> i64 {
         let cut = match self.health {
             Health::Cutting { to, .. } => to,
             _ => self.truncate_to.unwrap_or(i64::MAX),
@@ -331,7 +331,7 @@ impl Log {
 
     /// Start and durable offset as a checkpoint says them: a power cut certainly leaves that much, so no recovered log
     /// ends below its start. `is_drained` when everything is flushed, as a clean stop leaves it.
-    pub(super) fn promise(&self, is_drained: bool) -> (i64, i64) {
+    pub(crate) fn promise(&self, is_drained: bool) -> (i64, i64) {
         let is_flushed = is_drained && matches!(self.health, Health::Good | Health::Short { .. });
         let durable = if is_flushed { self.durable } else { self.recovery_point() };
         (self.missing_start.unwrap_or(self.start).min(durable), durable)
@@ -339,7 +339,7 @@ impl Log {
 
     /// Which segment ends, as far as it is promised, at `durable`, and the chained checksum of its headers up to there;
     /// `None` where it has been sealed since, and its index says so.
-    pub(super) fn header_proof(&self, durable: i64) -> Option<(i64, u32)> {
+    pub(crate) fn header_proof(&self, durable: i64) -> Option<(i64, u32)> {
         if let Some((recovery_point, proof)) = self.unconfirmed_proof() {
             return (recovery_point == durable).then_some(proof);
         }
@@ -356,7 +356,7 @@ impl Log {
 
     /// What a power cut certainly leaves. Without a flush before the acknowledgement only sealed segments count. What is missing
     /// of a damaged log stays promised, or the next start would not miss it.
-    pub(super) fn recovery_point(&self) -> i64 {
+    pub(crate) fn recovery_point(&self) -> i64 {
         if let Some(promised) = self.promised_before_cut
             && !marks::planted!("engine: promise an offset in a gap during a cut")
         {
@@ -374,23 +374,23 @@ impl Log {
     }
 
     /// True when a suffix may be removed now: nothing is in flight, and what stays is on the device.
-    pub(super) fn may_cut(&self) -> bool {
+    pub(crate) fn may_cut(&self) -> bool {
         let asked = matches!(self.health, Health::Cutting { why: Cut::Asked, .. });
         self.is_quiet() && (!asked || self.writers.iter().all(Writer::is_written))
     }
 
     /// Bytes of all segments.
-    pub(super) fn size_bytes(&self) -> u64 {
+    pub(crate) fn size_bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.bytes).sum()
     }
 
     /// Index in `segments` of the one that holds `offset`.
-    pub(super) fn segment_of(&self, offset: i64) -> Option<usize> {
+    pub(crate) fn segment_of(&self, offset: i64) -> Option<usize> {
         self.segments.partition_point(|segment| segment.base <= offset).checked_sub(1)
     }
 
     /// Opens a new, empty active segment at the log's end.
-    pub(super) fn begin_segment(&mut self, wall: Wall) {
+    pub(crate) fn begin_segment(&mut self, wall: Wall) {
         let base = self.end;
         if self.segments.is_empty() {
             // Most logs of a broker with many have one segment ever; the usual first step makes room for four.
@@ -403,7 +403,7 @@ impl Log {
     }
 
     /// Begins a new segment. The active one takes no more batches and is sealed once it is flushed.
-    pub(super) fn roll(&mut self, wall: Wall) {
+    pub(crate) fn roll(&mut self, wall: Wall) {
         if let Some(writer) = self.writers.back_mut() {
             writer.closed = true;
         }
@@ -411,22 +411,22 @@ impl Log {
     }
 
     /// Gives up the files that were kept or prepared for later segments.
-    pub(super) fn take_spares(&mut self) -> Vec<PathBuf> {
+    pub(crate) fn take_spares(&mut self) -> Vec<PathBuf> {
         self.recycled.drain(..).chain(self.prepared.take().map(|made| made.path)).collect()
     }
 
     /// Whether it belongs to a cluster node, which can repair it from other replicas.
-    pub(super) fn is_replicated(&self) -> bool {
+    pub(crate) fn is_replicated(&self) -> bool {
         self.retained_from != i64::MAX
     }
 
     /// Where the write side of `base` stands, if it has one.
-    pub(super) fn writer_mut(&mut self, base: i64) -> Option<&mut Writer> {
+    pub(crate) fn writer_mut(&mut self, base: i64) -> Option<&mut Writer> {
         self.writers.iter_mut().find(|writer| writer.base == base)
     }
 
     /// Gives back what a log needs only while it is written to: files, and the room of its lists.
-    pub(super) fn rest(&mut self) {
+    pub(crate) fn rest(&mut self) {
         self.writers.iter_mut().for_each(Writer::shrink);
         for writer in self.writers.iter_mut().filter(|writer| writer.is_quiet() && writer.is_synced()) {
             writer.file = WriterFile::Closed;
@@ -436,7 +436,7 @@ impl Log {
 
 impl Segment {
     /// An unsealed segment with the batches that `index` covers.
-    pub(super) fn new(dir: &Path, index: Rc<SegmentIndex>, created: Wall) -> Segment {
+    pub(crate) fn new(dir: &Path, index: Rc<SegmentIndex>, created: Wall) -> Segment {
         Segment {
             base: index.base_offset,
             end: index.end_offset,
@@ -459,12 +459,12 @@ impl Segment {
     }
 
     /// A segment that compaction or a repair has written.
-    pub(super) fn sealed(dir: &Path, index: &Rc<SegmentIndex>, created: Wall) -> Segment {
+    pub(crate) fn sealed(dir: &Path, index: &Rc<SegmentIndex>, created: Wall) -> Segment {
         Segment { is_sealed: true, ..Segment::new(dir, Rc::clone(index), created) }
     }
 
     /// The index in memory, to grow it; only the active segment has one to itself.
-    pub(super) fn index_mut(&mut self) -> &mut SegmentIndex {
+    pub(crate) fn index_mut(&mut self) -> &mut SegmentIndex {
         match &mut self.index {
             SegmentIndexState::Memory(index) => Rc::make_mut(index),
             SegmentIndexState::File => panic!("segment {} is sealed, its index does not grow", self.base),

@@ -4,15 +4,15 @@
 #[doc(hidden)]
 pub use crate::compat::in_testing::*;
 
-use super::checkpoint::CheckpointFile;
-use super::copies::TopicSeal;
-use super::envelope::{self, EnvelopeError, Kind};
-use super::epochs::Epochs;
-use super::index::SegmentIndex;
-use super::kafka_files;
-use super::names::{self, FileKind};
-use super::peek::Peek;
-use super::scan::{self, Next, Stop};
+use crate::log::disk::names::{self, FileKind};
+use crate::log::format::batch_header::Peek;
+use crate::log::format::checkpoint::CheckpointFile;
+use crate::log::format::envelope::{self, EnvelopeError, Kind};
+use crate::log::format::epochs::Epochs;
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::{self, Next, Stop};
+use crate::log::kafka::checksum_files::TopicSeal;
+use crate::log::kafka::text_files;
 
 use std::path::Path;
 
@@ -70,22 +70,22 @@ pub fn sealed(kind: u8, version: Option<u16>, payload: &[u8]) -> Vec<u8> {
 
 /// The topic id in a `partition.metadata`.
 pub fn topic_id(text: &str) -> Option<[u8; 16]> {
-    kafka_files::topic_id(text)
+    text_files::topic_id(text)
 }
 
 /// The text of a `partition.metadata`.
 pub fn partition_metadata(uid: &[u8; 16]) -> String {
-    kafka_files::partition_metadata(uid)
+    text_files::partition_metadata(uid)
 }
 
 /// The epochs in a `leader-epoch-checkpoint`.
 pub fn leader_epochs(text: &str) -> Option<Epochs> {
-    kafka_files::leader_epochs(text)
+    text_files::leader_epochs(text)
 }
 
 /// Topic, partition and offset of each line of a `log-start-offset-checkpoint`.
 pub fn starts(text: &str) -> Option<Vec<(String, i32, i64)>> {
-    kafka_files::offsets(text)
+    text_files::offsets(text)
 }
 
 /// The offset in a file's name, and the name that we give to a file of that kind and offset.

@@ -8,24 +8,24 @@ use std::sync::{Arc, Mutex};
 
 /// A rate limit: the time until which earlier work has used it up.
 #[derive(Debug, Default)]
-pub(in crate::log) struct Pacer(AtomicU64);
+pub(crate) struct Pacer(AtomicU64);
 
 impl Pacer {
     /// Charges `bytes`, and returns the time that they take at this rate, after all that was charged before.
-    pub(in crate::log) fn charge(&self, now: Mono, bytes: u64, bytes_per_s: u64) -> std::ops::Range<Mono> {
+    pub(crate) fn charge(&self, now: Mono, bytes: u64, bytes_per_s: u64) -> std::ops::Range<Mono> {
         let end = |used_until: u64| used_until.max(now.0).saturating_add(cost_ns(bytes, bytes_per_s));
         let (Ok(before) | Err(before)) = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |at| Some(end(at)));
         Mono(before.max(now.0))..Mono(end(before))
     }
 
     /// Takes back `bytes` that were charged and not used.
-    pub(in crate::log) fn refund(&self, bytes: u64, bytes_per_s: u64) {
+    pub(crate) fn refund(&self, bytes: u64, bytes_per_s: u64) {
         let refunded = |used_until: u64| Some(used_until.saturating_sub(cost_ns(bytes, bytes_per_s)));
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, refunded);
     }
 
     /// Forgets what was charged.
-    pub(in crate::log) fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 }
@@ -36,7 +36,7 @@ fn cost_ns(bytes: u64, bytes_per_s: u64) -> u64 {
 
 /// The memory for compaction's key maps. One large pass may take all of it, and small ones run side by side.
 #[derive(Debug, Default)]
-pub(in crate::log) struct KeyMemory(Mutex<Line>);
+pub(crate) struct KeyMemory(Mutex<Line>);
 
 #[derive(Debug, Default)]
 struct Line {
@@ -48,7 +48,7 @@ struct Line {
 
 /// A pass's place in line for key memory, and then its share. Dropping it gives up either.
 #[derive(Debug)]
-pub(in crate::log) struct KeyMemoryTicket {
+pub(crate) struct KeyMemoryTicket {
     memory: Arc<KeyMemory>,
     number: u64,
     limit_bytes: usize,
@@ -56,7 +56,7 @@ pub(in crate::log) struct KeyMemoryTicket {
 
 impl KeyMemory {
     /// Queues for `bytes`, where all passes together may have `limit_bytes`.
-    pub(in crate::log) fn request(self: &Arc<Self>, bytes: usize, limit_bytes: usize) -> KeyMemoryTicket {
+    pub(crate) fn request(self: &Arc<Self>, bytes: usize, limit_bytes: usize) -> KeyMemoryTicket {
         let mut line = lock(&self.0);
         let number = line.next_number;
         line.next_number += 1;
@@ -67,7 +67,7 @@ impl KeyMemory {
 
 impl KeyMemoryTicket {
     /// Whether the pass may allocate its memory. The first in line always may.
-    pub(in crate::log) fn is_admitted(&self) -> bool {
+    pub(crate) fn is_admitted(&self) -> bool {
         let mut line = lock(&self.memory.0);
         let at = line.tickets.partition_point(|(number, _)| *number < self.number);
         let bytes: usize = line.tickets.range(..=at).map(|(_, bytes)| bytes).sum();
@@ -78,7 +78,7 @@ impl KeyMemoryTicket {
     }
 
     /// How many passes run now, and share the cleaner's rate.
-    pub(in crate::log) fn passes(&self) -> usize {
+    pub(crate) fn passes(&self) -> usize {
         lock(&self.memory.0).admitted.max(1)
     }
 }

@@ -13,14 +13,14 @@ mod allowances;
 mod release;
 mod write_backs;
 
-pub(super) use allowances::{KeyMemory, KeyMemoryTicket, Pacer};
+pub(crate) use allowances::{KeyMemory, KeyMemoryTicket, Pacer};
 
-use super::config::LogLimits;
-use super::descriptors::Descriptors;
-use super::journal::Journal;
-use super::policy::CommitPolicy;
-use super::scheduler::DiskScheduler;
 use crate::io::Waker;
+use crate::log::config::LogLimits;
+use crate::log::disk::descriptors::Descriptors;
+use crate::log::disk::scheduler::DiskScheduler;
+use crate::log::write::journal::Journal;
+use crate::log::write::policy::CommitPolicy;
 use release::Release;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ struct Shared {
 }
 
 /// Lives while a log's directory is being renamed away, until that is durable.
-pub(super) struct Vacating {
+pub(crate) struct Vacating {
     _count: Arc<()>,
 }
 
@@ -61,7 +61,7 @@ impl Devices {
     }
 
     /// For a set that shares nothing.
-    pub(super) fn private(shard: u16) -> Devices {
+    pub(crate) fn private(shard: u16) -> Devices {
         Devices::numbered(shard, 1, CommitPolicy::default())
     }
 
@@ -80,7 +80,7 @@ impl Devices {
         }))
     }
 
-    pub(super) fn policy(&self) -> CommitPolicy {
+    pub(crate) fn policy(&self) -> CommitPolicy {
         self.0.policy
     }
 
@@ -88,37 +88,37 @@ impl Devices {
         self.0.shards
     }
 
-    pub(super) fn number(&self) -> u16 {
+    pub(crate) fn number(&self) -> u16 {
         self.0.number
     }
 
-    pub(super) fn key_memory(&self) -> Arc<KeyMemory> {
+    pub(crate) fn key_memory(&self) -> Arc<KeyMemory> {
         Arc::clone(&self.0.key_memory)
     }
 
-    pub(super) fn scrubbing(&self) -> Arc<Pacer> {
+    pub(crate) fn scrubbing(&self) -> Arc<Pacer> {
         Arc::clone(&self.0.scrubbing)
     }
 
-    pub(super) fn moving(&self) -> Arc<Pacer> {
+    pub(crate) fn moving(&self) -> Arc<Pacer> {
         Arc::clone(&self.0.moving)
     }
 
-    pub(super) fn descriptors(&self) -> &Arc<Descriptors> {
+    pub(crate) fn descriptors(&self) -> &Arc<Descriptors> {
         &self.0.descriptors
     }
 
-    pub(super) fn vacate_name(&self) -> Vacating {
+    pub(crate) fn vacate_name(&self) -> Vacating {
         Vacating { _count: Arc::clone(&self.0.vacating) }
     }
 
     /// Whether a name that is free may not be so durably.
-    pub(super) fn is_vacating_a_name(&self) -> bool {
+    pub(crate) fn is_vacating_a_name(&self) -> bool {
         Arc::strong_count(&self.0.vacating) > 1
     }
 
     /// Adds a shard to the device of the log directory `data`.
-    pub(super) fn join(&self, data: &Path, limits: &LogLimits, waker: Arc<dyn Waker>) -> Seat {
+    pub(crate) fn join(&self, data: &Path, limits: &LogLimits, waker: Arc<dyn Waker>) -> Seat {
         let create = || {
             let journal = Journal::new(limits.journal(self.0.shards), limits.journal_flushes_min, self.0.policy);
             let (write_backs, release, doorbells) = Default::default();
@@ -154,17 +154,17 @@ struct Device {
 }
 
 /// What a device keeps under its lock. Each part is a pure state machine, and lists the members that have to look at it again.
-pub(super) struct State {
-    pub(super) journal: Journal,
-    pub(super) write_backs: WriteBacks,
-    pub(super) release: Release,
+pub(crate) struct State {
+    pub(crate) journal: Journal,
+    pub(crate) write_backs: WriteBacks,
+    pub(crate) release: Release,
     /// By member.
     doorbells: Vec<Arc<Doorbell>>,
 }
 
 /// A shard as one device knows it: they are numbered in the order in which they joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Member(pub(super) usize);
+pub(crate) struct Member(pub(crate) usize);
 
 struct Doorbell {
     /// Set after the state has changed, and cleared before it is read, so that no change is missed.
@@ -173,7 +173,7 @@ struct Doorbell {
 }
 
 /// One shard's access to a device.
-pub(super) struct Seat {
+pub(crate) struct Seat {
     device: Arc<Device>,
     member: Member,
     doorbell: Arc<Doorbell>,
@@ -181,7 +181,7 @@ pub(super) struct Seat {
 
 impl Seat {
     /// Runs `change` under the device's lock, and then wakes the shards that it concerns.
-    pub(super) fn with<T>(&self, change: impl FnOnce(&mut State, Member) -> T) -> T {
+    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut State, Member) -> T) -> T {
         let mut guard = lock(&self.device.state);
         let result = change(&mut guard, self.member);
 
@@ -200,25 +200,25 @@ impl Seat {
         result
     }
 
-    pub(super) fn has_news(&self) -> bool {
+    pub(crate) fn has_news(&self) -> bool {
         self.doorbell.has_news.load(Ordering::Acquire)
     }
 
     /// Whether the state has changed for this shard since the last call.
-    pub(super) fn take_news(&self) -> bool {
+    pub(crate) fn take_news(&self) -> bool {
         self.has_news() && self.doorbell.has_news.swap(false, Ordering::AcqRel)
     }
 
-    pub(super) fn scheduler(&self) -> &DiskScheduler {
+    pub(crate) fn scheduler(&self) -> &DiskScheduler {
         &self.device.scheduler
     }
 
-    pub(super) fn overdue_bytes(&self) -> u64 {
+    pub(crate) fn overdue_bytes(&self) -> u64 {
         self.device.overdue_bytes.load(Ordering::Relaxed)
     }
 
     /// This shard's part of [`Seat::overdue_bytes`] has changed.
-    pub(super) fn change_overdue_bytes(&self, from: u64, to: u64) {
+    pub(crate) fn change_overdue_bytes(&self, from: u64, to: u64) {
         self.device.overdue_bytes.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
     }
 }
@@ -235,6 +235,6 @@ impl Drop for Seat {
 }
 
 /// A panic under a lock ends the broker. In a library it ends one shard, and the others must still be able to shut down.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,7 +5,7 @@
 use super::Member;
 
 #[derive(Default)]
-pub(in crate::log) struct Release {
+pub(crate) struct Release {
     /// By member.
     duties: Vec<Duty>,
     /// How many of them are due or begun.
@@ -33,7 +33,7 @@ impl Release {
         self.duties[me.0] = Duty::Exempt;
     }
 
-    pub(in crate::log) fn request(&mut self) {
+    pub(crate) fn request(&mut self) {
         if self.is_in_progress() {
             return;
         }
@@ -45,7 +45,7 @@ impl Release {
     }
 
     /// True once per round: the member has to release its space, and then call [`Release::finish`].
-    pub(in crate::log) fn take_duty(&mut self, me: Member) -> bool {
+    pub(crate) fn take_duty(&mut self, me: Member) -> bool {
         let is_due = self.duties[me.0] == Duty::Due;
         if is_due {
             self.duties[me.0] = Duty::Begun;
@@ -53,7 +53,7 @@ impl Release {
         is_due
     }
 
-    pub(in crate::log) fn finish(&mut self, me: Member) {
+    pub(crate) fn finish(&mut self, me: Member) {
         if !matches!(std::mem::replace(&mut self.duties[me.0], Duty::Done), Duty::Due | Duty::Begun) {
             return;
         }
@@ -63,7 +63,7 @@ impl Release {
         }
     }
 
-    pub(in crate::log) fn is_in_progress(&self) -> bool {
+    pub(crate) fn is_in_progress(&self) -> bool {
         self.unfinished > 0
     }
 

@@ -7,7 +7,7 @@ use crate::log::limits::WRITE_BACKS;
 use std::collections::VecDeque;
 
 #[derive(Default)]
-pub(in crate::log) struct WriteBacks {
+pub(crate) struct WriteBacks {
     /// By member.
     shares: Vec<Share>,
     /// Running or granted, over all shares.
@@ -40,7 +40,7 @@ impl WriteBacks {
     /// A member still has `running` write-backs, and `waiting` logs that need one. Returns how many it may start.
     ///
     /// `urgency` rises from 0 to 1,000 as its backlog approaches the point at which producers have to wait.
-    pub(in crate::log) fn update(&mut self, me: Member, running: usize, waiting: usize, urgency: u64) -> usize {
+    pub(crate) fn update(&mut self, me: Member, running: usize, waiting: usize, urgency: u64) -> usize {
         let share = &mut self.shares[me.0];
         assert!(running <= share.running, "{running} write-backs run, and {} were allowed", share.running);
         let granted = share.granted.min(waiting);

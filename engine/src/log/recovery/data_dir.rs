@@ -1,14 +1,20 @@
 //! What a data folder holds, and what its checkpoints promise.
 
-use super::{RecoverHints, Repair, topic_file};
+use super::journal::orphans::{self, LogKey};
+use super::journal::{load, recreate, remove, replay};
+use super::{RecoverHints, Repair};
 use crate::io::{DirEntry, Op};
-use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogName;
-use crate::log::copies::TopicSeal;
-use crate::log::journal::unplaced::{self, LogKey};
-use crate::log::journal::{Outline, load, recreate, remove, replay};
+use crate::log::dirs::strays::StrayLabel;
+use crate::log::disk::{file_ops, names};
+use crate::log::format::checkpoint::{CheckpointEntry, CheckpointFile};
+use crate::log::format::versions::check_version;
+use crate::log::kafka::checksum_files::TopicSeal;
+use crate::log::kafka::text_files;
+use crate::log::kafka::topic_file;
 use crate::log::limits::{REPLAY_WINDOW_BYTES, STATE_BYTES_MAX};
-use crate::log::{StrayLabel, check_version, kafka_files, names, set, tasks};
+use crate::log::set;
+use crate::log::write::journal::Outline;
 use crate::shard::Io;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -52,7 +58,7 @@ pub struct Promised {
 
 impl Promised {
     /// `None` for a log that never had a record.
-    pub(in crate::log) fn of(data: &Path, entry: &CheckpointEntry) -> Option<Promised> {
+    pub(crate) fn of(data: &Path, entry: &CheckpointEntry) -> Option<Promised> {
         let &CheckpointEntry { uid, partition, start, durable, .. } = entry;
         (durable > 0).then(|| Promised { data: data.to_owned(), uid, partition, offsets: start..durable })
     }
@@ -125,7 +131,7 @@ pub enum DataDirError {
 }
 
 impl DataDirError {
-    pub(in crate::log) fn cause(&self) -> Option<&io::Error> {
+    pub(crate) fn cause(&self) -> Option<&io::Error> {
         if let DataDirError::Io { error, .. } = self { Some(error) } else { None }
     }
 }
@@ -152,10 +158,10 @@ pub async fn scan_data_dir_keeping(
     choose: impl AsyncFnOnce(Vec<LogKey>) -> Vec<(LogKey, String, StrayLabel)>,
 ) -> Result<DataDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
-    let mut entries = tasks::list(io, path).await.map_err(failed)?;
+    let mut entries = file_ops::list(io, path).await.map_err(failed)?;
     let journals = journals(io, path).await?;
-    tasks::make_dir(io, &names::private(path)).await.map_err(failed)?;
-    tasks::make_dir(io, &names::spares(path)).await.map_err(failed)?;
+    file_ops::make_dir(io, &names::private(path)).await.map_err(failed)?;
+    file_ops::make_dir(io, &names::spares(path)).await.map_err(failed)?;
     // The merge flushes the private directory, and does not depend on the flush of its parent.
     let parent_flush = io.call(Op::SyncDir { path: path.to_owned() });
     let checkpoints = Checkpoints::take(io, path).await;
@@ -163,14 +169,14 @@ pub async fn scan_data_dir_keeping(
     let closed_by_kafka = entries.iter().any(|entry| entry.name == names::KAFKA_CLEAN);
     if closed_by_kafka {
         // Kafka's indexes do not follow what is appended here: coming back, it has to rebuild them.
-        tasks::unlink(io, &path.join(names::KAFKA_CLEAN)).await.map_err(failed)?;
-        tasks::sync_dir(io, path).await.map_err(failed)?;
+        file_ops::unlink(io, &path.join(names::KAFKA_CLEAN)).await.map_err(failed)?;
+        file_ops::sync_dir(io, path).await.map_err(failed)?;
     }
-    for spare in tasks::list(io, &names::spares(path)).await.map_err(failed)? {
-        tasks::unlink(io, &names::spares(path).join(spare.name)).await.map_err(failed)?;
+    for spare in file_ops::list(io, &names::spares(path)).await.map_err(failed)? {
+        file_ops::unlink(io, &names::spares(path).join(spare.name)).await.map_err(failed)?;
     }
     if !marks::planted!("engine: forget the creations in the journal") && recreate(io, path, &journals).await? {
-        entries = tasks::list(io, path).await.map_err(failed)?;
+        entries = file_ops::list(io, path).await.map_err(failed)?;
     }
     let starts = kafka_offsets(io, &path.join(names::KAFKA_STARTS)).await;
     let cleaned = kafka_offsets(io, &path.join(names::KAFKA_CLEANED)).await;
@@ -230,20 +236,20 @@ pub async fn scan_data_dir_keeping(
     for log in found.logs.iter().filter(|log| log.uid.is_none()).filter(may_be_journaled) {
         // What a crash has left of a folder that was being made has no segment.
         let is_segment = |entry: &DirEntry| matches!(names::FileKind::of(&entry.name), names::FileKind::Segment(_));
-        if tasks::list(io, &log.name.dir).await.map_or(true, |entries| entries.iter().any(is_segment)) {
+        if file_ops::list(io, &log.name.dir).await.map_or(true, |entries| entries.iter().any(is_segment)) {
             unknown.insert(log.partition, log.name.dir.clone());
         }
     }
 
     let mut missing = replay(io, &journals, &logs, &unknown, window_bytes).await?;
-    let affected = unplaced::affected_logs(io, &mut missing, &logs).await?;
+    let affected = orphans::affected_logs(io, &mut missing, &logs).await?;
     if !affected.is_empty() {
         let wanted = choose(affected).await.into_iter().map(|((uid, partition), topic, label)| {
             let start = checkpoints.hints(uid, partition).start.unwrap_or(0);
             ((uid, partition), (path.join(format!("{topic}-{partition}")), start, label))
         });
         let wanted = BTreeMap::from_iter(wanted);
-        let ends = Box::pin(unplaced::set_aside(io, &journals, &missing, &wanted, window_bytes)).await?;
+        let ends = Box::pin(orphans::set_aside(io, &journals, &missing, &wanted, window_bytes)).await?;
         checkpoints.raise(io, &ends, &mut found).await.map_err(failed)?;
     }
     let unclaimed = checkpoints.entries.iter().filter(|(_, _, it)| !logs.contains_key(&(it.uid, it.partition)));
@@ -259,14 +265,14 @@ type Looked = io::Result<(Option<[u8; 16]>, Option<TopicSeal>)>;
 /// Whose each log is, many asked side by side: a disk answers them in the time of one.
 async fn look_at_all(io: &Io, logs: &[FoundLog]) -> Vec<Looked> {
     let look = async |log: &FoundLog| topic_file::look(io, &log.name.dir, log.partition).await;
-    tasks::for_each_file(io, LOOKS_AT_ONCE, logs, look, |error| Some(error)).await
+    file_ops::for_each_file(io, LOOKS_AT_ONCE, logs, look, |error| Some(error)).await
 }
 
 /// The directory's journal, or those that an earlier release wrote here, one per shard.
 async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Outline)>, DataDirError> {
     let private = names::private(data);
     let mut journals = Vec::new();
-    let entries = match tasks::list(io, &private).await {
+    let entries = match file_ops::list(io, &private).await {
         // There is no such folder before the first start.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         listed => listed.map_err(|error| DataDirError::Io { path: private.clone(), error })?,
@@ -282,16 +288,16 @@ async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Outline)>, DataD
 /// Removes journals that were never complete.
 async fn unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
     let private = names::private(data);
-    for entry in tasks::list(io, &private).await?.into_iter().filter(|entry| entry.name.contains(names::JOURNAL)) {
-        tasks::unlink(io, &private.join(entry.name)).await?;
+    for entry in file_ops::list(io, &private).await?.into_iter().filter(|entry| entry.name.contains(names::JOURNAL)) {
+        file_ops::unlink(io, &private.join(entry.name)).await?;
     }
     Ok(())
 }
 
 /// Offsets by topic and partition, as far as there is such a file.
 async fn kafka_offsets(io: &Io, path: &Path) -> HashMap<(String, i32), i64> {
-    let text = tasks::read_whole(io, path, STATE_BYTES_MAX).await;
-    let offsets = text.ok().and_then(|text| kafka_files::offsets(&String::from_utf8(text).ok()?));
+    let text = file_ops::read_whole(io, path, STATE_BYTES_MAX).await;
+    let offsets = text.ok().and_then(|text| text_files::offsets(&String::from_utf8(text).ok()?));
     offsets.into_iter().flatten().map(|(topic, partition, offset)| ((topic, partition), offset)).collect()
 }
 
@@ -314,9 +320,10 @@ impl Checkpoints {
         let dir = names::private(data);
         let mut checkpoints = Checkpoints { incarnation: 0, entries: Vec::new(), report: Vec::new() };
         let mut merged = Vec::new();
-        for entry in tasks::list(io, &dir).await?.into_iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT)) {
+        for entry in file_ops::list(io, &dir).await?.into_iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT))
+        {
             let path = dir.join(&entry.name);
-            let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await?;
+            let file = file_ops::read_whole(io, &path, STATE_BYTES_MAX).await?;
             check_version(&path, &file)?;
             match CheckpointFile::from_file(&file) {
                 Ok((file, wrong)) => {
@@ -341,9 +348,9 @@ impl Checkpoints {
         checkpoints.write(io, data).await?;
         let path = names::merged_checkpoint(data);
         for old in merged.into_iter().filter(|old| *old != path) {
-            tasks::unlink(io, &old).await?;
+            file_ops::unlink(io, &old).await?;
         }
-        tasks::sync_dir(io, &dir).await?;
+        file_ops::sync_dir(io, &dir).await?;
         Ok(checkpoints)
     }
 
@@ -351,7 +358,7 @@ impl Checkpoints {
         let entries = self.entries.iter().map(|&(_, _, entry)| CheckpointEntry { active_bytes: 0, ..entry }).collect();
         // Not this start's number: what its shards write is newer than the merger.
         let file = CheckpointFile { incarnation: self.incarnation, clean: false, entries };
-        tasks::replace(io, &names::merged_checkpoint(data), file.to_file()).await
+        file_ops::replace(io, &names::merged_checkpoint(data), file.to_file()).await
     }
 
     /// Durably raises the recovery points of logs to these `ends`. Otherwise a log whose files are restored would reuse the offsets of

@@ -1,7 +1,7 @@
 //! What only the library API needs of a recovered log.
 
 use super::{RecoverError, RecoveredLog};
-use crate::log::{names, tasks};
+use crate::log::disk::{file_ops, names};
 use crate::shard::Io;
 
 impl RecoveredLog {
@@ -15,9 +15,9 @@ impl RecoveredLog {
         let dir = &self.name.dir;
         let failed = |error| RecoverError::Io { file: dir.clone(), error };
         for segment in &self.found {
-            tasks::unlink(io, &names::index(dir, segment.index.base_offset)).await.map_err(failed)?;
-            tasks::unlink(io, &segment.path).await.map_err(failed)?;
+            file_ops::unlink(io, &names::index(dir, segment.index.base_offset)).await.map_err(failed)?;
+            file_ops::unlink(io, &segment.path).await.map_err(failed)?;
         }
-        tasks::sync_dir(io, dir).await.map_err(failed)
+        file_ops::sync_dir(io, dir).await.map_err(failed)
     }
 }

@@ -3,34 +3,35 @@
 mod data_dir;
 #[cfg(feature = "embedded")]
 mod embedded;
-mod folder;
+pub(crate) mod journal;
+mod leftovers;
 mod moves;
 mod segments;
 mod swaps;
 mod table;
-pub(super) mod topic_file;
 
 pub use data_dir::{
     DataDir, DataDirError, FoundLog, Promised, scan_data_dir, scan_data_dir_keeping, scan_data_dir_within,
 };
 pub use moves::settle_moves;
 pub use table::Action;
-pub(super) use table::{Observed, decide, reason_of};
+pub(crate) use table::{Observed, decide, reason_of};
 
-use super::compact::mark::Mark;
-use super::config::{LogConfig, LogName};
-use super::copies::TopicSeal;
-use super::envelope::{self, Kind};
-use super::epochs::Epochs;
-use super::files::OpenFile;
-use super::index::SegmentIndex;
-use super::limits::{BLOCK_BYTES, STATE_BYTES_MAX};
-use super::names::{self, FileKind};
-use super::scan::Damage;
-use super::state::{Health, Log, Segment, SegmentIndexState};
-use super::writer::{Mark as End, Writer};
-use super::{kafka_files, tasks};
 use crate::io::OpenMode;
+use crate::log::config::{LogConfig, LogName};
+use crate::log::disk::file_ops;
+use crate::log::disk::names::{self, FileKind};
+use crate::log::disk::open_file::OpenFile;
+use crate::log::format::compaction_mark::Mark;
+use crate::log::format::envelope::{self, Kind};
+use crate::log::format::epochs::Epochs;
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::Damage;
+use crate::log::kafka::checksum_files::TopicSeal;
+use crate::log::kafka::{text_files, topic_file};
+use crate::log::limits::{BLOCK_BYTES, STATE_BYTES_MAX};
+use crate::log::state::{Health, Log, Segment, SegmentIndexState};
+use crate::log::write::writer::{Mark as End, Writer};
 use crate::shard::Io;
 use crate::time::Wall;
 use records::batch::ProducerBatch;
@@ -85,25 +86,25 @@ impl Default for RecoverHints {
 
 impl RecoverHints {
     /// A bad batch below this offset is rot: what is behind it counts.
-    pub(super) fn rot_below(&self) -> i64 {
+    pub(crate) fn rot_below(&self) -> i64 {
         if self.closed_by_kafka { i64::MAX } else { self.recovery_point.unwrap_or(i64::MIN) }
     }
 
     /// The checkpoint vouches for no batch, as when a log is being emptied: its recovery point is the log's start, wherever that lies.
-    pub(super) fn promises_nothing(&self) -> bool {
+    pub(crate) fn promises_nothing(&self) -> bool {
         self.recovery_point.is_some() && self.recovery_point == self.start && self.header_proof.is_none()
     }
 
     /// The offsets from `end` on, where the segments end, up to the recovery point: they were durable, and no segment has them. None of them
     /// is missed that lies below the log's start.
-    pub(super) fn missing_from(&self, end: i64) -> Option<Range<i64>> {
+    pub(crate) fn missing_from(&self, end: i64) -> Option<Range<i64>> {
         let missing = end.max(self.start.unwrap_or(end))..self.recovery_point?;
         (!missing.is_empty()).then_some(missing)
     }
 
     /// The chained checksum of headers that the segment at `base` must have at the recovery point. A pass of compaction, which may have
     /// replaced everything below `gaps_below`, can be younger than the checkpoint.
-    pub(super) fn proof_of(&self, base: i64, gaps_below: i64) -> Option<(i64, u32)> {
+    pub(crate) fn proof_of(&self, base: i64, gaps_below: i64) -> Option<(i64, u32)> {
         let (_, header_crc) = self.header_proof.filter(|&(of, _)| of == base && base >= gaps_below)?;
         self.recovery_point.map(|recovery_point| (recovery_point, header_crc))
     }
@@ -156,7 +157,7 @@ pub struct RecoveredLog {
     #[cfg_attr(not(feature = "embedded"), expect(dead_code))]
     has_dropped_tail: bool,
     /// The log starts at least here, if no checkpoint promises any of its records.
-    pub(super) unpromised_from: Option<i64>,
+    pub(crate) unpromised_from: Option<i64>,
     /// Kept for a damaged log.
     hints: Option<Box<RecoverHints>>,
     found: Vec<Found>,
@@ -192,7 +193,7 @@ pub async fn recover_each(io: &Io, at_once: usize, logs: &[FoundLog]) -> Vec<Res
     let logs = Vec::from_iter(logs.iter().map(|log| (log, Cell::default())));
     let attempt =
         async |(log, repairs): &(&FoundLog, _)| attempt_recovery(io, log.name.clone(), log.hints, repairs).await;
-    tasks::for_each_file(io, at_once, &logs, attempt, cause).await
+    file_ops::for_each_file(io, at_once, &logs, attempt, cause).await
 }
 
 /// Opens the log in `name`. Repairs what a crash leaves; reports what only rot explains and touches nothing of it.
@@ -243,7 +244,7 @@ async fn attempt_recovery(
     let last = opened.found.last().map_or(end, |last| last.index.base_offset);
     let mark = match read_only {
         true => listing.mark,
-        false => folder::settle(io, &name.dir, &hints, listing.mark, last..end).await.map_err(failed)?,
+        false => leftovers::settle(io, &name.dir, &hints, listing.mark, last..end).await.map_err(failed)?,
     };
     if listing.wants_check(&hints) && listing.uid.is_some() && !read_only {
         note_checked(io, &name.dir, &outdated, !opened.has_old_messages).await.map_err(failed)?;
@@ -283,12 +284,12 @@ async fn attempt_recovery(
 /// All of a log was read: its `outdated` snapshots go. If it `is_converted`, no later start has to read it again.
 async fn note_checked(io: &Io, dir: &std::path::Path, outdated: &[i64], is_converted: bool) -> io::Result<()> {
     for upto in outdated {
-        tasks::unlink(io, &names::snapshot(dir, *upto)).await?;
+        file_ops::unlink(io, &names::snapshot(dir, *upto)).await?;
     }
     if !outdated.is_empty() {
-        tasks::sync_dir(io, dir).await?;
+        file_ops::sync_dir(io, dir).await?;
     }
-    if is_converted && let Err(error) = tasks::replace(io, &dir.join(names::CHECKED), Vec::new()).await {
+    if is_converted && let Err(error) = file_ops::replace(io, &dir.join(names::CHECKED), Vec::new()).await {
         tracing::warn!(log = %dir.display(), %error, "the next start reads all of this log again");
     }
     Ok(())
@@ -337,10 +338,10 @@ impl Listing {
     /// Lists the folder and removes what was abandoned in it.
     async fn read(io: &Io, name: &LogName, partition: i32, seal: Option<TopicSeal>) -> io::Result<Listing> {
         let mut listing = Listing::default();
-        let mut entries = tasks::list(io, &name.dir).await?;
+        let mut entries = file_ops::list(io, &name.dir).await?;
         match swaps::settle(io, &name.dir, &entries, &mut listing.report).await? {
             Settled::Same => {}
-            Settled::Changed => entries = tasks::list(io, &name.dir).await?,
+            Settled::Changed => entries = file_ops::list(io, &name.dir).await?,
             Settled::Refused => listing.refused = true,
         }
         let is_marked = entries.iter().any(|entry| FileKind::of(&entry.name) == FileKind::Compacted);
@@ -351,9 +352,9 @@ impl Listing {
             match FileKind::of(&entry.name) {
                 FileKind::Segment(base) => listing.segments.push((base, entry.len)),
                 FileKind::Snapshot(upto) => listing.snapshots.push(upto),
-                FileKind::Leftover | FileKind::Cleaned(_) => tasks::unlink(io, &path).await?,
+                FileKind::Leftover | FileKind::Cleaned(_) => file_ops::unlink(io, &path).await?,
                 FileKind::KafkaEpochs => {
-                    let epochs = text(io, &path).await?.as_deref().and_then(kafka_files::leader_epochs);
+                    let epochs = text(io, &path).await?.as_deref().and_then(text_files::leader_epochs);
                     listing.kafka_epochs = epochs.unwrap_or_default();
                 }
                 FileKind::Gaps => listing.announced_gaps = true,
@@ -362,8 +363,8 @@ impl Listing {
                 FileKind::Checked => listing.is_checked = true,
                 // There is no other folder of this log: the copy is the log.
                 FileKind::Moved => {
-                    tasks::unlink(io, &path).await?;
-                    tasks::sync_dir(io, &name.dir).await?;
+                    file_ops::unlink(io, &path).await?;
+                    file_ops::sync_dir(io, &name.dir).await?;
                 }
                 FileKind::Metadata | FileKind::Adopted | FileKind::Foreign => {}
                 FileKind::Swap(_) | FileKind::Compacted => {}
@@ -389,14 +390,14 @@ async fn remove_orphans(
     let has_segment = |base: i64| segments.binary_search_by_key(&base, |&(of, _)| of).is_ok();
     let orphans: Vec<_> = indexes.into_iter().filter(|(base, _)| !has_segment(*base)).collect();
     for (_, path) in &orphans {
-        tasks::unlink(io, path).await?;
+        file_ops::unlink(io, path).await?;
     }
-    if orphans.is_empty() { Ok(()) } else { tasks::sync_dir(io, dir).await }
+    if orphans.is_empty() { Ok(()) } else { file_ops::sync_dir(io, dir).await }
 }
 
 /// A small text file; `None` where it is no text.
 async fn text(io: &Io, path: &std::path::Path) -> io::Result<Option<String>> {
-    let bytes = tasks::read_whole(io, path, STATE_BYTES_MAX).await?;
+    let bytes = file_ops::read_whole(io, path, STATE_BYTES_MAX).await?;
     Ok(String::from_utf8(bytes).ok())
 }
 
@@ -416,14 +417,14 @@ async fn newest_snapshot(
     for &upto in offsets.iter().rev() {
         let path = names::snapshot(&name.dir, upto);
         if upto > *segments.end() && !marks::planted!("engine: keep a snapshot above the end") {
-            tasks::unlink(io, &path).await?;
+            file_ops::unlink(io, &path).await?;
             continue;
         }
         kept.insert(0, upto);
         if newest.is_some() || upto < *segments.start() {
             continue;
         }
-        let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await?;
+        let file = file_ops::read_whole(io, &path, STATE_BYTES_MAX).await?;
         match envelope::open(Kind::Snapshot, &file).map(|payload| payload.split_first_chunk::<8>()) {
             Ok(Some((offset, state))) if i64::from_le_bytes(*offset) == upto => newest = Some((upto, state.to_vec())),
             Ok(_) => report.push(Repair::rebuild(path, "snapshot has the wrong offset: an older one is used")),
@@ -502,7 +503,7 @@ impl RecoveredLog {
     }
 
     /// File and index of each segment, oldest first.
-    pub(super) fn indexes(&self) -> impl DoubleEndedIterator<Item = (&PathBuf, &SegmentIndex)> {
+    pub(crate) fn indexes(&self) -> impl DoubleEndedIterator<Item = (&PathBuf, &SegmentIndex)> {
         self.found.iter().map(|found| (&found.path, &found.index))
     }
 
@@ -511,7 +512,7 @@ impl RecoveredLog {
         self.mark.first_dirty.min(self.end)
     }
 
-    pub(super) fn into_log(self, config: LogConfig) -> Log {
+    pub(crate) fn into_log(self, config: LogConfig) -> Log {
         let mut log = Log::new(self.name, self.uid, self.partition, config, self.start);
         log.end = self.end;
         log.durable = self.end;
@@ -553,19 +554,19 @@ impl RecoveredLog {
                 log.writers.push_back(writer);
             }
         }
-        log.tail = super::chunk::TailMemory::with_carry(self.carry);
+        log.tail = crate::log::write::tail_memory::TailMemory::with_carry(self.carry);
         log
     }
 }
 
 /// Cuts a segment to `len` bytes, durably. A file that ends there already is lengthened within its block first: the length
 /// that a crash took back may have left its bytes in that block, where growing would show them again.
-pub(super) async fn cut(io: &Io, path: &std::path::Path, len: u64) -> io::Result<()> {
+pub(crate) async fn cut(io: &Io, path: &std::path::Path, len: u64) -> io::Result<()> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
     let block_end = len.next_multiple_of(BLOCK_BYTES);
     if file.len <= len && len < block_end {
-        tasks::set_len(io, &file, block_end).await?;
+        file_ops::set_len(io, &file, block_end).await?;
     }
-    tasks::set_len(io, &file, len).await?;
-    tasks::sync_data(io, &file).await
+    file_ops::set_len(io, &file, len).await?;
+    file_ops::sync_data(io, &file).await
 }

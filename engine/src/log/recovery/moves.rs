@@ -1,7 +1,7 @@
 //! Logs that were being moved between data folders when the broker ended: which of two folders is the log.
 
 use super::data_dir::{DataDir, DataDirError};
-use crate::log::relocate::{is_moved_copy, remove_copy};
+use crate::log::maintenance::relocate::{is_moved_copy, remove_copy};
 use crate::shard::Io;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -2,15 +2,15 @@
 
 use super::table::{Action, Observed, decide, reason_of};
 use super::{Listing, RecoverError, RecoverHints, Repair, cut};
-use crate::log::check::{AtOnce, Check, check_segment};
 use crate::log::config::LogName;
-use crate::log::files::{OpenFile, read_mode};
-use crate::log::index::SegmentIndex;
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::disk::{file_ops, names};
+use crate::log::format::check::{AtOnce, Check, check_segment};
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::{Damage, ScanLimits, Scanned, Stop, read_begun, scan_segment};
 use crate::log::limits::INDEX_BYTES_MAX;
-use crate::log::old_messages;
-use crate::log::scan::{Damage, ScanLimits, Scanned, Stop, read_begun, scan_segment};
+use crate::log::maintenance::legacy_messages;
 use crate::log::shortage::Shortage;
-use crate::log::{names, tasks};
 use crate::shard::Io;
 use records::batch::{BatchView, ProducerBatch};
 use std::ops::Range;
@@ -23,7 +23,7 @@ pub(super) struct Found {
     pub(super) has_index_file: bool,
     /// Where the walk began; batches before it were not seen.
     walked_from: u64,
-    /// The last segment's file, as it was found: see [`Writer::rough`](crate::log::writer::Writer).
+    /// The last segment's file, as it was found: see [`Writer::rough`](crate::log::write::writer::Writer).
     pub(super) rough: bool,
 }
 
@@ -78,10 +78,10 @@ pub(super) async fn open_all(
         if action == Action::CutAndDropLater {
             for (_, &(later, _)) in rest.by_ref() {
                 let doomed = names::segment(&name.dir, later);
-                tasks::unlink(io, &names::index(&name.dir, later)).await.map_err(failed)?;
-                tasks::unlink(io, &doomed).await.map_err(failed)?;
+                file_ops::unlink(io, &names::index(&name.dir, later)).await.map_err(failed)?;
+                file_ops::unlink(io, &doomed).await.map_err(failed)?;
             }
-            tasks::sync_dir(io, &name.dir).await.map_err(failed)?;
+            file_ops::sync_dir(io, &name.dir).await.map_err(failed)?;
         }
     }
     match opened.found.last().map(|last| last.index.end_offset) {
@@ -103,7 +103,7 @@ async fn remove_obsolete(
     let obsolete = later.take_while(|&&(next, _)| next <= start).count();
     for &(base, _) in &listing.segments[..obsolete] {
         for path in [names::index(&name.dir, base), names::segment(&name.dir, base)] {
-            tasks::unlink(io, &path).await.map_err(|error| RecoverError::Io { file: path.clone(), error })?;
+            file_ops::unlink(io, &path).await.map_err(|error| RecoverError::Io { file: path.clone(), error })?;
         }
     }
     Ok(obsolete)
@@ -139,8 +139,8 @@ impl Walk<'_> {
         let believed = known.filter(|index| index.bytes <= self.len);
         if believed.is_none() && self.has_index {
             // It must not come back to life once the segment has grown past what it says.
-            tasks::unlink(self.io, &names::index(&self.name.dir, self.base)).await?;
-            tasks::sync_dir(self.io, &self.name.dir).await?;
+            file_ops::unlink(self.io, &names::index(&self.name.dir, self.base)).await?;
+            file_ops::sync_dir(self.io, &self.name.dir).await?;
         }
         let start = believed.unwrap_or_else(|| SegmentIndex::new(self.base));
         let mut walked_from = start.bytes;
@@ -186,7 +186,7 @@ impl Walk<'_> {
         let last = self.next.is_none() || action == Action::CutAndDropLater;
         let has_index_file = !last && opened.damage.is_empty() && action != Action::ReadOnly;
         if has_index_file {
-            tasks::replace(self.io, &names::index(&self.name.dir, self.base), index.to_file()?).await?;
+            file_ops::replace(self.io, &names::index(&self.name.dir, self.base), index.to_file()?).await?;
         }
         opened.carry = scanned.carry;
         let rough = settled && scanned.stop == Stop::EndOfFile;
@@ -213,7 +213,7 @@ impl Walk<'_> {
             && recovery_point.is_none_or(|recovery_point| recovery_point <= self.base);
         let interval_bytes = self.hints.index_interval_bytes;
         let replaced =
-            old_messages::replace(self.io, &self.name.dir, self.base, may_be_torn, false, interval_bytes).await;
+            legacy_messages::replace(self.io, &self.name.dir, self.base, may_be_torn, false, interval_bytes).await;
         let named = |error: std::io::Error| {
             std::io::Error::new(error.kind(), format!("its messages of format 0 or 1 cannot be converted: {error}"))
         };
@@ -223,7 +223,7 @@ impl Walk<'_> {
                 tracing::info!(file = %file.display(), bytes_before, bytes, "messages of format 0 or 1 converted to format 2");
                 Ok(true)
             }
-            Err(old_messages::Unconverted { position, reason }) => {
+            Err(legacy_messages::Unconverted { position, reason }) => {
                 opened.has_old_messages = true;
                 let reason = format!(
                     "byte {position}: {reason}; messages of format 0 or 1 stay as they are, and are not served"
@@ -277,7 +277,7 @@ impl Walk<'_> {
             return Ok(None);
         }
         let path = names::index(&self.name.dir, self.base);
-        let reason = match tasks::if_exists(tasks::read_whole(self.io, &path, INDEX_BYTES_MAX).await) {
+        let reason = match file_ops::if_exists(file_ops::read_whole(self.io, &path, INDEX_BYTES_MAX).await) {
             Ok(None) => return Ok(None),
             Ok(Some(file)) => match SegmentIndex::from_file(&file) {
                 Ok(index) if index.base_offset == self.base => {
@@ -299,7 +299,7 @@ impl Walk<'_> {
             return Ok(index);
         }
         let index = SegmentIndex { plain: true, ..index };
-        tasks::replace(self.io, path, index.to_file()?).await?;
+        file_ops::replace(self.io, path, index.to_file()?).await?;
         Ok(index)
     }
 
@@ -383,12 +383,12 @@ impl Opened {
         }
         for found in self.found.drain(..) {
             for path in [names::index(&name.dir, found.index.base_offset), found.path] {
-                tasks::unlink(io, &path).await.map_err(|error| RecoverError::Io { file: path.clone(), error })?;
+                file_ops::unlink(io, &path).await.map_err(|error| RecoverError::Io { file: path.clone(), error })?;
             }
         }
         self.carry.clear();
         let failed = |error| RecoverError::Io { file: name.dir.clone(), error };
-        tasks::sync_dir(io, &name.dir).await.map_err(failed)
+        file_ops::sync_dir(io, &name.dir).await.map_err(failed)
     }
 
     /// Bytes that are not what was written, in a segment whose index was believed. Known already or not.

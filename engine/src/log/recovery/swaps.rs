@@ -3,13 +3,13 @@
 use super::Repair;
 use super::table::{Action, SwapSeen, decide_swap};
 use crate::io::DirEntry;
-use crate::log::compact::mark::{self, Mark};
-use crate::log::compact::swap;
-use crate::log::files::{OpenFile, read_mode};
-use crate::log::index::SegmentIndex;
-use crate::log::names::{self, FileKind};
-use crate::log::scan::{ScanLimits, Stop, scan_segment};
-use crate::log::tasks;
+use crate::log::disk::file_ops;
+use crate::log::disk::names::{self, FileKind};
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::format::compaction_mark::{self, Mark};
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
+use crate::log::maintenance::compact::swap;
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -49,8 +49,8 @@ pub(super) async fn settle(io: &Io, dir: &Path, entries: &[DirEntry], report: &m
                 settled = Settled::Changed;
             }
             Action::Cut => {
-                tasks::unlink(io, &path).await?;
-                tasks::sync_dir(io, dir).await?;
+                file_ops::unlink(io, &path).await?;
+                file_ops::sync_dir(io, dir).await?;
                 settled = Settled::Changed;
             }
             _ => return Ok(Settled::Refused),
@@ -70,7 +70,7 @@ async fn range_end(io: &Io, path: &Path, base: i64) -> io::Result<(i64, Option<S
 /// What is remembered of the log's compaction. Of one that cannot be believed only the worst is: gaps may be anywhere.
 pub(super) async fn mark(io: &Io, dir: &Path, exists: bool, report: &mut Vec<Repair>) -> io::Result<Option<Mark>> {
     let path = dir.join(names::COMPACTED);
-    let found = if exists { mark::load(io, dir).await? } else { None };
+    let found = if exists { compaction_mark::load(io, dir).await? } else { None };
     match found {
         None => Ok(None),
         Some(Ok(found)) => {

@@ -23,11 +23,11 @@
 //! | `.log.swap` | anything else | read-only: it was flushed before it had that name, so this is rot |
 
 use super::RecoverHints;
-use crate::log::scan::{Scanned, Stop};
+use crate::log::format::scan::{Scanned, Stop};
 
 /// What recovery knows when a segment's walk has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Observed {
+pub(crate) struct Observed {
     pub(super) end: End,
     pub(super) place: Place,
     /// The first offset behind the valid part is promised to be durable, or nothing but rot can be there.
@@ -40,7 +40,7 @@ pub(in crate::log) struct Observed {
 
 impl Observed {
     /// What a walk says, with the base offset of the segment behind it, where there is one, and what was promised.
-    pub(in crate::log) fn of(scanned: &Scanned, next: Option<i64>, hints: &RecoverHints, ours: bool) -> Observed {
+    pub(crate) fn of(scanned: &Scanned, next: Option<i64>, hints: &RecoverHints, ours: bool) -> Observed {
         let end = scanned.index.end_offset;
         Observed {
             end: match end_of(&scanned.stop) {
@@ -100,7 +100,7 @@ pub enum Action {
 }
 
 /// Why a log is read-only behind what a walk found, up to offset `lost_to`.
-pub(in crate::log) fn reason_of(stop: &Stop, lost_to: i64) -> String {
+pub(crate) fn reason_of(stop: &Stop, lost_to: i64) -> String {
     match stop {
         Stop::EndOfFile => format!(
             "the records up to offset {} were acknowledged and are in no file: a segment is missing, or this one was cut short",
@@ -118,7 +118,7 @@ fn end_of(stop: &Stop) -> End {
     }
 }
 
-pub(in crate::log) fn decide(seen: Observed) -> Action {
+pub(crate) fn decide(seen: Observed) -> Action {
     match decide_by_place(seen) {
         Action::Cut if seen.is_damaged => Action::Keep,
         Action::CutAndDropLater if seen.is_damaged => Action::ReadOnly,

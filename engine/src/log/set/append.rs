@@ -1,13 +1,13 @@
 //! Appending in memory, lending room for what is to be appended, and rolling the active segment.
 
 use super::LogSet;
-use crate::log::chunk::Appended;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::event::{Append, AppendError, AppendInfo, Body, Facts, LeasedAppend};
-use crate::log::index::Indexed;
+use crate::log::format::index::Indexed;
 use crate::log::limits::{BLOCK_BYTES, TAIL_BYTES_BASE, TAIL_BYTES_PER_LOG, TAIL_SECONDS};
-use crate::log::space::{RollQuestion, should_roll};
 use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
+use crate::log::write::space::{RollQuestion, should_roll};
+use crate::log::write::tail_memory::Appended;
 use crate::mem::Lease;
 use crate::time::Wall;
 use records::batch::layout::HEADER_LEN;

@@ -2,13 +2,13 @@
 
 use super::LogSet;
 use super::dirs::DirState;
-use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogId;
+use crate::log::disk::file_ops::{self, CheckpointJob, SharedCheckpoint};
+use crate::log::disk::names;
+use crate::log::format::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::limits::SHORT_RETRY_MS;
-use crate::log::names;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
-use crate::log::tasks::{self, CheckpointJob, SharedCheckpoint};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl LogSet {
             }
             for marker in markers.iter().filter(|_| written.is_ok()) {
                 // One that stays is removed after the next start.
-                let _ = tasks::unlink(&io, marker).await;
+                let _ = file_ops::unlink(&io, marker).await;
             }
             // Said once, however often it is tried.
             let had_failed = failed.replace(written.is_err());

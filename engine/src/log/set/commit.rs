@@ -1,10 +1,10 @@
-//! Applies the [commit policy](crate::log::policy) to a log: describes its load, and carries out the plan.
+//! Applies the [commit policy](crate::log::write::policy) to a log: describes its load, and carries out the plan.
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::policy::{JournalAccess, Load, Plan, Regroup, Wait};
 use crate::log::state::{Health, Log};
-use crate::log::writer::{Naming, Writer};
+use crate::log::write::policy::{JournalAccess, Load, Plan, Regroup, Wait};
+use crate::log::write::writer::{Naming, Writer};
 use std::time::Duration;
 
 impl LogSet {

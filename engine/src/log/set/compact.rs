@@ -10,22 +10,22 @@
 use super::LogSet;
 use super::health::Trouble;
 use super::outcome::Result as Outcome;
-use crate::log::compact::choose::{Candidate, Dirty, look};
-use crate::log::compact::filter::Filter;
-use crate::log::compact::keys::Keys;
-use crate::log::compact::mark::Mark;
-use crate::log::compact::pass::{CleanError, Cleaned, Done, Pass, Source};
-use crate::log::compact::swap;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::device::KeyMemoryTicket;
+use crate::log::disk::names::FileKind;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
-use crate::log::files::OpenFile;
-use crate::log::index::SegmentIndex;
+use crate::log::format::compaction_mark::Mark;
+use crate::log::format::index::SegmentIndex;
 use crate::log::limits::{CLEAN_RETRY_MS_MAX, SHORT_RETRY_MS};
-use crate::log::names::FileKind;
+use crate::log::maintenance::compact::choose::{Candidate, Dirty, look};
+use crate::log::maintenance::compact::filter::Filter;
+use crate::log::maintenance::compact::keys::Keys;
+use crate::log::maintenance::compact::pass::{CleanError, Cleaned, Done, Pass, Source};
+use crate::log::maintenance::compact::swap;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::{names, tasks};
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
 use records::batch::AbortedTransaction;
@@ -258,7 +258,7 @@ impl LogSet {
         self.start(id, async move {
             if !is_current {
                 // A leftover is removed by the next pass or the next start.
-                let _ = tasks::unlink(&io, &names::cleaned(&pass.dir, base)).await;
+                let _ = file_ops::unlink(&io, &names::cleaned(&pass.dir, base)).await;
                 return Outcome::Compaction(Step::Failed(CleanError::Stopped));
             }
             Outcome::Compaction(commit(&io, pass, cleaned, base).await)
@@ -394,9 +394,9 @@ async fn begin(io: &Io, mut pass: Box<Pass>, mark: Mark, ticket: KeyMemoryTicket
 /// Removes what earlier passes wrote and could not remove. With one of these below it a start would take a replacement for part of
 /// a split that Kafka did not finish, and undo it when what it replaces is gone already.
 async fn remove_leftovers(io: &Io, dir: &Path) -> io::Result<()> {
-    for entry in tasks::list(io, dir).await? {
+    for entry in file_ops::list(io, dir).await? {
         if let FileKind::Cleaned(_) = FileKind::of(&entry.name) {
-            tasks::unlink(io, &dir.join(entry.name)).await?;
+            file_ops::unlink(io, &dir.join(entry.name)).await?;
         }
     }
     Ok(())
@@ -405,7 +405,7 @@ async fn remove_leftovers(io: &Io, dir: &Path) -> io::Result<()> {
 async fn commit(io: &Io, pass: Box<Pass>, cleaned: Box<Cleaned>, base: i64) -> Step {
     let Err(error) = swap::commit(io, &pass.dir, base).await else { return Step::Committed(pass, cleaned) };
     // It may have a name that the next start takes for the point of no return.
-    match tasks::persist(io, SHORT_RETRY_MS, async || swap::undo(io, &pass.dir, base).await).await {
+    match file_ops::persist(io, SHORT_RETRY_MS, async || swap::undo(io, &pass.dir, base).await).await {
         Ok(()) => Step::Failed(CleanError::Io { file: names::swap(&pass.dir, base), error }),
         Err(_) => Step::Torn { base, error },
     }
@@ -414,7 +414,7 @@ async fn commit(io: &Io, pass: Box<Pass>, cleaned: Box<Cleaned>, base: i64) -> S
 /// Without it the next start walks the segment.
 pub(super) async fn write_index(io: &Io, path: PathBuf, index: &SegmentIndex) -> bool {
     let written = match index.to_file() {
-        Ok(file) => tasks::replace(io, &path, file).await,
+        Ok(file) => file_ops::replace(io, &path, file).await,
         Err(error) => Err(error),
     };
     if let Err(error) = &written {

@@ -11,12 +11,13 @@ use super::journal::Confirmation;
 use super::outcome::Result;
 use super::{LogSet, markers};
 use crate::log::config::LogId;
+use crate::log::disk::{file_ops, names};
+use crate::log::format::gaps;
 use crate::log::limits::{BLOCK_BYTES, GROW_FREE_SHARE, OPEN_PAUSE_MS};
-use crate::log::new_segment::{NewSegment, create_spare, open_recycled};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
-use crate::log::writer::{Naming, WriterFile};
-use crate::log::{gaps, names, tasks};
+use crate::log::write::new_segment::{NewSegment, create_spare, open_recycled};
+use crate::log::write::writer::{Naming, WriterFile};
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
@@ -74,7 +75,7 @@ impl LogSet {
         let allocate = async move {
             let turn = if has_folder { None } else { Some(beginning.acquire().await) };
             if !has_folder && (has_gap || recycled.is_some()) {
-                tasks::make_folder(&io, &dir, &uid, partition).await?;
+                file_ops::make_folder(&io, &dir, &uid, partition).await?;
             }
             if has_gap {
                 gaps::announce(&io, &dir).await?;
@@ -88,7 +89,7 @@ impl LogSet {
             // Otherwise a power cut could bring back another shard's deleted log under this name, in the way of a replay.
             if segment.is_with_log()
                 && devices.is_vacating_a_name()
-                && let Err(error) = tasks::sync_dir(&io, names::parent(&dir)).await
+                && let Err(error) = file_ops::sync_dir(&io, names::parent(&dir)).await
             {
                 segment.discard(&io).await;
                 return Err(error);
@@ -240,7 +241,7 @@ impl LogSet {
 
         let (io, data) = (self.io.clone(), log.name.data_dir().to_owned());
         let prepare = async move {
-            tasks::make_private(&io, &data).await?;
+            file_ops::make_private(&io, &data).await?;
             match recycled {
                 Some(recycled) => open_recycled(&io, recycled).await,
                 None => create_spare(&io, fresh, reserved).await,

@@ -5,7 +5,7 @@ use super::markers::Marker;
 use super::reserve::DirSpace;
 use super::write_back::ShardWriteBacks;
 use crate::log::device::Seat;
-use crate::log::tasks::SharedCheckpoint;
+use crate::log::disk::file_ops::SharedCheckpoint;
 use crate::shard::{Class, Io};
 use crate::time::Mono;
 use std::cell::Cell;

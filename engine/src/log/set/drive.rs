@@ -1,20 +1,23 @@
 //! One log's share of a turn: plan, open, reserve, write, flush, say what became durable, seal.
 
+use super::health::Trouble;
 use super::outcome::Result;
 use super::retain::Checkpoints;
-use super::{LogOp, LogSet, health::Trouble};
+use super::{LogOp, LogSet};
 use crate::io::{Op, OpenMode};
-use crate::log::chunk::chunk_len;
 use crate::log::config::{Durability, LogId};
+use crate::log::disk::names;
+use crate::log::disk::open_file::{OpenFile, write_mode};
+use crate::log::disk::scheduler::InFlight;
 use crate::log::event::LogEvent;
-use crate::log::files::{OpenFile, write_mode};
+use crate::log::format::gaps;
 use crate::log::limits::{BLOCK_BYTES, OPEN_PAUSE_MS};
 use crate::log::recovery::cut;
-use crate::log::scheduler::InFlight;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log};
-use crate::log::writer::{WritePlan, WriteShape, Writer, WriterFile};
-use crate::log::{gaps, lost_file, names};
+use crate::log::write::lost_file;
+use crate::log::write::tail_memory::chunk_len;
+use crate::log::write::writer::{WritePlan, WriteShape, Writer, WriterFile};
 use crate::mem::{Buf, Slice};
 use std::io;
 use std::ops::Range;

@@ -2,7 +2,7 @@
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::retention::{Candidate, choose};
+use crate::log::maintenance::retention::{Candidate, choose};
 use crate::log::state::Health;
 
 impl LogSet {

@@ -9,13 +9,14 @@ use super::health::Trouble;
 use super::outcome::Result as Outcome;
 use super::truncate::pause_if_short;
 use crate::log::config::LogId;
-use crate::log::epochs::Epochs;
+use crate::log::dirs::stray_segments;
+use crate::log::disk::file_ops;
+use crate::log::disk::names::{self, FileKind};
 use crate::log::event::{AppendError, LogEvent};
-use crate::log::names::{self, FileKind};
+use crate::log::format::epochs::Epochs;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Compaction, Cut, Health, Log, Obsolete};
-use crate::log::writer::Writer;
-use crate::log::{aside, tasks};
+use crate::log::write::writer::Writer;
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -112,7 +113,7 @@ impl LogSet {
                 }
                 // A start finds logs by their folders.
                 if !has_folder {
-                    tasks::make_folder(&io, &dir, &uid, partition).await?;
+                    file_ops::make_folder(&io, &dir, &uid, partition).await?;
                 }
                 if step == Step::Remove { remove_contents(&io, &dir, stray.as_deref()).await } else { Ok(()) }
             };
@@ -125,7 +126,7 @@ impl LogSet {
 
 /// Makes room for the checkpoint. As in retention, segments that go oldest first need none.
 async fn remove_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
-    let mut bases = names::offsets(&tasks::list(io, dir).await?, FileKind::Segment);
+    let mut bases = names::offsets(&file_ops::list(io, dir).await?, FileKind::Segment);
     bases.pop();
     for base in bases {
         remove_segment(io, dir, base).await?;
@@ -137,29 +138,29 @@ async fn remove_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
 async fn remove_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     for path in names::kafka_indexes(dir, base).into_iter().chain([names::index(dir, base), names::segment(dir, base)])
     {
-        tasks::unlink(io, &path).await?;
+        file_ops::unlink(io, &path).await?;
     }
-    tasks::sync_dir(io, dir).await
+    file_ops::sync_dir(io, dir).await
 }
 
 /// Removes the segments and all that speaks of them. Goes by the folder: it may still hold segments that left the log earlier.
 async fn remove_contents(io: &Io, dir: &Path, stray: Option<&Path>) -> io::Result<()> {
-    let entries = tasks::list(io, dir).await?;
+    let entries = file_ops::list(io, dir).await?;
     for entry in &entries {
         let kind = FileKind::of(&entry.name);
         if matches!(kind, FileKind::Snapshot(_) | FileKind::KafkaEpochs) || names::is_kafka_snapshot(&entry.name) {
-            tasks::unlink(io, &dir.join(&entry.name)).await?;
+            file_ops::unlink(io, &dir.join(&entry.name)).await?;
         }
     }
-    tasks::sync_dir(io, dir).await?;
+    file_ops::sync_dir(io, dir).await?;
     for base in names::offsets(&entries, FileKind::Segment).into_iter().rev() {
         if let Some(stray) = stray {
-            aside::keep_segment(io, &names::segment(dir, base), stray).await?;
+            stray_segments::keep_segment(io, &names::segment(dir, base), stray).await?;
         }
         remove_segment(io, dir, base).await?;
     }
     for name in [names::COMPACTED, names::GAPS] {
-        tasks::unlink(io, &dir.join(name)).await?;
+        file_ops::unlink(io, &dir.join(name)).await?;
     }
-    tasks::sync_dir(io, dir).await
+    file_ops::sync_dir(io, dir).await
 }

@@ -1,4 +1,4 @@
-//! Notices an active segment whose [file was lost](crate::log::lost_file), and rolls it, which makes new records safe.
+//! Notices an active segment whose [file was lost](crate::log::write::lost_file), and rolls it, which makes new records safe.
 //!
 //! Sealing then restores the file or reports it for repair. Sealed segments are checked by reads and by the scrubber.
 
@@ -6,13 +6,13 @@ use super::LogSet;
 use super::health::Trouble;
 use super::outcome::Result as TaskResult;
 use crate::log::config::LogId;
+use crate::log::disk::names;
 use crate::log::event::LogEvent;
+use crate::log::format::scan::Damage;
 use crate::log::limits::{FILE_CHECK_LOGS, FILE_CHECK_MS, FILE_CHECK_READ_LOGS};
-use crate::log::lost_file::{self, Landmarks};
-use crate::log::names;
-use crate::log::scan::Damage;
 use crate::log::state::{Health, Log};
-use crate::log::writer::{Writer, WriterFile};
+use crate::log::write::lost_file::{self, Landmarks};
+use crate::log::write::writer::{Writer, WriterFile};
 use crate::shard::Io;
 use crate::time::Mono;
 

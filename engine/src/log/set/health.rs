@@ -9,13 +9,13 @@ use super::LogSet;
 use super::outcome::Result;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
-use crate::log::files::OpenFile;
 use crate::log::limits::{FULL_RESERVE_BYTES, OPEN_PATIENCE_MS, SHORT_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Lack, Log};
-use crate::log::writer::Writer;
-use crate::log::{names, tasks};
+use crate::log::write::writer::Writer;
 use crate::shard::Io;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -212,13 +212,13 @@ impl LogSet {
 
 /// Whether what was missing is there. Free bytes say nothing of inodes and descriptors, so a file is made.
 async fn has_enough(io: &Io, home: PathBuf, data: &Path, file: &Path, lack: Lack) -> io::Result<bool> {
-    let free = tasks::free_bytes(io, &home).await?;
+    let free = file_ops::free_bytes(io, &home).await?;
     if lack.shortage == Shortage::Room && free < lack.needed + FULL_RESERVE_BYTES {
         return Ok(false);
     }
-    tasks::make_dir(io, &names::private(data)).await?;
-    tasks::make_dir(io, &names::spares(data)).await?;
+    file_ops::make_dir(io, &names::private(data)).await?;
+    file_ops::make_dir(io, &names::spares(data)).await?;
     drop(OpenFile::open(io, file, OpenMode::Write).await?);
-    tasks::unlink(io, file).await?;
+    file_ops::unlink(io, file).await?;
     Ok(true)
 }

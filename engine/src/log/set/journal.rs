@@ -1,4 +1,4 @@
-//! One shard's side of a log directory's [journal](crate::log::journal): it submits its logs' records, does the I/O that falls to it,
+//! One shard's side of a log directory's [journal](crate::log::write::journal): it submits its logs' records, does the I/O that falls to it,
 //! and applies the receipts. Batches are written back to their segments by `write_back.rs`.
 
 use super::health::Trouble;
@@ -6,16 +6,16 @@ use super::outcome::Result;
 use super::{LogOp, LogSet};
 use crate::io::Op;
 use crate::log::config::LogId;
-use crate::log::files::OpenFile;
-use crate::log::journal::file::{self, Created, Order};
-use crate::log::journal::{
-    Batch, Creation, Kind, LogPins, Needs, Phase, Pin, Pins, Place, Receipt, Status, Step, Ticket,
-};
+use crate::log::disk::names;
+use crate::log::disk::open_file::OpenFile;
 use crate::log::limits::SHORT_RETRY_MS;
-use crate::log::names;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
-use crate::log::writer::{Naming, Writer};
+use crate::log::write::journal::file::{self, Created, Order};
+use crate::log::write::journal::{
+    Batch, Creation, Kind, LogPins, Needs, Phase, Pin, Pins, Place, Receipt, Status, Step, Ticket,
+};
+use crate::log::write::writer::{Naming, Writer};
 use crate::time::Mono;
 use std::collections::VecDeque;
 use std::io;
@@ -61,9 +61,9 @@ impl Default for File {
 
 /// Where a log stands with the journal.
 #[derive(Default)]
-pub(in crate::log) struct LogJournal {
+pub(crate) struct LogJournal {
     /// Its records without a receipt, except a confirmation.
-    pub(in crate::log) in_flight: u32,
+    pub(crate) in_flight: u32,
     pins: LogPins,
     is_waiting: bool,
     /// The journal may hold records of it, needed or not.

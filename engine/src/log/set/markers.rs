@@ -7,9 +7,9 @@
 use super::LogSet;
 use crate::io::{Op, OpenMode};
 use crate::log::config::LogId;
-use crate::log::files::OpenFile;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::disk::{file_ops, names};
 use crate::log::state::Log;
-use crate::log::{names, tasks};
 use crate::shard::Io;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub(super) struct Marker {
 impl LogSet {
     /// The topic ids and partitions that have a marker in the log directory `data`.
     pub async fn marked_partitions(io: &Io, data: &Path) -> io::Result<Vec<([u8; 16], i32)>> {
-        let entries = tasks::list(io, &names::private(data)).await?;
+        let entries = file_ops::list(io, &names::private(data)).await?;
         Ok(entries.iter().filter_map(|entry| parse(&entry.name)).map(|(uid, partition, _)| (uid, partition)).collect())
     }
 
@@ -37,7 +37,7 @@ impl LogSet {
         let (mut lost, unpromised) = (Vec::new(), std::mem::take(&mut self.unpromised));
         for dir in self.dirs.iter_mut() {
             let data = &dir.path;
-            for entry in tasks::list(&self.io, &names::private(data)).await? {
+            for entry in file_ops::list(&self.io, &names::private(data)).await? {
                 let Some((uid, partition, base)) = parse(&entry.name).filter(|it| is_own(it.0, it.1)) else { continue };
                 let mut logs = (0..).zip(&self.logs).filter_map(|(at, log)| Some((LogId(at), log.as_deref()?)));
                 let found = logs.find(|(_, log)| (log.uid, log.partition) == (uid, partition));
@@ -106,15 +106,15 @@ impl Log {
     }
 }
 
-pub(in crate::log) fn path(data: &Path, uid: [u8; 16], partition: i32, base: i64) -> PathBuf {
+pub(crate) fn path(data: &Path, uid: [u8; 16], partition: i32, base: i64) -> PathBuf {
     names::private(data).join(format!("{PREFIX}{}-{partition}-{base}", names::hex(&uid)))
 }
 
 /// Creates a marker durably. The segment is safe without it, so a failure does not fail the append.
-pub(in crate::log) async fn create(io: &Io, marker: Option<&Path>) {
+pub(crate) async fn create(io: &Io, marker: Option<&Path>) {
     let Some(path) = marker else { return };
     let created = match OpenFile::open(io, path, OpenMode::Write).await.map(drop) {
-        Ok(()) => tasks::sync_dir(io, names::parent(path)).await,
+        Ok(()) => file_ops::sync_dir(io, names::parent(path)).await,
         failed => failed,
     };
     if let Err(error) = created {

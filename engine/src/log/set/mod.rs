@@ -17,7 +17,7 @@ mod empty;
 mod file_check;
 mod health;
 mod journal;
-pub(super) mod markers;
+pub(crate) mod markers;
 mod outcome;
 mod read;
 mod readback;
@@ -36,33 +36,33 @@ mod verbatim;
 mod write_back;
 
 pub use compact::{CompactionPace, CompactionTerms};
-pub(super) use journal::LogJournal;
-pub(super) use readback::Readback;
-pub(super) use relocate::Relocation;
+pub(crate) use journal::LogJournal;
+pub(crate) use readback::Readback;
+pub(crate) use relocate::Relocation;
 pub use relocate::{FutureLog, RelocateError};
-pub(super) use remove::remove_folder;
-pub(super) use repair::RepairPass;
+pub(crate) use remove::remove_folder;
+pub(crate) use repair::RepairPass;
 pub use shutdown::{Shutdown, ShutdownError};
-pub(super) use write_back::LogWriteBack;
+pub(crate) use write_back::LogWriteBack;
 
-use super::accept::is_filler;
-use super::compact::throttle::Throttle;
-use super::config::{LogConfig, LogId, LogLimits, LogName};
-use super::device::Devices;
-use super::epochs::Epochs;
-use super::event::{LogEvent, LogOffsets};
-use super::files::{OpenFile, ReadFiles};
-use super::index_cache::IndexCache;
-use super::limits::{BEGIN_AT_ONCE, BEGIN_AT_ONCE_MIN, NAME_AT_ONCE, READ_CACHE_BYTES_MAX};
-use super::policy::CommitPolicy;
-use super::rate::Rate;
-use super::read_cache::ReadCache;
-use super::recovery::RecoveredLog;
-use super::repair::{Suspects, exchange};
-use super::scheduler::{DiskScheduler, InFlight};
-use super::state::{Health, Log};
-use super::stats::CommitStats;
 use crate::io::{Done, Op, Owner, Token};
+use crate::log::config::{LogConfig, LogId, LogLimits, LogName};
+use crate::log::device::Devices;
+use crate::log::disk::open_file::{OpenFile, ReadFiles};
+use crate::log::disk::scheduler::{DiskScheduler, InFlight};
+use crate::log::event::{LogEvent, LogOffsets};
+use crate::log::format::epochs::Epochs;
+use crate::log::limits::{BEGIN_AT_ONCE, BEGIN_AT_ONCE_MIN, NAME_AT_ONCE, READ_CACHE_BYTES_MAX};
+use crate::log::maintenance::compact::throttle::Throttle;
+use crate::log::maintenance::repair::{Suspects, exchange};
+use crate::log::offline::accept_loss::is_filler;
+use crate::log::read::index_cache::IndexCache;
+use crate::log::read::read_cache::ReadCache;
+use crate::log::recovery::RecoveredLog;
+use crate::log::state::{Health, Log};
+use crate::log::write::policy::CommitPolicy;
+use crate::log::write::rate::Rate;
+use crate::log::write::stats::CommitStats;
 use crate::mem::Gauge;
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
@@ -118,7 +118,7 @@ pub struct LogSet {
     catch_up: Class,
     /// Cold reads that use a descriptor.
     reading: Class,
-    /// The [requests](super::descriptors::Descriptors::requests) for descriptors that it has served.
+    /// The [requests](crate::log::disk::descriptors::Descriptors::requests) for descriptors that it has served.
     descriptor_requests: u64,
     /// Logs that make their folders.
     beginning: Class,

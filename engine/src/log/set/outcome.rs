@@ -1,15 +1,17 @@
 //! What tasks hand back to the set, and what the set makes of it.
 
-use super::{
-    LogSet, compact::Step, empty, journal::FileEvent, relocate, repair, reserve::SpaceEvent, retain::Removed,
-    truncate::CutJob,
-};
+use super::compact::Step;
+use super::journal::FileEvent;
+use super::reserve::SpaceEvent;
+use super::retain::Removed;
+use super::truncate::CutJob;
+use super::{LogSet, empty, relocate, repair};
 use crate::log::config::LogId;
-use crate::log::files::OpenFile;
-use crate::log::index::SegmentIndex;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::format::index::SegmentIndex;
 use crate::log::limits::SHORT_RETRY_MS;
-use crate::log::new_segment::NewSegment;
 use crate::log::state::Prepared;
+use crate::log::write::new_segment::NewSegment;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -56,7 +58,7 @@ pub(super) enum Result {
     /// The snapshot is durable, or was given up with a warning; or it comes back, to be tried again.
     Snapshot(Option<(i64, Vec<u8>)>),
     /// A segment was verified on request. Not one of the log's tasks.
-    ReadBack(Box<crate::log::scrub::Outcome>),
+    ReadBack(Box<crate::log::maintenance::scrub::Outcome>),
     /// The folder has its deleted name.
     FolderRenamed(io::Result<()>),
     /// The folder is gone.

@@ -1,14 +1,14 @@
 //! Reading: from memory at once, else a plan for the disk; and finding a timestamp.
 
 use super::LogSet;
-use crate::log::chunk::Found;
 use crate::log::config::LogId;
 use crate::log::event::ReadError;
-use crate::log::index::{SegmentIndex, Start};
+use crate::log::format::index::{SegmentIndex, Start};
 use crate::log::limits::{OPEN_PATIENCE_MS, PLAN_SEGMENTS_MAX, SHORT_RETRY_MS};
-use crate::log::reader::{PlanSegment, Read, ReadPlan, Reader, TimeHit};
+use crate::log::read::reader::{PlanSegment, Read, ReadPlan, Reader, TimeHit};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::writer::Writer;
+use crate::log::write::tail_memory::Found;
+use crate::log::write::writer::Writer;
 use crate::mem::Slice;
 use std::rc::Rc;
 use std::sync::Arc;

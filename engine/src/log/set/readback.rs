@@ -3,7 +3,7 @@
 use super::LogSet;
 use super::outcome::Result;
 use crate::log::config::LogId;
-use crate::log::scrub::{self, Slowly};
+use crate::log::maintenance::scrub::{self, Slowly};
 use crate::log::state::Health;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// How far a log has been read since [`LogSet::read_back`].
 #[derive(Clone, Copy, Debug)]
-pub(in crate::log) struct Readback {
+pub(crate) struct Readback {
     /// The lowest base offset of the next segment.
     next: i64,
     /// Segments from this offset on were written after the request.

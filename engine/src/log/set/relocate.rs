@@ -1,5 +1,5 @@
 //! Moving a log to another data folder while it is used: what is copied next, when the log stands still for the switch, and what the
-//! set makes of it. The files themselves are dealt with in `log/relocate.rs`.
+//! set makes of it. The files themselves are dealt with in `log/maintenance/relocate.rs`.
 //!
 //! Segments are copied batch by batch, each verified on the way, up to what is written. Once no more than a step is left, appends
 //! are busy until everything is flushed and copied and the folders have changed their names: milliseconds, however large the log.
@@ -7,18 +7,19 @@
 use super::LogSet;
 use super::health::Trouble;
 use super::outcome::Result;
-use crate::log::check::{Check, Known};
 use crate::log::config::LogId;
+use crate::log::config::LogName;
 use crate::log::device::Pacer;
+use crate::log::disk::names;
+use crate::log::disk::scheduler::Background;
 use crate::log::event::LogEvent;
-use crate::log::index::Start;
+use crate::log::format::check::{Check, Known};
+use crate::log::format::index::Start;
 use crate::log::limits::{RELOCATE_BYTES, SHORT_RETRY_MS};
-use crate::log::relocate::{self, CopyJob, ReadyJob, SwitchError, SwitchJob};
-use crate::log::scheduler::Background;
+use crate::log::maintenance::relocate::{self, CopyJob, ReadyJob, SwitchError, SwitchJob};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Obsolete, SegmentIndexState};
-use crate::log::writer::Writer;
-use crate::log::{LogName, names};
+use crate::log::write::writer::Writer;
 use crate::shard::{Class, Io};
 use crate::time::Mono;
 use std::cell::Cell;
@@ -30,7 +31,7 @@ use std::sync::Arc;
 
 /// A log on its way to another data folder.
 #[derive(Default)]
-pub(in crate::log) struct Relocation {
+pub(crate) struct Relocation {
     /// The data folder.
     to: PathBuf,
     /// The copy's folder there.
@@ -40,7 +41,7 @@ pub(in crate::log) struct Relocation {
     /// What is copied of each segment, by base offset.
     copies: BTreeMap<i64, Copy>,
     /// A step is under way.
-    pub(in crate::log) is_busy: bool,
+    pub(crate) is_busy: bool,
     /// It was given up; what follows then.
     ends: Option<Next>,
     /// The log has changed below what was copied, or the copy is being removed, so it cannot be taken up again.
@@ -501,12 +502,12 @@ impl Step {
 
 impl Relocation {
     /// The copy's folder.
-    pub(in crate::log) fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
 
     /// The data folder that the log is about to be in.
-    pub(in crate::log) fn goal(&self) -> &Path {
+    pub(crate) fn goal(&self) -> &Path {
         &self.to
     }
 

@@ -5,11 +5,13 @@ use super::journal::Confirmation;
 use super::outcome::Result;
 use crate::io::Op;
 use crate::log::config::LogId;
+use crate::log::dirs::partition_dir;
+use crate::log::dirs::strays::{self, StrayLabel};
+use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
 use crate::log::limits::{RENAME_BACKOFF_MS, SHORT_RETRY_MS};
 use crate::log::state::{Health, Leaves, Log};
-use crate::log::writer::Writer;
-use crate::log::{StrayLabel, names, place, strays, tasks};
+use crate::log::write::writer::Writer;
 use crate::shard::Io;
 use std::collections::BTreeSet;
 use std::io;
@@ -110,7 +112,7 @@ impl LogSet {
             }
             for spare in spares {
                 // A start removes it.
-                let _ = tasks::unlink(&io, &spare).await;
+                let _ = file_ops::unlink(&io, &spare).await;
             }
             // Until then its name is not free, and nobody else's.
             let renamed = rename_folder(&io, (&from, &to), &uid, partition).await;
@@ -160,7 +162,7 @@ impl LogSet {
         self.start_on(id, log, async move {
             let Some(folder) = folder else { return Result::Deleted };
             io.sleep_until(io.now().plus_millis(delay_ms)).await;
-            let removed = tasks::persist(&io, SHORT_RETRY_MS, async || remove_folder(&io, &folder).await);
+            let removed = file_ops::persist(&io, SHORT_RETRY_MS, async || remove_folder(&io, &folder).await);
             if let Err(error) = removed.await {
                 tracing::warn!(folder = %folder.display(), %error, "a deleted log's directory is left for the next start");
             }
@@ -179,14 +181,14 @@ impl LogSet {
 /// Only if it is the log's: one that was never written has none, and another log may have the name by now.
 async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], partition: i32) -> io::Result<()> {
     let rename = async || {
-        if !place::is_own(io, from, uid, partition).await? {
+        if !partition_dir::is_own(io, from, uid, partition).await? {
             return Ok(false);
         }
         // The log may have been moved away from here and back a moment ago.
         remove_folder(io, to).await?;
-        tasks::rename(io, from, to).await.map(|()| true)
+        file_ops::rename(io, from, to).await.map(|()| true)
     };
-    let attempt = || tasks::persist(io, SHORT_RETRY_MS, &rename);
+    let attempt = || file_ops::persist(io, SHORT_RETRY_MS, &rename);
     let (mut needs_flush, mut backoffs) = (attempt().await, RENAME_BACKOFF_MS.into_iter());
     while let (Err(Some(libc::EIO)), Some(ms)) =
         (needs_flush.as_ref().map_err(io::Error::raw_os_error), backoffs.next())
@@ -195,24 +197,24 @@ async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], part
         // A rename that reported an error may have happened.
         needs_flush = attempt().await.map(|_| true);
     }
-    if needs_flush? { tasks::sync_dir_surely(io, names::parent(from)).await } else { Ok(()) }
+    if needs_flush? { file_ops::sync_dir_surely(io, names::parent(from)).await } else { Ok(()) }
 }
 
 /// Removes a folder and all that is in it; one that is not there is fine.
-pub(in crate::log) async fn remove_folder(io: &Io, folder: &Path) -> io::Result<()> {
+pub(crate) async fn remove_folder(io: &Io, folder: &Path) -> io::Result<()> {
     let mut folders = vec![folder.to_owned()];
     while let Some(inner) = folders.last().cloned() {
-        let Some(entries) = tasks::if_exists(tasks::list(io, &inner).await)? else { return Ok(()) };
+        let Some(entries) = file_ops::if_exists(file_ops::list(io, &inner).await)? else { return Ok(()) };
         for entry in entries {
             let path = inner.join(entry.name);
             // A link goes, and what it leads to stays: that may be anybody's.
-            if entry.is_dir && !entry.is_link { folders.push(path) } else { tasks::unlink(io, &path).await? }
+            if entry.is_dir && !entry.is_link { folders.push(path) } else { file_ops::unlink(io, &path).await? }
         }
         if folders.last() == Some(&inner) {
             // Two logs of one partition leave under the same name, and both make room for it.
-            tasks::if_exists(io.call(Op::RemoveDir { path: inner }).await.result)?;
+            file_ops::if_exists(io.call(Op::RemoveDir { path: inner }).await.result)?;
             folders.pop();
         }
     }
-    tasks::sync_dir(io, names::parent(folder)).await
+    file_ops::sync_dir(io, names::parent(folder)).await
 }

@@ -1,4 +1,4 @@
-//! Runs the [repairs](crate::log::repair) of a log, one segment at a time, and puts their results into service.
+//! Runs the [repairs](crate::log::maintenance::repair) of a log, one segment at a time, and puts their results into service.
 //!
 //! | target | before the rebuild | after it |
 //! |---|---|---|
@@ -10,26 +10,27 @@ use super::LogSet;
 use super::compact::write_index;
 use super::health::Trouble;
 use super::outcome::{Outcome, Result as TaskResult};
-use crate::log::compact::mark::Mark;
 use crate::log::config::LogId;
-use crate::log::epochs::Epochs;
-use crate::log::index::epoch_at;
+use crate::log::dirs::strays;
+use crate::log::disk::names;
+use crate::log::format::compaction_mark::Mark;
+use crate::log::format::epochs::Epochs;
+use crate::log::format::index::epoch_at;
+use crate::log::maintenance::repair::exchange::Exchange;
+use crate::log::maintenance::repair::lost_markers::KnownTransactions;
+use crate::log::maintenance::repair::rebuild::{Job, Rebuilt, Target};
+use crate::log::maintenance::repair::salvage::Salvage;
+use crate::log::maintenance::repair::survey::{Expected, Survey};
+use crate::log::maintenance::repair::{RepairError, RepairEvent, RepairPolicy};
 use crate::log::recovery::{RecoverError, RecoverHints, RecoveredLog, recover};
-use crate::log::repair::exchange::Exchange;
-use crate::log::repair::lost_markers::KnownTransactions;
-use crate::log::repair::rebuild::{Job, Rebuilt, Target};
-use crate::log::repair::salvage::Salvage;
-use crate::log::repair::survey::{Expected, Survey};
-use crate::log::repair::{RepairError, RepairEvent, RepairPolicy};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::{names, strays};
 use std::cell::Cell;
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
 /// One pass over a log's damaged segments.
-pub(in crate::log) struct RepairPass {
+pub(crate) struct RepairPass {
     policy: RepairPolicy,
     /// The pass is a salvage.
     salvage: Option<Rc<KnownTransactions>>,

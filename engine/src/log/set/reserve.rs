@@ -7,13 +7,13 @@ use super::outcome::Result;
 use super::{LogOp, LogSet};
 use crate::io::{FileId, Op, OpenMode};
 use crate::log::config::LogId;
-use crate::log::files::OpenFile;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::disk::{file_ops, names};
 use crate::log::limits::{BLOCK_BYTES, FREE_SPACE_MS, GROW_SLOW_MAX};
 use crate::log::shortage::Shortage;
-use crate::log::space::Growth;
 use crate::log::state::{Health, Log};
-use crate::log::writer::{Resizing, Writer, WriterFile};
-use crate::log::{names, tasks};
+use crate::log::write::space::Growth;
+use crate::log::write::writer::{Resizing, Writer, WriterFile};
 use crate::shard::Io;
 use crate::time::Mono;
 use std::io;
@@ -91,7 +91,7 @@ impl LogSet {
                 (writer.no_ahead, writer.has_awaited_release, writer.is_trimmed) = (false, false, false);
             }
             // The file is lengthened instead, and its space not counted on.
-            Err(error) if !was_hollow && tasks::is_unsupported(&error) => log.hollow = true,
+            Err(error) if !was_hollow && file_ops::is_unsupported(&error) => log.hollow = true,
             Err(error) if Shortage::of(&error).is_some() && !writer.no_ahead => writer.no_ahead = true,
             Err(error) if Shortage::of(&error).is_some() && writer.appended <= writer.reserved => {}
             Err(error) if self.awaits_release(id, base, &error) => {}
@@ -133,7 +133,7 @@ impl LogSet {
         self.start_on_dir(index, async move {
             for spare in spares {
                 // The next start removes what stays.
-                let _ = tasks::unlink(&io, &spare).await;
+                let _ = file_ops::unlink(&io, &spare).await;
             }
             Result::Space { dir: index, event: SpaceEvent::SparesRemoved }
         });
@@ -206,7 +206,7 @@ impl LogSet {
         dir.space.look_at = now.plus_millis(FREE_SPACE_MS);
         let (io, path) = (self.io.clone(), dir.path.clone());
         self.start_on_dir(index, async move {
-            Result::Space { dir: index, event: SpaceEvent::Measured(tasks::free_bytes(&io, &path).await) }
+            Result::Space { dir: index, event: SpaceEvent::Measured(file_ops::free_bytes(&io, &path).await) }
         });
     }
 
@@ -248,13 +248,13 @@ async fn trim(io: &Io, file: Option<Rc<OpenFile>>, path: &Path, len: u64, is_sta
     let file = match file {
         Some(file) => file,
         // Opening a lost file for writing would create an empty one. The file check reports it instead.
-        None => match tasks::if_exists(OpenFile::open(io, path, OpenMode::Read).await)? {
+        None => match file_ops::if_exists(OpenFile::open(io, path, OpenMode::Read).await)? {
             Some(found) if found.len > len => OpenFile::open(io, path, OpenMode::Write).await?,
             _ => return Ok(()),
         },
     };
-    tasks::set_len(io, &file, len).await?;
+    file_ops::set_len(io, &file, len).await?;
 
     // A write at the new end has no stopper, so a crash must not bring the stale batches back behind it.
-    if is_stale { tasks::sync_data(io, &file).await } else { Ok(()) }
+    if is_stale { file_ops::sync_data(io, &file).await } else { Ok(()) }
 }

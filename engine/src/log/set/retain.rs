@@ -4,14 +4,14 @@ use super::LogSet;
 use super::outcome::Result;
 use crate::io::Op;
 use crate::log::config::LogId;
+use crate::log::disk::file_ops::SharedCheckpoint;
+use crate::log::disk::{file_ops, names};
 use crate::log::limits::{CHUNK_MIN, SHORT_RETRY_MS};
-use crate::log::rate::Rate;
-use crate::log::retention::{Candidate, choose};
+use crate::log::maintenance::retention::{Candidate, choose};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log, OldSegment, Segment};
-use crate::log::tasks::SharedCheckpoint;
-use crate::log::writer::{Writer, WriterFile};
-use crate::log::{names, tasks};
+use crate::log::write::rate::Rate;
+use crate::log::write::writer::{Writer, WriterFile};
 use crate::mem;
 use crate::shard::Io;
 use crate::time::Wall;
@@ -173,7 +173,7 @@ impl LogSet {
             io.sleep_until(io.now().plus_millis(job.delay_ms)).await;
             for file in deleted {
                 // Its folder may have been deleted meanwhile; a leftover is removed at the next start.
-                let _ = tasks::unlink(&io, &file).await;
+                let _ = file_ops::unlink(&io, &file).await;
             }
         });
         self.logs[id.0 as usize] = Some(log);
@@ -208,7 +208,7 @@ impl LogSet {
         self.io.spawn(async move {
             for file in files {
                 // The next start removes what stays.
-                let _ = tasks::unlink(&io, &file).await;
+                let _ = file_ops::unlink(&io, &file).await;
             }
         });
     }
@@ -324,7 +324,7 @@ impl RemoveJob {
                 // The last segment waits for a checkpoint of its end offset, and the next try has the reserve's blocks for that.
                 removed.has_released_reserve =
                     io.call(Op::Unlink { path: names::reserve(&self.data) }).await.result.is_ok()
-                        && tasks::sync_dir(io, &names::private(&self.data)).await.is_ok();
+                        && file_ops::sync_dir(io, &names::private(&self.data)).await.is_ok();
                 removed.left.push(*segment);
                 break;
             }
@@ -345,15 +345,15 @@ impl RemoveJob {
     /// The index goes first: without its segment it says nothing. Returns whether the file was recycled.
     async fn take_away(&self, io: &Io, base: i64, recycle: Option<&PathBuf>, in_order: bool) -> io::Result<bool> {
         let segment = names::segment(&self.dir, base);
-        tasks::unlink(io, &names::index(&self.dir, base)).await?;
+        file_ops::unlink(io, &names::index(&self.dir, base)).await?;
         if let Some(recycled) = recycle {
-            tasks::make_private(io, &self.data).await?;
-            return tasks::recycle(io, &segment, recycled).await;
+            file_ops::make_private(io, &self.data).await?;
+            return file_ops::recycle(io, &segment, recycled).await;
         }
         // It is missing if an earlier try came that far.
-        tasks::if_exists(tasks::rename(io, &segment, &names::deleted(&segment)).await)?;
+        file_ops::if_exists(file_ops::rename(io, &segment, &names::deleted(&segment)).await)?;
         if in_order {
-            tasks::sync_dir(io, &self.dir).await?;
+            file_ops::sync_dir(io, &self.dir).await?;
         }
         Ok(false)
     }
@@ -364,7 +364,7 @@ impl RemoveJob {
         if self.recycled.is_empty() {
             return false;
         }
-        tasks::free_bytes(io, &self.data).await.is_ok_and(|free| free / SPARE_SHARE >= largest)
+        file_ops::free_bytes(io, &self.data).await.is_ok_and(|free| free / SPARE_SHARE >= largest)
     }
 
     /// The files of `segments` are still there: for the moment, or until a start removes them.

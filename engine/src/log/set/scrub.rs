@@ -5,11 +5,11 @@
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::device::Pacer;
+use crate::log::disk::names;
 use crate::log::event::LogEvent;
+use crate::log::format::scan::Damage;
 use crate::log::limits::SCRUB_FIRST_MS;
-use crate::log::names;
-use crate::log::scan::Damage;
-use crate::log::scrub::{Job, Outcome, Slowly};
+use crate::log::maintenance::scrub::{Job, Outcome, Slowly};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
 use crate::shard::{Class, Io};
 use crate::time::Mono;

@@ -7,15 +7,15 @@ use super::health::Trouble;
 use super::outcome::Result;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
-use crate::log::files::OpenFile;
-use crate::log::index::SegmentIndex;
+use crate::log::format::index::SegmentIndex;
 use crate::log::limits::SHORT_RETRY_MS;
-use crate::log::lost_file::{self, Landmarks};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, SegmentIndexState};
-use crate::log::writer::{Writer, WriterFile};
-use crate::log::{names, tasks};
+use crate::log::write::lost_file::{self, Landmarks};
+use crate::log::write::writer::{Writer, WriterFile};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -143,23 +143,23 @@ pub(super) async fn complete(
         _ => OpenFile::open(io, segment, OpenMode::Write).await?,
     };
     if !is_lost {
-        tasks::set_len(io, &file, index.bytes).await?;
+        file_ops::set_len(io, &file, index.bytes).await?;
     }
-    tasks::sync_data(io, &file).await?;
+    file_ops::sync_data(io, &file).await?;
     let found = if is_lost { Box::pin(restore(io, &file, segment, index)).await } else { SealedFile::Intact };
 
     let archived = index.to_file()?;
     if found != SealedFile::Lost {
-        return tasks::replace(io, path, archived).await.map(|()| found);
+        return file_ops::replace(io, path, archived).await.map(|()| found);
     }
 
     // Startup believes any index that the file is long enough for, also one from an earlier shutdown.
-    tasks::unlink(io, path).await?;
-    tasks::if_exists(tasks::sync_dir(io, names::parent(path)).await)?;
+    file_ops::unlink(io, path).await?;
+    file_ops::if_exists(file_ops::sync_dir(io, names::parent(path)).await)?;
     // Any other index helps to verify a repair after a restart.
     let opened = OpenFile::open(io, segment, OpenMode::Read).await;
     if opened.map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |file| file.len < index.bytes) {
-        let _ = tasks::replace(io, path, archived).await;
+        let _ = file_ops::replace(io, path, archived).await;
     }
     Ok(found)
 }

@@ -5,11 +5,12 @@ use super::seal::{SealedFile, complete};
 use crate::io::{Done, Owner};
 use crate::log::config::LogId;
 use crate::log::device::Seat;
-use crate::log::index::SegmentIndex;
+use crate::log::disk::file_ops::CheckpointJob;
+use crate::log::disk::{file_ops, names};
+use crate::log::format::index::SegmentIndex;
 use crate::log::state::{Health, SegmentIndexState};
-use crate::log::tasks::CheckpointJob;
-use crate::log::writer::Writer;
-use crate::log::{lost_file, names, tasks};
+use crate::log::write::lost_file;
+use crate::log::write::writer::Writer;
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
 use std::cell::Cell;
@@ -257,7 +258,7 @@ impl ClosingJob {
                 }
                 if matches!(closed?, SealedFile::Lost) { Err(lost_file::error()) } else { Ok(()) }
             };
-        let closed = tasks::for_each_file(&self.io, CLOSING_AT_ONCE, &segments, close, |error| Some(error)).await;
+        let closed = file_ops::for_each_file(&self.io, CLOSING_AT_ONCE, &segments, close, |error| Some(error)).await;
         if let Some(error) = closed.into_iter().find_map(Result::err) {
             for checkpoint in self.unclean {
                 checkpoint.run(&self.io).await?;
@@ -265,7 +266,7 @@ impl ClosingJob {
             return Err(error);
         }
         for path in self.obsolete {
-            tasks::unlink(&self.io, &path).await?;
+            file_ops::unlink(&self.io, &path).await?;
         }
         for journal in self.seats.iter().filter_map(|seat| seat.with(|state, me| state.journal.leave(me))) {
             journal.remove(&self.io).await?;

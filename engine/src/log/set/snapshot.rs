@@ -3,11 +3,11 @@
 use super::LogSet;
 use super::outcome::Result;
 use crate::log::config::LogId;
-use crate::log::envelope::{self, Kind};
+use crate::log::disk::{file_ops, names};
+use crate::log::format::envelope::{self, Kind};
 use crate::log::limits::{SHORT_RETRY_MS, SNAPSHOTS_KEPT};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
-use crate::log::{names, tasks};
 
 impl LogSet {
     /// Keeps the owner's state as of offset `upto`; recovery hands back the newest one not above the recovered end.
@@ -36,7 +36,7 @@ impl LogSet {
         self.start_on(id, log, async move {
             let _turn = class.acquire().await;
             let payload = [&upto.to_le_bytes()[..], &bytes].concat();
-            let written = tasks::replace(&io, &path, envelope::seal(Kind::Snapshot, &payload)).await;
+            let written = file_ops::replace(&io, &path, envelope::seal(Kind::Snapshot, &payload)).await;
             if let Err(error) = written {
                 if Shortage::of(&error).is_some() {
                     return Result::Snapshot(Some((upto, bytes)));
@@ -46,7 +46,7 @@ impl LogSet {
             }
             for old in obsolete {
                 // One too many does no harm; the next start lists it.
-                let _ = tasks::unlink(&io, &old).await;
+                let _ = file_ops::unlink(&io, &old).await;
             }
             Result::Snapshot(None)
         });

@@ -4,18 +4,19 @@ use super::LogSet;
 use super::health::Trouble;
 use super::outcome::{CutEnd, Result, Suffix};
 use crate::io::OpenMode;
-use crate::log::compact::mark::Mark;
 use crate::log::config::LogId;
+use crate::log::dirs::{stray_segments, strays};
+use crate::log::disk::file_ops::CheckpointJob;
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::disk::{file_ops, names};
 use crate::log::event::{AppendError, LogEvent};
-use crate::log::files::{OpenFile, read_mode};
-use crate::log::index::SegmentIndex;
+use crate::log::format::compaction_mark::Mark;
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::limits::{BLOCK_BYTES, SHORT_RETRY_MS};
-use crate::log::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Segment};
-use crate::log::tasks::CheckpointJob;
-use crate::log::writer::{Mark as End, Writer};
-use crate::log::{aside, names, strays, tasks};
+use crate::log::write::writer::{Mark as End, Writer};
 use crate::shard::Io;
 use std::io;
 use std::path::PathBuf;
@@ -283,23 +284,23 @@ impl CutJob {
         // Youngest first, so that a crash in between leaves no gap; and each index before its segment.
         for path in self.obsolete.iter().rev() {
             if let Some((stray, _)) = self.aside.as_ref().filter(|_| path.extension() == self.path.extension()) {
-                aside::keep_segment(&self.io, path, stray).await?;
+                stray_segments::keep_segment(&self.io, path, stray).await?;
             }
-            tasks::unlink(&self.io, path).await?;
+            file_ops::unlink(&self.io, path).await?;
         }
         let dir = names::parent(&self.path);
         if self.folder_exists || self.end.exists {
-            tasks::sync_dir(&self.io, dir).await?;
+            file_ops::sync_dir(&self.io, dir).await?;
         }
         if let Some((stray, bytes)) = self.aside.as_ref().filter(|(_, bytes)| *bytes > self.end.index.bytes) {
             let kept = names::segment(stray, self.end.index.end_offset);
-            aside::keep_bytes(&self.io, &self.path, self.end.index.bytes..*bytes, &kept).await?;
+            stray_segments::keep_bytes(&self.io, &self.path, self.end.index.bytes..*bytes, &kept).await?;
         }
         // Only now: an index that came back would vouch for a file whose cut is half done.
         if self.end.exists {
             let file = OpenFile::open(&self.io, &self.path, OpenMode::Write).await?;
-            tasks::set_len(&self.io, &file, self.end.index.bytes).await?;
-            tasks::sync_data(&self.io, &file).await?;
+            file_ops::set_len(&self.io, &file, self.end.index.bytes).await?;
+            file_ops::sync_data(&self.io, &file).await?;
         }
         // Last: as long as a crash may leave compacted batches, the mark has to allow for their gaps.
         if let Some((dir, mark)) = &self.mark {

@@ -1,13 +1,13 @@
-//! Appending a leader's batches as they are, gaps included. Where a gap may lie is decided in `log/gaps.rs`; from memory on such a
+//! Appending a leader's batches as they are, gaps included. Where a gap may lie is decided in `log/format/gaps.rs`; from memory on such a
 //! batch goes the way of any other.
 
 use super::LogSet;
 use crate::log::config::LogId;
 use crate::log::event::{AppendError, AppendInfo, Body, Facts, VerbatimError};
-use crate::log::gaps;
-use crate::log::policy::Regroup;
+use crate::log::format::gaps;
 use crate::log::state::Log;
-use crate::log::writer::WriterFile;
+use crate::log::write::policy::Regroup;
+use crate::log::write::writer::WriterFile;
 use crate::time::Wall;
 use records::batch::BatchView;
 

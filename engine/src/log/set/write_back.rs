@@ -7,14 +7,14 @@
 //! | journaled batches | written and flushed | they take half of the shard's write buffer, the log that is due next first |
 //! | cached batches | flushed | they pass the log's turn, once per twice `write_back_bytes` |
 //!
-//! [Turns](crate::log::policy::Stagger) spread the work evenly, and the [device](crate::log::device) bounds how much is in flight.
+//! [Turns](crate::log::write::policy::Stagger) spread the work evenly, and the [device](crate::log::device) bounds how much is in flight.
 
 use super::LogSet;
 use super::dirs::DirState;
 use crate::log::config::LogId;
 use crate::log::limits::{OVERDUE_BYTES_MAX, WRITE_BACKS};
 use crate::log::state::{Health, Log};
-use crate::log::writer::Writer;
+use crate::log::write::writer::Writer;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -37,7 +37,7 @@ pub(super) struct ShardWriteBacks {
 }
 
 #[derive(Default)]
-pub(in crate::log) struct LogWriteBack {
+pub(crate) struct LogWriteBack {
     is_queued: bool,
     wants_flush: bool,
     is_blocked: bool,

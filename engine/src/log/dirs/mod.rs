@@ -1,0 +1,5 @@
+//! Partition directories: claiming, deleting, and preserving data in `-stray` directories.
+
+pub(crate) mod partition_dir;
+pub(crate) mod stray_segments;
+pub(crate) mod strays;

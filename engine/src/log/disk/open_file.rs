@@ -1,0 +1,109 @@
+//! Open files: closed when the last user lets go, and a bounded cache of those opened for reading.
+
+use crate::io::{FileId, Op, OpenMode};
+use crate::log::config::LogId;
+use crate::mem::Buf;
+use crate::shard::Io;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+/// One open file. Whoever has an op in flight on it holds a clone of the `Rc`.
+pub(crate) struct OpenFile {
+    io: Io,
+    pub(crate) id: FileId,
+    /// Bytes when it was opened.
+    pub(crate) len: u64,
+}
+
+impl std::fmt::Debug for OpenFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OpenFile").field("id", &self.id).field("len", &self.len).finish_non_exhaustive()
+    }
+}
+
+impl OpenFile {
+    pub(crate) async fn open(io: &Io, path: &Path, mode: OpenMode) -> io::Result<Rc<OpenFile>> {
+        let done = io.call(Op::Open { path: path.to_owned(), mode, len: 0 }).await;
+        let id = FileId(done.result?);
+        let Op::Open { len, .. } = done.op else { unreachable!("a completion returns its op") };
+        Ok(Rc::new(OpenFile { io: io.clone(), id, len }))
+    }
+
+    /// Fills the spare room of `buf` from byte `at`. It is short only at the end of the file.
+    pub(crate) async fn read(&self, at: u64, buf: Buf) -> io::Result<Buf> {
+        let done = self.io.call(Op::Read { file: self.id, at, buf }).await;
+        done.result?;
+        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
+        Ok(buf)
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        self.io.detach(Op::Close { file: self.id });
+    }
+}
+
+/// How this shard opens segments for writing.
+pub(crate) fn write_mode(io: &Io) -> OpenMode {
+    if io.caps().direct { OpenMode::WriteDirect } else { OpenMode::Write }
+}
+
+/// How this shard opens segments for reading: past the page cache where that works, so that what is read is what the
+/// device holds.
+pub(crate) fn read_mode(io: &Io) -> OpenMode {
+    if io.caps().direct { OpenMode::ReadDirect } else { OpenMode::Read }
+}
+
+/// How a consumer's read reaches a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Route {
+    /// By [`read_mode`].
+    Direct,
+    PageCache,
+}
+
+/// Segments open for reading, least recently used first out.
+pub(crate) struct ReadFiles {
+    max: usize,
+    clock: u64,
+    open: BTreeMap<(LogId, i64, Route), (u64, Rc<OpenFile>)>,
+}
+
+impl ReadFiles {
+    pub(crate) fn new(max: usize) -> ReadFiles {
+        ReadFiles { max, clock: 0, open: BTreeMap::new() }
+    }
+
+    pub(crate) fn find(&mut self, log: LogId, segment: i64, route: Route) -> Option<Rc<OpenFile>> {
+        self.clock += 1;
+        let (used, file) = self.open.get_mut(&(log, segment, route))?;
+        *used = self.clock;
+        Some(Rc::clone(file))
+    }
+
+    pub(crate) fn keep(&mut self, log: LogId, segment: i64, route: Route, file: &Rc<OpenFile>) {
+        self.clock += 1;
+        if self.open.len() >= self.max {
+            let oldest = self.open.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key);
+            oldest.and_then(|key| self.open.remove(&key));
+        }
+        self.open.insert((log, segment, route), (self.clock, Rc::clone(file)));
+    }
+
+    pub(crate) fn forget(&mut self, log: LogId, segment: i64) {
+        self.open.remove(&(log, segment, Route::Direct));
+        self.open.remove(&(log, segment, Route::PageCache));
+    }
+
+    pub(crate) fn forget_log(&mut self, log: LogId) {
+        self.open.retain(|&(of, ..), _| of != log);
+    }
+
+    /// Closes all of them; false when there were none.
+    pub(crate) fn clear(&mut self) -> bool {
+        !std::mem::take(&mut self.open).is_empty()
+    }
+}

@@ -1,0 +1,185 @@
+//! Makes background I/O in a log directory yield to commits, the writes and flushes that acknowledgements wait for.
+//!
+//! A device cannot take back a request, so a commit waits for whatever was submitted before it. While there are commits, background
+//! work therefore goes in small slices, and pauses for a commit in flight. Two rules keep it from starving: a pause is bounded, and
+//! every committed byte earns it credit, so that followers and compaction keep up with a saturating producer.
+//!
+//! All shards share the scheduler of a log directory, so their pauses follow each other instead of overlapping.
+
+use crate::log::device::lock;
+use crate::log::limits::BLOCK_BYTES;
+use crate::shard::Io;
+use crate::time::Mono;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// After this long without a commit, background work has the disk to itself.
+const IDLE_AFTER: Duration = Duration::from_millis(100);
+
+/// The longest pause.
+const PAUSE_MAX: Duration = Duration::from_millis(10);
+
+/// The longest wait behind the pauses of others, which is also all that a hanging write costs a read.
+const WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// Credit per committed byte: compaction reads each byte twice and writes it once.
+const CREDIT_PER_BYTE: usize = 3;
+
+/// Bounds the burst of a task that starts after a long time without background work.
+const CREDIT_BYTES_MAX: usize = 2 << 20;
+
+/// A slice grows with the commit latency: on a disk that is short of IOPS, small slices would only cost more of them.
+const SLICE_BYTES_PER_US: usize = 128;
+
+/// Kinds of background work, each with its own credit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Background {
+    /// Reads for consumers and followers that lag behind memory.
+    CatchUp,
+    /// Compaction, scrubbing, repair, moves between log directories, and zeroing a journal.
+    Maintenance,
+}
+
+impl Background {
+    fn slice_bytes_min(self) -> usize {
+        match self {
+            Background::CatchUp => 512 << 10,
+            Background::Maintenance => 256 << 10,
+        }
+    }
+}
+
+/// The scheduler of one log directory. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DiskScheduler(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    commits_in_flight: usize,
+    /// The end of the last commit, plus [`IDLE_AFTER`].
+    idle_at: Mono,
+    /// A moving average.
+    commit_latency: Duration,
+    /// By [`Background`].
+    credit_bytes: [usize; 2],
+    /// When the last pause ends, by [`Background`].
+    paused_until: [Mono; 2],
+}
+
+/// A commit in flight.
+#[derive(Debug)]
+#[must_use = "background work yields until the commit is ended"]
+pub(crate) struct InFlight {
+    scheduler: DiskScheduler,
+    began: Mono,
+}
+
+impl DiskScheduler {
+    pub(crate) fn begin_commit(&self, now: Mono) -> InFlight {
+        lock(&self.0).commits_in_flight += 1;
+        InFlight { scheduler: self.clone(), began: now }
+    }
+
+    /// A moving average.
+    pub(crate) fn commit_latency(&self) -> Duration {
+        lock(&self.0).commit_latency
+    }
+
+    /// Waits for the turn of one operation, and returns how many of `wanted_bytes` it should move: all, or whole blocks.
+    pub(crate) async fn admit(&self, io: &Io, kind: Background, wanted_bytes: usize) -> usize {
+        let turn = lock(&self.0).next_turn(io.now(), kind, wanted_bytes);
+        if let Some(turn) = turn {
+            io.sleep_until(turn).await;
+        }
+        lock(&self.0).take_slice(io.now(), kind, wanted_bytes)
+    }
+}
+
+impl InFlight {
+    /// The commit has written `bytes`. Returns its latency.
+    pub(crate) fn end(self, now: Mono, bytes: usize) -> Duration {
+        let (mut state, latency) = (lock(&self.scheduler.0), now.since(self.began));
+        assert!(state.commits_in_flight > 0, "a commit ends once");
+        state.commits_in_flight -= 1;
+        state.idle_at = now + IDLE_AFTER;
+        state.commit_latency = (state.commit_latency * 7 + latency) / 8;
+        state.credit_bytes = state.credit_bytes.map(|credit| (credit + bytes * CREDIT_PER_BYTE).min(CREDIT_BYTES_MAX));
+        latency
+    }
+}
+
+impl State {
+    /// When an operation may start, if not at once.
+    fn next_turn(&mut self, now: Mono, kind: Background, wanted_bytes: usize) -> Option<Mono> {
+        let pause = Some(self.pause(kind, wanted_bytes)).filter(|pause| !pause.is_zero())?;
+        let paused_until = &mut self.paused_until[kind as usize];
+        *paused_until = (now.max(*paused_until) + pause).min(now + WAIT_MAX);
+        Some(*paused_until)
+    }
+
+    fn pause(&self, kind: Background, wanted_bytes: usize) -> Duration {
+        let yields =
+            self.commits_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes.min(CREDIT_BYTES_MAX);
+        // A commit in flight is half done on average. A small operation is less in its way, and pauses for less.
+        let share = wanted_bytes.min(kind.slice_bytes_min()) as f64 / kind.slice_bytes_min() as f64;
+        if yields { (self.commit_latency / 2).min(PAUSE_MAX).mul_f64(share) } else { Duration::ZERO }
+    }
+
+    fn take_slice(&mut self, now: Mono, kind: Background, wanted_bytes: usize) -> usize {
+        if self.commits_in_flight == 0 && now >= self.idle_at {
+            return wanted_bytes;
+        }
+        let by_latency = (self.commit_latency.as_micros() as usize).saturating_mul(SLICE_BYTES_PER_US);
+        let credit = &mut self.credit_bytes[kind as usize];
+        let allowed = kind.slice_bytes_min().max(by_latency).max(*credit);
+        let slice = wanted_bytes.min(allowed - allowed % BLOCK_BYTES as usize);
+        *credit = credit.saturating_sub(slice);
+        slice
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    /// The pause in microseconds and the slice that maintenance gets between back-to-back commits.
+    fn between_commits(commit_us: u64, commit_bytes: usize, wanted_bytes: usize) -> (u128, usize) {
+        let (scheduler, mut now, mut last) = (DiskScheduler::default(), Mono(0), (0, 0));
+        for _ in 0..200 {
+            let commit = scheduler.begin_commit(now);
+            let mut state = lock(&scheduler.0);
+            let pause = state.pause(Background::Maintenance, wanted_bytes);
+            last = (pause.as_nanos().div_ceil(1000), state.take_slice(now, Background::Maintenance, wanted_bytes));
+            drop(state);
+            now = now + Duration::from_micros(commit_us);
+            commit.end(now, commit_bytes);
+        }
+        last
+    }
+
+    #[test]
+    fn background_work_yields_without_starving() {
+        assert_eq!(between_commits(400, 16 << 10, MIB), (200, MIB / 4), "small commits go first");
+        assert_eq!(between_commits(400, MIB, MIB), (0, MIB), "large commits earn credit");
+        assert_eq!(between_commits(500_000, 4096, 32 * MIB), (10_000, 32 * MIB), "a slow disk gets large slices");
+    }
+
+    #[test]
+    fn the_pauses_of_several_shards_follow_each_other() {
+        let mut state = State { commits_in_flight: 1, commit_latency: Duration::from_millis(2), ..State::default() };
+        let turns = [0; 3].map(|_| state.next_turn(Mono(0), Background::Maintenance, MIB));
+        assert_eq!(turns, [1, 2, 3].map(|ms| Some(Mono(0).plus_millis(ms))));
+    }
+
+    #[test]
+    fn an_idle_disk_is_not_throttled() {
+        let scheduler = DiskScheduler::default();
+        scheduler.begin_commit(Mono(0)).end(Mono(1000), 0);
+        let mut state = lock(&scheduler.0);
+        assert_eq!(state.pause(Background::CatchUp, MIB), Duration::ZERO);
+        assert_eq!(state.take_slice(Mono(1000), Background::CatchUp, MIB), MIB / 2);
+        assert_eq!(state.take_slice(Mono(1000) + IDLE_AFTER, Background::CatchUp, MIB), MIB);
+    }
+}

@@ -1,0 +1,70 @@
+//! Refuses files that a newer release wrote. Taking one for corrupt would replace or remove it, with all that only it records.
+//!
+//! Indexes, snapshots and identity files are not checked: they are rebuilt from the log.
+
+use super::envelope;
+use crate::log::disk::names;
+use crate::log::limits::BLOCK_BYTES;
+use crate::log::write::journal;
+use std::io;
+use std::path::Path;
+
+/// Fails if `file`, the content of `path`, has a format version that this release does not know. Corruption is not an error here.
+///
+/// The first block of a journal is enough to recognize one that a newer release has created.
+pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
+    if path.as_os_str().as_encoded_bytes().ends_with(names::JOURNAL.as_bytes()) {
+        let is_link = journal::Link::decode(file).is_some();
+        return if is_link { Ok(()) } else { check_journal_version(path, &journal::Outline::of(file)) };
+    }
+
+    // Some files have a second copy at a block boundary.
+    let mut copies = (0..file.len()).step_by(BLOCK_BYTES as usize);
+    refuse(path, copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
+}
+
+pub(crate) fn check_journal_version(path: &Path, file: &journal::Outline) -> io::Result<()> {
+    let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
+                  If no newer release has run here, the file is corrupt";
+    refuse(path, journal::unknown_version(file), remedy)
+}
+
+fn refuse(path: &Path, unknown_version: Option<u16>, remedy: &str) -> io::Result<()> {
+    let Some(version) = unknown_version else { return Ok(()) };
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let message =
+        format!("{name} has the unknown format version {version}, so a newer release of Ringlog wrote it. {remedy}");
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use envelope::Kind;
+
+    fn is_refused(file: &[u8]) -> bool {
+        check_version(Path::new("file"), file).is_err()
+    }
+
+    #[test]
+    fn an_intact_copy_of_a_newer_version_is_refused() {
+        for kind in Kind::ALL {
+            let mut file = envelope::seal(kind, b"payload");
+            assert!(!is_refused(&file));
+
+            envelope::set_version(&mut file, kind.version() + 1);
+            assert!(is_refused(&file));
+            assert!(is_refused(&[&[0xff; BLOCK_BYTES as usize][..], &file].concat()), "after a corrupt copy");
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_is_no_newer_version() {
+        let file = envelope::seal(Kind::Copy, b"payload");
+        for bit in 0..file.len() * 8 {
+            let mut corrupt = file.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert!(!is_refused(&corrupt), "bit {bit}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The batches of a sealed segment, one after the other, each proven before it is shown.
+
+use super::pass::{CleanError, Source};
+use super::throttle::Throttle;
+use crate::log::disk::file_ops::read_index;
+use crate::log::disk::names;
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::format::index::{SegmentIndex, chain};
+use crate::log::format::scan::{Next, judge, read_at};
+use crate::log::limits::{BLOCK_BYTES, READ_BYTES};
+use crate::mem::Buf;
+use crate::shard::Io;
+use records::batch::BatchView;
+use records::batch::layout::HEADER_LEN;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+/// See the module. Alternate [`SourceReader::fill`], which waits, and [`SourceReader::next`] until it has none.
+pub(super) struct SourceReader {
+    file: Rc<OpenFile>,
+    path: PathBuf,
+    limit: u64,
+    position: u64,
+    /// Lowest offset that the next batch may have.
+    expected: i64,
+    /// Exclusive end of the segment's offsets.
+    end: i64,
+    /// The chained checksum of the headers so far, and the sealed index's for all of them.
+    chain: u32,
+    sealed_chain: Option<u32>,
+    buf: Option<Buf>,
+    buf_at: u64,
+    /// The fewest bytes to read at a time: room for two of the largest batches so far.
+    wanted: usize,
+    /// Where the last read was to end.
+    read_end: u64,
+    has_moved: bool,
+}
+
+impl SourceReader {
+    pub(super) async fn open(io: &Io, source: &Source) -> Result<SourceReader, CleanError> {
+        let failed = |error| CleanError::Io { file: source.path.clone(), error };
+        let file = OpenFile::open(io, &source.path, read_mode(io)).await.map_err(failed)?;
+        let index = names::index(names::parent(&source.path), source.base);
+        let index = read_index(io, &index).await;
+        let is_its =
+            |it: &SegmentIndex| (it.base_offset, it.end_offset, it.bytes) == (source.base, source.end, source.bytes);
+        Ok(SourceReader {
+            chain: 0,
+            sealed_chain: index.filter(is_its).map(|index| index.header_crc),
+            file,
+            path: source.path.clone(),
+            limit: source.bytes,
+            position: 0,
+            expected: source.base,
+            end: source.end,
+            buf: None,
+            buf_at: 0,
+            wanted: 0,
+            read_end: 0,
+            has_moved: true,
+        })
+    }
+
+    /// Reads on; false at the segment's end.
+    pub(super) async fn fill(&mut self, io: &Io, throttle: &mut Throttle) -> Result<bool, CleanError> {
+        if self.position >= self.limit {
+            // The new segment's index would vouch for the damage.
+            if self.sealed_chain.is_some_and(|sealed| sealed != self.chain) {
+                return Err(self.damaged("a base offset or a leader epoch before it does not match the sealed index"));
+            }
+            return Ok(false);
+        }
+        if !self.has_moved && self.read_end >= self.limit.min(self.file.len) {
+            return Err(self.damaged("the file ends inside a batch"));
+        }
+        let at = self.position - self.position % BLOCK_BYTES;
+        let most = (self.limit - at).next_multiple_of(BLOCK_BYTES);
+        let [len_min, len] = [self.wanted, self.wanted.max(READ_BYTES)].map(|len| (len as u64).min(most) as usize);
+        let (turn, len) = throttle.turn(io, len_min, len).await?;
+        self.read_end = at + len as u64;
+        self.buf = None;
+        let failed = |error| CleanError::Io { file: self.path.clone(), error };
+        self.buf = Some(read_at(&self.file, at, len).await.map_err(failed)?);
+        drop(turn);
+        throttle.rested(io);
+        self.buf_at = at;
+        self.has_moved = false;
+        Ok(true)
+    }
+
+    /// The next batch that lies in what was read.
+    pub(super) fn next(&mut self) -> Result<Option<BatchView<'_>>, CleanError> {
+        let Some(buf) = &self.buf else { return Ok(None) };
+        let skip = (self.position - self.buf_at) as usize;
+        let remaining = self.limit - self.position;
+        let bytes = buf.as_slice().get(skip..).unwrap_or_default();
+        if remaining == 0 {
+            return Ok(None);
+        }
+        if bytes.len() < HEADER_LEN {
+            return Ok(None);
+        }
+        match judge(bytes, remaining, self.expected, true) {
+            Next::Partial(needed) => {
+                let twice = (2 * needed).next_multiple_of(BLOCK_BYTES as usize) + BLOCK_BYTES as usize;
+                self.wanted = self.wanted.max(twice);
+                Ok(None)
+            }
+            Next::Bad(stop) => {
+                let (file, position) = (self.path.clone(), self.position);
+                Err(CleanError::Damaged { file, position, reason: stop.to_string() })
+            }
+            Next::Batch(view) if view.next_offset() > self.end => {
+                Err(self.damaged("the batch extends past the end of its segment"))
+            }
+            Next::Batch(view) => {
+                self.chain = bytes.first_chunk().map_or(self.chain, |header| chain(self.chain, header));
+                self.position += view.size_bytes() as u64;
+                self.expected = view.next_offset();
+                self.has_moved = true;
+                Ok(Some(view))
+            }
+        }
+    }
+
+    fn damaged(&self, reason: &str) -> CleanError {
+        CleanError::Damaged { file: self.path.clone(), position: self.position, reason: reason.to_owned() }
+    }
+}

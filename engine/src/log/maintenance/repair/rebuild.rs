@@ -1,0 +1,361 @@
+//! Writes the replacement of a damaged segment under a temporary name, verifies it, and puts it in place.
+
+use super::exchange::Exchange;
+use super::lost_markers::OpenTransactions;
+use super::salvage::{self, Salvage};
+use super::survey::{Expected, Hole, Survey};
+use super::want::{Accepted, Want};
+use super::window::Window;
+use super::{RepairError, RepairPolicy};
+use crate::log::config::LogConfig;
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::disk::{file_ops, names};
+use crate::log::format::index::SegmentIndex;
+use crate::log::limits::{INDEX_BYTES_MAX, SEGMENT_BYTES_MAX};
+use crate::log::maintenance::compact::output::Output;
+use crate::log::maintenance::compact::throttle::Throttle;
+use crate::log::offline::accept_loss::without_records;
+use crate::log::shortage::Shortage;
+use crate::shard::Io;
+use records::batch::{BatchView, iter_batches};
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+/// What is being repaired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// A sealed segment of a log that is in service.
+    Sealed,
+    /// A segment of a log that recovery made read-only, and any missing segments after it.
+    Recovered,
+    /// The missing segments before a log's first.
+    Start,
+}
+
+/// The repair of one segment. It touches no file of the log, so the log need not wait for it.
+pub(crate) struct Job {
+    pub(crate) target: Target,
+    pub(crate) dir: PathBuf,
+    pub(crate) expected: Expected,
+    /// Records below are deleted, and other replicas do not serve them.
+    pub(crate) log_start: i64,
+    /// This log's own compaction may have removed records from the segment.
+    pub(crate) is_compacted: bool,
+    pub(crate) config: LogConfig,
+    pub(crate) policy: RepairPolicy,
+    /// What no replica supplies is given up.
+    pub(crate) salvage: Option<Salvage>,
+    /// Makes the temporary names unique.
+    pub(crate) serial: u64,
+    pub(crate) exchange: Rc<Exchange>,
+}
+
+/// Flushed files that are ready to replace the segment. Dropping it removes those that are still temporary.
+pub(crate) struct Rebuilt {
+    io: Io,
+    pub(crate) dir: PathBuf,
+    temporary: Vec<PathBuf>,
+    /// One for each file, oldest first.
+    pub(crate) indexes: Vec<Rc<SegmentIndex>>,
+    /// The file of a [`Target::Sealed`], for reads while it is renamed.
+    pub(crate) file: Option<Rc<OpenFile>>,
+    /// Its batches differ from the original's, or are at other positions.
+    pub(crate) is_changed: bool,
+    pub(crate) fetched_bytes: u64,
+    pub(crate) given_up: Vec<Range<i64>>,
+}
+
+impl Job {
+    /// Shows the survey to `surveyed` before it fetches anything. `None` means that the segment is intact.
+    pub(crate) async fn run(
+        mut self,
+        io: Io,
+        throttle: Throttle,
+        surveyed: impl FnOnce(Survey),
+    ) -> Result<Option<Rebuilt>, RepairError> {
+        let base = self.expected.offsets.start;
+        let (mut window, survey) = self.survey(&io, throttle).await?;
+        surveyed(survey.clone());
+        if survey.holes.is_empty() && self.target != Target::Start {
+            return Ok(None);
+        }
+
+        let open = match &self.salvage {
+            Some(salvage) => Box::pin(salvage.open_before(&mut window)).await?,
+            None => OpenTransactions::default(),
+        };
+        let (temporary, indexes, given_up, dir) = (Vec::new(), Vec::new(), Vec::new(), self.dir.clone());
+        let rebuilt =
+            Rebuilt { io, dir, temporary, indexes, file: None, is_changed: false, fetched_bytes: 0, given_up };
+        let files = Files {
+            job: &self,
+            rebuilt,
+            output: None,
+            intact_end: survey.index.end_offset,
+            end: base,
+            last_epoch: -1,
+            is_proven: false,
+        };
+        let rebuild =
+            Rebuild { window, files, open, position: 0, has_skipped: false, is_provisional: false, is_doubtful: false };
+        Box::pin(rebuild.run(&survey)).await.map(Some)
+    }
+
+    /// Opens the segment and finds its holes. Changes no file.
+    pub(crate) async fn survey(&mut self, io: &Io, throttle: Throttle) -> Result<(Window, Survey), RepairError> {
+        self.load_index(io).await?;
+        let path = names::segment(&self.dir, self.expected.offsets.start);
+        let mut window = Window::open(io.clone(), throttle, path).await?;
+        let survey = Survey::take(&mut window, &self.expected).await?;
+        Ok((window, survey))
+    }
+
+    async fn load_index(&mut self, io: &Io) -> Result<(), RepairError> {
+        let path = names::index(&self.dir, self.expected.offsets.start);
+        let index = match file_ops::read_whole(io, &path, INDEX_BYTES_MAX).await {
+            Err(error) if Shortage::of(&error).is_some() => return Err(RepairError::of_io(&path, &error)),
+            read => read.ok().and_then(|file| SegmentIndex::from_file(&file).ok()),
+        };
+        // The checkpoint may cover more than an index from an earlier clean shutdown.
+        if let Some(index) = index.filter(|index| !self.expected.has_proof_of(index.end_offset)) {
+            self.expected.trust(&index);
+        }
+        Ok(())
+    }
+
+    fn check_may_differ(&self) -> Result<(), RepairError> {
+        let may_differ =
+            (self.policy == RepairPolicy::AnyCompaction && self.config.compact_policy) || self.salvage.is_some();
+        if may_differ { Ok(()) } else { Err(self.failed("the other replica's batches differ from the lost ones")) }
+    }
+
+    fn failed(&self, reason: &str) -> RepairError {
+        RepairError::Failed(format!("{}: {reason}", names::segment(&self.dir, self.expected.offsets.start).display()))
+    }
+}
+
+/// Merges intact and fetched batches.
+struct Rebuild<'a> {
+    window: Window,
+    files: Files<'a>,
+    /// As of the last batch written.
+    open: OpenTransactions,
+    /// The damaged file has been copied up to here.
+    position: u64,
+    /// Deleted records were left out, so the proof cannot match.
+    has_skipped: bool,
+    /// Only the proof can show that the fetched batches are not a stale replica's.
+    is_provisional: bool,
+    /// Only the proof can show that they were not compacted differently.
+    is_doubtful: bool,
+}
+
+impl Rebuild<'_> {
+    async fn run(mut self, survey: &Survey) -> Result<Rebuilt, RepairError> {
+        let job = self.files.job;
+        for hole in &survey.holes {
+            self.fill(hole, survey).await?;
+        }
+        self.copy_until(survey.index.bytes).await?;
+
+        // As after compaction, an empty batch makes the segment end where the next begins.
+        let end = job.expected.offsets.end;
+        if self.files.end < end {
+            let epoch = job.expected.epoch_at(end - 1).unwrap_or(-1).max(self.files.last_epoch);
+            self.put_all(&without_records(&(end - 1..end), epoch)).await?;
+        }
+
+        if !self.files.is_proven {
+            if self.is_provisional {
+                return Err(job.failed("the other replica's batches do not match the checkpoint"));
+            }
+            if self.is_doubtful || (job.expected.proof.is_some() && !self.has_skipped) {
+                job.check_may_differ()?;
+                self.files.rebuilt.is_changed = true;
+            }
+        }
+        self.files.rebuilt.is_changed |= self.has_skipped;
+        let rebuilt = self.files.finish(&mut self.window.throttle).await?;
+        if let Some(salvage) = job.salvage.as_ref().filter(|_| !rebuilt.given_up.is_empty()) {
+            salvage.finish(&rebuilt.io, &rebuilt.given_up).await?;
+        }
+        Ok(rebuilt)
+    }
+
+    async fn fill(&mut self, hole: &Hole, survey: &Survey) -> Result<(), RepairError> {
+        let job = self.files.job;
+        let mut want =
+            Want { from: hole.offsets.start.max(job.log_start), hole: hole.clone(), expected: job.expected.clone() };
+        if job.target == Target::Start && hole.positions.start == 0 {
+            // The log start offset may be inside a batch.
+            want.hole.offsets.start = 0;
+        }
+        let is_partly_deleted = want.from > hole.offsets.start;
+        self.has_skipped |= is_partly_deleted;
+
+        let mut size = 0;
+        while want.from < hole.offsets.end {
+            // Fetching comes first, so that nothing is written while no replica has the records.
+            let Accepted { batches, end, has_gaps, is_provisional } = match &job.salvage {
+                Some(salvage) => Box::pin(self.fetch_or_give_up(salvage, &want)).await?,
+                None => job.exchange.fetch(&want).await?,
+            };
+            if has_gaps || job.is_compacted {
+                self.doubt(end)?;
+            }
+            self.is_provisional |= is_provisional;
+            self.copy_until(hole.positions.start).await?;
+            self.put_all(&batches).await?;
+            size += batches.len() as u64;
+            (want.from, want.hole.offsets.start, want.hole.epoch_before) = (end, end, Some(self.files.last_epoch));
+        }
+
+        // Only a hole before an intact batch has a known size.
+        if hole.positions.end <= survey.index.bytes
+            && !hole.positions.is_empty()
+            && !is_partly_deleted
+            && hole.positions.start + size != hole.positions.end
+        {
+            self.doubt(hole.offsets.end)?;
+        }
+        self.copy_until(hole.positions.start).await?;
+        self.position = hole.positions.end;
+        self.files.rebuilt.fetched_bytes += size;
+        Ok(())
+    }
+
+    /// The next batches that any replica has. Those before them are given up.
+    async fn fetch_or_give_up(&mut self, salvage: &Salvage, want: &Want) -> Result<Accepted, RepairError> {
+        let (lost, accepted) = salvage::fetch_next(&self.files.job.exchange, want).await?;
+        if !lost.is_empty() {
+            if !salvage.may_give_up(&lost) {
+                return Err(RepairError::NoCopy(lost.start));
+            }
+            self.copy_until(want.hole.positions.start).await?;
+            let filler = salvage.filler(&mut self.window, &self.open, (want, &lost), &accepted.batches).await?;
+            self.put_all(&filler).await?;
+            self.files.rebuilt.is_changed = true;
+            self.files.rebuilt.given_up.push(lost);
+        }
+        Ok(accepted)
+    }
+
+    /// The fetched batches below `end` may differ from the lost ones.
+    fn doubt(&mut self, end: i64) -> Result<(), RepairError> {
+        self.is_doubtful = true;
+        if !self.files.job.expected.has_proof_of(end - 1) {
+            self.files.job.check_may_differ()?;
+            self.files.rebuilt.is_changed = true;
+        }
+        Ok(())
+    }
+
+    async fn copy_until(&mut self, end: u64) -> Result<(), RepairError> {
+        let bases = self.files.job.expected.bases();
+        while self.position < end {
+            let Some(batch) = self.window.batch(self.position, &bases).await?.map(|batch| batch.bytes().to_vec())
+            else {
+                return Err(self.files.job.failed("a batch that was intact cannot be read again"));
+            };
+            self.position += batch.len() as u64;
+            self.put_all(&batch).await?;
+        }
+        Ok(())
+    }
+
+    async fn put_all(&mut self, batches: &[u8]) -> Result<(), RepairError> {
+        for batch in iter_batches(batches).map_while(Result::ok) {
+            self.open.note(&batch);
+            self.files.put(&batch, &mut self.window.throttle).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The temporary files, while they are written.
+struct Files<'a> {
+    job: &'a Job,
+    rebuilt: Rebuilt,
+    output: Option<Output>,
+    /// Where the last intact batch of the damaged file ends.
+    intact_end: i64,
+    end: i64,
+    last_epoch: i32,
+    is_proven: bool,
+}
+
+impl Files<'_> {
+    async fn put(&mut self, batch: &BatchView<'_>, throttle: &mut Throttle) -> Result<(), RepairError> {
+        let (job, io) = (self.job, self.rebuilt.io.clone());
+
+        // A hole can span many missing segments. Files for those get new names, and must not overlap the damaged file.
+        let size = self.output.as_ref().map_or(0, Output::bytes);
+        let is_beyond_original =
+            job.target != Target::Sealed && self.end >= self.intact_end && !job.expected.has_proof_of(self.end);
+        if is_beyond_original && size + batch.size_bytes() as u64 > job.config.segment_bytes {
+            self.close(throttle).await?;
+        } else if size + batch.size_bytes() as u64 > SEGMENT_BYTES_MAX {
+            return Err(job.failed("the repaired segment would be larger than 2 GiB"));
+        }
+
+        let output = match &mut self.output {
+            Some(output) => output,
+            None => {
+                let base = self.end.min(batch.base_offset());
+                let path = names::temporary(&job.dir.join(format!("{base:020}.repair-{}", job.serial)));
+                self.rebuilt.temporary.push(path.clone());
+                self.output.insert(Output::create(&io, path, base, job.config.index_interval_bytes).await?)
+            }
+        };
+        output.put(batch.bytes());
+        (self.end, self.last_epoch) = (batch.next_offset(), batch.leader_epoch());
+        self.is_proven |= job.expected.proof == Some((self.end, output.header_crc()));
+        Ok(output.flush(&io, throttle).await?)
+    }
+
+    async fn close(&mut self, throttle: &mut Throttle) -> Result<(), RepairError> {
+        if let Some(output) = self.output.take() {
+            self.rebuilt.indexes.push(Rc::new(output.finish(&self.rebuilt.io, throttle).await?));
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self, throttle: &mut Throttle) -> Result<Rebuilt, RepairError> {
+        self.close(throttle).await?;
+        let Rebuilt { io, temporary, file, .. } = &mut self.rebuilt;
+        if let (Target::Sealed, [path]) = (self.job.target, &temporary[..]) {
+            *file =
+                Some(OpenFile::open(io, path, read_mode(io)).await.map_err(|error| RepairError::of_io(path, &error))?);
+        }
+        Ok(self.rebuilt)
+    }
+}
+
+impl Rebuilt {
+    /// Gives the files their names, newest first, so that a crash never leaves a new hole. Indexes are removed, not written.
+    pub(crate) async fn place(&mut self) -> io::Result<()> {
+        let (io, dir) = (&self.io, &self.dir);
+        while let Some(temporary) = self.temporary.last() {
+            let base = self.indexes[self.temporary.len() - 1].base_offset;
+            if self.is_changed || self.file.is_none() {
+                for index in names::kafka_indexes(dir, base).into_iter().chain([names::index(dir, base)]) {
+                    file_ops::unlink(io, &index).await?;
+                }
+                file_ops::sync_dir_surely(io, dir).await?;
+            }
+            file_ops::rename(io, temporary, &names::segment(dir, base)).await?;
+            self.temporary.pop();
+            file_ops::sync_dir_surely(io, dir).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Rebuilt {
+    fn drop(&mut self) {
+        // The next startup removes any that remain.
+        self.temporary.drain(..).for_each(|path| self.io.detach(crate::io::Op::Unlink { path }));
+    }
+}

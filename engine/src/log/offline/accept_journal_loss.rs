@@ -1,0 +1,239 @@
+//! Giving up a journal that is lost or corrupt, because the operator says so.
+//!
+//! Nothing says which logs it had records of, or how many: the checkpoint is seconds older. So every log skips more offsets than a
+//! journal can hold, by a batch without records, as in [`accept`](super::accept_loss). A consumer that has read the lost records then misses no new one.
+
+use super::accept_loss::write_filler;
+use super::verify::Promises;
+use crate::log::dirs::{partition_dir, stray_segments};
+use crate::log::disk::file_ops;
+use crate::log::disk::names::{self, FileKind};
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::format::compaction_mark::{self, Mark};
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
+use crate::log::kafka::topic_file;
+use crate::log::limits::{BLOCK_BYTES, LOST_JOURNAL_OFFSETS, READ_BYTES, REPLAY_WINDOW_BYTES};
+use crate::log::recovery::RecoverHints;
+use crate::log::recovery::cut;
+use crate::log::recovery::journal::{is_lost, load, remove, replay};
+use crate::log::write::journal::Outline;
+use crate::mem::Buf;
+use crate::shard::{Io, side_by_side};
+use std::collections::HashMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// Logs that are changed concurrently, so that their flushes can be merged.
+const LOGS_AT_ONCE: usize = 16;
+
+/// Removes the lost `journal` of a log directory that nothing else uses, and returns the offsets that each of `logs` has skipped.
+///
+/// `logs` are the directory, topic id and partition of all that it may have had records of. A missing directory is created. If this is
+/// interrupted, the journal still prevents a start, and it can be repeated.
+pub async fn accept_journal_loss(
+    io: &Io,
+    journal: &Path,
+    logs: &[(PathBuf, [u8; 16], i32)],
+) -> io::Result<Vec<Vec<Range<i64>>>> {
+    check_lost(io, journal).await?;
+
+    // Releases up to 0.3 wrote one journal per shard.
+    let private = names::parent(journal);
+    let (mut lost, mut intact) = (Vec::new(), Vec::new());
+    for entry in file_ops::list(io, private).await?.into_iter().filter(|entry| entry.name.ends_with(names::JOURNAL)) {
+        let path = private.join(entry.name);
+        if is_lost(io, &path).await? {
+            lost.push(path);
+        } else {
+            intact.push(load(io, path).await.map_err(io::Error::other)?);
+        }
+    }
+    let dirs = HashMap::from_iter(logs.iter().map(|(dir, uid, partition)| ((*uid, *partition), dir.clone())));
+    replay(io, &intact, &dirs, &HashMap::new(), REPLAY_WINDOW_BYTES).await.map_err(io::Error::other)?;
+    remove(io, intact).await.map_err(io::Error::other)?;
+
+    // A corrupt block costs only the logs that it had records of. Their later records follow a hole, and are set aside.
+    for path in &lost {
+        if let Ok(corrupt) = Outline::load(io, path).await {
+            let journals = [(path.clone(), corrupt.given_up())];
+            replay(io, &journals, &dirs, &HashMap::new(), REPLAY_WINDOW_BYTES).await.map_err(io::Error::other)?;
+        }
+    }
+
+    let promises = &Promises::of_checkpoints(io, names::parent(private)).await?;
+    let skips = logs.iter().map(|(dir, uid, partition)| async move {
+        let skipped = async {
+            let plan = Plan::of(io, dir, *uid, *partition, &promises.of(*uid, *partition)).await?;
+            plan.apply(io, dir, *uid, *partition).await.map(|()| plan.skipped())
+        };
+        skipped.await.map_err(|error| in_dir(dir, &error))
+    });
+    let skipped = side_by_side(LOGS_AT_ONCE, skips).await.into_iter().collect::<io::Result<_>>()?;
+
+    for path in lost {
+        file_ops::unlink(io, &path).await?;
+    }
+    file_ops::sync_dir(io, private).await?;
+    Ok(skipped)
+}
+
+/// The offsets that [`accept_journal_loss`] would skip. Changes nothing, so records that a replay would restore count as lost.
+pub async fn preview_journal_loss(
+    io: &Io,
+    journal: &Path,
+    logs: &[(PathBuf, [u8; 16], i32)],
+) -> io::Result<Vec<Vec<Range<i64>>>> {
+    check_lost(io, journal).await?;
+    let promises = &Promises::of_checkpoints(io, names::parent(names::parent(journal))).await?;
+    let skips = logs.iter().map(|(dir, uid, partition)| async move {
+        let plan = Plan::of(io, dir, *uid, *partition, &promises.of(*uid, *partition)).await;
+        plan.map(|plan| plan.skipped()).map_err(|error| in_dir(dir, &error))
+    });
+    side_by_side(LOGS_AT_ONCE, skips).await.into_iter().collect()
+}
+
+async fn check_lost(io: &Io, journal: &Path) -> io::Result<()> {
+    if is_lost(io, journal).await? {
+        Ok(())
+    } else {
+        Err(io::Error::other("the journal is intact: start the broker, which replays it"))
+    }
+}
+
+fn in_dir(dir: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", dir.display()))
+}
+
+/// What giving up the journal does to one log.
+#[derive(Default)]
+struct Plan {
+    needs_dir: bool,
+    /// The valid parts of its unsealed segments.
+    truncations: Vec<SegmentIndex>,
+    /// The holes that the journal would have filled, and the offsets after the log's end that it may have had, with their leader epochs.
+    fillers: Vec<(Range<i64>, i32)>,
+    mark: Option<Mark>,
+}
+
+impl Plan {
+    async fn of(io: &Io, dir: &Path, uid: [u8; 16], partition: i32, hints: &RecoverHints) -> io::Result<Plan> {
+        let owner = topic_file::look(io, dir, partition).await?.0;
+        // A log takes no records while a deleted topic has its name.
+        if owner.is_some_and(|other| other != uid) {
+            return Ok(Plan::default());
+        }
+        let mut plan = Plan { needs_dir: owner.is_none(), ..Plan::default() };
+
+        // Whatever has the name of a directory that is to be created is set aside.
+        let (mut entries, mut known) = (Vec::new(), Mark::default());
+        if !plan.needs_dir {
+            entries = file_ops::list(io, dir).await?;
+            known = compaction_mark::load(io, dir).await?.and_then(Result::ok).map_or(known, |found| found.mark);
+        }
+        let has = |kind: FileKind| entries.iter().any(|entry| FileKind::of(&entry.name) == kind);
+
+        let bases = names::offsets(&entries, FileKind::Segment);
+        let (mut fillers, mut end, mut epoch) = (Vec::new(), 0, 0);
+        for (at, &base) in bases.iter().enumerate() {
+            let next = bases.get(at + 1).copied();
+            // These were flushed before they were compacted, and the next start may have to finish their swap.
+            if next.is_some_and(|next| next <= known.gaps_below) {
+                continue;
+            }
+            let gaps = !has(FileKind::Origin) || base < known.gaps_below;
+            let limits = ScanLimits { gaps, announced_gaps: has(FileKind::Gaps), ..ScanLimits::default() };
+            let index = match (valid_part(io, dir, base, &limits).await?, next) {
+                (ValidPart::Sealed(index), _) => index,
+                (ValidPart::Unsealed(index), _) => {
+                    plan.truncations.push(index.clone());
+                    index
+                }
+                (ValidPart::OldFormat, Some(_)) => continue,
+                // Such a log takes no appends.
+                (ValidPart::OldFormat, None) => return Ok(plan),
+            };
+
+            (end, epoch) = (index.end_offset, index.epochs.last().map_or(epoch, |&(newest, _)| newest));
+            // Kafka's compaction leaves gaps between segments.
+            let hole = next.map(|next| end..next).filter(|hole| has(FileKind::Origin) && !hole.is_empty());
+            fillers.extend(hole.map(|hole| (hole, epoch)));
+        }
+
+        let from = end.max(hints.start.unwrap_or(0));
+        let upto = from.max(hints.recovery_point.unwrap_or(0)) + LOST_JOURNAL_OFFSETS;
+        fillers.push((from..upto, epoch));
+        let mark = Some(Mark { gaps_below: upto, first_dirty: known.first_dirty.min(from) });
+        Ok(Plan { fillers, mark, ..plan })
+    }
+
+    fn skipped(&self) -> Vec<Range<i64>> {
+        self.fillers.iter().map(|(offsets, _)| offsets.clone()).collect()
+    }
+
+    async fn apply(&self, io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<()> {
+        if self.needs_dir {
+            file_ops::make_folder(io, dir, &uid, partition).await?;
+        }
+        for valid in &self.truncations {
+            truncate(io, dir, valid).await?;
+        }
+        for (offsets, epoch) in &self.fillers {
+            write_filler(io, dir, offsets, *epoch).await?;
+        }
+
+        // Last, because a repetition passes over what lies below it. From now on a start accepts other batches than the checkpoint knows.
+        match &self.mark {
+            Some(mark) => mark.write(io, dir).await,
+            None => Ok(()),
+        }
+    }
+}
+
+enum ValidPart {
+    /// An index covers the whole file.
+    Sealed(SegmentIndex),
+    Unsealed(SegmentIndex),
+    /// The segment is left alone.
+    OldFormat,
+}
+
+async fn valid_part(io: &Io, dir: &Path, base: i64, limits: &ScanLimits) -> io::Result<ValidPart> {
+    let file = OpenFile::open(io, &names::segment(dir, base), read_mode(io)).await?;
+    let sealed = file_ops::read_index(io, &names::index(dir, base)).await;
+    if let Some(index) = sealed.filter(|index| index.base_offset == base && index.bytes == file.len) {
+        return Ok(ValidPart::Sealed(index));
+    }
+
+    let scanned = scan_segment(io, &file, SegmentIndex::new(base), limits, |_, _| {}).await?;
+    let is_old = matches!(scanned.stop, Stop::OldFormat { .. });
+    Ok(if is_old { ValidPart::OldFormat } else { ValidPart::Unsealed(scanned.index) })
+}
+
+/// Durably truncates a segment to its `valid` part.
+async fn truncate(io: &Io, dir: &Path, valid: &SegmentIndex) -> io::Result<()> {
+    let path = names::segment(dir, valid.base_offset);
+    let file = OpenFile::open(io, &path, read_mode(io)).await?;
+
+    // Intact batches may follow a hole or a corrupt batch.
+    let rest = valid.bytes..end_of_data(&file, valid.bytes).await?;
+    if !rest.is_empty() {
+        let kept = names::segment(&names::stray_folder(dir, &partition_dir::random_id(io)), valid.end_offset);
+        tracing::warn!("{}: bytes {rest:?} follow its valid part, and are moved to {}", path.display(), kept.display());
+        stray_segments::keep_bytes(io, &path, rest, &kept).await?;
+    }
+    file_ops::unlink(io, &names::index(dir, valid.base_offset)).await?;
+    cut(io, &path, valid.bytes).await
+}
+
+/// The end of the last block with anything but zeros from the position `from` on, or `from` if there is none.
+async fn end_of_data(file: &OpenFile, from: u64) -> io::Result<u64> {
+    let mut end = from;
+    for at in (from - from % BLOCK_BYTES..file.len).step_by(READ_BYTES) {
+        let buf = file.read(at, Buf::with_capacity(READ_BYTES)).await?;
+        let after = buf.as_slice().iter().rposition(|byte| *byte != 0).map(|last| at + last as u64 + 1);
+        end = after.filter(|after| *after > from).map_or(end, |after| after.next_multiple_of(BLOCK_BYTES));
+    }
+    Ok(end)
+}

@@ -1,0 +1,271 @@
+//! One log: whose it is, its segments against their indexes and against each other, its snapshots. Where a log ends, and
+//! whether that is a torn tail or rot, is decided by recovery's own table, so that both say the same.
+
+use super::data_dir::{Promises, of_known_version, whole};
+use super::{Advice, Finding, Verified};
+use crate::log::disk::file_ops;
+use crate::log::disk::names::{self, FileKind};
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::format::check::{AtOnce, Check, check_segment};
+use crate::log::format::compaction_mark::Mark;
+use crate::log::format::envelope::{self, Kind};
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::{Damage, ScanLimits, Stop, scan_segment};
+use crate::log::kafka::checksum_files::TopicSeal;
+use crate::log::kafka::checksum_files::first_difference;
+use crate::log::kafka::text_files;
+use crate::log::limits::{INDEX_BYTES_MAX, STATE_BYTES_MAX};
+use crate::log::maintenance::legacy_messages::{self, Unconverted};
+use crate::log::recovery::RecoverHints;
+use crate::log::recovery::{Action, Observed, decide, reason_of};
+use crate::shard::Io;
+use std::io;
+use std::path::Path;
+
+/// What the segments of a log are judged by.
+struct Facts {
+    ours: bool,
+    /// A log of another broker in which a version may have made indexes for messages that it did not know.
+    may_hide_messages: bool,
+    /// Below this offset compaction may have left gaps.
+    gaps_below: i64,
+    /// The log has `ringlog.gaps`.
+    announced_gaps: bool,
+    /// What the checkpoints promise.
+    hints: RecoverHints,
+}
+
+pub(crate) async fn verify(
+    io: &Io,
+    dir: &Path,
+    partition: i32,
+    promises: &Promises,
+    verified: &mut Verified,
+) -> io::Result<Option<[u8; 16]>> {
+    verified.logs += 1;
+    let entries = file_ops::list(io, dir).await?;
+    let kinds: Vec<_> = entries.iter().map(|entry| FileKind::of(&entry.name)).collect();
+    let ours = kinds.contains(&FileKind::Origin);
+    let sealed = ours || kinds.contains(&FileKind::Adopted);
+    let has_text = entries.iter().any(|entry| entry.name == names::PARTITION_METADATA);
+    let uid = topic(io, dir, partition, has_text, sealed.then_some(ours), verified).await;
+    let gaps_below = mark(io, dir, kinds.contains(&FileKind::Compacted), verified).await;
+    for swap in names::offsets(&entries, FileKind::Swap) {
+        verified.note(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
+    }
+    let may_hide_messages = !ours && !kinds.contains(&FileKind::Checked);
+    let announced_gaps = kinds.contains(&FileKind::Gaps);
+    let facts = Facts {
+        ours,
+        may_hide_messages,
+        gaps_below,
+        announced_gaps,
+        hints: promises.of(uid.unwrap_or_default(), partition),
+    };
+    let bases = names::offsets(&entries, FileKind::Segment);
+    let indexes = names::offsets(&entries, FileKind::Index);
+    for (at, &base) in bases.iter().enumerate() {
+        let segment = Segment { io, dir, base, next: bases.get(at + 1).copied(), facts: &facts };
+        segment.verify(indexes.contains(&base), verified).await;
+    }
+    for upto in names::offsets(&entries, FileKind::Snapshot) {
+        snapshot(io, dir, upto, verified).await;
+    }
+    if let Some(offsets) = facts.hints.missing_from(0).filter(|_| bases.is_empty()) {
+        let file = names::segment(dir, offsets.start);
+        let what = "its segments are missing, and their records were acknowledged".to_owned();
+        let advice = Advice::RestoreMissing;
+        verified.findings.push(Finding { file, position: 0, offsets: Some(offsets), what, advice });
+    }
+    Ok(uid)
+}
+
+/// The topic id. `exists` is about `partition.metadata`; `sealed` says by which file of ours, if there is one.
+async fn topic(
+    io: &Io,
+    dir: &Path,
+    partition: i32,
+    exists: bool,
+    sealed: Option<bool>,
+    verified: &mut Verified,
+) -> Option<[u8; 16]> {
+    let path = dir.join(names::PARTITION_METADATA);
+    // A crash while a log is created can leave the seal alone. The next start restores the file from it.
+    let text = if exists || sealed.is_none() { whole(io, &path, STATE_BYTES_MAX, verified).await? } else { Vec::new() };
+    let said = std::str::from_utf8(&text).ok().and_then(text_files::topic_id);
+    let seal = match sealed {
+        None => None,
+        Some(ours) => {
+            let path = dir.join(if ours { names::ORIGIN } else { names::ADOPTED });
+            let file = whole(io, &path, STATE_BYTES_MAX, verified).await?;
+            match TopicSeal::from_file(&file) {
+                Ok(seal) => seal.filter(|seal| seal.partition == partition),
+                Err(error) => {
+                    verified.note(&path, format!("what is kept about the topic id: {error}"), Advice::NextStart);
+                    None
+                }
+            }
+        }
+    };
+    let Some(seal) = seal else {
+        if said.is_none() {
+            verified.note(&path, "no topic id can be read from it", Advice::RestoreFile);
+        }
+        return said;
+    };
+    if !seal.matches(&text) {
+        let meant = text_files::partition_metadata(&seal.uid);
+        let at = first_difference(meant.as_bytes(), &text).unwrap_or_default();
+        verified.note_at(&path, at as u64, "not what was written", Advice::NextStart);
+    }
+    Some(seal.uid)
+}
+
+/// The offset below which compaction may have left gaps.
+async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64 {
+    let path = dir.join(names::COMPACTED);
+    if !exists {
+        return i64::MIN;
+    }
+    let Some(file) = of_known_version(io, &path, verified).await else { return i64::MAX };
+    match Mark::from_file(&file) {
+        Ok(found) => {
+            if let Some((at, reason)) = found.wrong {
+                verified.note_at(&path, at as u64, reason, Advice::NextStart);
+            }
+            found.mark.gaps_below
+        }
+        Err(error) => {
+            verified.note(&path, error.to_string(), Advice::NextStart);
+            i64::MAX
+        }
+    }
+}
+
+async fn snapshot(io: &Io, dir: &Path, upto: i64, verified: &mut Verified) {
+    let path = names::snapshot(dir, upto);
+    let Some(file) = whole(io, &path, STATE_BYTES_MAX, verified).await else { return };
+    match envelope::open(Kind::Snapshot, &file).map(|payload| payload.first_chunk::<8>()) {
+        Ok(Some(offset)) if i64::from_le_bytes(*offset) == upto => {}
+        Ok(_) => verified.note(&path, "a snapshot of another offset", Advice::NextStart),
+        Err(error) => verified.note(&path, format!("snapshot: {error}"), Advice::NextStart),
+    }
+}
+
+/// One segment, and what follows it.
+struct Segment<'a> {
+    io: &'a Io,
+    dir: &'a Path,
+    base: i64,
+    next: Option<i64>,
+    facts: &'a Facts,
+}
+
+impl Segment<'_> {
+    async fn verify(&self, is_indexed: bool, verified: &mut Verified) {
+        let path = names::segment(self.dir, self.base);
+        let index = if is_indexed { self.index(verified).await } else { None };
+        let file = match OpenFile::open(self.io, &path, read_mode(self.io)).await {
+            Ok(file) => file,
+            Err(error) => return verified.note_unreadable(&path, &error),
+        };
+        verified.note_read(file.len);
+        let fits = index.filter(|index| {
+            if index.bytes > file.len {
+                let what = format!("it covers {} bytes of a segment that has {}", index.bytes, file.len);
+                verified.note(&names::index(self.dir, self.base), what, Advice::NextStart);
+            }
+            index.bytes <= file.len
+        });
+        if let Err(error) = self.batches(&path, &file, fits, verified).await {
+            verified.note_unreadable(&path, &error);
+        }
+    }
+
+    /// The index, if it can be believed.
+    async fn index(&self, verified: &mut Verified) -> Option<SegmentIndex> {
+        let path = names::index(self.dir, self.base);
+        let file = whole(self.io, &path, INDEX_BYTES_MAX, verified).await?;
+        let index = match SegmentIndex::from_file(&file) {
+            Ok(index) => index,
+            Err(error) => {
+                verified.note(&path, format!("index: {error}"), Advice::NextStart);
+                return None;
+            }
+        };
+        if index.base_offset != self.base {
+            verified.note(&path, format!("index of the segment at {}", index.base_offset), Advice::NextStart);
+            return None;
+        }
+        // As recovery: our own segments have no gaps, whatever version wrote the index.
+        let plain = index.plain || (self.facts.ours && !SegmentIndex::is_of_today(&file));
+        Some(SegmentIndex { plain, ..index })
+    }
+
+    /// From `base_offset` on the segment has messages of format 0 or 1: a start converts them, if they are what was written.
+    async fn old_messages(
+        &self,
+        path: &Path,
+        file: &OpenFile,
+        base_offset: i64,
+        verified: &mut Verified,
+    ) -> io::Result<()> {
+        if let Some(Unconverted { position, reason }) = legacy_messages::check(self.io, file, self.base).await? {
+            let (bytes, end_offset) = (file.len - position, self.next.unwrap_or(base_offset + 1));
+            verified.note_damage(path, &Damage { position, bytes, base_offset, end_offset, reason });
+        }
+        Ok(())
+    }
+
+    /// What the index covers, then what comes behind it.
+    async fn batches(
+        &self,
+        path: &Path,
+        file: &OpenFile,
+        index: Option<SegmentIndex>,
+        verified: &mut Verified,
+    ) -> io::Result<()> {
+        if self.facts.may_hide_messages && index.is_some() {
+            let limits = ScanLimits { recovery_point: i64::MAX, ..ScanLimits::default() };
+            let front = scan_segment(self.io, file, SegmentIndex::new(self.base), &limits, |_, _| {}).await?;
+            if matches!(front.stop, Stop::OldFormat { .. }) {
+                return self.old_messages(path, file, front.index.end_offset, verified).await;
+            }
+        }
+        if let Some(index) = &index {
+            verified.batches += index.batches;
+            let found = check_segment(self.io, file, Check::whole(index), &mut AtOnce).await?;
+            found.iter().flatten().for_each(|damage| verified.note_damage(path, damage));
+        }
+        let recovery_point = self.facts.hints.recovery_point;
+        let limits = ScanLimits {
+            recovery_point: recovery_point.unwrap_or(i64::MIN),
+            gaps: !self.facts.ours || self.base < self.facts.gaps_below,
+            announced_gaps: self.facts.announced_gaps,
+            proof: self.facts.hints.proof_of(self.base, self.facts.gaps_below),
+            may_jump_recovery_point: self.base < self.facts.gaps_below || self.facts.hints.promises_nothing(),
+            ..ScanLimits::default()
+        };
+        let start = index.unwrap_or_else(|| SegmentIndex::new(self.base));
+        let known = start.batches;
+        let scanned = scan_segment(self.io, file, start, &limits, |_, _| {}).await?;
+        verified.batches += scanned.index.batches - known;
+        scanned.damage.iter().for_each(|damage| verified.note_damage(path, damage));
+        let (position, base_offset) = (scanned.index.bytes, scanned.index.end_offset);
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.facts.ours {
+            return self.old_messages(path, file, base_offset, verified).await;
+        }
+        let action = decide(Observed::of(&scanned, self.next, &self.facts.hints, self.facts.ours));
+        let lost_to = self.next.unwrap_or(base_offset).max(recovery_point.unwrap_or(base_offset));
+        if action == Action::ReadOnly {
+            let (bytes, end_offset) = (file.len - position, lost_to.max(base_offset + 1));
+            let reason = reason_of(&scanned.stop, end_offset);
+            verified.note_damage(path, &Damage { position, bytes, base_offset, end_offset, reason });
+            if scanned.stop == Stop::EndOfFile {
+                let noted = verified.findings.last_mut();
+                noted.into_iter().for_each(|finding| finding.advice = Advice::RestoreMissing);
+            }
+        }
+        Ok(())
+    }
+}

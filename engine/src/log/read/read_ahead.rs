@@ -1,0 +1,231 @@
+//! Brings parts of a segment into the [read cache](super::read_cache): on demand, and ahead of sequential consumers.
+//!
+//! The first read of a range is direct, which costs no copy and keeps a one-time catch-up from flushing the page cache. A range that is
+//! read again goes through the page cache, so that the machine's free memory serves further replays. Checksums are verified either
+//! way, and a bad one from the page cache is confirmed by a direct read.
+
+use super::read_cache::{Extent, Location, ReadCache, Use};
+use super::reader::{PlanSegment, Reader};
+use crate::log::config::LogId;
+use crate::log::disk::open_file::{OpenFile, Route};
+use crate::log::disk::scheduler::Background;
+use crate::log::event::ReadError;
+use crate::log::format::scan::{Next, judge};
+use crate::log::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_BYTES, READ_HISTORY_BYTES};
+use crate::mem::Buf;
+use crate::shard::{Class, Permit};
+use records::batch::layout::HEADER_LEN;
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::ops::Range;
+use std::rc::Rc;
+
+/// What to read of a segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    pub(crate) batch: Location,
+    /// The size of that batch, or a header's if it is not known.
+    pub(crate) batch_bytes: usize,
+    pub(crate) wanted_bytes: usize,
+    /// The read stops at this position.
+    pub(crate) end: u64,
+}
+
+/// One bit for each stretch of a segment, of [`READ_HISTORY_BYTES`], that consumers have read to its end.
+#[derive(Debug, Default)]
+pub(crate) struct ReadHistory(Cell<u128>);
+
+impl ReadHistory {
+    /// Whether consumers have read the stretch with `position` before.
+    fn was_read(&self, position: u64) -> bool {
+        self.0.get() & history_bit(position) != 0
+    }
+
+    /// The last stretch of an active segment is never complete, which mostly keeps the page cache away from direct writes.
+    fn note_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
+        if history_bit(range.start) != history_bit(range.end) || sealed_bytes == Some(range.end) {
+            self.0.set(self.0.get() | history_bit(range.start));
+        }
+    }
+}
+
+fn history_bit(position: u64) -> u128 {
+    1_u128.unbounded_shl((position / READ_HISTORY_BYTES) as u32)
+}
+
+/// Marks a read as in flight until it ends or its task is dropped.
+struct Loading<'a> {
+    cache: &'a RefCell<ReadCache>,
+    batch: Location,
+    _permit: Permit,
+}
+
+impl Drop for Loading<'_> {
+    fn drop(&mut self) {
+        self.cache.borrow_mut().end_load(self.batch);
+    }
+}
+
+impl Reader {
+    /// The cached extent with `batch`, after any read of it that is in flight.
+    pub(crate) async fn cached(&self, batch: Location) -> Option<Extent> {
+        let gate = self.cache.borrow().loading(batch);
+        if let Some(gate) = gate {
+            drop(gate.acquire().await);
+        }
+        self.cache.borrow().peek(batch).map(|(_, extent)| extent.clone())
+    }
+
+    /// Reads `bytes` from `position` on in a task of its own, as far as the cache lacks them and has room. `batch_bytes` is as in [`Load`].
+    pub(crate) fn read_ahead(
+        &self,
+        log: LogId,
+        segment: &PlanSegment,
+        position: u64,
+        mut batch_bytes: usize,
+        bytes: usize,
+    ) {
+        let (mut batch, bytes) = (Location { log, segment: segment.base, position }, bytes.min(READ_AHEAD_BYTES_MAX));
+        let (reader, segment) = (self.clone(), segment.clone());
+        self.io.spawn(async move {
+            let end = segment.limit.min(position + bytes as u64);
+            while batch.position < end && reader.is_sound(log, &segment) {
+                let cached = reader.cache.borrow().peek(batch).map(|(_, extent)| extent.clone());
+                let wanted_bytes = step_bytes(bytes, reader.cache.borrow().room_ahead());
+                let load = Load { batch, batch_bytes, wanted_bytes, end: segment.limit };
+                let extent = match cached {
+                    Some(extent) => Some(extent),
+                    // An error is reported to the fetch that gets there.
+                    None if reader.may_read_ahead(load) => reader.load(&segment, load, Use::Ahead).await.ok(),
+                    None => None,
+                };
+                let advances =
+                    |extent: &Extent| extent.verified_end > batch.position || extent.next_batch_bytes > batch_bytes;
+                let Some(extent) = extent.filter(advances) else { return };
+                (batch.position, batch_bytes) = (extent.verified_end, extent.next_batch_bytes);
+            }
+        });
+    }
+
+    fn may_read_ahead(&self, load: Load) -> bool {
+        let cache = self.cache.borrow();
+        cache.loading(load.batch).is_none() && load.len(load.wanted_bytes).next_power_of_two() <= cache.room_ahead()
+    }
+
+    /// A damaged segment is neither cached nor read ahead: it may have bad sectors.
+    fn is_sound(&self, log: LogId, segment: &PlanSegment) -> bool {
+        segment.alive.get() && segment.damage.borrow().is_empty() && !self.suspects.contains(log, segment.base)
+    }
+
+    /// Reads and verifies one extent, and caches it if it is intact.
+    pub(crate) async fn load(&self, segment: &PlanSegment, mut load: Load, usage: Use) -> Result<Extent, ReadError> {
+        let batch = load.batch;
+        let _loading = self.begin_load(load, usage).await;
+        if let Some(cached_from) = self.cache.borrow().next_position(batch) {
+            load.end = load.end.min(cached_from.max(batch.position + load.batch_bytes as u64) + HEADER_LEN as u64);
+        }
+
+        let _reading = self.reading.acquire().await;
+        let is_replay = segment.read_history.was_read(batch.position) && self.is_sound(batch.log, segment);
+        // The shard itself copies from the page cache, so that goes in short steps.
+        let len = load.len(if is_replay { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });
+        let replayed = if is_replay { self.read_page_cache(segment, batch, len).await } else { None };
+        let (extent, is_intact) = match replayed {
+            Some(extent) => (extent, true),
+            None => {
+                let direct = self.file(batch.log, segment, Route::Direct).await?;
+                // The pause holds the permit, or many readers would keep the disk busy between them.
+                let _turn = self.class.acquire().await;
+                let len = load.len(self.scheduler.admit(&self.io, Background::CatchUp, len).await);
+                let read = self.read_extent(&direct, segment, batch.position, len).await;
+                read.map_err(|error| self.failed(batch.log, segment, &error))?
+            }
+        };
+
+        segment.read_history.note_read(batch.position..extent.verified_end, segment.sealed_bytes());
+        // A fetch that gets to the segment's end in one read leaves little to share, so the next one looks at the file again.
+        let is_worth_caching = usage == Use::Ahead || extent.verified_end < segment.limit;
+        if is_worth_caching && is_intact && extent.verified_end > batch.position && self.is_sound(batch.log, segment) {
+            self.cache.borrow_mut().insert(batch, extent.clone(), usage, self.io.now());
+        }
+        Ok(extent)
+    }
+
+    /// `None` if another task is reading there, which happens when an earlier read left nothing to share.
+    async fn begin_load(&self, load: Load, usage: Use) -> Option<Loading<'_>> {
+        let gate = Class::new(&self.io, 1);
+        let permit = gate.acquire().await;
+        let mut cache = self.cache.borrow_mut();
+        cache.loading(load.batch).is_none().then(|| {
+            cache.begin_load(load.batch, gate, if usage == Use::Ahead { load.len(load.wanted_bytes) } else { 0 });
+            Loading { cache: &self.cache, batch: load.batch, _permit: permit }
+        })
+    }
+
+    async fn read_page_cache(&self, segment: &PlanSegment, batch: Location, len: usize) -> Option<Extent> {
+        let file = self.file(batch.log, segment, Route::PageCache).await.ok()?;
+        // It usually costs no disk I/O, so it does not pause for commits.
+        let _turn = self.class.acquire().await;
+        let (extent, is_intact) = self.read_extent(&file, segment, batch.position, len).await.ok()?;
+        is_intact.then_some(extent)
+    }
+
+    /// Also returns whether it is free of corrupt batches.
+    async fn read_extent(
+        &self,
+        file: &OpenFile,
+        segment: &PlanSegment,
+        position: u64,
+        len: usize,
+    ) -> io::Result<(Extent, bool)> {
+        let at = position - position % BLOCK_BYTES;
+        let mut buf = file.read(at, Buf::counted(len, &self.held)).await?;
+        buf.truncate((segment.limit - at) as usize);
+
+        let mut extent = Extent {
+            at,
+            memory_bytes: crate::mem::allocated_bytes(len),
+            bytes: buf.freeze(),
+            verified_end: position,
+            next_batch_bytes: HEADER_LEN,
+            alive: Rc::clone(&segment.alive),
+        };
+        let is_intact = verify(&mut extent, segment.limit);
+        Ok((extent, is_intact))
+    }
+}
+
+/// The size of one read of a read-ahead window. Each begins only a turn after the previous one has ended, so a fast consumer needs large
+/// ones. They shrink with the room in the cache, to leave some for other partitions.
+fn step_bytes(window_bytes: usize, room_bytes: usize) -> usize {
+    let large = (window_bytes.next_power_of_two().min(room_bytes) / 2).max(READ_BYTES);
+    window_bytes.min(1 << large.ilog2())
+}
+
+impl Load {
+    /// The length of a read of about `bytes`. Batches tend to be equally large, and a partial one at the end is read twice.
+    fn len(self, bytes: usize) -> usize {
+        let skip = (self.batch.position % BLOCK_BYTES) as usize;
+        let batches = (bytes.saturating_sub(skip + HEADER_LEN) / self.batch_bytes).max(1);
+        let left = (self.end - self.batch.position) as usize;
+        (skip + left.min(batches * self.batch_bytes + HEADER_LEN)).next_multiple_of(BLOCK_BYTES as usize)
+    }
+}
+
+/// Advances `verified_end` over the whole batches; false if it stops at a corrupt one.
+fn verify(extent: &mut Extent, limit: u64) -> bool {
+    loop {
+        let rest = extent.bytes.get((extent.verified_end - extent.at) as usize..).unwrap_or_default();
+        if rest.len() < HEADER_LEN {
+            return true;
+        }
+        match judge(rest, limit - extent.verified_end, i64::MIN, true) {
+            Next::Batch(view) => extent.verified_end += view.size_bytes() as u64,
+            Next::Partial(bytes) => {
+                extent.next_batch_bytes = bytes;
+                return true;
+            }
+            Next::Bad(_) => return false,
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! At startup, creates the directories and segments whose creation a journal has, so that its batches can be replayed into them.
+
+use super::replay::live_records;
+use crate::io::OpenMode;
+use crate::log::disk::open_file::OpenFile;
+use crate::log::disk::{file_ops, names};
+use crate::log::kafka::topic_file;
+use crate::log::recovery::DataDirError;
+use crate::log::set::markers;
+use crate::log::write::journal::block::{Creation, Place};
+use crate::log::write::journal::outline::Outline;
+use crate::shard::Io;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Logs that are created concurrently, so that their flushes can be merged.
+const CREATED_AT_ONCE: usize = 32;
+
+/// Creates what is missing in the log directory `data`, durably, and removes nothing that has a name. Returns whether the journals had
+/// any creation record.
+pub(crate) async fn recreate(io: &Io, data: &Path, journals: &[(PathBuf, Outline)]) -> Result<bool, DataDirError> {
+    // A later log with the same name replaces one that was deleted.
+    let mut by_dir = BTreeMap::new();
+    for (path, file) in journals {
+        let creations = live_records(path, file)?.creations.into_iter();
+        by_dir.extend(creations.map(|(place, creation)| (data.join(creation.dir), (place, creation))));
+    }
+
+    let create = async |(dir, (place, creation)): &(PathBuf, (Place, Creation<'_>))| {
+        let created = create(io, dir, place, creation).await;
+        created.map_err(|error| DataDirError::Io { path: dir.clone(), error })
+    };
+    let creations = Vec::from_iter(by_dir);
+    let created = file_ops::for_each_file(io, CREATED_AT_ONCE, &creations, create, DataDirError::cause).await;
+    created.into_iter().collect::<Result<(), _>>().map(|()| !creations.is_empty())
+}
+
+async fn create(io: &Io, dir: &Path, place: &Place, creation: &Creation<'_>) -> io::Result<()> {
+    let segment = names::segment(dir, place.base);
+    let exists = file_ops::if_exists(OpenFile::open(io, &segment, OpenMode::Read).await)?.is_some();
+    // A first segment gets its name only after its log's identity files are durable.
+    let needs_dir = creation.is_with_log && !exists;
+    match topic_file::look(io, dir, place.partition).await?.0 {
+        Some(uid) if uid != place.uid => return Ok(()),
+        // The log was deleted, or the replay reports a directory without an identity.
+        None if !needs_dir => return Ok(()),
+        Some(_) | None => {}
+    }
+
+    if needs_dir {
+        file_ops::unlink(io, &names::temporary(&segment)).await?;
+        file_ops::make_folder(io, dir, &place.uid, place.partition).await?;
+    }
+    if !exists {
+        marks::reached!("engine: a segment was created from the journal");
+        drop(OpenFile::open(io, &segment, OpenMode::Write).await?);
+    }
+    // Also for one that exists: a killed process may not have flushed its name.
+    file_ops::sync_dir(io, dir).await?;
+
+    let marker = creation.has_marker.then(|| markers::path(names::parent(dir), place.uid, place.partition, place.base));
+    markers::create(io, marker.as_deref()).await;
+    Ok(())
+}

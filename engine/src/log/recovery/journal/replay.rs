@@ -1,0 +1,200 @@
+//! At a start: puts what the journals hold into its segments, before anybody looks at these. Doing it twice does no harm: a
+//! record says which bytes lie where, and within the life of a log (see `Place`) no other bytes ever lie there.
+
+use super::orphans::{LogKey, Unplaced};
+use crate::io::{Op, OpenMode};
+use crate::log::disk::open_file::OpenFile;
+use crate::log::disk::{file_ops, names};
+use crate::log::format::compaction_mark;
+use crate::log::format::versions::check_journal_version;
+use crate::log::limits::ZERO_BYTES;
+use crate::log::recovery::DataDirError;
+use crate::log::shortage::Shortage;
+use crate::log::write::journal::outline::{Outline, link};
+use crate::log::write::journal::read::{JournalDamage, Live, read_journal, salvage};
+use crate::mem::Slice;
+use crate::shard::Io;
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Logs that are filled and flushed side by side: a disk flushes many in little more than the time of one.
+const FILLED_AT_ONCE: usize = 64;
+
+/// Records of one segment, ascending in position unless a log was written anew from further down.
+type Segments<'a> = BTreeMap<i64, Vec<(u64, &'a [u8])>>;
+
+/// Finds the blocks of a journal that can be replayed; nothing is changed yet.
+pub(crate) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Outline), DataDirError> {
+    let file = Outline::load(io, &path).await;
+    let file = file.and_then(|file| check_journal_version(&path, &file).map(|()| file));
+    let file = file.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
+    live_records(&path, &file)?;
+    Ok((path, file))
+}
+
+/// Whether the journal at `path` is corrupt, or is a link to one that is missing or on a failed device.
+pub(crate) async fn is_lost(io: &Io, path: &Path) -> io::Result<bool> {
+    let target = link(io, path).await?.map(|link| link.target);
+    // Another user, or a later attempt, may be able to read it.
+    let may_pass = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied || Shortage::of(error).is_some();
+    match (Outline::read(io, target.as_deref().unwrap_or(path)).await, &target) {
+        (Ok(file), _) => check_journal_version(path, &file).map(|()| read_journal(&file).is_err()),
+        (Err(error), Some(_)) if !may_pass(&error) => Ok(true),
+        (Err(error), _) => Err(error),
+    }
+}
+
+/// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.
+pub(crate) fn live_records<'a>(path: &Path, file: &'a Outline) -> Result<Live<'a>, DataDirError> {
+    let damaged =
+        |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
+    let live = if file.is_given_up { salvage(file) } else { read_journal(file) };
+    live.map_err(damaged)
+}
+
+/// Fills the segments of `logs`, by topic id and partition, durably from `journals`, and returns the segments that are missing. It
+/// fails if one of the `unknown` directories, by partition, may be that of a missing log.
+///
+/// It holds `window_bytes` of a journal at a time. Each window costs a flush of the segments that it has records for.
+pub(crate) async fn replay(
+    io: &Io,
+    journals: &[(PathBuf, Outline)],
+    logs: &HashMap<([u8; 16], i32), PathBuf>,
+    unknown: &HashMap<i32, PathBuf>,
+    window_bytes: usize,
+) -> Result<Unplaced, DataDirError> {
+    let mut unplaced = Unplaced::new();
+    for (path, file) in journals {
+        let live = live_records(path, file)?;
+        let (mut records, mut placed) = (0_usize, 0);
+        for blocks in live.windows(window_bytes) {
+            let window = live.read(io, blocks).await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
+            let mut by_log: BTreeMap<(&PathBuf, LogKey), Segments<'_>> = BTreeMap::new();
+            for (place, bytes) in live.records(&window) {
+                records += 1;
+                let log = (place.uid, place.partition);
+                if let Some(dir) = logs.get(&log) {
+                    by_log.entry((dir, log)).or_default().entry(place.base).or_default().push((place.position, bytes));
+                } else if let Some(dir) = unknown.get(&place.partition) {
+                    return Err(DataDirError::Unplaced { dir: dir.clone(), journal: path.clone() });
+                } else {
+                    unplaced.insert((log, place.base));
+                }
+            }
+
+            let by_log = Vec::from_iter(by_log);
+            let fill =
+                async |((dir, _), segments): &((&PathBuf, LogKey), Segments<'_>)| fill_log(io, dir, segments).await;
+            let results = file_ops::for_each_file(io, FILLED_AT_ONCE, &by_log, fill, DataDirError::cause).await;
+            for (((_, log), _), filled) in by_log.iter().zip(results) {
+                let (count, missing) = filled?;
+                placed += count;
+                unplaced.extend(missing.into_iter().map(|base| (*log, base)));
+            }
+        }
+        if placed > 0 {
+            marks::reached!("engine: the journal was put into its segments");
+        }
+        tracing::info!(journal = %path.display(), records, placed, "journal replayed into segments");
+    }
+    Ok(unplaced)
+}
+
+/// Durably removes journals whose records are no longer needed.
+pub(crate) async fn remove(io: &Io, journals: Vec<(PathBuf, Outline)>) -> Result<(), DataDirError> {
+    for (path, _) in journals {
+        let removed = async {
+            file_ops::unlink(io, &path).await?;
+            file_ops::sync_dir(io, names::parent(&path)).await
+        };
+        removed.await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
+    }
+    Ok(())
+}
+
+/// Puts the records of one log into its segments. Returns how many, and the base offsets of the segments that are missing.
+async fn fill_log(io: &Io, dir: &Path, segments: &Segments<'_>) -> Result<(usize, Vec<i64>), DataDirError> {
+    let compacted = compacted_below(io, dir).await;
+    let compacted = compacted.map_err(|error| DataDirError::Io { path: dir.join(names::COMPACTED), error })?;
+    let (mut placed, mut missing) = (0, Vec::new());
+    for (&base, records) in segments {
+        let records = Vec::from_iter(records.iter().copied().filter(|(_, bytes)| !is_below(bytes, compacted)));
+        let segment = names::segment(dir, base);
+        let filled = fill(io, dir, base, &segment, &records).await;
+        match filled.map_err(|error| DataDirError::Io { path: segment, error })? {
+            Some(count) => placed += count,
+            // Compaction has merged it into another.
+            None if records.is_empty() => {}
+            None => missing.push(base),
+        }
+    }
+    Ok((placed, missing))
+}
+
+/// Writes `records` into a segment, durably; says how many, or `None` if the segment is missing. What a sealed index covers is
+/// not written again.
+async fn fill(io: &Io, dir: &Path, base: i64, segment: &Path, records: &[(u64, &[u8])]) -> io::Result<Option<usize>> {
+    match OpenFile::open(io, segment, OpenMode::Read).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => drop(opened?),
+    }
+    let sealed = sealed_bytes(io, &names::index(dir, base)).await;
+    let wanted = records.iter().filter(|(position, bytes)| position + bytes.len() as u64 > sealed);
+    let wanted: Vec<_> = wanted.copied().collect();
+    if wanted.is_empty() {
+        return Ok(Some(0));
+    }
+    let file = OpenFile::open(io, segment, OpenMode::Write).await?;
+    for (at, bytes) in joined(&wanted) {
+        io.call(Op::WriteV { file: file.id, at, bufs: vec![Slice::from(bytes)] }).await.result?;
+    }
+    if !marks::planted!("engine: remove the journal before its segments are flushed") {
+        file_ops::sync_data(io, &file).await?;
+    }
+    Ok(Some(wanted.len()))
+}
+
+/// Below this offset everything was sealed before it was compacted: its places hold other bytes now.
+async fn compacted_below(io: &Io, dir: &Path) -> io::Result<i64> {
+    let found = compaction_mark::load(io, dir).await?.and_then(Result::ok);
+    Ok(found.map_or(i64::MIN, |found| found.mark.gaps_below))
+}
+
+/// True when the batches of a record begin below `offset`.
+fn is_below(batches: &[u8], offset: i64) -> bool {
+    if marks::planted!("engine: put the journal over what was compacted") {
+        return false;
+    }
+    batches.first_chunk().is_some_and(|base| i64::from_be_bytes(*base) < offset)
+}
+
+async fn sealed_bytes(io: &Io, index: &Path) -> u64 {
+    file_ops::read_index(io, index).await.map_or(0, |index| index.bytes)
+}
+
+/// Neighbours as one write each.
+fn joined(records: &[(u64, &[u8])]) -> Vec<(u64, Vec<u8>)> {
+    let mut writes: Vec<(u64, Vec<u8>)> = Vec::new();
+    for &(at, bytes) in records {
+        match writes.last_mut() {
+            Some((begin, write)) if *begin + write.len() as u64 == at && write.len() < ZERO_BYTES => {
+                write.extend_from_slice(bytes);
+            }
+            _ => writes.push((at, bytes.to_vec())),
+        }
+    }
+    writes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neighbours_become_one_write() {
+        let records: [(u64, &[u8]); 4] = [(0, b"ab"), (2, b"c"), (9, b"j"), (3, b"d")];
+        let expected = [(0, b"abc".to_vec()), (9, b"j".to_vec()), (3, b"d".to_vec())];
+        assert_eq!(joined(&records), expected);
+    }
+}

@@ -1,0 +1,328 @@
+//! One block of a journal: a header, records, a checksum, and zeros up to the next whole block of the device.
+//!
+//! ```text
+//!  0        8  10 12      16        24     32      40       48          64           64 + n    68 + n
+//!  | magic | v | k | n   | sequence| nonce| needed| durable| zeros     | records    | CRC-32C | zeros ...
+//! ```
+//! The nonce is drawn when the file is made. Nobody outside knows it, so no record can hold what looks like a block.
+
+use crate::log::format::envelope::MAGIC;
+use crate::log::limits::BLOCK_BYTES;
+use crate::mem::{Buf, Slice};
+use records::crc::crc32c;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+const VERSION: u16 = 1;
+const LINK_VERSION: u16 = 2;
+const KIND: u16 = 4;
+
+/// Bytes before the records.
+pub(crate) const HEADER_LEN: usize = 64;
+const CRC_LEN: usize = 4;
+/// Bytes of a record before its batches.
+pub(crate) const PLACE_LEN: usize = 40;
+/// Bytes of the longest [`Creation`].
+pub(crate) const CREATION_LEN_MAX: usize = 2 + u8::MAX as usize;
+
+/// What a block says besides its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Block {
+    /// One more than the block before.
+    pub(crate) sequence: u64,
+    /// The file's own number.
+    pub(crate) nonce: u64,
+    /// Blocks before this one hold nothing that is not in its segment.
+    pub(crate) needed: u64,
+    /// When this block was made, every block up to this one was durable.
+    pub(crate) durable: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Batches,
+    /// Every earlier record of its log is void. It has no bytes.
+    Void,
+    /// A [`Creation`], and the first batches of that segment.
+    Creation,
+    /// The creation of its segment is not to be replayed: its name is durable, or its log is gone. It has no bytes.
+    Confirmation,
+}
+
+/// What startup needs to create a segment whose name may not have become durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Creation<'a> {
+    /// The name of the log's directory.
+    pub(crate) dir: &'a OsStr,
+    /// That directory is new as well.
+    pub(crate) is_with_log: bool,
+    pub(crate) has_marker: bool,
+}
+
+/// The header of a record: what it is, and where its batches belong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) kind: Kind,
+    pub(crate) uid: [u8; 16],
+    pub(crate) partition: i32,
+    /// Base offset of the segment.
+    pub(crate) base: i64,
+    /// Position in the segment's file.
+    pub(crate) position: u64,
+}
+
+/// The file that stands in a log directory for a journal on another device: a header, that journal's path, and a checksum.
+///
+/// No journal has its length, so every release that does not know links refuses to start.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Link {
+    pub(crate) target: PathBuf,
+}
+
+/// A place and the bytes that belong there.
+type Record<'a> = (Place, &'a [u8]);
+
+impl Block {
+    /// Bytes that a block with `records` bytes of records takes in the file.
+    pub(crate) fn len_with(records: usize) -> u64 {
+        ((HEADER_LEN + records + CRC_LEN) as u64).next_multiple_of(BLOCK_BYTES)
+    }
+
+    /// The block as it is written; `records` are places with the slices behind them.
+    pub(crate) fn seal<'a>(&self, records: impl Iterator<Item = (Place, &'a [Slice])> + Clone) -> Slice {
+        let bytes = |slices: &[Slice]| slices.iter().map(|slice| slice.len()).sum::<usize>();
+        let payload: usize = records.clone().map(|(_, slices)| PLACE_LEN + bytes(slices)).sum();
+        let whole = Block::len_with(payload) as usize;
+        let mut buf = Buf::with_capacity(whole);
+        buf.extend_from_slice(&self.header(payload));
+        for (place, slices) in records {
+            buf.extend_from_slice(&place.encode(bytes(slices)));
+            slices.iter().for_each(|slice| buf.extend_from_slice(slice));
+        }
+        let crc = crc32c(buf.as_slice());
+        buf.extend_from_slice(&crc.to_le_bytes());
+        let rest = whole - buf.len();
+        buf.fill_zero(rest);
+        buf.freeze()
+    }
+
+    fn header(&self, payload: usize) -> [u8; HEADER_LEN] {
+        let mut header = [0; HEADER_LEN];
+        header[..8].copy_from_slice(&MAGIC);
+        header[8..10].copy_from_slice(&VERSION.to_le_bytes());
+        header[10..12].copy_from_slice(&KIND.to_le_bytes());
+        let payload = u32::try_from(payload).unwrap_or_else(|_| unreachable!("a block fits a region"));
+        header[12..16].copy_from_slice(&payload.to_le_bytes());
+        for (at, field) in [(16, self.sequence), (24, self.nonce), (32, self.needed), (40, self.durable)] {
+            header[at..at + 8].copy_from_slice(&field.to_le_bytes());
+        }
+        header
+    }
+
+    /// The block at the beginning of `bytes`, its records, and its whole length; `None` if none begins here that is whole.
+    pub(crate) fn open(bytes: &[u8]) -> Option<(Block, &[u8], u64)> {
+        let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
+        let end = HEADER_LEN.checked_add(u32_at(header, 12) as usize)?;
+        let (body, rest) = bytes.split_at_checked(end)?;
+        let stored = u32::from_le_bytes(*rest.first_chunk()?);
+        if stored != crc32c(body) {
+            return None;
+        }
+        let block = Block {
+            sequence: u64_at(header, 16),
+            nonce: u64_at(header, 24),
+            needed: u64_at(header, 32),
+            durable: u64_at(header, 40),
+        };
+        Some((block, &body[HEADER_LEN..], Block::len_with(end - HEADER_LEN)))
+    }
+
+    /// The whole length of the block that begins here, according to its unverified header.
+    pub(crate) fn claimed_len(bytes: &[u8]) -> Option<u64> {
+        let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
+        Some(Block::len_with(u32_at(header, 12) as usize))
+    }
+
+    /// Version and nonce, if a block of an unknown version begins here. Its checksum is not verified: it may be anywhere.
+    pub(crate) fn of_unknown_version(bytes: &[u8]) -> Option<(u16, u64)> {
+        let (version, header) = header_of(bytes).filter(|(version, _)| *version != VERSION)?;
+        Some((version, u64_at(header, 24)))
+    }
+}
+
+impl Link {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let target = self.target.as_os_str().as_bytes();
+        let mut file = Block { sequence: 0, nonce: 0, needed: 0, durable: 0 }.header(target.len()).to_vec();
+        file[8..10].copy_from_slice(&LINK_VERSION.to_le_bytes());
+        file.extend_from_slice(target);
+        file.extend_from_slice(&crc32c(&file).to_le_bytes());
+        file
+    }
+
+    pub(crate) fn decode(file: &[u8]) -> Option<Link> {
+        header_of(file).filter(|(version, _)| *version == LINK_VERSION)?;
+        let (body, crc) = file.split_last_chunk::<CRC_LEN>()?;
+        let target = body.get(HEADER_LEN..).filter(|_| crc32c(body) == u32::from_le_bytes(*crc))?;
+        Some(Link { target: OsStr::from_bytes(target).into() })
+    }
+}
+
+/// Version and header of a block of any version.
+fn header_of(bytes: &[u8]) -> Option<(u16, &[u8; HEADER_LEN])> {
+    let header: &[u8; HEADER_LEN] = bytes.first_chunk()?;
+    let version = u16::from_le_bytes([header[8], header[9]]);
+    let kind = u16::from_le_bytes([header[10], header[11]]);
+    (header[..8] == MAGIC && kind == KIND).then_some((version, header))
+}
+
+impl Place {
+    fn encode(&self, len: usize) -> [u8; PLACE_LEN] {
+        let mut place = [0; PLACE_LEN];
+        place[..16].copy_from_slice(&self.uid);
+        place[16..20].copy_from_slice(&self.partition.to_le_bytes());
+        let len = u32::try_from(len).unwrap_or_else(|_| unreachable!("a record fits a block"));
+        place[20..24].copy_from_slice(&len.to_le_bytes());
+        place[24..32].copy_from_slice(&self.base.to_le_bytes());
+        place[32..39].copy_from_slice(&self.position.to_le_bytes()[..7]);
+        place[39] = match self.kind {
+            Kind::Batches | Kind::Void => 0,
+            Kind::Creation => 1,
+            Kind::Confirmation => 2,
+        };
+        place
+    }
+
+    /// The records of a block.
+    pub(crate) fn records(mut rest: &[u8]) -> impl Iterator<Item = Record<'_>> {
+        std::iter::from_fn(move || {
+            let record;
+            (record, rest) = Place::next(rest)?;
+            Some(record)
+        })
+    }
+
+    /// The first record of `records` and what follows it; `None` where there is no whole one.
+    fn next(records: &[u8]) -> Option<(Record<'_>, &[u8])> {
+        let place: &[u8; PLACE_LEN] = records.first_chunk()?;
+        let mut uid = [0; 16];
+        uid.copy_from_slice(&place[..16]);
+        let (bytes, rest) = records[PLACE_LEN..].split_at_checked(u32_at(place, 20) as usize)?;
+        let kind = match place[39] {
+            0 if bytes.is_empty() => Kind::Void,
+            0 => Kind::Batches,
+            1 => Kind::Creation,
+            2 => Kind::Confirmation,
+            _ => return None,
+        };
+        let place = Place {
+            kind,
+            uid,
+            partition: u32_at(place, 16) as i32,
+            base: u64_at(place, 24) as i64,
+            position: u64_at(place, 32) & (u64::MAX >> 8),
+        };
+        Some(((place, bytes), rest))
+    }
+}
+
+impl<'a> Creation<'a> {
+    pub(crate) fn encode(&self) -> Slice {
+        let flags = u8::from(self.is_with_log) | u8::from(self.has_marker) << 1;
+        let len = u8::try_from(self.dir.len()).unwrap_or_else(|_| unreachable!("the directory exists"));
+        Slice::from([&[flags, len][..], self.dir.as_bytes()].concat())
+    }
+
+    /// The creation that a record starts with, and the batches behind it.
+    pub(crate) fn decode(record: &'a [u8]) -> Option<(Creation<'a>, &'a [u8])> {
+        let (&[flags, len], rest) = record.split_first_chunk()?;
+        let (dir, batches) = rest.split_at_checked(usize::from(len))?;
+        let dir = OsStr::from_bytes(dir);
+        let creation = Creation { dir, is_with_log: flags & 1 != 0, has_marker: flags & 2 != 0 };
+        // The name is joined to the log directory's path, and must not lead out of it.
+        (Path::new(dir).file_name() == Some(dir)).then_some((creation, batches))
+    }
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    let mut field = [0; 4];
+    field.copy_from_slice(&bytes[at..at + 4]);
+    u32::from_le_bytes(field)
+}
+
+fn u64_at(bytes: &[u8], at: usize) -> u64 {
+    let mut field = [0; 8];
+    field.copy_from_slice(&bytes[at..at + 8]);
+    u64::from_le_bytes(field)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BLOCK: Block = Block { sequence: 7, nonce: 0xfeed, needed: 3, durable: 5 };
+
+    fn place(n: u8) -> Place {
+        let kind = if n == 1 { Kind::Batches } else { Kind::Void };
+        Place { kind, uid: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
+    }
+
+    fn sealed() -> Slice {
+        let two = [Slice::from_static(b"one"), Slice::from_static(b"two")];
+        BLOCK.seal([(place(1), &two[..]), (place(2), &[])].into_iter())
+    }
+
+    #[test]
+    fn a_link_is_no_block_and_is_believed_only_whole() {
+        let link = Link { target: "/mnt/journal/a.rjnl".into() };
+        let mut file = link.encode();
+        assert_eq!((Link::decode(&file), Block::open(&file), Link::decode(&sealed())), (Some(link), None, None));
+        file[HEADER_LEN] ^= 1;
+        assert_eq!(Link::decode(&file), None);
+    }
+
+    #[test]
+    fn what_was_sealed_comes_back() {
+        let bytes = sealed();
+        assert_eq!(bytes.len() as u64, BLOCK_BYTES);
+        let (block, records, len) = Block::open(&bytes).unwrap();
+        assert_eq!((block, len), (BLOCK, BLOCK_BYTES));
+        let (first, rest) = Place::next(records).unwrap();
+        assert_eq!(first, (place(1), &b"onetwo"[..]));
+        let (second, rest) = Place::next(rest).unwrap();
+        assert_eq!((second, rest.len()), ((place(2), &b""[..]), 0));
+        assert_eq!(Place::next(rest), None);
+    }
+
+    #[test]
+    fn a_creation_names_only_a_directory_of_its_log_directory() {
+        for (dir, is_valid) in [("t-0", true), ("", false), ("..", false), ("../t-0", false), ("/t-0", false)] {
+            let creation = Creation { dir: OsStr::new(dir), is_with_log: false, has_marker: true };
+            let record = [&creation.encode()[..], b"batches"].concat();
+            assert_eq!(Creation::decode(&record), is_valid.then_some((creation, &b"batches"[..])), "{dir}");
+        }
+    }
+
+    #[test]
+    fn no_flipped_bit_and_no_cut_goes_unnoticed() {
+        let bytes = sealed();
+        let used = HEADER_LEN + 2 * PLACE_LEN + 6 + CRC_LEN;
+        for bit in 0..used * 8 {
+            let mut bad = bytes.to_vec();
+            bad[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(Block::open(&bad), None, "bit {bit}");
+        }
+        for len in 0..used {
+            assert_eq!(Block::open(&bytes[..len]), None, "{len} bytes");
+        }
+    }
+
+    #[test]
+    fn a_block_is_whole_blocks_of_the_device() {
+        let overhead = HEADER_LEN + CRC_LEN;
+        for (records, blocks) in [(0, 1), (4096 - overhead, 1), (4097 - overhead, 2), (1 << 20, 257)] {
+            assert_eq!(Block::len_with(records), blocks * BLOCK_BYTES, "{records}");
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The first pass over a journal: where its blocks are, without their batches. A journal may be larger than the memory that its
+//! process is restarted with.
+
+use super::block::{Block, CREATION_LEN_MAX, Kind, Link, Place};
+use crate::log::disk::file_ops;
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::limits::{
+    BLOCK_BYTES, JOURNAL_BLOCK_MAX, JOURNAL_BYTES_MAX, JOURNAL_REGIONS, JOURNAL_TRAILER_BYTES, JOURNAL_UNIT, READ_BYTES,
+};
+use crate::mem::Buf;
+use crate::shard::{Io, side_by_side};
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// A header and a path fit into this many bytes.
+const LINK_BYTES_MAX: u64 = 2 * BLOCK_BYTES;
+
+/// Well above the largest block that any release writes.
+const CLAIMED_BYTES_MAX: u64 = 2 * JOURNAL_BLOCK_MAX;
+
+/// The blocks of a journal.
+#[derive(Debug)]
+pub(crate) struct Outline {
+    /// The file that has them, which is not the link.
+    pub(crate) path: PathBuf,
+    /// Without a trailer.
+    pub(crate) file_bytes: u64,
+    /// A file of a length that no journal has is one region.
+    pub(crate) regions: Vec<Region>,
+    /// The operator has given it up, so every intact block counts.
+    pub(crate) is_given_up: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Region {
+    /// The blocks that follow each other from its beginning.
+    pub(crate) run: Vec<Found>,
+    /// Blocks behind those: left from an earlier round, or cut off by damage.
+    pub(crate) strays: Vec<Found>,
+    pub(crate) unknown: Vec<UnknownBlock>,
+    /// Positions in the file: all of it, and how far it is scanned.
+    range: Range<u64>,
+    scanned: u64,
+}
+
+/// A whole block.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) block: Block,
+    /// Its positions in the file.
+    pub(crate) range: Range<u64>,
+    pub(crate) controls: Vec<Control>,
+}
+
+/// A record that decides what becomes of others: a void, a creation or a confirmation.
+#[derive(Debug)]
+pub(crate) struct Control {
+    /// Among the records of its block.
+    pub(crate) index: usize,
+    pub(crate) place: Place,
+    /// Enough of its contents to decode a creation.
+    pub(crate) front: Vec<u8>,
+}
+
+/// What looks like a block of another format version.
+#[derive(Debug)]
+pub(crate) struct UnknownBlock {
+    pub(crate) version: u16,
+    pub(crate) nonce: u64,
+    pub(crate) starts_region: bool,
+}
+
+impl Outline {
+    pub(crate) fn of(file: &[u8]) -> Outline {
+        let file_bytes = without_trailer(file.len() as u64);
+        let scan = |range: Range<u64>| {
+            let mut region = Region::new(range.clone());
+            region.scan(&file[range.start as usize..range.end as usize]);
+            region
+        };
+        Outline {
+            path: PathBuf::new(),
+            file_bytes,
+            regions: regions(file_bytes).map(scan).collect(),
+            is_given_up: false,
+        }
+    }
+
+    /// Reads the journal at `path`, or the one that the link there leads to.
+    pub(crate) async fn load(io: &Io, path: &Path) -> io::Result<Outline> {
+        let Some(Link { target }) = link(io, path).await? else { return Outline::read(io, path).await };
+        Outline::read(io, &target).await.map_err(|error| {
+            let message = format!(
+                "the journal of this log directory is {}, and may hold acknowledged records: {error}. Mount its device there. \
+                 If that is lost, see \"Lost journal device\" in docs/recovery.md",
+                target.display()
+            );
+            io::Error::new(error.kind(), message)
+        })
+    }
+
+    /// Makes a replay pass over its corrupt blocks.
+    pub(crate) fn given_up(self) -> Outline {
+        Outline { is_given_up: true, ..self }
+    }
+
+    pub(crate) fn bytes_in_use(&self) -> u64 {
+        self.regions.iter().flat_map(|region| &region.run).map(Found::bytes).sum()
+    }
+
+    pub(crate) fn has_journal_length(&self) -> bool {
+        is_journal_length(self.file_bytes)
+    }
+
+    pub(crate) async fn read(io: &Io, path: &Path) -> io::Result<Outline> {
+        let file = OpenFile::open(io, path, read_mode(io)).await?;
+        let file_bytes = without_trailer(file.len);
+        if file_bytes > JOURNAL_BYTES_MAX {
+            let message = format!("{} bytes, at most {JOURNAL_BYTES_MAX} expected", file.len);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        }
+
+        let regions = regions(file_bytes).map(|range| Region::read(&file, range));
+        let regions = side_by_side(JOURNAL_REGIONS / 2, regions).await.into_iter().collect::<io::Result<_>>()?;
+        Ok(Outline { path: path.to_owned(), file_bytes, regions, is_given_up: false })
+    }
+}
+
+impl Found {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+}
+
+impl Region {
+    fn new(range: Range<u64>) -> Region {
+        Region { scanned: range.start, range, ..Region::default() }
+    }
+
+    async fn read(file: &OpenFile, range: Range<u64>) -> io::Result<Region> {
+        let (mut region, mut unscanned) = (Region::new(range.clone()), Vec::new());
+        let scan = |piece: &[u8]| {
+            unscanned.extend_from_slice(piece);
+            let done = region.scan(&unscanned);
+            unscanned.drain(..done);
+        };
+        read_pieces(file, range, scan).await?;
+        Ok(region)
+    }
+
+    /// Takes the bytes from `self.scanned` on, and returns how many it is done with. It leaves a block whose end is yet to come.
+    fn scan(&mut self, bytes: &[u8]) -> usize {
+        let mut done = 0;
+        while done < bytes.len() {
+            let (rest, room) = (&bytes[done..], self.range.end - self.scanned);
+            // A producer's bytes can look like a header, with any length.
+            let len = Block::claimed_len(rest).filter(|len| *len <= room.min(CLAIMED_BYTES_MAX));
+            if len.is_some_and(|len| len > rest.len() as u64) {
+                break;
+            }
+
+            let step = self.take(rest, len.and_then(|_| Block::open(rest))).min(rest.len() as u64);
+            self.scanned += step;
+            done += step as usize;
+        }
+        done
+    }
+
+    /// Notes what begins at `self.scanned`, and returns the distance to the next place where a block may begin.
+    fn take(&mut self, bytes: &[u8], opened: Option<(Block, &[u8], u64)>) -> u64 {
+        let Some((block, records, len)) = opened else {
+            let starts_region = self.scanned == self.range.start;
+            let unknown = Block::of_unknown_version(bytes);
+            self.unknown.extend(unknown.map(|(version, nonce)| UnknownBlock { version, nonce, starts_region }));
+            return BLOCK_BYTES;
+        };
+
+        let joins = self.run.last().map_or(self.scanned == self.range.start, |last| {
+            last.range.end == self.scanned
+                && last.block.nonce == block.nonce
+                && last.block.sequence.checked_add(1) == Some(block.sequence)
+        });
+        let controls = Place::records(records).enumerate().filter(|(_, (place, _))| place.kind != Kind::Batches);
+        let controls = controls.map(|(index, (place, bytes))| {
+            let front = bytes[..bytes.len().min(CREATION_LEN_MAX)].to_vec();
+            Control { index, place, front }
+        });
+        let found = Found { block, range: self.scanned..self.scanned + len, controls: controls.collect() };
+        if !joins {
+            self.strays.push(found);
+            return BLOCK_BYTES;
+        }
+        self.run.push(found);
+        len
+    }
+}
+
+/// The link that the file at `path` is, if it is one.
+pub(crate) async fn link(io: &Io, path: &Path) -> io::Result<Option<Link>> {
+    if OpenFile::open(io, path, read_mode(io)).await?.len > LINK_BYTES_MAX {
+        return Ok(None);
+    }
+    file_ops::read_whole(io, path, LINK_BYTES_MAX).await.map(|file| Link::decode(&file))
+}
+
+/// Shows `range`, which starts at a block boundary, to `visit` in order.
+pub(crate) async fn read_pieces(file: &OpenFile, range: Range<u64>, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+    for at in range.clone().step_by(READ_BYTES) {
+        let wanted = READ_BYTES.min((range.end - at) as usize);
+        let buf = file.read(at, Buf::with_capacity(wanted.next_multiple_of(BLOCK_BYTES as usize))).await?;
+        visit(buf.as_slice().get(..wanted).ok_or(io::ErrorKind::UnexpectedEof)?);
+    }
+    Ok(())
+}
+
+fn regions(file_bytes: u64) -> impl Iterator<Item = Range<u64>> {
+    let count = if is_journal_length(file_bytes) { JOURNAL_REGIONS as u64 } else { 1 };
+    let stride = file_bytes / count;
+    (0..count).map(move |number| number * stride..(number + 1) * stride)
+}
+
+fn is_journal_length(bytes: u64) -> bool {
+    bytes.is_multiple_of(JOURNAL_UNIT)
+}
+
+fn without_trailer(bytes: u64) -> u64 {
+    let has_trailer = bytes > JOURNAL_UNIT && bytes % JOURNAL_UNIT == JOURNAL_TRAILER_BYTES;
+    if has_trailer { bytes - JOURNAL_TRAILER_BYTES } else { bytes }
+}

@@ -1,0 +1,127 @@
+//! What one shard still needs of a journal: the batches that are durable there and not yet flushed to their segments.
+//!
+//! Each log is flushed once per *lap* of the journal, at its own [turn](Stagger), so that the flushes are spread evenly.
+
+use super::shared::Needs;
+use crate::log::config::LogId;
+use crate::log::write::policy::Stagger;
+use std::collections::BTreeSet;
+
+/// The logs that pin the journal.
+#[derive(Default)]
+pub(crate) struct Pins {
+    /// By the position of their oldest pin.
+    by_age: BTreeSet<(u64, LogId)>,
+    /// By the position at which their flush is due. A log is not here while it is being flushed.
+    by_due: BTreeSet<(u64, LogId)>,
+}
+
+/// The pins of one log, oldest first. There are several only while a flush is in flight.
+#[derive(Default)]
+pub(crate) struct LogPins {
+    pins: Vec<Pin>,
+    due: u64,
+}
+
+/// The journal is needed from `position` on until the segment `base` is flushed to `upto`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pin {
+    pub(crate) position: u64,
+    pub(crate) base: i64,
+    pub(crate) upto: u64,
+}
+
+impl LogPins {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pins.is_empty()
+    }
+}
+
+impl Pins {
+    /// Adds a pin. Its segment is already bound to be flushed to `flushing_upto`.
+    pub(crate) fn add(
+        &mut self,
+        (id, log): (LogId, &mut LogPins),
+        pin: Pin,
+        flushing_upto: u64,
+        (stagger, lap): (Stagger, u64),
+    ) {
+        let is_first = log.is_empty();
+        match log.pins.last_mut() {
+            Some(last) if last.base == pin.base && last.upto > flushing_upto => last.upto = pin.upto,
+            _ => log.pins.push(pin),
+        }
+        if is_first {
+            self.index(id, log, stagger, lap);
+        }
+    }
+
+    /// Removes the pins for which `is_released` holds. Returns whether the log's oldest was among them.
+    pub(crate) fn release(
+        &mut self,
+        (id, log): (LogId, &mut LogPins),
+        is_released: impl Fn(&Pin) -> bool,
+        (stagger, lap): (Stagger, u64),
+    ) -> bool {
+        let oldest = log.pins.first().filter(|oldest| is_released(oldest)).map(|oldest| oldest.position);
+        log.pins.retain(|pin| !is_released(pin));
+        let Some(position) = oldest else { return false };
+
+        assert!(self.by_age.remove(&(position, id)), "a log with pins is indexed");
+        self.by_due.remove(&(log.due, id));
+        log.pins.shrink_to_fit();
+        self.index(id, log, stagger, lap);
+        true
+    }
+
+    fn index(&mut self, id: LogId, log: &mut LogPins, stagger: Stagger, lap: u64) {
+        let Some(oldest) = log.pins.first() else { return };
+        log.due = stagger.next_turn(oldest.position, lap);
+        self.by_age.insert((oldest.position, id));
+        self.by_due.insert((log.due, id));
+    }
+
+    /// How many logs are due at `position`, counting no further than `most`.
+    pub(crate) fn count_due(&self, position: u64, most: usize) -> usize {
+        self.by_due.iter().take_while(|(due, _)| *due <= position).take(most).count()
+    }
+
+    /// Takes the log whose flush is due next.
+    pub(crate) fn pop_next_due(&mut self) -> Option<LogId> {
+        self.by_due.pop_first().map(|(_, id)| id)
+    }
+
+    pub(crate) fn older_than(&self, position: u64) -> impl Iterator<Item = LogId> {
+        self.by_age.range(..(position, LogId(0))).map(|(_, id)| *id)
+    }
+
+    pub(crate) fn needs(&self) -> Needs {
+        let [oldest, next_due] = [&self.by_age, &self.by_due].map(|set| set.first().map(|(position, _)| *position));
+        Needs { oldest, next_due, logs: self.by_age.len(), is_stuck: false }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flush_releases_only_what_it_covers() {
+        let (mut pins, mut log, id) = (Pins::default(), LogPins::default(), LogId(3));
+        let turns = (Stagger::of(&[0; 16], 0), 1 << 20);
+        let pin = |position, upto| Pin { position, base: 0, upto };
+        pins.add((id, &mut log), pin(10, 100), 0, turns);
+        pins.add((id, &mut log), pin(20, 200), 0, turns);
+        assert_eq!([pins.count_due((1 << 20) - 1, 9), pins.count_due(1 << 20, 9)], [0, 1]);
+        assert_eq!([pins.pop_next_due(), pins.pop_next_due()], [Some(id), None]);
+
+        // This batch arrives during the flush.
+        pins.add((id, &mut log), pin(1 << 20, 300), 200, turns);
+        assert!(!pins.release((id, &mut log), |pin| pin.upto <= 100, turns));
+        assert!(pins.release((id, &mut log), |pin| pin.upto <= 200, turns));
+        assert_eq!((pins.needs().oldest, pins.needs().next_due), (Some(1 << 20), Some(2 << 20)));
+
+        pins.release((id, &mut log), |_| true, turns);
+        assert_eq!((pins.needs(), log.is_empty()), (Needs::default(), true));
+    }
+}

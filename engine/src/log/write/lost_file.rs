@@ -1,0 +1,76 @@
+//! Finds out whether a segment's path still leads to what was written, and restores the file from its open descriptor.
+//!
+//! Writes and flushes keep succeeding after `rm`, `truncate` or logrotate, so records would be acknowledged that no restart can
+//! find. When active segments are checked is in `set/file_check.rs`.
+
+use super::writer::Mark;
+use crate::log::dirs::stray_segments;
+use crate::log::disk::open_file::{OpenFile, read_mode};
+use crate::log::disk::{file_ops, names};
+use crate::log::format::index::SegmentIndex;
+use crate::log::format::scan::{ScanLimits, read_at, scan_segment};
+use crate::log::limits::BLOCK_BYTES;
+use crate::shard::Io;
+use records::batch::BatchHeader;
+use records::batch::layout::HEADER_LEN;
+use std::io;
+use std::path::Path;
+
+/// What the file of a segment must show.
+#[derive(Debug, Default)]
+pub(crate) struct Landmarks {
+    pub(crate) len_min: u64,
+    /// Where written batches begin. A truncated file that has grown again lacks the first, and a copy lacks the last.
+    pub(crate) batches: Vec<Mark>,
+}
+
+impl Landmarks {
+    /// Whether the file at `path` is missing or lacks one. Any other error says nothing about the file, and is left to the next write.
+    pub(crate) async fn are_missing(&self, io: &Io, path: &Path) -> bool {
+        let are_missing = match self.are_in(io, path).await {
+            Ok(are_present) => !are_present,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        are_missing && !marks::planted!("node: overlook an unlinked segment")
+    }
+
+    async fn are_in(&self, io: &Io, path: &Path) -> io::Result<bool> {
+        let file = OpenFile::open(io, path, read_mode(io)).await?;
+        for start in &self.batches {
+            let skipped = (start.position % BLOCK_BYTES) as usize;
+            let len = (skipped + HEADER_LEN).next_multiple_of(BLOCK_BYTES as usize);
+            let read = read_at(&file, start.position - skipped as u64, len).await?.freeze();
+            let header = read.get(skipped..).and_then(<[u8]>::first_chunk).map(BatchHeader::decode);
+            if !header.is_some_and(|header| header.magic == 2 && header.base_offset >= start.offset) {
+                return Ok(false);
+            }
+        }
+        Ok(file.len >= self.len_min)
+    }
+}
+
+/// Copies the file behind the writer's descriptor to `path`, if it has all the batches of `index`. Returns whether it had.
+pub(crate) async fn restore(io: &Io, written: &OpenFile, path: &Path, index: &SegmentIndex) -> io::Result<bool> {
+    // A descriptor that was opened for writing knows only its first length, so the copy is what gets verified.
+    let temporary = names::temporary(path);
+    let restored = async {
+        stray_segments::copy(io, written, 0..index.bytes, &temporary).await?;
+        let copy = OpenFile::open(io, &temporary, read_mode(io)).await?;
+        let empty = SegmentIndex::new(index.base_offset);
+        let found = scan_segment(io, &copy, empty, &ScanLimits::default(), |_, _| {}).await?.index;
+        if (found.bytes, found.header_crc) != (index.bytes, index.header_crc) {
+            return Ok(false);
+        }
+        file_ops::rename(io, &temporary, path).await?;
+        file_ops::sync_dir_surely(io, names::parent(path)).await.map(|()| true)
+    };
+    let restored = restored.await;
+    // The next startup removes it otherwise.
+    let _ = file_ops::unlink(io, &temporary).await;
+    restored
+}
+
+pub(crate) fn error() -> io::Error {
+    let message = "the file was deleted, truncated or replaced while in use. To free space, use kafka-delete-records or retention";
+    io::Error::new(io::ErrorKind::NotFound, message)
+}

@@ -1,0 +1,289 @@
+//! The commit policy: how and when a log's waiting batches become durable. It is a pure function of the load.
+//!
+//! A commit in the journal shares its flush with every log in the directory, but its bytes are written twice. A direct commit writes
+//! them once, and pays for a flush of its own. So small commits go to the journal and large ones to their segment.
+//!
+//! A log gathers batches while the journal's window is full. A saturated disk therefore makes commits larger, which moves them out of
+//! the journal and frees bandwidth.
+
+use crate::log::config::Durability;
+use crate::log::limits::BLOCK_BYTES;
+use crate::time::Mono;
+use std::time::Duration;
+
+/// The longest wait for a producer's next batches, however slow the disk is.
+const REGROUP_MAX: Duration = Duration::from_millis(1);
+
+/// The thresholds of the write path. Any values are safe; the simulator varies them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommitPolicy {
+    /// A commit of this size is written directly. One of twice this size waits for nothing.
+    pub direct_bytes: u64,
+    /// A log that is appended to this fast is written directly, whatever the size of its commits.
+    pub hot_bytes_per_s: u64,
+    /// A journal block of this size waits neither for the block in flight nor for its [spacing](Spacing).
+    pub overlap_bytes: u64,
+    /// The most bytes that are on their way into the journal. A shard that has none there may always add one commit.
+    pub window_bytes: u64,
+    /// Journaled batches are written to their segment in pieces of this size. Cached ones are flushed in pieces of twice this size.
+    pub write_back_bytes: u64,
+    /// The size of a new journal, which grows on demand.
+    pub journal_initial_bytes: u64,
+}
+
+impl Default for CommitPolicy {
+    fn default() -> CommitPolicy {
+        CommitPolicy {
+            direct_bytes: 64 << 10,
+            hot_bytes_per_s: 16 << 20,
+            overlap_bytes: 256 << 10,
+            window_bytes: (1 << 20) + (256 << 10),
+            write_back_bytes: 256 << 10,
+            journal_initial_bytes: 8 << 20,
+        }
+    }
+}
+
+/// What the policy knows of one log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    pub(crate) durability: Durability,
+    /// Appended, and in no commit yet.
+    pub(crate) waiting_bytes: u64,
+    /// An earlier commit has not completed.
+    pub(crate) is_committing: bool,
+    pub(crate) bytes_per_s: u64,
+    pub(crate) journal: JournalAccess,
+    /// The page cache holds more of the directory's records than the disk keeps up with.
+    pub(crate) is_cache_full: bool,
+    /// Until when the batches that the last acknowledgements have released are still [expected](Regroup).
+    pub(crate) regroups_until: Option<Mono>,
+}
+
+/// Whether the waiting batches could go to the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JournalAccess {
+    Open,
+    /// Once their segment has the space for them.
+    AfterAllocation,
+    /// Once its window has room.
+    AfterBacklog,
+    Closed,
+}
+
+/// What happens to a log's waiting batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Plan {
+    /// They join the journal's next block.
+    Journal,
+    /// They are written to their segment.
+    Direct,
+    /// They are written to the page cache.
+    Cache,
+    Wait(Wait),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// For the log's commit in flight.
+    Commit,
+    /// For the producer's next batches, until this time.
+    Batches(Mono),
+    /// For the segment's space.
+    Allocation,
+    /// For room in the journal's window.
+    Journal,
+    /// For the page cache to be written back.
+    WriteBack,
+}
+
+impl CommitPolicy {
+    pub(crate) fn plan(&self, load: &Load) -> Plan {
+        debug_assert!(load.waiting_bytes > 0, "there is nothing to plan");
+        let is_large = load.waiting_bytes >= self.direct_bytes.saturating_mul(2);
+
+        if load.durability == Durability::None {
+            return match (load.is_cache_full, load.is_committing && !is_large) {
+                (true, _) => Plan::Wait(Wait::WriteBack),
+                (false, true) => Plan::Wait(Wait::Commit),
+                (false, false) => Plan::Cache,
+            };
+        }
+
+        let is_direct = load.waiting_bytes >= self.direct_bytes
+            || load.bytes_per_s >= self.hot_bytes_per_s
+            || load.journal == JournalAccess::Closed;
+        match load.regroups_until {
+            _ if is_large => Plan::Direct,
+            _ if load.is_committing && is_direct => Plan::Wait(Wait::Commit),
+            Some(until) => Plan::Wait(Wait::Batches(until)),
+            None if is_direct => Plan::Direct,
+            None if load.journal == JournalAccess::AfterAllocation => Plan::Wait(Wait::Allocation),
+            None if load.journal == JournalAccess::AfterBacklog => Plan::Wait(Wait::Journal),
+            None => Plan::Journal,
+        }
+    }
+
+    /// Whether a log with `outstanding_bytes` at the end of a commit should [regroup](Regroup): only a direct commit is worth a wait.
+    pub(crate) fn regroups(&self, outstanding_bytes: u64, bytes_per_s: u64) -> bool {
+        outstanding_bytes >= self.direct_bytes || bytes_per_s >= self.hot_bytes_per_s
+    }
+
+    /// [`CommitPolicy::write_back_bytes`] in whole blocks.
+    pub(crate) fn write_back_period(&self) -> u64 {
+        self.write_back_bytes.clamp(BLOCK_BYTES, 1 << 30).next_multiple_of(BLOCK_BYTES)
+    }
+}
+
+/// The batches that a log expects after a commit; by default, none.
+///
+/// A producer with five requests in flight sends the first alone, and four arrive during its flush. Left alone, the two groups
+/// alternate for ever and pay two flushes per window. Waiting once merges them. A producer with one request in flight never waits,
+/// and neither does a batch that finds the log idle.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Regroup {
+    expected_batches: usize,
+    deadline: Mono,
+}
+
+impl Regroup {
+    /// A commit has ended after `latency`. `outstanding_batches` were in it, or have arrived since.
+    pub(crate) fn after_commit(now: Mono, latency: Duration, outstanding_batches: usize) -> Regroup {
+        Regroup { expected_batches: outstanding_batches, deadline: now + (latency / 2).min(REGROUP_MAX) }
+    }
+
+    pub(crate) fn waits_until(self, now: Mono, waiting_batches: impl FnOnce() -> usize) -> Option<Mono> {
+        (now < self.deadline && waiting_batches() < self.expected_batches).then_some(self.deadline)
+    }
+}
+
+/// The time from one small journal block to the next; none on a disk that does not stall.
+///
+/// A token bucket, as in a hypervisor or a control group, serves requests at full speed and then none until its next period. Blocks
+/// would stay small, and use up the period's operations for few bytes. Spacing them by a multiple of the time that stalls cost each of
+/// them makes them grow until the stalls are a small part of the time. A disk that simply gets slower needs no help.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Spacing {
+    /// The lowest recent latency.
+    floor: Option<Duration>,
+    /// A moving average of what blocks took beyond a multiple of that.
+    stall: Duration,
+}
+
+impl Spacing {
+    const MAX: Duration = Duration::from_millis(4);
+    const STALL_MAX: Duration = Duration::from_millis(100);
+
+    pub(crate) fn observe(&mut self, latency: Duration) {
+        let floor = *self.floor.insert(self.floor.map_or(latency, |floor| latency.min(floor + floor / 64)));
+        self.stall = (self.stall * 63 + latency.saturating_sub(floor * 16).min(Spacing::STALL_MAX)) / 64;
+    }
+
+    pub(crate) fn interval(self) -> Duration {
+        (self.stall * 4).min(Spacing::MAX)
+    }
+}
+
+/// Spreads periodic work evenly over logs. Without it, evenly loaded logs would all be written back at the same moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stagger(u32);
+
+impl Stagger {
+    pub(crate) fn of(topic_id: &[u8; 16], partition: i32) -> Stagger {
+        // Multiples of the golden ratio are spread evenly for any number of consecutive partitions.
+        const GOLDEN: u32 = 0x9e37_79b9;
+        let topic = u128::from_le_bytes(*topic_id);
+        let topic = (topic ^ topic >> 32 ^ topic >> 64 ^ topic >> 96) as u32;
+        Stagger(topic.wrapping_add(partition as u32).wrapping_mul(GOLDEN))
+    }
+
+    /// The log's first turn after `position`, if it has one every `period` bytes. Turns are at block boundaries if `period` is.
+    pub(crate) fn next_turn(self, position: u64, period: u64) -> u64 {
+        let phase = ((u128::from(self.0) * u128::from(period)) >> u32::BITS) as u64;
+        let phase = phase - phase % BLOCK_BYTES;
+        position + period - (position + phase) % period
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KIB: u64 = 1 << 10;
+
+    const SMALL: Load = Load {
+        durability: Durability::Fsync,
+        waiting_bytes: KIB,
+        is_committing: false,
+        bytes_per_s: 0,
+        journal: JournalAccess::Open,
+        is_cache_full: false,
+        regroups_until: None,
+    };
+
+    #[test]
+    fn each_load_has_its_plan() {
+        let (closed, allocating, soon) = (JournalAccess::Closed, JournalAccess::AfterAllocation, Mono(7));
+        let unflushed = Load { durability: Durability::None, ..SMALL };
+        for (load, plan) in [
+            (SMALL, Plan::Journal),
+            (Load { durability: Durability::Interval { ms: 1000 }, ..SMALL }, Plan::Journal),
+            (Load { is_committing: true, ..SMALL }, Plan::Journal),
+            (Load { is_cache_full: true, ..SMALL }, Plan::Journal),
+            (Load { waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
+            (Load { bytes_per_s: 40 << 20, ..SMALL }, Plan::Direct),
+            (Load { journal: closed, ..SMALL }, Plan::Direct),
+            (Load { journal: allocating, ..SMALL }, Plan::Wait(Wait::Allocation)),
+            (Load { journal: allocating, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
+            (Load { journal: JournalAccess::AfterBacklog, ..SMALL }, Plan::Wait(Wait::Journal)),
+            (Load { journal: JournalAccess::AfterBacklog, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
+            (Load { is_committing: true, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Commit)),
+            (Load { is_committing: true, journal: closed, ..SMALL }, Plan::Wait(Wait::Commit)),
+            (Load { is_committing: true, waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
+            (Load { regroups_until: Some(soon), waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Batches(soon))),
+            (Load { regroups_until: Some(soon), waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
+            (unflushed, Plan::Cache),
+            (Load { is_committing: true, ..unflushed }, Plan::Wait(Wait::Commit)),
+            (Load { is_cache_full: true, waiting_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
+        ] {
+            assert_eq!(CommitPolicy::default().plan(&load), plan, "{load:?}");
+        }
+    }
+
+    #[test]
+    fn only_an_incomplete_group_waits_and_not_for_long() {
+        let after = |latency_us, batches| Regroup::after_commit(Mono(0), Duration::from_micros(latency_us), batches);
+        assert_eq!(after(400, 5).waits_until(Mono(0), || 4), Some(Mono(200_000)));
+        assert_eq!(after(90_000, 5).waits_until(Mono(0), || 4), Some(Mono(0) + REGROUP_MAX));
+        assert_eq!(after(400, 5).waits_until(Mono(200_000), || 4), None);
+        assert_eq!(after(400, 5).waits_until(Mono(0), || 5), None);
+        assert_eq!(after(400, 1).waits_until(Mono(0), || 1), None);
+    }
+
+    #[test]
+    fn blocks_are_spaced_only_while_the_disk_stalls() {
+        let mut spacing = Spacing::default();
+        let mut interval_us = |latencies_us: &[u64]| {
+            latencies_us.iter().cycle().take(2_000).for_each(|us| spacing.observe(Duration::from_micros(*us)));
+            spacing.interval().as_micros()
+        };
+        assert_eq!(interval_us(&[300, 900, 2_000]), 0);
+        assert_eq!(interval_us(&[[300; 49].as_slice(), &[80_000]].concat()), 4_000);
+        assert_eq!(interval_us(&[20_000]), 0, "a slow disk makes blocks grow by itself");
+    }
+
+    #[test]
+    fn the_turns_of_a_topic_s_partitions_are_spread_evenly() {
+        const PERIOD: u64 = 10 << 20;
+        let mut per_tenth = [0; 10];
+        for partition in 0..100 {
+            let stagger = Stagger::of(b"topic-id-16bytes", partition);
+            let turn = stagger.next_turn(0, PERIOD);
+            assert!(turn.is_multiple_of(BLOCK_BYTES));
+            assert_eq!([turn - 1, turn].map(|at| stagger.next_turn(at, PERIOD)), [turn, turn + PERIOD]);
+            per_tenth[((turn - 1) * 10 / PERIOD) as usize] += 1;
+        }
+        assert!(per_tenth.iter().all(|count| (8..=12).contains(count)), "{per_tenth:?}");
+    }
+}

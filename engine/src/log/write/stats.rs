@@ -1,0 +1,48 @@
+//! What the write path has decided, and how long its commits took.
+
+use super::policy::{Plan, Wait};
+use crate::time::LatencyHistogram;
+
+/// Counts of one set since it was created. A log is planned again at every append and completion, so it may wait several times for
+/// one commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommitStats {
+    /// Commits that went to the journal.
+    pub journaled: u64,
+    /// Commits that were written to their segment.
+    pub direct: u64,
+    /// Commits that were written to the page cache.
+    pub cached: u64,
+    /// Waits for the log's previous commit.
+    pub commit_waits: u64,
+    /// Waits for a producer's next batches.
+    pub batch_waits: u64,
+    /// Waits for a segment's space.
+    pub allocation_waits: u64,
+    /// Waits for room in the journal's window.
+    pub journal_waits: u64,
+    /// Waits for the page cache to be written back.
+    pub write_back_waits: u64,
+    /// Commits that the journal refused or lost, and that were written to their segment instead.
+    pub journal_refusals: u64,
+    /// Write-backs from the journal or the page cache.
+    pub write_backs: u64,
+    /// Of the writes and flushes that acknowledgements waited for.
+    pub latency: LatencyHistogram,
+}
+
+impl CommitStats {
+    pub(crate) fn count(&mut self, plan: Plan) {
+        *match plan {
+            Plan::Journal => &mut self.journaled,
+            Plan::Direct => &mut self.direct,
+            Plan::Cache => &mut self.cached,
+            Plan::Wait(Wait::Commit) => &mut self.commit_waits,
+            Plan::Wait(Wait::Batches(_)) => &mut self.batch_waits,
+            Plan::Wait(Wait::Allocation) => &mut self.allocation_waits,
+            Plan::Wait(Wait::Journal) => &mut self.journal_waits,
+            Plan::Wait(Wait::WriteBack) => &mut self.write_back_waits,
+        } += 1;
+    }
+}

@@ -122,7 +122,7 @@ pub struct Repair {
 }
 
 impl Repair {
-    fn rebuild(file: PathBuf, reason: impl Into<String>) -> Repair {
+    pub(crate) fn rebuild(file: PathBuf, reason: impl Into<String>) -> Repair {
         Repair { file, action: Action::Rebuild, reason: reason.into() }
     }
 }

@@ -1,4 +1,4 @@
-//! The paths of release 0.1 that later releases renamed. The engine uses none of them.
+//! The paths and methods of releases 0.1 to 0.3 that later releases renamed. The engine uses none of them.
 //!
 //! Each `in_*` module is re-exported by the module that had its items.
 
@@ -11,6 +11,8 @@ impl AppendError {
     #[expect(non_upper_case_globals, reason = "it stands in for a variant")]
     pub const Full: AppendError = AppendError::Short(Shortage::Room);
 }
+
+mod log_set;
 
 pub(crate) mod in_log {
     pub use crate::log::{CheckpointEntry as FloorEntry, CheckpointFile as FloorFile};

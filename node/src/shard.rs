@@ -336,7 +336,7 @@ impl Shard {
             driver_bytes: self.io.with_driver(|driver| driver.copied_bytes()),
             produced_bytes: store.produced_bytes(),
             tail_bytes: store.logs.copied_bytes(),
-            edge_bytes: store.logs.edge_bytes(),
+            edge_bytes: store.logs.partial_block_bytes(),
             fetched_bytes: self.fetched.bytes,
             fetch_copied_bytes: self.fetched.copied_bytes,
             mail: self.links.sent(),

@@ -349,7 +349,7 @@ impl Store for EngineStore {
 
     fn put_aside(&mut self, log: LogId) {
         self.discount(log);
-        self.logs.put_aside(engine_id(log));
+        self.logs.rename_to_stray(engine_id(log));
     }
 
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
@@ -376,7 +376,7 @@ impl Store for EngineStore {
     }
 
     fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
-        self.logs.append_verbatim(engine_id(log), batch).map(drop).map_err(|error| match error {
+        self.logs.append_as_follower(engine_id(log), batch).map(drop).map_err(|error| match error {
             log::VerbatimError::Refused(error) => refused(error).into(),
             other => VerbatimRefused::Batch(other.to_string()),
         })
@@ -387,7 +387,7 @@ impl Store for EngineStore {
     }
 
     fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
-        self.logs.empty_at(engine_id(log), offset).map_err(refused)
+        self.logs.truncate_fully_and_start_at(engine_id(log), offset).map_err(refused)
     }
 
     fn retain_from(&mut self, log: LogId, offset: i64) {
@@ -463,7 +463,7 @@ impl Store for EngineStore {
             1 => self.logs.identity(engine_id(log)).map(|_| DirId(0)),
             _ => self.logs.data_dir(engine_id(log)).and_then(|dir| self.dir_of(dir)),
         };
-        let future = self.logs.future(engine_id(log)).and_then(|future| {
+        let future = self.logs.future_log(engine_id(log)).and_then(|future| {
             let dir = self.dir_of(&future.data_dir)?;
             Some(Future { dir, size_bytes: future.bytes, end: future.end })
         });

@@ -188,7 +188,7 @@ pub(crate) enum Health {
     /// An I/O error; nothing is written any more.
     Fenced,
     /// A suffix is being removed, once nothing is in flight.
-    Cutting { to: i64, why: Cut, started: bool },
+    Truncating { to: i64, why: Cut, started: bool },
     /// It stands still: its copy in another data folder takes its place.
     Switching { started: bool },
     /// Its files are being removed, once nothing is in flight.
@@ -323,7 +323,7 @@ impl Log {
     /// How far the start may rise: what is durable and not about to be removed.
     pub(crate) fn start_max(&self) -> i64 {
         let cut = match self.health {
-            Health::Cutting { to, .. } => to,
+            Health::Truncating { to, .. } => to,
             _ => self.truncate_to.unwrap_or(i64::MAX),
         };
         self.durable.min(cut)
@@ -375,7 +375,7 @@ impl Log {
 
     /// True when a suffix may be removed now: nothing is in flight, and what stays is on the device.
     pub(crate) fn may_cut(&self) -> bool {
-        let asked = matches!(self.health, Health::Cutting { why: Cut::Asked, .. });
+        let asked = matches!(self.health, Health::Truncating { why: Cut::Asked, .. });
         self.is_quiet() && (!asked || self.writers.iter().all(Writer::is_written))
     }
 

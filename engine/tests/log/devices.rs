@@ -302,7 +302,7 @@ fn one_of_many_shards_keeps_a_tail_in_proportion_to_its_writes() {
             process.write(0, 100_000);
             process.shards[0].pass(pause_ms);
         }
-        process.shards[0].set().held_bytes()
+        process.shards[0].set().tail_cache_bytes()
     };
     let (slow, fast) = (held_after(100), held_after(5));
     assert!((1 << 20..4 << 20).contains(&slow) && fast > 16 << 20, "{slow} and {fast} bytes");

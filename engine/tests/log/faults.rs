@@ -106,7 +106,7 @@ fn a_log_that_filled_the_disk_can_be_emptied() {
         assert_eq!(fill(&mut rig, id, 4000), Some(AppendError::Short(Shortage::Room)));
         rig.until_event("rejection", |event| matches!(event, LogEvent::Rejected { .. }));
 
-        rig.set().empty_at(id, 9000).unwrap();
+        rig.set().truncate_fully_and_start_at(id, 9000).unwrap();
         rig.until_event("the reset", |event| *event == LogEvent::Truncated { id, end: 9000 });
         assert_eq!(fill(&mut rig, id, 100), None, "seed {seed}");
         rig.until_durable(id);
@@ -122,7 +122,7 @@ fn a_log_can_be_emptied_on_a_disk_that_others_have_filled() {
     let used = world.used_bytes();
     world.faults(|faults| faults.capacity = used);
 
-    rig.set().empty_at(id, 9000).unwrap();
+    rig.set().truncate_fully_and_start_at(id, 9000).unwrap();
     rig.until_event("the reset", |event| *event == LogEvent::Truncated { id, end: 9000 });
     assert_eq!(fill(&mut rig, id, 100), None);
     rig.until_durable(id);
@@ -166,7 +166,7 @@ fn memory_is_bounded_while_the_disk_is_slow() {
     let id = rig.create("t-0", small());
     let refused = (0..1000).find_map(|_| rig.append(id, 1, 2000).err());
     assert_eq!(refused, Some(AppendError::Busy));
-    assert!(rig.set().held_bytes() < 600 << 10, "{} bytes held", rig.set().held_bytes());
+    assert!(rig.set().tail_cache_bytes() < 600 << 10, "{} bytes held", rig.set().tail_cache_bytes());
     rig.until_durable(id);
     rig.write(id, 1, 100);
     rig.check_whole(id);

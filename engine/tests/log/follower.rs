@@ -22,7 +22,7 @@ fn batch((offset, epoch): Place, len: usize) -> Vec<u8> {
 }
 
 fn offer(rig: &mut Rig, id: LogId, bytes: &[u8]) -> Result<(), VerbatimError> {
-    rig.set().append_verbatim(id, &BatchView::parse(bytes).unwrap().0).map(drop)
+    rig.set().append_as_follower(id, &BatchView::parse(bytes).unwrap().0).map(drop)
 }
 
 fn follow(rig: &mut Rig, id: LogId, places: &[Place]) {
@@ -152,7 +152,7 @@ fn bad_batches_are_refused_and_leave_nothing() {
         assert_eq!(offer(&mut rig, id, &bytes), Err(error));
     }
     assert_eq!(held(&mut rig, id), PLACES[..4]);
-    rig.set().empty_at(id, 0).unwrap();
+    rig.set().truncate_fully_and_start_at(id, 0).unwrap();
     assert_eq!(offer(&mut rig, id, &batch((30, 3), 200)), Err(AppendError::Busy.into()));
     assert_eq!(rig.set().truncate_by_epoch(id, 1, 5), Err(AppendError::Busy));
 }
@@ -256,7 +256,12 @@ fn emptying_bears_a_crash_at_every_step() {
         (world, rig, id)
     };
     for at in [0, 1000] {
-        at_every_step(starting_in_a_gap, |rig, id| rig.set().empty_at(id, at).unwrap(), 15, (at, at));
+        at_every_step(
+            starting_in_a_gap,
+            |rig, id| rig.set().truncate_fully_and_start_at(id, at).unwrap(),
+            15,
+            (at, at),
+        );
     }
 }
 
@@ -318,7 +323,7 @@ fn emptying_outlasts_a_shortage_at_any_step() {
     for (places, nth) in [&PLACES[..3], &[]].into_iter().flat_map(|places| (1..=4).map(move |nth| (places, nth))) {
         let (world, mut rig, id) = log_of(1, places);
         world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
-        rig.set().empty_at(id, 77).unwrap();
+        rig.set().truncate_fully_and_start_at(id, 77).unwrap();
         rig.until_truncated();
         world.faults(|faults| faults.end_all());
         let (mut rig, id) = after_power_cut(&world, rig);

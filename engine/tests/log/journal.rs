@@ -76,7 +76,7 @@ fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle
     let (_world, mut rig, ids) = warmed_up(2, &small(), journaling(limits()), 1);
     ids.iter().for_each(|&id| rig.check_whole(id));
     rig.pass(200);
-    assert_eq!(rig.set().held_bytes(), 0, "idle logs give their memory back");
+    assert_eq!(rig.set().tail_cache_bytes(), 0, "idle logs give their memory back");
     ids.iter().for_each(|&id| rig.check_whole(id));
 }
 

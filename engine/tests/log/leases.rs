@@ -162,7 +162,7 @@ fn an_idle_log_gives_its_memory_back_under_a_lease() {
     on_a_log(|rig, id| {
         rig.until_durable(id);
         let room = lease(rig, id).unwrap();
-        rig.until("the idle log to release its tail", |rig| rig.set().held_bytes() == 0);
+        rig.until("the idle log to release its tail", |rig| rig.set().tail_cache_bytes() == 0);
         arrive(rig, id, room);
     });
 }

@@ -84,7 +84,7 @@ fn old_data_is_read_from_disk() {
             }
         }
         rig.until_durable(id);
-        assert!(rig.set().held_bytes() <= 160 << 10, "{} bytes held", rig.set().held_bytes());
+        assert!(rig.set().tail_cache_bytes() <= 160 << 10, "{} bytes held", rig.set().tail_cache_bytes());
         assert!(matches!(rig.set().read(id, 0, 1000, i64::MAX, true), Read::Disk(_)));
         rig.check_whole(id);
         for from in [0, 1, 77, 300, 301, 598, 599] {
@@ -104,7 +104,7 @@ fn old_data_is_read_from_disk() {
             assert!(bases.first().is_none_or(|(base, last)| (*base..=*last).contains(&from)), "{from}: {bases:?}");
         }
         // An idle log holds no chunk at all, and goes on where it was.
-        rig.until("the idle log to release its tail", |rig| rig.set().held_bytes() == 0);
+        rig.until("the idle log to release its tail", |rig| rig.set().tail_cache_bytes() == 0);
         rig.write(id, 1, 700);
         rig.check_whole(id);
     });
@@ -283,7 +283,7 @@ fn a_log_ends_in_the_directory_that_was_asked_for_last() {
 
             rig.set().relocate(id, there).unwrap();
             rig.turns(turns);
-            let has_moved = rig.set().future(id).is_none();
+            let has_moved = rig.set().future_log(id).is_none();
             rig.set().relocate(id, here).unwrap();
             if let Some(turns) = renewed_after {
                 rig.turns(turns);

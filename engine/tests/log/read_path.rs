@@ -149,9 +149,9 @@ fn the_read_cache_takes_its_memory_from_the_tails() {
     for _ in 0..70 {
         rig.write(id, 1, 1_000_000);
     }
-    assert!(rig.set().held_bytes() > 40 << 20);
+    assert!(rig.set().tail_cache_bytes() > 40 << 20);
 
     (0..20).for_each(|from| _ = fetch(&mut rig, id, from).unwrap());
-    let held = rig.set().held_bytes();
+    let held = rig.set().tail_cache_bytes();
     assert!((20 << 20..=36 << 20).contains(&held), "{held} bytes of tails beside a cache of 16 MiB");
 }

@@ -43,7 +43,7 @@ fn a_steady_load_is_written_once_in_bounded_memory() {
     produce(&mut rig, &ids, 1300, 600);
     let amplification = recording.borrow().written_bytes as f64 / (4 * 1300 * BATCH) as f64;
     assert!((1.0..1.3).contains(&amplification), "{amplification}");
-    assert!(rig.set().held_bytes() < 50 << 20, "{} bytes of tails", rig.set().held_bytes());
+    assert!(rig.set().tail_cache_bytes() < 50 << 20, "{} bytes of tails", rig.set().tail_cache_bytes());
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn boot(data: &Path) -> Rig {
 fn settle(rig: &mut Rig) {
     // In steps: one long wait could pass in a single turn of a thread that is not scheduled.
     (0..10).for_each(|_| rig.pass(limits().idle_ms));
-    rig.until("idle logs to release their tails", |rig| rig.set().held_bytes() == 0);
+    rig.until("idle logs to release their tails", |rig| rig.set().tail_cache_bytes() == 0);
     rig.events = Vec::new();
 }
 

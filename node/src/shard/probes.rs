@@ -73,7 +73,7 @@ impl Shard {
             folders: store.dirs().to_vec(),
             connections: counts.connections,
             connections_by_listener: self.broker.connections_by_listener(),
-            memory_bytes: [wires, store.logs.held_bytes(), self.wanted_bytes],
+            memory_bytes: [wires, store.logs.tail_cache_bytes(), self.wanted_bytes],
             cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
         }
     }

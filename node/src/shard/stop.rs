@@ -50,7 +50,7 @@ impl Closing {
             self.steps = steps;
         }
         if now >= self.count_at {
-            let unclosed = self.logs.left();
+            let unclosed = self.logs.remaining();
             stages.note_unclosed(self.unclosed, unclosed);
             (self.unclosed, self.count_at) = (unclosed, now.plus_millis(COUNT_MS));
         }

@@ -46,7 +46,7 @@ impl Partitions {
         self.retention_at = self.io.now().plus_millis(RETENTION_CHECK_MS);
         for (index, state) in self.states.iter().enumerate() {
             if matches!(state.status, Status::ReadOnly { .. }) {
-                self.logs.retain_fenced(LogId(index as u32));
+                self.logs.apply_retention_to_fenced(LogId(index as u32));
             }
         }
     }

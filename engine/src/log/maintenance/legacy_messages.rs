@@ -103,7 +103,7 @@ async fn convert(
         let skip = (walk.position - at) as usize;
         let len = (skip + wanted).next_multiple_of(BLOCK_BYTES as usize);
         let buf = read_at(file, at, len).await?;
-        let mut put = |batch: &[u8]| out.iter_mut().for_each(|(out, _)| out.put(batch));
+        let mut put = |batch: &[u8]| out.iter_mut().for_each(|(out, _)| out.append(batch));
         let step = walk.go(buf.as_slice().get(skip..).unwrap_or_default(), &mut put);
         if let Ok(Step::Done) = step {
             walk.upgrade.finish(&mut put);

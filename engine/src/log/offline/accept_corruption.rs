@@ -15,7 +15,7 @@ use crate::log::maintenance::compact::throttle::Throttle;
 use crate::log::maintenance::repair::RepairPolicy;
 use crate::log::maintenance::repair::exchange::Exchange;
 use crate::log::maintenance::repair::lost_markers::KnownTransactions;
-use crate::log::maintenance::repair::rebuild::{Job, Rebuilt, Target};
+use crate::log::maintenance::repair::rebuild::{Rebuilt, SegmentRepair, Target};
 use crate::log::maintenance::repair::salvage::Salvage;
 use crate::log::maintenance::repair::survey::Expected;
 use crate::log::recovery::RecoverHints;
@@ -60,7 +60,7 @@ pub async fn accept_corruption(
             known: Rc::clone(&known),
             accepted: None,
         };
-        let job = Job { salvage: Some(salvage), ..repair_job(io, dir, (&bases, at), &hints, epoch_before) };
+        let job = SegmentRepair { salvage: Some(salvage), ..repair_job(io, dir, (&bases, at), &hints, epoch_before) };
         let rebuilt = Box::pin(job.run(io.clone(), unthrottled(io), drop)).await.map_err(io::Error::other)?;
         if let Some(mut rebuilt) = rebuilt {
             place(io, &mut rebuilt).await?;
@@ -117,9 +117,9 @@ fn repair_job(
     (bases, at): (&[i64], usize),
     hints: &RecoverHints,
     epoch_before: Option<i32>,
-) -> Job {
+) -> SegmentRepair {
     let (offsets, is_open_ended) = (offsets_of(bases, at, hints), at + 1 == bases.len());
-    Job {
+    SegmentRepair {
         target: Target::Recovered,
         dir: dir.to_owned(),
         expected: Expected { offsets, is_open_ended, may_have_gaps: true, epoch_before, ..Expected::default() },
@@ -154,7 +154,7 @@ async fn place(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
         first_dirty: mark.first_dirty.min(index.base_offset),
     });
     mark.write(io, &rebuilt.dir).await?;
-    rebuilt.place().await
+    rebuilt.install().await
 }
 
 fn unthrottled(io: &Io) -> Throttle {

@@ -58,7 +58,7 @@ impl LogSet {
     }
 
     /// Bytes of begun blocks that were copied: less than a block for each new chunk, and for each write.
-    pub fn edge_bytes(&self) -> u64 {
+    pub fn partial_block_bytes(&self) -> u64 {
         self.edges
     }
 
@@ -156,12 +156,12 @@ impl Log {
     pub(super) fn accepts(&self) -> Result<(), AppendError> {
         match self.health {
             Health::Good => Ok(()),
-            Health::Draining(lack) | Health::Short { lack, .. } | Health::Cutting { why: Cut::Short(lack), .. } => {
+            Health::Draining(lack) | Health::Short { lack, .. } | Health::Truncating { why: Cut::Short(lack), .. } => {
                 Err(AppendError::Short(lack.shortage))
             }
             Health::Fenced => Err(AppendError::Fenced),
             Health::Switching { .. } if marks::planted!("engine: append while a log changes its folder") => Ok(()),
-            Health::Cutting { why: Cut::Asked, .. } | Health::Switching { .. } => Err(AppendError::Busy),
+            Health::Truncating { why: Cut::Asked, .. } | Health::Switching { .. } => Err(AppendError::Busy),
             Health::Deleting { .. } => Err(AppendError::Deleted),
         }
     }

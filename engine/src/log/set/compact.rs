@@ -8,7 +8,7 @@
 //! While files change their names the log has a task, so that deletion and truncation wait, and their segments cannot leave.
 
 use super::LogSet;
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result as Outcome;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::device::KeyMemoryTicket;
@@ -21,7 +21,7 @@ use crate::log::format::index::SegmentIndex;
 use crate::log::limits::{CLEAN_RETRY_MS_MAX, SHORT_RETRY_MS};
 use crate::log::maintenance::compact::choose::{Candidate, Dirty, look};
 use crate::log::maintenance::compact::filter::Filter;
-use crate::log::maintenance::compact::keys::Keys;
+use crate::log::maintenance::compact::offset_map::OffsetMap;
 use crate::log::maintenance::compact::pass::{CleanError, Cleaned, Done, Pass, Source};
 use crate::log::maintenance::compact::swap;
 use crate::log::shortage::Shortage;
@@ -183,7 +183,7 @@ impl LogSet {
             return;
         };
         let stop = Rc::new(Cell::new(false));
-        let keys = Keys::new(io.random(), (dirty.upto - dirty.from).unsigned_abs(), self.compacting.keys_bytes);
+        let keys = OffsetMap::new(io.random(), (dirty.upto - dirty.from).unsigned_abs(), self.compacting.keys_bytes);
         let ticket = self.devices.key_memory().request(keys.capacity_bytes(), self.compacting.keys_bytes);
         let bytes_per_s = Rc::clone(&self.compacting.bytes_per_s);
         let last_batches = terms.last_batches.into_iter().collect_set();

@@ -6,7 +6,7 @@
 //! While a creation record is in force, nothing else acknowledges a batch of the segment, its log is not quiet, and a deleted log has
 //! not left. So the journal has all that counts, and a replay brings back nothing whose removal was reported.
 
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::journal::Confirmation;
 use super::outcome::Result;
 use super::{LogSet, markers};

@@ -2,7 +2,7 @@
 
 use super::journal::ShardJournal;
 use super::markers::Marker;
-use super::reserve::DirSpace;
+use super::preallocate::DirSpace;
 use super::write_back::ShardWriteBacks;
 use crate::log::device::Seat;
 use crate::log::disk::file_ops::SharedCheckpoint;

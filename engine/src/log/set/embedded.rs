@@ -19,7 +19,7 @@ impl LogSet {
     }
 
     /// Applies retention to a fenced log, which [`LogSet::check_retention`] skips. It cannot roll, so its last file stays.
-    pub(crate) fn retain_fenced(&mut self, id: LogId) {
+    pub(crate) fn apply_retention_to_fenced(&mut self, id: LogId) {
         let Some(log) = self.log(id).filter(|log| matches!(log.health, Health::Fenced)) else { return };
 
         // Damage may hide a segment's timestamps. It is no newer than the next segment.

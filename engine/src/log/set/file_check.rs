@@ -3,7 +3,7 @@
 //! Sealing then restores the file or reports it for repair. Sealed segments are checked by reads and by the scrubber.
 
 use super::LogSet;
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result as TaskResult;
 use crate::log::config::LogId;
 use crate::log::disk::names;

@@ -1,7 +1,7 @@
 //! One shard's side of a log directory's [journal](crate::log::write::journal): it submits its logs' records, does the I/O that falls to it,
 //! and applies the receipts. Batches are written back to their segments by `write_back.rs`.
 
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result;
 use super::{LogOp, LogSet};
 use crate::io::Op;

@@ -5,42 +5,42 @@
 //! Commands change state at once and never wait; what takes time runs in tasks that hand back one [`Outcome`].
 
 mod append;
+mod append_follower;
 mod checkpoint;
 mod commit;
 mod compact;
 mod create;
+mod delete;
 mod dirs;
-mod drive;
 #[cfg(feature = "embedded")]
 mod embedded;
-mod empty;
+mod failure;
 mod file_check;
-mod health;
 mod journal;
 pub(crate) mod markers;
 mod outcome;
+mod preallocate;
 mod read;
 mod readback;
 mod relocate;
-mod remove;
 mod repair;
-mod reserve;
-mod retain;
+mod retention;
 mod scrub;
 mod seal;
 mod shutdown;
 mod snapshot;
-mod start;
+mod start_offsets;
 mod truncate;
-mod verbatim;
+mod truncate_fully;
+mod write;
 mod write_back;
 
 pub use compact::{CompactionPace, CompactionTerms};
+pub(crate) use delete::remove_folder;
 pub(crate) use journal::LogJournal;
 pub(crate) use readback::Readback;
 pub(crate) use relocate::Relocation;
 pub use relocate::{FutureLog, RelocateError};
-pub(crate) use remove::remove_folder;
 pub(crate) use repair::RepairPass;
 pub use shutdown::{Shutdown, ShutdownError};
 pub(crate) use write_back::LogWriteBack;
@@ -133,7 +133,7 @@ pub struct LogSet {
     timers: BTreeSet<(Mono, LogId)>,
     events: VecDeque<LogEvent>,
     /// Folders that are being renamed away; a new log of that name waits.
-    leaving: remove::Leaving,
+    leaving: delete::Leaving,
     /// Memory of all tails, in bytes.
     held: usize,
     /// Of all logs together.
@@ -160,7 +160,7 @@ pub struct LogSet {
     file_check: file_check::FileCheck,
     relocations: relocate::Pace,
     compacting: compact::Compacting,
-    starts: start::Starts,
+    starts: start_offsets::Starts,
     suspects: Suspects,
     repair_events: exchange::Events,
     /// Logs that refuse appends because the system is short of something.
@@ -264,7 +264,7 @@ impl LogSet {
             dirty: VecDeque::new(),
             timers: BTreeSet::new(),
             events: VecDeque::new(),
-            leaving: remove::Leaving::default(),
+            leaving: delete::Leaving::default(),
             held: 0,
             rate: Rate::default(),
             evict: VecDeque::new(),
@@ -282,7 +282,7 @@ impl LogSet {
             readbacks: readback::Readbacks::default(),
             relocations,
             compacting,
-            starts: start::Starts::default(),
+            starts: start_offsets::Starts::default(),
             suspects: Suspects::default(),
             repair_events: Rc::default(),
             short: BTreeSet::new(),
@@ -406,7 +406,7 @@ impl LogSet {
     }
 
     /// Bytes of tail memory of all logs.
-    pub fn held_bytes(&self) -> usize {
+    pub fn tail_cache_bytes(&self) -> usize {
         self.held
     }
 

@@ -2,8 +2,8 @@
 
 use super::compact::Step;
 use super::journal::FileEvent;
-use super::reserve::SpaceEvent;
-use super::retain::Removed;
+use super::preallocate::SpaceEvent;
+use super::retention::Removed;
 use super::truncate::CutJob;
 use super::{LogSet, empty, relocate, repair};
 use crate::log::config::LogId;
@@ -42,7 +42,7 @@ pub(super) enum Result {
     /// A suffix is gone.
     Cut { job: Box<CutJob>, result: io::Result<()> },
     /// A step of emptying the log is over.
-    Emptying { step: empty::Step, result: io::Result<()> },
+    Emptying { step: truncate_fully::Step, result: io::Result<()> },
     /// Whether the system has again what was missing.
     Probed(io::Result<bool>),
     /// Files of segments out of service were taken away.

@@ -57,7 +57,7 @@ impl LogSet {
         let in_memory = log.and_then(|log| log.time_in_memory(timestamp));
         let on_disk = log.map_or_else(Vec::new, |log| log.time_plan(timestamp));
         let is_truncating = log.is_some_and(|log| {
-            matches!(log.health, Health::Cutting { .. }) && log.segments.back().is_some_and(|last| !last.alive.get())
+            matches!(log.health, Health::Truncating { .. }) && log.segments.back().is_some_and(|last| !last.alive.get())
         });
         let reader = self.reader(id);
         async move {

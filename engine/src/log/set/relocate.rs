@@ -5,7 +5,7 @@
 //! are busy until everything is flushed and copied and the folders have changed their names: milliseconds, however large the log.
 
 use super::LogSet;
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result;
 use crate::log::config::LogId;
 use crate::log::config::LogName;
@@ -182,7 +182,7 @@ impl LogSet {
     }
 
     /// The copy of a log that is being moved.
-    pub fn future(&self, id: LogId) -> Option<FutureLog> {
+    pub fn future_log(&self, id: LogId) -> Option<FutureLog> {
         let moving = self.log(id)?.relocation.as_ref().filter(|moving| moving.ends.is_none())?;
         let bytes = moving.copies.values().map(|copy| copy.position).sum();
         let end = moving.copies.values().map(|copy| copy.end).max().unwrap_or(0);
@@ -558,7 +558,7 @@ impl Log {
     fn end_switch(&mut self) {
         if matches!(self.health, Health::Switching { .. }) {
             self.health = match self.truncate_to.take() {
-                Some(to) => Health::Cutting { to, why: Cut::Asked, started: false },
+                Some(to) => Health::Truncating { to, why: Cut::Asked, started: false },
                 None => Health::Good,
             };
         }

@@ -8,7 +8,7 @@
 
 use super::LogSet;
 use super::compact::write_index;
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::{Outcome, Result as TaskResult};
 use crate::log::config::LogId;
 use crate::log::dirs::strays;
@@ -18,7 +18,7 @@ use crate::log::format::epochs::Epochs;
 use crate::log::format::index::epoch_at;
 use crate::log::maintenance::repair::exchange::Exchange;
 use crate::log::maintenance::repair::lost_markers::KnownTransactions;
-use crate::log::maintenance::repair::rebuild::{Job, Rebuilt, Target};
+use crate::log::maintenance::repair::rebuild::{Rebuilt, SegmentRepair, Target};
 use crate::log::maintenance::repair::salvage::Salvage;
 use crate::log::maintenance::repair::survey::{Expected, Survey};
 use crate::log::maintenance::repair::{RepairError, RepairEvent, RepairPolicy};
@@ -52,7 +52,7 @@ struct Current {
     alive: Rc<Cell<bool>>,
 }
 
-/// What a [`Job`] reports. It is not one of the log's tasks.
+/// What a [`SegmentRepair`] reports. It is not one of the log's tasks.
 pub(super) enum Progress {
     Surveyed(Survey),
     Finished(Result<Option<Rebuilt>, RepairError>),
@@ -230,7 +230,7 @@ impl LogSet {
             known,
             accepted: pass.accepted.clone(),
         });
-        let job = Job {
+        let job = SegmentRepair {
             target,
             dir: log.name.dir.clone(),
             expected,
@@ -337,7 +337,7 @@ impl LogSet {
             let hints = RecoverHints { clean: false, start: Some(log.missing_start.unwrap_or(log.start)), ..*hints };
             let name = log.name.clone();
             return self.start(id, async move {
-                let recovered = match rebuilt.place().await {
+                let recovered = match rebuilt.install().await {
                     Ok(()) => Box::pin(recover(&io, name, hints)).await,
                     Err(error) => Err(RecoverError::Io { file: name.dir, error }),
                 };
@@ -360,7 +360,7 @@ impl LogSet {
             self.held -= freed;
         }
         self.start(id, async move {
-            let mut placed = rebuilt.place().await.map(|()| true);
+            let mut placed = rebuilt.install().await.map(|()| true);
             for index in &rebuilt.indexes {
                 if let Ok(has_indexes) = &mut placed {
                     *has_indexes &= write_index(&io, names::index(&rebuilt.dir, index.base_offset), index).await;

@@ -159,7 +159,7 @@ impl Log {
     /// The first segment from `base` on that has something on the device.
     pub(super) fn scrub_job(&self, id: LogId, base: i64) -> Option<Job> {
         if !self.has_folder
-            || matches!(self.health, Health::Cutting { .. } | Health::Switching { .. } | Health::Deleting { .. })
+            || matches!(self.health, Health::Truncating { .. } | Health::Switching { .. } | Health::Deleting { .. })
         {
             return None;
         }

@@ -2,9 +2,9 @@
 //! is closed.
 
 use super::LogSet;
-use super::drive::is_complete;
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result;
+use super::write::is_complete;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::disk::open_file::OpenFile;

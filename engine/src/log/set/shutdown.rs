@@ -31,7 +31,7 @@ pub enum ShutdownError {
     /// A log was fenced, so it has to be verified.
     #[error("a log was fenced after an I/O error")]
     Fenced,
-    /// Cutting, indexing or marking failed.
+    /// Truncating, indexing or marking failed.
     #[error("{0}")]
     Io(#[from] io::Error),
 }
@@ -70,7 +70,7 @@ impl Shutdown {
     }
 
     /// Logs that have something to flush or, after that, files that are still to be closed. Looks at every log.
-    pub fn left(&self) -> usize {
+    pub fn remaining(&self) -> usize {
         if self.closed.is_some() { self.unclosed.get() } else { self.set.unsettled().count() }
     }
 
@@ -180,7 +180,7 @@ impl LogSet {
             }
             Health::Short { .. } | Health::Fenced => log.writers.iter().all(|w| w.is_quiet()),
             Health::Deleting { started } => started && log.was_renamed.is_none(),
-            Health::Draining { .. } | Health::Cutting { .. } | Health::Switching { .. } => false,
+            Health::Draining { .. } | Health::Truncating { .. } | Health::Switching { .. } => false,
         };
         self.logs.iter().filter_map(Option::as_deref).filter(move |log| !settled(log) || log.is_copied())
     }

@@ -1,7 +1,7 @@
 //! Removing a suffix (follower truncation, a full disk) and raising the start (DeleteRecords).
 
 use super::LogSet;
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::{CutEnd, Result, Suffix};
 use crate::io::OpenMode;
 use crate::log::config::LogId;
@@ -43,13 +43,13 @@ impl LogSet {
             log.truncate_to = Some(to);
             return;
         }
-        log.health = Health::Cutting { to, why: Cut::Asked, started: false };
+        log.health = Health::Truncating { to, why: Cut::Asked, started: false };
         log.stop_compaction();
         self.mark_dirty(id);
     }
 
     /// Cuts the log for a leader that says that `epoch` ends at `told_end` with it (KIP-101, KIP-279): there, or where later epochs
-    /// begin here, whichever is lower. Where the logs part below the start, this one is [emptied](LogSet::empty_at). `Truncated`
+    /// begin here, whichever is lower. Where the logs part below the start, this one is [emptied](LogSet::truncate_fully_and_start_at). `Truncated`
     /// follows, also when nothing had to go. Neither number is negative: a leader that says -1 has told nothing.
     ///
     /// A log that takes no appends now says why, and nothing happens.
@@ -62,26 +62,26 @@ impl LogSet {
         let to = told_end.min(later.unwrap_or(log.end));
         // Batches of a later epoch may lie below the start, too, and a restart would learn that epoch from them again.
         if to < log.start || later == Some(log.start) {
-            return self.empty_at(id, to);
+            return self.truncate_fully_and_start_at(id, to);
         }
         self.truncate_suffix(id, to);
         Ok(())
     }
 
-    /// Makes the truncation or [reset](LogSet::empty_at) that was just requested keep the batches that it removes. Returns the new
+    /// Makes the truncation or [reset](LogSet::truncate_fully_and_start_at) that was just requested keep the batches that it removes. Returns the new
     /// `-stray` directory that they go to, or `None` if nothing is being removed.
     pub fn keep_truncated(&mut self, id: LogId) -> Option<PathBuf> {
         let io = self.io.clone();
         let log = self
             .log_mut(id)
-            .filter(|log| matches!(log.health, Health::Cutting { why: Cut::Asked, started: false, .. }))?;
+            .filter(|log| matches!(log.health, Health::Truncating { why: Cut::Asked, started: false, .. }))?;
         log.aside = Some(strays::new_path(&io, &log.name.dir, log.stray_label));
         log.aside.clone()
     }
 
     /// Nothing is in flight: forgets the suffix in memory and starts looking for the batch that the cut falls into.
     pub(super) fn start_cut(&mut self, id: LogId, log: &mut Log) {
-        let Health::Cutting { to, started, .. } = &mut log.health else { return };
+        let Health::Truncating { to, started, .. } = &mut log.health else { return };
         *started = true;
         let to = *to;
         LogSet::restart_relocation(log);
@@ -130,7 +130,7 @@ impl LogSet {
             Err(error) => return self.fence(id, &Trouble::at_segment("cut", base, error)),
         };
         let Some(log) = self.any_log_mut(id) else { return };
-        if !matches!(log.health, Health::Cutting { started: true, .. }) {
+        if !matches!(log.health, Health::Truncating { started: true, .. }) {
             return;
         }
         let upto = end.index.end_offset;
@@ -181,7 +181,7 @@ impl LogSet {
 
     pub(super) fn apply_cut(&mut self, id: LogId, base: i64, cut: CutEnd) {
         let Some(log) = self.any_log_mut(id) else { return };
-        let Health::Cutting { why, .. } = log.health else { return };
+        let Health::Truncating { why, .. } = log.health else { return };
         let Some(segment) = log.segments.back_mut() else { return };
         let SegmentIndex { bytes: position, end_offset: offset, header_crc, .. } = cut.index;
         let end = End { position, offset, header_crc };
@@ -254,7 +254,7 @@ async fn measure(io: &Io, cut: &Suffix, to: i64, interval_bytes: u32) -> io::Res
     assert!((scanned.carry.len() as u64) < BLOCK_BYTES, "a scan carries one begun block");
     let end = scanned.index.end_offset;
     if scanned.stop != Stop::Limit && end != to {
-        // Cutting here would take batches that stay, on the word of one that is not what was written.
+        // Truncating here would take batches that stay, on the word of one that is not what was written.
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("offset {end}: {}", scanned.stop)));
     }
     Ok(CutEnd { index: scanned.index, carry: scanned.carry, exists: true })

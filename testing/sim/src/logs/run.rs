@@ -311,7 +311,7 @@ impl Run {
         moved.map_err(|error| Violation::OutOfService { log: name, reason: error.to_string() })?;
         // Most are overtaken by something else; some are let come to their end, or near it.
         for _ in 0..if self.moves.coin() { self.moves.below(400) } else { 0 } {
-            if self.shard().set().future(id).is_none() {
+            if self.shard().set().future_log(id).is_none() {
                 break;
             }
             self.turn()?;

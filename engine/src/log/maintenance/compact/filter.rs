@@ -1,7 +1,7 @@
 //! What of one batch stays. First the dirty batches are learned from, then all are thinned; a batch is gone through in pieces, and
 //! between two of them everybody else of the shard gets a turn.
 
-use super::keys::{CHUNK_BYTES, KeyHash, Keys, Live};
+use super::offset_map::{CHUNK_BYTES, KeyHash, LiveOffsets, OffsetMap};
 use super::pass::CleanError;
 use super::throttle::Throttle;
 use crate::log::limits::CLEAN_RECORDS;
@@ -15,8 +15,8 @@ type ByProducer = BTreeMap<(i64, i64), i64>;
 
 /// See the module. It travels with its pass.
 pub(crate) struct Filter {
-    keys: Keys,
-    live: Option<Live>,
+    keys: OffsetMap,
+    live: Option<LiveOffsets>,
     /// What has never been cleaned begins here.
     from: i64,
     /// The keys know every record of what was never cleaned below.
@@ -51,7 +51,7 @@ pub(super) enum Stuck {
 impl Filter {
     /// For a log that was never cleaned from `from` on.
     pub(crate) fn new(
-        keys: Keys,
+        keys: OffsetMap,
         from: i64,
         wall: Wall,
         delete_retention_ms: i64,
@@ -238,7 +238,7 @@ impl Filter {
     fn keep_next(&mut self, opened: &Opened<'_>, walk: &mut Walk, is_over: bool) -> Result<bool, BatchError> {
         let mut ahead = *walk;
         // What the bits know nobody has to ask for by its key.
-        let (upto, known) = (self.upto, self.live.as_ref().map_or(self.upto..self.upto, Live::range));
+        let (upto, known) = (self.upto, self.live.as_ref().map_or(self.upto..self.upto, LiveOffsets::range));
         self.hash_next(opened, &mut ahead, |offset| offset < upto && !known.contains(&offset))?;
         let Filter { keys, live, hashes, thinner, .. } = self;
         let mut hashes = hashes.iter();
@@ -272,7 +272,7 @@ fn is_aborted(aborted: &ByProducer, batch: &BatchView<'_>) -> bool {
 }
 
 /// Whether no newer record has this one's key, which was looked for unless the bits know.
-fn is_newest(offset: i64, keys: &Keys, live: Option<&Live>, key: Option<(KeyHash, i64)>) -> bool {
+fn is_newest(offset: i64, keys: &OffsetMap, live: Option<&LiveOffsets>, key: Option<(KeyHash, i64)>) -> bool {
     let is_missed = marks::planted!("engine: compaction takes the newest record of a key too");
     match key {
         Some((key, _)) if is_missed => keys.newest(key).is_none(),
@@ -292,7 +292,7 @@ mod tests {
     #[test]
     fn the_key_map_grows_by_one_chunk_per_turn() {
         let io = Io::new(Box::new(SimWorld::new(1).driver()));
-        let keys = Keys::new(7, u64::MAX, 8 * CHUNK_BYTES);
+        let keys = OffsetMap::new(7, u64::MAX, 8 * CHUNK_BYTES);
         let mut filter = Filter::new(keys, 0, io.wall(), 0, BTreeSet::new(), BTreeMap::new());
         let mut throttle =
             Throttle::new(&io, Class::new(&io, 1), Default::default(), Rc::default(), Rc::default(), Rc::default());

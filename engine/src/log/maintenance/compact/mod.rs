@@ -16,7 +16,7 @@
 
 pub(crate) mod choose;
 pub(crate) mod filter;
-pub(crate) mod keys;
+pub(crate) mod offset_map;
 pub(crate) mod output;
 pub(crate) mod pass;
 mod source_reader;

@@ -63,7 +63,7 @@ impl Output {
     }
 
     /// Takes a batch behind the others.
-    pub(crate) fn put(&mut self, batch: &[u8]) {
+    pub(crate) fn append(&mut self, batch: &[u8]) {
         let Some(raw) = batch.first_chunk() else { unreachable!("a batch has a header") };
         let header = BatchHeader::decode(raw);
         let max_timestamp = BatchView::parse(batch).map_or(header.max_timestamp, |(view, _)| view.largest_timestamp());

@@ -161,7 +161,7 @@ impl Pass {
             changed |= self.copy(io, &source, &mut out).await?;
         }
         if let Some(border) = self.border.take() {
-            out.put(&border);
+            out.append(&border);
         }
         if !changed && self.cursor == from + 1 {
             return Ok(None);
@@ -192,11 +192,11 @@ impl Pass {
                 let kept = self.filter.thin(io, &mut self.throttle, &batch).await;
                 let kept = kept.map_err(|stuck| failed(source, batch.base_offset(), stuck))?;
                 match kept {
-                    Thinned::All => out.put(batch.bytes()),
-                    Thinned::Rebuilt => out.put(self.filter.rebuilt()),
+                    Thinned::All => out.append(batch.bytes()),
+                    Thinned::Rebuilt => out.append(self.filter.rebuilt()),
                     // The last of a file stays, and readers expect one record in a marker.
                     Thinned::Nothing if batch.is_control() && batch.next_offset() == source.end => {
-                        out.put(batch.bytes());
+                        out.append(batch.bytes());
                         continue;
                     }
                     Thinned::Nothing if batch.next_offset() == source.end => {

@@ -1,6 +1,6 @@
 //! Where a repair task waits for the log's owner to supply batches.
 
-use super::want::{Accepted, Want};
+use super::fetch::{Accepted, RepairFetch};
 use super::{RepairError, RepairEvent};
 use crate::log::config::LogId;
 use crate::shard::{Class, Io, Permit};
@@ -16,7 +16,7 @@ pub(crate) struct Exchange {
     /// `None` if there is no other replica to ask.
     id: Option<LogId>,
     events: Events,
-    want: RefCell<Option<Want>>,
+    want: RefCell<Option<RepairFetch>>,
     accepted: Cell<Option<Accepted>>,
     /// The task waits for the gate's only permit, which is held here until the owner responds.
     gate: Class,
@@ -36,7 +36,7 @@ impl Exchange {
         Exchange { id: None, events, want, accepted, gate: Class::new(io, 1), permit, is_cancelled }
     }
 
-    pub(super) async fn fetch(&self, want: &Want) -> Result<Accepted, RepairError> {
+    pub(super) async fn fetch(&self, want: &RepairFetch) -> Result<Accepted, RepairError> {
         if let Some(id) = self.id.filter(|_| !self.is_cancelled.get()) {
             self.permit.set(Some(self.gate.acquire().await));
             let (offsets, next_epoch) = (want.from..want.hole.offsets.end, want.hole.epoch_after.unwrap_or(-1));

@@ -10,11 +10,11 @@
 //! service, is in `set/repair.rs`. Fetching from the replicas is up to the log's owner.
 
 pub(crate) mod exchange;
+pub(crate) mod fetch;
 pub(crate) mod lost_markers;
 pub(crate) mod rebuild;
 pub(crate) mod salvage;
 pub(crate) mod survey;
-pub(crate) mod want;
 mod window;
 
 use super::compact::pass::CleanError;

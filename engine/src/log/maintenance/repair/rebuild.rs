@@ -1,10 +1,10 @@
 //! Writes the replacement of a damaged segment under a temporary name, verifies it, and puts it in place.
 
 use super::exchange::Exchange;
+use super::fetch::{Accepted, RepairFetch};
 use super::lost_markers::OpenTransactions;
 use super::salvage::{self, Salvage};
 use super::survey::{Expected, Hole, Survey};
-use super::want::{Accepted, Want};
 use super::window::Window;
 use super::{RepairError, RepairPolicy};
 use crate::log::config::LogConfig;
@@ -35,7 +35,7 @@ pub(crate) enum Target {
 }
 
 /// The repair of one segment. It touches no file of the log, so the log need not wait for it.
-pub(crate) struct Job {
+pub(crate) struct SegmentRepair {
     pub(crate) target: Target,
     pub(crate) dir: PathBuf,
     pub(crate) expected: Expected,
@@ -67,7 +67,7 @@ pub(crate) struct Rebuilt {
     pub(crate) given_up: Vec<Range<i64>>,
 }
 
-impl Job {
+impl SegmentRepair {
     /// Shows the survey to `surveyed` before it fetches anything. `None` means that the segment is intact.
     pub(crate) async fn run(
         mut self,
@@ -186,8 +186,11 @@ impl Rebuild<'_> {
 
     async fn fill(&mut self, hole: &Hole, survey: &Survey) -> Result<(), RepairError> {
         let job = self.files.job;
-        let mut want =
-            Want { from: hole.offsets.start.max(job.log_start), hole: hole.clone(), expected: job.expected.clone() };
+        let mut want = RepairFetch {
+            from: hole.offsets.start.max(job.log_start),
+            hole: hole.clone(),
+            expected: job.expected.clone(),
+        };
         if job.target == Target::Start && hole.positions.start == 0 {
             // The log start offset may be inside a batch.
             want.hole.offsets.start = 0;
@@ -227,7 +230,7 @@ impl Rebuild<'_> {
     }
 
     /// The next batches that any replica has. Those before them are given up.
-    async fn fetch_or_give_up(&mut self, salvage: &Salvage, want: &Want) -> Result<Accepted, RepairError> {
+    async fn fetch_or_give_up(&mut self, salvage: &Salvage, want: &RepairFetch) -> Result<Accepted, RepairError> {
         let (lost, accepted) = salvage::fetch_next(&self.files.job.exchange, want).await?;
         if !lost.is_empty() {
             if !salvage.may_give_up(&lost) {
@@ -276,7 +279,7 @@ impl Rebuild<'_> {
 
 /// The temporary files, while they are written.
 struct Files<'a> {
-    job: &'a Job,
+    job: &'a SegmentRepair,
     rebuilt: Rebuilt,
     output: Option<Output>,
     /// Where the last intact batch of the damaged file ends.
@@ -309,7 +312,7 @@ impl Files<'_> {
                 self.output.insert(Output::create(&io, path, base, job.config.index_interval_bytes).await?)
             }
         };
-        output.put(batch.bytes());
+        output.append(batch.bytes());
         (self.end, self.last_epoch) = (batch.next_offset(), batch.leader_epoch());
         self.is_proven |= job.expected.proof == Some((self.end, output.header_crc()));
         Ok(output.flush(&io, throttle).await?)
@@ -335,7 +338,7 @@ impl Files<'_> {
 
 impl Rebuilt {
     /// Gives the files their names, newest first, so that a crash never leaves a new hole. Indexes are removed, not written.
-    pub(crate) async fn place(&mut self) -> io::Result<()> {
+    pub(crate) async fn install(&mut self) -> io::Result<()> {
         let (io, dir) = (&self.io, &self.dir);
         while let Some(temporary) = self.temporary.last() {
             let base = self.indexes[self.temporary.len() - 1].base_offset;

@@ -3,8 +3,8 @@
 
 use super::RepairError;
 use super::exchange::Exchange;
+use super::fetch::{Accepted, RepairFetch};
 use super::lost_markers::{KnownTransactions, LostMarkers, OpenTransactions};
-use super::want::{Accepted, Want};
 use super::window::Window;
 use crate::io::Op;
 use crate::log::dirs::stray_segments;
@@ -58,7 +58,7 @@ impl Salvage {
         &self,
         window: &mut Window,
         open: &OpenTransactions,
-        (want, lost): (&Want, &Range<i64>),
+        (want, lost): (&RepairFetch, &Range<i64>),
         supplied: &[u8],
     ) -> Result<Vec<u8>, RepairError> {
         let (hole, size) = (&want.hole, want.hole.positions.end - want.hole.positions.start);
@@ -143,12 +143,12 @@ impl Salvage {
 
 /// The first batches of the hole that any replica has, and the offsets before them. A replica does not say where its own damage
 /// ends, so that is searched for: in doubling steps, then by bisection.
-pub(super) async fn fetch_next(exchange: &Exchange, want: &Want) -> Result<(Range<i64>, Accepted), RepairError> {
+pub(super) async fn fetch_next(exchange: &Exchange, want: &RepairFetch) -> Result<(Range<i64>, Accepted), RepairError> {
     let end = want.hole.offsets.end;
     let (mut unknown, mut step, mut best) = (want.from..end, 0, Accepted { end, ..Accepted::default() });
     while !unknown.is_empty() {
         let from = unknown.start + step.min((unknown.end - unknown.start) / 2);
-        match exchange.fetch(&Want { from, ..want.clone() }).await {
+        match exchange.fetch(&RepairFetch { from, ..want.clone() }).await {
             Ok(accepted) if !accepted.is_provisional => {
                 let first = iter_batches(&accepted.batches).map_while(Result::ok).next();
                 unknown.end = first.map_or(from, |batch| batch.base_offset().min(from));

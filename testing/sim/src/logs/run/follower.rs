@@ -68,7 +68,7 @@ impl Run {
         let next = Next { end: self.logs[name].end, position, epoch: self.epoch, serial: self.serial, now_ms };
         let batch = make(next, &mut self.rng);
         let (view, _) = BatchView::parse(&batch.bytes).map_err(|error| refused(name, &error))?;
-        match self.shard().set().append_verbatim(id, &view) {
+        match self.shard().set().append_as_follower(id, &view) {
             Ok(_) => self.model(name).appended(batch),
             Err(VerbatimError::Refused(AppendError::Busy)) => {}
             Err(error) => return Err(refused(name, &error)),
@@ -77,7 +77,7 @@ impl Run {
     }
 
     pub(super) fn empty(&mut self, name: &str, id: LogId, at: i64) -> Result<(), Violation> {
-        if is_taken(name, self.shard().set().empty_at(id, at))? {
+        if is_taken(name, self.shard().set().truncate_fully_and_start_at(id, at))? {
             self.model(name).begin_emptying(at);
         }
         Ok(())

@@ -21,7 +21,7 @@ const LIVE_PART: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KeyHash(u64, u64);
 
-pub(crate) struct Keys {
+pub(crate) struct OffsetMap {
     seed: u64,
     slots: usize,
     /// Empty until one of its slots is used.
@@ -29,13 +29,13 @@ pub(crate) struct Keys {
     used: usize,
 }
 
-impl Keys {
+impl OffsetMap {
     /// Room for `keys` keys, as far as `budget_bytes` allow.
-    pub(crate) fn new(seed: u64, keys: u64, budget_bytes: usize) -> Keys {
+    pub(crate) fn new(seed: u64, keys: u64, budget_bytes: usize) -> OffsetMap {
         let affordable = budget_bytes / SLOT_BYTES;
         let wanted = usize::try_from(keys).unwrap_or(usize::MAX).saturating_mul(4) / LOAD_OF_FOUR + 1;
         let slots = wanted.min(affordable).max(KEYS_MIN * 4 / LOAD_OF_FOUR + 1);
-        Keys { seed, slots, chunks: vec![Vec::new(); slots.div_ceil(CHUNK_SLOTS)], used: 0 }
+        OffsetMap { seed, slots, chunks: vec![Vec::new(); slots.div_ceil(CHUNK_SLOTS)], used: 0 }
     }
 
     /// The memory that it takes when it is full.
@@ -55,7 +55,7 @@ impl Keys {
         std::hint::black_box(sum);
     }
 
-    /// Whether [`Keys::note`] would allocate a chunk for this key.
+    /// Whether [`OffsetMap::note`] would allocate a chunk for this key.
     pub(crate) fn needs_chunk(&self, key: KeyHash) -> bool {
         self.chunks[self.home(key) / CHUNK_SLOTS].is_empty()
     }
@@ -99,12 +99,12 @@ impl Keys {
 
     /// The offsets that the keys have, all of which lie in `from..upto`; none where a bit for each of these would be too much
     /// beside the keys. A chunk a turn.
-    pub(crate) async fn live(&self, io: &Io, from: i64, upto: i64) -> Option<Live> {
+    pub(crate) async fn live(&self, io: &Io, from: i64, upto: i64) -> Option<LiveOffsets> {
         let span = usize::try_from(upto - from).ok()?;
         if span / 8 > self.slots * SLOT_BYTES / LIVE_PART {
             return None;
         }
-        let mut live = Live { from, upto, bits: vec![0; span.div_ceil(64)] };
+        let mut live = LiveOffsets { from, upto, bits: vec![0; span.div_ceil(64)] };
         for chunk in &self.chunks {
             chunk.iter().filter(|slot| slot[2] != 0).for_each(|slot| live.set(slot[2] as i64 - 1));
             io.yield_now().await;
@@ -138,15 +138,15 @@ impl Keys {
 }
 
 /// One bit an offset: whether the newest record of a key is there. For what the keys were learned from this says the same as
-/// [`Keys::newest`], without a key.
+/// [`OffsetMap::newest`], without a key.
 #[derive(Clone, Debug)]
-pub(crate) struct Live {
+pub(crate) struct LiveOffsets {
     from: i64,
     upto: i64,
     bits: Vec<u64>,
 }
 
-impl Live {
+impl LiveOffsets {
     /// What it says something about.
     pub(crate) fn range(&self) -> Range<i64> {
         self.from..self.upto
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn it_is_a_map_until_it_is_full() {
-        let mut keys = Keys::new(7, 1 << 20, 30_000);
+        let mut keys = OffsetMap::new(7, 1 << 20, 30_000);
         let mut oracle = HashMap::new();
         let mut state = 1_u64;
         for offset in 0..50_000 {
@@ -204,7 +204,7 @@ mod tests {
     fn what_is_live_is_what_is_newest() {
         let world = crate::io::sim::SimWorld::new(1);
         let io = Io::new(Box::new(world.driver()));
-        let mut keys = Keys::new(7, 5_000, 1 << 20);
+        let mut keys = OffsetMap::new(7, 5_000, 1 << 20);
         let mut newest = HashMap::new();
         for offset in 1_000..6_000_i64 {
             let key = (offset.wrapping_mul(2_654_435_761) % 997).to_be_bytes();
@@ -226,25 +226,25 @@ mod tests {
         let world = crate::io::sim::SimWorld::new(1);
         let io = Io::new(Box::new(world.driver()));
         let asked = io.clone();
-        let keys = Keys::new(7, 1 << 40, 24 << 10);
+        let keys = OffsetMap::new(7, 1 << 40, 24 << 10);
         assert!(io.block_on(async move { keys.live(&asked, 0, 1 << 40).await }, drop).is_none());
     }
 
     #[test]
     fn memory_follows_the_keys_and_ends_with_the_budget() {
-        assert!(Keys::new(0, 1000, 1 << 30).slots < 1500);
-        assert_eq!(Keys::new(0, u64::MAX, 24 << 10).slots, 1024);
-        let mut large = Keys::new(0, 1 << 20, 1 << 30);
+        assert!(OffsetMap::new(0, 1000, 1 << 30).slots < 1500);
+        assert_eq!(OffsetMap::new(0, u64::MAX, 24 << 10).slots, 1024);
+        let mut large = OffsetMap::new(0, 1 << 20, 1 << 30);
         assert!(large.chunks.iter().all(Vec::is_empty), "nothing is held before it is used");
         assert!((0..1 << 20).all(|key: u64| large.note(large.hash(&key.to_be_bytes()), key as i64)));
         assert!((0..1 << 20).all(|key: u64| large.newest(large.hash(&key.to_be_bytes())) == Some(key as i64)));
-        let mut none = Keys::new(0, 0, 0);
+        let mut none = OffsetMap::new(0, 0, 0);
         assert!((0..KEYS_MIN as u64).all(|key| none.note(KeyHash(key, key), 1)));
     }
 
     #[test]
     fn the_seed_decides() {
-        let (a, b) = (Keys::new(1, 1, 1000), Keys::new(2, 1, 1000));
+        let (a, b) = (OffsetMap::new(1, 1, 1000), OffsetMap::new(2, 1, 1000));
         assert_ne!(a.hash(b"key"), b.hash(b"key"));
         assert_eq!(a.hash(b"key"), a.hash(b"key"));
     }

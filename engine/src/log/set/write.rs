@@ -1,8 +1,8 @@
 //! One log's share of a turn: plan, open, reserve, write, flush, say what became durable, seal.
 
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result;
-use super::retain::Checkpoints;
+use super::retention::Checkpoints;
 use super::{LogOp, LogSet};
 use crate::io::{Op, OpenMode};
 use crate::log::config::{Durability, LogId};
@@ -46,15 +46,15 @@ impl LogSet {
             }
             Health::Fenced => {}
             // What stays is still written first.
-            Health::Cutting { why: Cut::Asked, started: false, .. } | Health::Switching { started: false } => {
+            Health::Truncating { why: Cut::Asked, started: false, .. } | Health::Switching { started: false } => {
                 self.drive_writers(id, &mut log);
             }
-            Health::Cutting { started: false, .. } => self.settle_journaled(id, &mut log),
-            Health::Cutting { .. } | Health::Deleting { .. } | Health::Switching { .. } => {}
+            Health::Truncating { started: false, .. } => self.settle_journaled(id, &mut log),
+            Health::Truncating { .. } | Health::Deleting { .. } | Health::Switching { .. } => {}
         }
         self.drive_naming(id, &mut log);
         match log.health {
-            Health::Cutting { started: false, .. } if log.may_cut() => self.cut(id, &mut log),
+            Health::Truncating { started: false, .. } if log.may_cut() => self.cut(id, &mut log),
             Health::Deleting { started: false } if log.is_quiet() => self.start_delete(id, &mut log),
             Health::Deleting { started: true } => self.finish_leaving(id, &mut log),
             _ => {}
@@ -246,7 +246,7 @@ impl LogSet {
     }
 
     fn publish_durable(&mut self, id: LogId, log: &mut Log) {
-        if matches!(log.health, Health::Fenced | Health::Cutting { .. } | Health::Deleting { .. }) {
+        if matches!(log.health, Health::Fenced | Health::Truncating { .. } | Health::Deleting { .. }) {
             return;
         }
         let flushes = log.flushes();
@@ -285,7 +285,7 @@ impl LogSet {
                 writer.failed(range);
                 let trouble = Trouble::at_segment("write", base, error);
                 let Some(log) = self.any_log_mut(id) else { return };
-                let drains = matches!(log.health, Health::Draining(_) | Health::Cutting { why: Cut::Short(_), .. });
+                let drains = matches!(log.health, Health::Draining(_) | Health::Truncating { why: Cut::Short(_), .. });
                 if drains && log.writers.iter().any(Writer::is_behind_journal) {
                     // Its place was reserved: a disk that refuses to fill it does not keep its word.
                     return self.fence(id, &trouble);

@@ -5,7 +5,7 @@
 //! ```
 
 use super::LogSet;
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result as Outcome;
 use super::truncate::pause_if_short;
 use crate::log::config::LogId;
@@ -37,14 +37,14 @@ impl LogSet {
     /// meanwhile.
     ///
     /// A log that takes no appends now says why, and nothing happens, unless it only waits for space: emptying frees some.
-    pub fn empty_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
+    pub fn truncate_fully_and_start_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
         assert!(offset >= 0, "a log cannot begin at {offset}");
         let log = self.log_mut(id).ok_or(AppendError::Deleted)?;
         if !matches!(log.health, Health::Short { lack, .. } if lack.shortage == Shortage::Room) {
             log.accepts()?;
         }
         (log.empty_at, log.missing_start) = (Some(offset), None);
-        log.health = Health::Cutting { to: log.start, why: Cut::Asked, started: false };
+        log.health = Health::Truncating { to: log.start, why: Cut::Asked, started: false };
         log.stop_compaction();
         self.mark_dirty(id);
         Ok(())
@@ -52,7 +52,7 @@ impl LogSet {
 
     /// Nothing is in flight, and the journal brings nothing back: forgets everything in memory.
     pub(super) fn start_emptying(&mut self, id: LogId, log: &mut Log) {
-        let Health::Cutting { started, .. } = &mut log.health else { return };
+        let Health::Truncating { started, .. } = &mut log.health else { return };
         *started = true;
         LogSet::restart_relocation(log);
         self.held -= log.tail.reset(Vec::new());
@@ -74,7 +74,9 @@ impl LogSet {
 
     pub(super) fn emptying(&mut self, id: LogId, step: Step, result: io::Result<()>) {
         let Some(log) = self.log_mut(id) else { return };
-        let (&Health::Cutting { to: old_start, why, .. }, Some(offset)) = (&log.health, log.empty_at) else { return };
+        let (&Health::Truncating { to: old_start, why, .. }, Some(offset)) = (&log.health, log.empty_at) else {
+            return;
+        };
         let next = match (result, step) {
             (Err(error), _) if Shortage::of(&error).is_some() => step,
             (Err(error), _) => return self.fence(id, &Trouble::at_segment("empty the log", offset, error)),

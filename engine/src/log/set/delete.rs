@@ -46,7 +46,7 @@ impl LogSet {
     }
 
     /// Takes the log out of the set and its folder out of the way of another topic's: it gets Kafka's `-stray` name and stays.
-    pub fn put_aside(&mut self, id: LogId) {
+    pub fn rename_to_stray(&mut self, id: LogId) {
         self.leave(id, Leaves::Aside);
     }
 
@@ -58,12 +58,12 @@ impl LogSet {
     }
 
     /// Says that a log which was just made has the topic id and partition of an earlier one. Checkpoints and the journal know logs by
-    /// these alone, so it begins by being [emptied](LogSet::empty_at), which takes back all that they say.
+    /// these alone, so it begins by being [emptied](LogSet::truncate_fully_and_start_at), which takes back all that they say.
     pub fn supersede(&mut self, id: LogId) {
         let Some(log) = self.log_mut(id) else { return };
         log.journal.holds = true;
         let start = log.start;
-        assert!(self.empty_at(id, start).is_ok(), "a new log takes appends");
+        assert!(self.truncate_fully_and_start_at(id, start).is_ok(), "a new log takes appends");
     }
 
     /// The topic id and partition of a log.

@@ -51,7 +51,7 @@ impl LogSet {
         let unwritten =
             log.writer_mut(trouble.base).map_or(0, |writer| writer.appended.saturating_sub(writer.written()));
         let cutting = match log.health {
-            Health::Cutting { to, why: Cut::Asked, started: false } => Some(to),
+            Health::Truncating { to, why: Cut::Asked, started: false } => Some(to),
             Health::Switching { .. } => log.truncate_to,
             _ => None,
         };
@@ -152,7 +152,7 @@ impl LogSet {
             return self.fence_held(id, log, &Trouble::at_segment("fill", writer.base, error));
         }
         let to = to.max(log.durable).min(log.truncate_to.unwrap_or(i64::MAX));
-        log.health = Health::Cutting { to, why: Cut::Short(lack), started: false };
+        log.health = Health::Truncating { to, why: Cut::Short(lack), started: false };
     }
 
     /// After a cut: what its reason wants next.

@@ -12,14 +12,14 @@ use records::batch::{BatchView, iter_batches};
 
 /// The unfilled rest of a hole.
 #[derive(Clone, Debug)]
-pub(crate) struct Want {
+pub(crate) struct RepairFetch {
     /// The first offset to fetch. The batch that contains it may begin lower, within the hole.
     pub(super) from: i64,
     pub(super) hole: Hole,
     pub(super) expected: Expected,
 }
 
-/// Batches that belong at the beginning of a [`Want`].
+/// Batches that belong at the beginning of a [`RepairFetch`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Accepted {
     pub(super) batches: Vec<u8>,
@@ -30,7 +30,7 @@ pub(crate) struct Accepted {
     pub(super) is_provisional: bool,
 }
 
-impl Want {
+impl RepairFetch {
     /// Takes the longest usable prefix of `records`. `peer_epoch` is a leader epoch in the replica's log.
     pub(super) fn accept(&self, records: &[u8], peer_epoch: i32) -> Result<Accepted, String> {
         let mut accepted = Accepted { end: self.from, ..Accepted::default() };
@@ -89,14 +89,14 @@ mod tests {
     use super::*;
     use crate::log::offline::accept_loss::without_records;
 
-    fn want(epoch_before: i32, epoch_after: i32, expected: Expected) -> Want {
+    fn want(epoch_before: i32, epoch_after: i32, expected: Expected) -> RepairFetch {
         let hole =
             Hole { positions: 0..0, offsets: 10..20, epoch_before: Some(epoch_before), epoch_after: Some(epoch_after) };
-        Want { from: 10, hole, expected }
+        RepairFetch { from: 10, hole, expected }
     }
 
     /// How far the hole is filled, and whether provisionally.
-    fn filled(want: &Want, batches: &[(i64, i64, i32)], peer_epoch: i32) -> Option<(i64, bool)> {
+    fn filled(want: &RepairFetch, batches: &[(i64, i64, i32)], peer_epoch: i32) -> Option<(i64, bool)> {
         let records: Vec<u8> =
             batches.iter().flat_map(|&(base, end, epoch)| without_records(&(base..end), epoch)).collect();
         want.accept(&records, peer_epoch).ok().map(|accepted| (accepted.end, accepted.is_provisional))

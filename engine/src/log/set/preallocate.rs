@@ -2,7 +2,7 @@
 //!
 //! Preallocated space lets a commit leave the file's length alone, and promises that write-back will find room.
 
-use super::health::Trouble;
+use super::failure::Trouble;
 use super::outcome::Result;
 use super::{LogOp, LogSet};
 use crate::io::{FileId, Op, OpenMode};

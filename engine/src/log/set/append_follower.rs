@@ -14,7 +14,7 @@ use records::batch::BatchView;
 impl LogSet {
     /// Copies a batch to the log with the base offset and leader epoch that it has: at the log's end or anywhere above. Its checksum
     /// is verified, its records are not. Synchronous; [`LogEvent::Durable`](crate::log::LogEvent::Durable) or `Rejected` follows.
-    pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {
+    pub fn append_as_follower(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {
         let log = self.log(id).ok_or(AppendError::Deleted)?;
         log.accepts()?;
         self.has_memory_for(batch.size_bytes())?;

@@ -41,7 +41,7 @@ pub(crate) const PRINCIPAL_VERSION: [u8; 2] = [0, 0];
 
 type Context<'a> = super::context::Context<'a, ForwardCall>;
 /// A completed request: who sent it, and its response.
-pub(crate) type Ended<C> = (Asker<C>, Result<Vec<u8>, Rejection>);
+pub(crate) type Ended<C> = (ForwardedFor<C>, Result<Vec<u8>, Rejection>);
 
 /// What a request to the controller is for.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub(crate) enum ForwardCall {
 
 /// Who waits for the controller.
 #[derive(Debug)]
-pub(crate) enum Asker<C> {
+pub(crate) enum ForwardedFor<C> {
     /// A client, for the answer to its request.
     Client(Request<C>),
     /// This node, for topics that it needs or that a waiting request needs.
@@ -78,7 +78,7 @@ enum Step {
 struct Forward<C> {
     /// Header and body.
     request: C,
-    asker: Asker<C>,
+    asker: ForwardedFor<C>,
     step: Step,
     /// When to ask the controller where its log ends, if that is due.
     describe_at_ms: Option<u64>,
@@ -113,7 +113,7 @@ impl<C: Chunk> Forwards<C> {
         }
     }
 
-    fn end(&mut self, asker: Asker<C>, response: Result<Vec<u8>, Rejection>) {
+    fn end(&mut self, asker: ForwardedFor<C>, response: Result<Vec<u8>, Rejection>) {
         self.ended.push_back((asker, response));
     }
 
@@ -152,13 +152,13 @@ impl<C: Chunk> Forwards<C> {
         };
         let frame = create_topics_frame(names.iter().map(topic).collect(), settings.request_timeout_ms);
         if waiting.is_some() || self.by_id.values().all(|other| *other.request != frame) {
-            self.begin(cx, C::from_vec(frame), Asker::Topics(waiting.cloned()));
+            self.begin(cx, C::from_vec(frame), ForwardedFor::Topics(waiting.cloned()));
         }
     }
 
-    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, request: C, asker: Asker<C>) {
+    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, request: C, asker: ForwardedFor<C>) {
         // Metadata of other topics is not held up for one that cannot be made.
-        let is_hopeless = matches!(asker, Asker::Topics(_)) && cx.image.controller_id().is_none();
+        let is_hopeless = matches!(asker, ForwardedFor::Topics(_)) && cx.image.controller_id().is_none();
         if is_hopeless || self.by_id.len() >= FORWARDED_MAX {
             return self.end(
                 asker,
@@ -205,7 +205,7 @@ impl<C: Chunk> Forwards<C> {
             });
             let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: upsertions.collect() };
             if let Ok(mut frame) = ADD_USERS.frame("ringlog", |w| request.encode(w, ADD_USERS.version)) {
-                self.begin(cx, C::from_vec(frame.split_off(size_of::<u32>())), Asker::FirstUsers);
+                self.begin(cx, C::from_vec(frame.split_off(size_of::<u32>())), ForwardedFor::FirstUsers);
             }
         }
     }
@@ -232,10 +232,12 @@ impl<C: Chunk> Forwards<C> {
             }
             forward.step = Step::Sent;
             let call = match &forward.asker {
-                Asker::Client(request) | Asker::Topics(Some(request)) => enveloped(&forward.request, &request.client),
-                Asker::StreamsTopics(_, client) => enveloped(&forward.request, client),
-                Asker::Topics(None) => direct(&forward.request, CREATE_TOPICS),
-                Asker::FirstUsers => direct(&forward.request, ADD_USERS),
+                ForwardedFor::Client(request) | ForwardedFor::Topics(Some(request)) => {
+                    enveloped(&forward.request, &request.client)
+                }
+                ForwardedFor::StreamsTopics(_, client) => enveloped(&forward.request, client),
+                ForwardedFor::Topics(None) => direct(&forward.request, CREATE_TOPICS),
+                ForwardedFor::FirstUsers => direct(&forward.request, ADD_USERS),
             };
             let deadline_ms = timer.now_ms + u64::from(cx.settings.request_timeout_ms.unsigned_abs());
             cx.links.call(to, Lane::Forwarding, call, ForwardCall::Forward(*id), deadline_ms);
@@ -256,11 +258,11 @@ impl<C: Chunk> Forwards<C> {
     fn forward_answered(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
         let Some(mut forward) = self.by_id.remove(&id) else { return };
         let response = match forward.asker {
-            Asker::Client(_) | Asker::Topics(Some(_)) | Asker::StreamsTopics(..) => {
+            ForwardedFor::Client(_) | ForwardedFor::Topics(Some(_)) | ForwardedFor::StreamsTopics(..) => {
                 outcome.read(EnvelopeResponse::decode)
             }
-            Asker::Topics(None) => as_envelope(outcome, CREATE_TOPICS),
-            Asker::FirstUsers => as_envelope(outcome, ADD_USERS),
+            ForwardedFor::Topics(None) => as_envelope(outcome, CREATE_TOPICS),
+            ForwardedFor::FirstUsers => as_envelope(outcome, ADD_USERS),
         };
         match response {
             Ok(EnvelopeResponse { error_code: 0, response_data: Some(answer) }) => {

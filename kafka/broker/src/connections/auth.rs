@@ -1,4 +1,4 @@
-//! How far a connection is with proving who it is. `serve::login` takes it from one state to the next.
+//! How far a connection is with proving who it is. `serve::authentication` takes it from one state to the next.
 
 use crate::limits::RELOGIN_MS_MIN;
 use protocol::ErrorCode;

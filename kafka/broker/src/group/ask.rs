@@ -13,17 +13,17 @@ use std::sync::Arc;
 
 /// What another shard's coordinator is asked.
 #[derive(Clone, Debug)]
-pub struct GroupAsk(pub(crate) GroupQuestion);
+pub struct GroupAsk(pub(crate) GroupQuery);
 
 /// What a coordinator answers another shard.
 #[derive(Clone, Debug)]
-pub struct GroupTell(pub(crate) GroupAnswer);
+pub struct GroupTell(pub(crate) GroupResult);
 
 /// One question about one group, or about all groups of a shard.
 #[derive(Clone, Debug)]
-pub(crate) enum GroupQuestion {
+pub(crate) enum GroupQuery {
     /// Its committed offsets.
-    Fetch(OffsetsQuestion),
+    Fetch(OffsetsQuery),
     /// What it looks like.
     Describe {
         /// Which group.
@@ -55,12 +55,12 @@ pub(crate) enum GroupQuestion {
     },
 }
 
-/// The answer to a [`GroupQuestion`].
+/// The answer to a [`GroupQuery`].
 #[derive(Clone, Debug)]
-pub(crate) enum GroupAnswer {
-    /// To [`GroupQuestion::Fetch`].
-    Fetched(OffsetsAnswer),
-    /// To [`GroupQuestion::Describe`].
+pub(crate) enum GroupResult {
+    /// To [`GroupQuery::Fetch`].
+    Fetched(OffsetsResult),
+    /// To [`GroupQuery::Describe`].
     Described {
         /// Which group.
         group: GroupId,
@@ -69,11 +69,11 @@ pub(crate) enum GroupAnswer {
         /// The group, or why it is not described.
         described: Result<DescribedGroup, Undescribed>,
     },
-    /// To [`GroupQuestion::DescribeShare`].
+    /// To [`GroupQuery::DescribeShare`].
     DescribedShare { group: GroupId, operations: i32, described: Result<DescribedShareGroup, Undescribed> },
-    /// To [`GroupQuestion::SharePartitions`].
+    /// To [`GroupQuery::SharePartitions`].
     SharePartitions { group: GroupId, is_of_all: bool, topics: Result<Vec<OffsetsTopic>, ErrorCode> },
-    /// To [`GroupQuestion::DescribeConsumer`].
+    /// To [`GroupQuery::DescribeConsumer`].
     DescribedConsumer {
         /// Which group.
         group: GroupId,
@@ -82,22 +82,22 @@ pub(crate) enum GroupAnswer {
         /// The group, or why it is not described.
         described: Result<DescribedConsumerGroup, Undescribed>,
     },
-    /// To [`GroupQuestion::DescribeStreams`].
+    /// To [`GroupQuery::DescribeStreams`].
     DescribedStreams {
         group: GroupId,
         operations: i32,
         wants_description: bool,
         described: Result<DescribedStreamsGroup, Undescribed>,
     },
-    /// To [`GroupQuestion::Delete`].
+    /// To [`GroupQuery::Delete`].
     Deleted(GroupId, ErrorCode),
-    /// To [`GroupQuestion::List`].
+    /// To [`GroupQuery::List`].
     Listed(Result<Vec<ListedGroup>, ErrorCode>),
 }
 
 /// Offsets of one group that are wanted.
 #[derive(Clone, Debug)]
-pub(crate) struct OffsetsQuestion {
+pub(crate) struct OffsetsQuery {
     /// The request, which must see the earlier commits of its connection.
     pub(crate) origin: Origin,
     /// Which group.
@@ -123,7 +123,7 @@ pub(crate) struct OffsetsTopic {
 
 /// Offsets of one group.
 #[derive(Clone, Debug)]
-pub(crate) struct OffsetsAnswer {
+pub(crate) struct OffsetsResult {
     /// Which group.
     pub(crate) group: GroupId,
     /// For the whole group.
@@ -136,56 +136,56 @@ pub(crate) struct OffsetsAnswer {
     pub(crate) topics: Vec<(OffsetsTopic, Vec<Option<Committed>>)>,
 }
 
-impl GroupQuestion {
+impl GroupQuery {
     /// The one that it is about.
     pub(crate) fn group(&self) -> Option<&GroupId> {
         match self {
-            GroupQuestion::Fetch(OffsetsQuestion { group, .. })
-            | GroupQuestion::Describe { group, .. }
-            | GroupQuestion::DescribeShare { group, .. }
-            | GroupQuestion::SharePartitions { group, .. }
-            | GroupQuestion::DescribeConsumer { group, .. }
-            | GroupQuestion::DescribeStreams { group, .. }
-            | GroupQuestion::Delete(group) => Some(group),
-            GroupQuestion::List { .. } => None,
+            GroupQuery::Fetch(OffsetsQuery { group, .. })
+            | GroupQuery::Describe { group, .. }
+            | GroupQuery::DescribeShare { group, .. }
+            | GroupQuery::SharePartitions { group, .. }
+            | GroupQuery::DescribeConsumer { group, .. }
+            | GroupQuery::DescribeStreams { group, .. }
+            | GroupQuery::Delete(group) => Some(group),
+            GroupQuery::List { .. } => None,
         }
     }
 
     /// Its answer where no coordinator is asked.
-    pub(crate) fn refused(self, code: ErrorCode) -> GroupAnswer {
+    pub(crate) fn refused(self, code: ErrorCode) -> GroupResult {
         match self {
-            GroupQuestion::Fetch(question) => GroupAnswer::Fetched(question.refused(code)),
-            GroupQuestion::Describe { group, operations } => {
-                GroupAnswer::Described { group, operations, described: Err(Undescribed::Failed(code)) }
+            GroupQuery::Fetch(question) => GroupResult::Fetched(question.refused(code)),
+            GroupQuery::Describe { group, operations } => {
+                GroupResult::Described { group, operations, described: Err(Undescribed::Failed(code)) }
             }
-            GroupQuestion::DescribeShare { group, operations } => {
-                GroupAnswer::DescribedShare { group, operations, described: Err(Undescribed::Failed(code)) }
+            GroupQuery::DescribeShare { group, operations } => {
+                GroupResult::DescribedShare { group, operations, described: Err(Undescribed::Failed(code)) }
             }
-            GroupQuestion::SharePartitions { group, topics } => {
-                GroupAnswer::SharePartitions { group, is_of_all: topics.is_none(), topics: Err(code) }
+            GroupQuery::SharePartitions { group, topics } => {
+                GroupResult::SharePartitions { group, is_of_all: topics.is_none(), topics: Err(code) }
             }
-            GroupQuestion::DescribeConsumer { group, operations } => {
-                GroupAnswer::DescribedConsumer { group, operations, described: Err(Undescribed::Failed(code)) }
+            GroupQuery::DescribeConsumer { group, operations } => {
+                GroupResult::DescribedConsumer { group, operations, described: Err(Undescribed::Failed(code)) }
             }
-            GroupQuestion::DescribeStreams { group, operations, wants_description } => {
+            GroupQuery::DescribeStreams { group, operations, wants_description } => {
                 let described = Err(Undescribed::Failed(code));
-                GroupAnswer::DescribedStreams { group, operations, wants_description, described }
+                GroupResult::DescribedStreams { group, operations, wants_description, described }
             }
-            GroupQuestion::Delete(group) => GroupAnswer::Deleted(group, code),
-            GroupQuestion::List { .. } => GroupAnswer::Listed(Err(code)),
+            GroupQuery::Delete(group) => GroupResult::Deleted(group, code),
+            GroupQuery::List { .. } => GroupResult::Listed(Err(code)),
         }
     }
 }
 
-impl OffsetsQuestion {
+impl OffsetsQuery {
     /// Its answer without any offset.
-    pub(crate) fn refused(self, error: ErrorCode) -> OffsetsAnswer {
+    pub(crate) fn refused(self, error: ErrorCode) -> OffsetsResult {
         let nothing = |topic: OffsetsTopic| {
             let none = vec![None; topic.partitions.len()];
             (topic, none)
         };
         let (is_of_all, topics) =
             (self.topics.is_none(), self.topics.unwrap_or_default().into_iter().map(nothing).collect());
-        OffsetsAnswer { group: self.group, error, unstable: BTreeSet::new(), is_of_all, topics }
+        OffsetsResult { group: self.group, error, unstable: BTreeSet::new(), is_of_all, topics }
     }
 }

@@ -1,6 +1,6 @@
 //! The group coordinator as its shard sees it: which request waits for which reply, and the [`Coordinator`] interface.
 
-use super::ask::{GroupAnswer, GroupQuestion, OffsetsAnswer, OffsetsQuestion, OffsetsTopic};
+use super::ask::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use super::classic::heartbeat::HeartbeatRequest;
 use super::coordinator::Coordinator as GroupCoordinator;
 use super::effects::{GroupOutput, Reply};
@@ -32,7 +32,7 @@ pub(crate) enum GroupEvent {
     Persist(u64, ShareKey, Operation),
     Respond(Origin, Header, Reply),
     /// The result of a [`Groups::query`] that had to wait.
-    Answer(PartTicket, GroupAnswer),
+    Answer(PartTicket, GroupResult),
 }
 
 /// Who gets an answer of the coordinator.
@@ -52,10 +52,10 @@ pub(crate) struct Groups {
     /// The heartbeat that each connection waits with, as far as it waits for news.
     held: HashMap<(ShardId, ConnId), RequestTicket>,
     /// The OffsetCommit requests in progress, each with the OffsetFetch requests that wait for it.
-    commits: BTreeMap<Origin, Vec<(PartTicket, OffsetsQuestion)>>,
+    commits: BTreeMap<Origin, Vec<(PartTicket, OffsetsQuery)>>,
     next_ticket: u64,
     /// OffsetFetch requests whose commit has just completed.
-    unblocked: VecDeque<(PartTicket, OffsetsQuestion)>,
+    unblocked: VecDeque<(PartTicket, OffsetsQuery)>,
 }
 
 impl Groups {
@@ -111,39 +111,39 @@ impl Groups {
     }
 
     /// Serves one group's part of a request. `None`: the result comes as [`GroupEvent::Answer`].
-    pub(crate) fn query(&mut self, now: Now, ticket: PartTicket, ask: GroupQuestion) -> Option<GroupAnswer> {
+    pub(crate) fn query(&mut self, now: Now, ticket: PartTicket, ask: GroupQuery) -> Option<GroupResult> {
         let tell = match ask {
-            GroupQuestion::Fetch(ask) => return self.fetch_offsets_in_order(ticket, ask),
-            GroupQuestion::Describe { group, operations } => {
+            GroupQuery::Fetch(ask) => return self.fetch_offsets_in_order(ticket, ask),
+            GroupQuery::Describe { group, operations } => {
                 let described = self.coordinator.explain(&group, self.coordinator.describe(&group));
-                GroupAnswer::Described { group, operations, described }
+                GroupResult::Described { group, operations, described }
             }
-            GroupQuestion::DescribeShare { group, operations } => {
+            GroupQuery::DescribeShare { group, operations } => {
                 let described = self.coordinator.explain(&group, self.coordinator.describe_share(&group));
-                GroupAnswer::DescribedShare { group, operations, described }
+                GroupResult::DescribedShare { group, operations, described }
             }
-            GroupQuestion::SharePartitions { group, topics } => {
+            GroupQuery::SharePartitions { group, topics } => {
                 let is_of_all = topics.is_none();
                 let topics = topics.map_or_else(|| self.coordinator.initialized_share_partitions(&group), Ok);
-                GroupAnswer::SharePartitions { group, is_of_all, topics }
+                GroupResult::SharePartitions { group, is_of_all, topics }
             }
-            GroupQuestion::DescribeConsumer { group, operations } => {
+            GroupQuery::DescribeConsumer { group, operations } => {
                 let described = self.coordinator.explain(&group, self.coordinator.describe_consumer(&group));
-                GroupAnswer::DescribedConsumer { group, operations, described }
+                GroupResult::DescribedConsumer { group, operations, described }
             }
-            GroupQuestion::DescribeStreams { group, operations, wants_description } => {
+            GroupQuery::DescribeStreams { group, operations, wants_description } => {
                 let described = self.coordinator.explain(&group, self.coordinator.describe_streams(&group));
-                GroupAnswer::DescribedStreams { group, operations, wants_description, described }
+                GroupResult::DescribedStreams { group, operations, wants_description, described }
             }
-            GroupQuestion::Delete(group) => {
+            GroupQuery::Delete(group) => {
                 let waits = self.wait(Waiting::Delete(ticket, group.clone()));
                 self.coordinator.delete_group(now, waits, &group);
                 return None;
             }
-            GroupQuestion::List { states, types } => {
+            GroupQuery::List { states, types } => {
                 let states: Vec<&str> = states.iter().map(String::as_str).collect();
                 let types: Vec<&str> = types.iter().map(String::as_str).collect();
-                GroupAnswer::Listed(self.coordinator.list(&states, &types))
+                GroupResult::Listed(self.coordinator.list(&states, &types))
             }
         };
         Some(tell)
@@ -182,7 +182,7 @@ impl Groups {
                 GroupEvent::Respond(origin, header, reply)
             }
             (Some(Waiting::Delete(ticket, group)), Reply::Deleted(error)) => {
-                GroupEvent::Answer(ticket, GroupAnswer::Deleted(group, error))
+                GroupEvent::Answer(ticket, GroupResult::Deleted(group, error))
             }
             (Some(Waiting::Delete(..)) | None, reply) => unreachable!("no request waits for {reply:?}"),
         }
@@ -192,23 +192,23 @@ impl Groups {
     ///
     /// Kafka serves one request per connection at a time, so a consumer reads its own asynchronous commits. Only the read waits here,
     /// which lets pipelined commits share a flush.
-    fn fetch_offsets_in_order(&mut self, ticket: PartTicket, ask: OffsetsQuestion) -> Option<GroupAnswer> {
+    fn fetch_offsets_in_order(&mut self, ticket: PartTicket, ask: OffsetsQuery) -> Option<GroupResult> {
         let first = Origin { seq: 0, ..ask.origin };
         if let Some((_, fetches)) = self.commits.range_mut(first..ask.origin).next_back() {
             fetches.push((ticket, ask));
             return None;
         }
-        Some(GroupAnswer::Fetched(self.fetch_offsets(ask)))
+        Some(GroupResult::Fetched(self.fetch_offsets(ask)))
     }
 
-    fn fetch_offsets(&self, ask: OffsetsQuestion) -> OffsetsAnswer {
+    fn fetch_offsets(&self, ask: OffsetsQuery) -> OffsetsResult {
         let coordinator = &self.coordinator;
         if let Err(error) =
             coordinator.check_active(&ask.group).and_then(|()| coordinator.check_reader(&ask.group, ask.reader.clone()))
         {
             return ask.refused(error);
         }
-        let OffsetsQuestion { group, topics, require_stable, .. } = ask;
+        let OffsetsQuery { group, topics, require_stable, .. } = ask;
         let is_of_all = topics.is_none();
         let mut unstable = if require_stable { coordinator.unstable_offsets(&group) } else { BTreeSet::new() };
         // Who asks for all is told of those that there are.
@@ -225,7 +225,7 @@ impl Groups {
                 .collect(),
             None => by_topic(coordinator.committed_offsets(&group)),
         };
-        OffsetsAnswer { group, error: ErrorCode::None, unstable, is_of_all, topics: found }
+        OffsetsResult { group, error: ErrorCode::None, unstable, is_of_all, topics: found }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Applies the metadata image to open partitions and to storage. `serve::follow_image` decides which partitions are opened.
+//! Applies the metadata image to open partitions and to storage. `serve::apply_metadata` decides which partitions are opened.
 
 use super::accept::AppendRules;
 use super::compressed::CompressedRules;

@@ -8,7 +8,7 @@ use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Client, Conn, Connections, MovedState};
 use crate::counters::{Counters, ReplicationCounters};
-use crate::group::ask::GroupAnswer;
+use crate::group::ask::GroupResult;
 use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, PartitionKey, ShardId};
 use crate::memory::MemoryLimit;
@@ -22,25 +22,25 @@ use crate::serve::connections::connection_context;
 use crate::serve::controller_host::ControllerHost;
 use crate::serve::coordinators::Coordinators;
 use crate::serve::effects::{Effect, Input};
-use crate::serve::gather::Gathers;
-use crate::serve::group_gather::GroupGather;
-use crate::serve::hanging::Hanging;
+use crate::serve::group_queries::PendingGroupRequest;
+use crate::serve::hanging_transactions::HangingTransactions;
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
+use crate::serve::pending_requests::PendingRequests;
 use crate::serve::producer_ids::ProducerIds;
 use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
 use crate::serve::strays::StrayRequests;
-use crate::serve::transactions::Asker;
-use crate::serve::{group_answers, response_memory, users};
+use crate::serve::transactions::TxnCaller;
+use crate::serve::{group_responses, response_memory, scram_users};
 use crate::settings::BrokerSettings;
 use crate::share::Shares;
 use crate::share::message::ShareMessage;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::share_state::{Persister, StateResult};
 use crate::store::{LogId, Store};
-use crate::txn::ask::TxnAnswer;
+use crate::txn::ask::TxnResult;
 use crate::txn::service::Transactions;
 use protocol::ApiKey;
 use protocol::large_produce::TopicRef;
@@ -56,40 +56,40 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Broker<S: Store> {
     pub(crate) now: Now,
-    pub(crate) me: ShardId,
-    pub(crate) shards: u16,
+    pub(crate) shard: ShardId,
+    pub(crate) shard_count: u16,
     pub(crate) settings: Arc<BrokerSettings>,
     pub(crate) image: Arc<MetadataImage>,
     /// The metadata of the last run is known; what comes after is new.
     pub(crate) has_image: bool,
     pub(crate) connections: Connections,
-    pub(super) users: users::Kept,
+    pub(super) scram: scram_users::ScramState,
     pub(crate) audit: Audit,
-    pub(crate) granted: Granted,
+    pub(crate) acl_cache: Granted,
     pub(crate) counters: Counters,
     pub(crate) replication_counters: ReplicationCounters,
     /// For those alone, in monotonic microseconds.
-    pub(super) clock_us: u64,
-    pub(crate) patterns: api::telemetry::Patterns,
-    pub(crate) produces: PendingProduces,
+    pub(super) request_clock_us: u64,
+    pub(crate) telemetry_patterns: api::telemetry::Patterns,
+    pub(crate) pending_produces: PendingProduces,
     /// Other requests that wait for parts.
-    pub(crate) gathers: Gathers<S::Chunk>,
-    pub(crate) sessions: Sessions,
+    pub(crate) pending_requests: PendingRequests<S::Chunk>,
+    pub(crate) fetch_sessions: Sessions,
     /// From the first use of a share group on.
     pub(super) shares: Option<Box<Shares<S::Chunk>>>,
     pub(crate) partitions: Partitions<S>,
     /// What this turn has to tell other shards, one message each.
-    pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
+    pub(crate) outgoing_responses: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
     pub(crate) coordinators: Coordinators,
-    pub(super) group_queries: Queries<GroupGather, GroupAnswer>,
+    pub(super) group_queries: Queries<PendingGroupRequest, GroupResult>,
     pub(crate) persister: Persister,
-    pub(super) state_requests: Queries<(Origin, Header), (PartitionKey, StateResult)>,
-    pub(super) share_descriptions: FxHashMap<u64, api::k90_describe_share_group_offsets::Description>,
-    pub(super) txn_queries: Queries<Asker<S::Chunk>, TxnAnswer>,
-    pub(super) hanging: Hanging,
+    pub(super) share_state_requests: Queries<(Origin, Header), (PartitionKey, StateResult)>,
+    pub(super) share_offset_requests: FxHashMap<u64, api::k90_describe_share_group_offsets::Description>,
+    pub(super) txn_queries: Queries<TxnCaller<S::Chunk>, TxnResult>,
+    pub(super) hanging_transactions: HangingTransactions,
     pub(super) producer_ids: ProducerIds,
     /// What is known and asked of log directories.
-    pub(crate) dirs: LogDirs,
+    pub(crate) log_dirs: LogDirs,
     pub(super) strays: StrayRequests,
     /// Administration.
     pub(crate) controller_host: ControllerHost<S::Chunk>,
@@ -109,25 +109,25 @@ impl<S: Store> Broker<S> {
         partitions.producer_memory = ProducerMemory::new(share(MemoryLimit::Producers));
         Broker {
             now: Now::default(),
-            me,
-            shards,
+            shard: me,
+            shard_count: shards,
             image: Arc::new(MetadataImage::new(Arc::clone(&settings))),
             has_image: false,
             connections: Connections::default(),
-            users: users::Kept::new(me.0),
+            scram: scram_users::ScramState::new(me.0),
             audit: Audit::default(),
-            granted: Granted::default(),
+            acl_cache: Granted::default(),
             counters: Counters::default(),
             replication_counters: ReplicationCounters::default(),
-            clock_us: 0,
-            patterns: Default::default(),
-            produces: PendingProduces::default(),
+            request_clock_us: 0,
+            telemetry_patterns: Default::default(),
+            pending_produces: PendingProduces::default(),
             response_memory: response_memory::ResponseMemory::new(share(MemoryLimit::Responses)),
-            gathers: Gathers::new(),
+            pending_requests: PendingRequests::new(),
             shares: None,
-            sessions: Sessions::new(slots, share(MemoryLimit::FetchSessions), settings.incarnation, me, shards),
+            fetch_sessions: Sessions::new(slots, share(MemoryLimit::FetchSessions), settings.incarnation, me, shards),
             partitions,
-            outbox: BTreeMap::new(),
+            outgoing_responses: BTreeMap::new(),
             coordinators: Coordinators {
                 groups: Groups::new(&settings, me, shards),
                 transactions: Transactions::new(&settings, shards),
@@ -135,12 +135,12 @@ impl<S: Store> Broker<S> {
             },
             group_queries: Queries::new(),
             persister: Persister::new(me),
-            state_requests: Queries::new(),
-            share_descriptions: FxHashMap::default(),
+            share_state_requests: Queries::new(),
+            share_offset_requests: FxHashMap::default(),
             txn_queries: Queries::new(),
-            hanging: Hanging::default(),
+            hanging_transactions: HangingTransactions::default(),
             producer_ids: ProducerIds::default(),
-            dirs: LogDirs::default(),
+            log_dirs: LogDirs::default(),
             strays: StrayRequests::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),
@@ -154,10 +154,10 @@ impl<S: Store> Broker<S> {
     pub fn start(&mut self, now: Now) {
         self.now = now;
         self.partitions.start(now);
-        if self.me == ShardId(0) {
+        if self.shard == ShardId(0) {
             self.start_quorum();
         }
-        self.settle();
+        self.finish_input();
     }
 
     /// Takes one input, as of `now`.
@@ -169,25 +169,26 @@ impl<S: Store> Broker<S> {
                 self.connections.open(connection_context!(self), conn, client, quorum_epoch);
             }
             Input::Arrived { conn, state } => {
-                self.connections.arrive(connection_context!(self), &mut self.sessions, conn, state)
+                self.connections.arrive(connection_context!(self), &mut self.fetch_sessions, conn, state)
             }
             Input::Closed { conn } => {
-                self.end_wait(conn, Ending::Closed);
+                self.end_heartbeat_wait(conn, Ending::Closed);
                 if let Some(identity) = self.connections.by_id.get(&conn).and_then(|known| known.share_identity) {
-                    (0..self.shards).for_each(|to| self.send_share(ShardId(to), ShareMessage::Disconnected(identity)));
+                    (0..self.shard_count)
+                        .for_each(|to| self.send_share(ShardId(to), ShareMessage::Disconnected(identity)));
                 }
                 if let Some(ms) = self.connections.remove(conn).and_then(|known| known.auth?.deadline_ms) {
                     self.connections.timers.remove(&(ms, conn));
                 }
-                self.drop_polls(conn);
+                self.cancel_fetches(conn);
                 if let Some(controller) = self.controller_host.controller() {
                     controller.sessions.disconnected(conn, now.mono_ms);
                 }
             }
-            Input::Frame { conn, seq, frame } => self.frame(conn, seq, frame),
-            Input::SplitFrame { conn, seq, frame, records } => self.split_frame(conn, seq, frame, records),
-            Input::Peer { from, msg } => self.peer(from, msg),
-            Input::Store(event) => self.stored(event),
+            Input::Frame { conn, seq, frame } => self.receive_frame(conn, seq, frame),
+            Input::SplitFrame { conn, seq, frame, records } => self.receive_split_frame(conn, seq, frame, records),
+            Input::Peer { from, msg } => self.dispatch_message(from, msg),
+            Input::Store(event) => self.handle_store_event(event),
             Input::ReadDone { ticket, result } => {
                 self.partitions.read_done(ticket, result);
                 self.drain_partitions();
@@ -197,12 +198,12 @@ impl<S: Store> Broker<S> {
                 self.drain_partitions();
             }
             Input::DirsMeasured { ticket, volumes } => {
-                if let Some(complete) = self.dirs.handle_volumes(ticket, volumes) {
+                if let Some(complete) = self.log_dirs.handle_volumes(ticket, volumes) {
                     api::k35_describe_log_dirs::finish(self, complete);
                 }
             }
-            Input::StoresTried { ticket, result } => self.stores_tried(ticket, result),
-            Input::Cluster(input) => self.cluster_input(input),
+            Input::StoresTried { ticket, result } => self.handle_keystores_validated(ticket, result),
+            Input::Cluster(input) => self.handle_cluster_input(input),
             Input::Stopping => {
                 self.connections.unmute_all(connection_context!(self));
                 self.coordinators.groups.coordinator.end_all_holds(now);
@@ -211,7 +212,7 @@ impl<S: Store> Broker<S> {
             }
             Input::Tick => self.tick(),
         }
-        self.settle();
+        self.finish_input();
     }
 
     /// Returns the time to act on.
@@ -228,8 +229,8 @@ impl<S: Store> Broker<S> {
     /// Equivalent to [`Broker::handle`] with an [`Input::Frame`], the most frequent input, without moving that large enum.
     pub fn handle_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, now: Now) {
         (self.now, self.partitions.now_ms) = (self.image.time(now), now.mono_ms);
-        self.frame(conn, seq, frame);
-        self.settle();
+        self.receive_frame(conn, seq, frame);
+        self.finish_input();
     }
 
     /// The log's [`Store::previous_start`] has risen or ended.
@@ -239,30 +240,30 @@ impl<S: Store> Broker<S> {
             self.partitions.start_checkpointed(key);
             self.drain_partitions();
         }
-        self.settle();
+        self.finish_input();
     }
 
     /// A connection goes to another shard. None of its requests is under way; later answers to it would be lost.
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.remove(conn)?;
-        let session = known.session.and_then(|id| Some((id, Box::new(self.sessions.take_for_move(id)?))));
+        let session = known.session.and_then(|id| Some((id, Box::new(self.fetch_sessions.take_for_move(id)?))));
         let Conn { client, auth, software, share_identity, .. } = known;
         Some(MovedState { client, session, auth, software, share_identity })
     }
 
     /// Notes whose partitions a connection of ours works on, and lets it go there if that is nearly all it does.
     pub(crate) fn note_traffic(&mut self, origin: Origin, owner: ShardId, bytes: usize) {
-        if !self.settings.core_connection_moves || self.shards == 1 || origin.shard != self.me {
+        if !self.settings.core_connection_moves || self.shard_count == 1 || origin.shard != self.shard {
             return;
         }
         let window = self.settings.core_connection_moves_bytes;
         let Some(conn) = self.connections.by_id.get_mut(&origin.conn) else { return };
         if let Some(to) = conn.traffic.record(owner, bytes as u64 + REQUEST_BYTES, window)
-            && to != self.me
+            && to != self.shard
         {
             self.effects.push_back(Effect::Move { conn: origin.conn, to });
             // It goes when nothing of it is under way, and reads nothing until then.
-            self.end_wait(origin.conn, Ending::NextRequest);
+            self.end_heartbeat_wait(origin.conn, Ending::NextRequest);
         }
     }
 
@@ -279,9 +280,9 @@ impl<S: Store> Broker<S> {
 
     /// When [`Input::Tick`] is due at the latest, in monotonic milliseconds.
     pub fn next_deadline(&self) -> Option<u64> {
-        let (produces, waits) = (self.produces.next_deadline(), self.gathers.next_deadline());
+        let (produces, waits) = (self.pending_produces.next_deadline(), self.pending_requests.next_deadline());
         let partitions = Some(self.partitions.next_deadline(self.now));
-        let suspects = self.hanging.next_deadline();
+        let suspects = self.hanging_transactions.next_deadline();
         let cluster = Some(self.cluster.wake_ms.min(self.persister.next_deadline().unwrap_or(u64::MAX)));
         let connections = self.connections.timers.first_key_value().map(|((ms, _), _)| *ms);
         let (coordinators, changes) = (self.coordinators.next_deadline(), self.controller_host.deadline());
@@ -295,9 +296,9 @@ impl<S: Store> Broker<S> {
 
     fn tick(&mut self) {
         api::k00_produce::expire(self);
-        while let Some(id) = self.gathers.late(self.now.mono_ms) {
-            if self.gathers.expire(id) {
-                self.finish(id);
+        while let Some(id) = self.pending_requests.first_expired(self.now.mono_ms) {
+            if self.pending_requests.expire(id) {
+                self.complete_request(id);
             }
         }
         self.connections.on_time(connection_context!(self));
@@ -310,25 +311,25 @@ impl<S: Store> Broker<S> {
             self.coordinators.of(kind).on_time(self.now);
             self.drain_coordinator(kind);
         }
-        if let Some((suspects, query)) = self.hanging.poll_query(self.now, &self.image) {
-            self.gather_transactions(Asker::Suspects(suspects), [query]);
+        if let Some((suspects, query)) = self.hanging_transactions.poll_query(self.now, &self.image) {
+            self.send_txn_queries(TxnCaller::Suspects(suspects), [query]);
         }
         self.drive_share_state();
         self.drive_cluster();
     }
 
     /// Ends a turn: calls back our own askers and sends what is to be told.
-    pub(super) fn settle(&mut self) {
-        self.call_back();
-        self.settle_admin();
+    pub(super) fn finish_input(&mut self) {
+        self.deliver_append_results();
+        self.resume_admin_requests();
         while self.drive_transactions() || (self.shares.is_some() && self.drive_shares()) {
-            self.call_back();
+            self.deliver_append_results();
         }
         self.drive_idle_fetches();
-        while let Some(id) = self.gathers.pop_ready() {
-            self.finish(id);
+        while let Some(id) = self.pending_requests.pop_ready() {
+            self.complete_request(id);
         }
-        while let Some((to, parts)) = self.outbox.pop_first() {
+        while let Some((to, parts)) = self.outgoing_responses.pop_first() {
             self.effects.push_back(Effect::Send { to, msg: Message::Tell { parts } });
         }
     }
@@ -339,7 +340,7 @@ impl<S: Store> Broker<S> {
     }
 
     pub(crate) fn access_of<'a>(&'a self, client: &'a Client, key: ApiKey) -> Access<'a> {
-        Access::new(&self.image, client, key).audited(&self.audit, self.now.mono_ms).cached(&self.granted)
+        Access::new(&self.image, client, key).audited(&self.audit, self.now.mono_ms).cached(&self.acl_cache)
     }
 
     /// The current metadata.
@@ -354,24 +355,24 @@ impl<S: Store> Broker<S> {
         api::k00_produce::log_for_in_place_receive(self, &known.client, topic, partition, batch_bytes)
     }
 
-    fn frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
+    fn receive_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
         let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
         if known.open_heartbeat.is_some() {
-            self.end_wait(conn, Ending::NextRequest);
-            return self.frame(conn, seq, frame);
+            self.end_heartbeat_wait(conn, Ending::NextRequest);
+            return self.receive_frame(conn, seq, frame);
         }
 
-        let (origin, client, bytes) = (Origin { shard: self.me, conn, seq }, known.client.clone(), &frame[..]);
-        known.note_request(seq, bytes, self.clock_us);
+        let (origin, client, bytes) = (Origin { shard: self.shard, conn, seq }, known.client.clone(), &frame[..]);
+        known.note_request(seq, bytes, self.request_clock_us);
         if !known.is_authenticated(self.now) {
-            return self.frame_without_login(origin, client, frame);
+            return self.receive_unauthenticated_frame(origin, client, frame);
         }
 
         let (decoded, size) = (known.header_cache.decode(bytes), bytes.len());
         if let Some(gather) = known.follower_wait.interrupt(seq)
-            && self.gathers.expire(gather)
+            && self.pending_requests.expire(gather)
         {
-            self.finish(gather);
+            self.complete_request(gather);
         }
         match decoded {
             Ok((mut header, body)) => {
@@ -380,32 +381,32 @@ impl<S: Store> Broker<S> {
                 self.throttle(&mut request, size);
                 self.serve_request(&request);
             }
-            Err(refusal) => self.close(origin, &refusal),
+            Err(refusal) => self.close_connection(origin, &refusal),
         }
     }
 
-    fn split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
-        self.end_wait(conn, Ending::NextRequest);
+    fn receive_split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
+        self.end_heartbeat_wait(conn, Ending::NextRequest);
         let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
-        known.note_request(seq, &frame, self.clock_us);
+        known.note_request(seq, &frame, self.request_clock_us);
         let (origin, client, bytes) =
-            (Origin { shard: self.me, conn, seq }, known.client.clone(), frame.len() + records.len());
+            (Origin { shard: self.shard, conn, seq }, known.client.clone(), frame.len() + records.len());
         if !known.is_authenticated(self.now) {
-            return self.frame_without_login(origin, client, frame);
+            return self.receive_unauthenticated_frame(origin, client, frame);
         }
         let served = Request::decode(origin, client, frame).and_then(|mut request| {
             self.throttle(&mut request, bytes);
             api::k00_produce::handle_split(self, &request, records)
         });
         if let Err(refusal) = served {
-            self.close(origin, &refusal);
+            self.close_connection(origin, &refusal);
         }
     }
 
     /// Serves a request whose header is known.
     pub(crate) fn serve_request(&mut self, request: &Request<S::Chunk>) {
         if let Err(refusal) = self.dispatch(request) {
-            self.close(request.origin, &refusal);
+            self.close_connection(request.origin, &refusal);
         }
     }
 
@@ -414,12 +415,12 @@ impl<S: Store> Broker<S> {
         let version = request.header.version;
         // The keys that only controllers have are in no table for clients; their decoders know their versions.
         let is_served = request.client.is_at_controller || self.settings.legacy_clients.serves(key, version);
-        let api = api::of(self, &request.client, key);
+        let api = api::lookup(self, &request.client, key);
         // What goes on to the active controller is authorized there.
         let is_served_here = match api {
-            Api::Served(_) | Api::Group(_) | Api::AnyVersion(_) => is_served,
+            Api::Local(_) | Api::Group(_) | Api::AnyVersion(_) => is_served,
             Api::Quorum => request.client.is_at_controller,
-            Api::Change(_) | Api::Refused | Api::Foreign => false,
+            Api::Controller(_) | Api::TelemetryDisabled | Api::NotServed => false,
         };
         // The quorum has a Fetch of its own, which is not the consumers'.
         let access = self.access(request);
@@ -430,20 +431,22 @@ impl<S: Store> Broker<S> {
         }
         match api {
             Api::AnyVersion(handle) => handle(self, request),
-            Api::Served(handle) if is_served => handle(self, request),
+            Api::Local(handle) if is_served => handle(self, request),
             Api::Group(handle) if is_served => self.serve_group(request, handle),
-            Api::Change(planner) if is_served => self.change(request, planner),
-            Api::Quorum => self.ask_quorum(request),
-            Api::Foreign if key == ApiKey::Envelope => api::k58_envelope::handle_proxy(self, request),
-            Api::Served(_) | Api::Group(_) | Api::Change(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
-            Api::Refused => api::telemetry::refuse(self, request),
+            Api::Controller(planner) if is_served => self.serve_controller_request(request, planner),
+            Api::Quorum => self.serve_quorum_request(request),
+            Api::NotServed if key == ApiKey::Envelope => api::k58_envelope::handle_proxy(self, request),
+            Api::Local(_) | Api::Group(_) | Api::Controller(_) | Api::NotServed => {
+                Err(Disconnect::Version { key, version })
+            }
+            Api::TelemetryDisabled => api::telemetry::refuse(self, request),
         }
     }
 
     /// Sends a message to a shard. This shard handles its own at once.
     pub(super) fn send(&mut self, to: ShardId, msg: Message<S::Chunk>) {
-        if to == self.me {
-            self.peer(to, msg);
+        if to == self.shard {
+            self.dispatch_message(to, msg);
         } else {
             self.effects.push_back(Effect::Send { to, msg });
         }
@@ -451,15 +454,15 @@ impl<S: Store> Broker<S> {
 
     /// Sends a message to every other shard.
     pub(super) fn broadcast(&mut self, msg: impl Fn() -> Message<S::Chunk>) {
-        let others = (0..self.shards).map(ShardId).filter(|shard| *shard != self.me);
+        let others = (0..self.shard_count).map(ShardId).filter(|shard| *shard != self.shard);
         self.effects.extend(others.map(|to| Effect::Send { to, msg: msg() }));
     }
 
-    fn peer(&mut self, from: ShardId, msg: Message<S::Chunk>) {
+    fn dispatch_message(&mut self, from: ShardId, msg: Message<S::Chunk>) {
         match msg {
             Message::Forward { origin, client, frame } => match Request::decode(origin, client, frame) {
                 Ok(request) => self.serve_request(&request),
-                Err(refusal) => self.close(origin, &refusal),
+                Err(refusal) => self.close_connection(origin, &refusal),
             },
             Message::EndHold { conn, ending } => {
                 self.coordinators.groups.end_hold(self.now, from, conn, ending);
@@ -469,32 +472,32 @@ impl<S: Store> Broker<S> {
             Message::Close { origin, reason } => {
                 self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
             }
-            Message::Ask { gather, parts } => self.asked(from, gather, parts),
+            Message::Ask { gather, parts } => self.handle_partition_requests(from, gather, parts),
             Message::Tell { parts } => {
                 for (ticket, tell) in parts {
-                    self.told(from, ticket, tell);
+                    self.handle_partition_response(from, ticket, tell);
                 }
             }
             Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
             Message::Share(payload) => self.handle_share_message(from, *payload.0),
             Message::Idle(message) => self.handle_idle_message(from, message),
             Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket, ask.0) {
-                Some(answer) => self.tell_group(ticket, answer),
+                Some(answer) => self.send_group_result(ticket, answer),
                 None => self.drain_groups(),
             },
             Message::GroupTell { ticket, tell } => {
                 if let Some((gather, answers)) = self.group_queries.fill(ticket, tell.0) {
-                    group_answers::gathered(self, &gather, answers);
+                    group_responses::respond_to_queries(self, &gather, answers);
                 }
             }
             Message::TxnAsk { ticket, ask } => {
                 if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket, ask.0) {
-                    self.tell_transaction(ticket, Err(code));
+                    self.send_txn_result(ticket, Err(code));
                 }
             }
             Message::TxnTell { ticket, tell } => {
                 if let Some((asker, answers)) = self.txn_queries.fill(ticket, tell.0) {
-                    self.transactions_gathered(asker, &answers);
+                    self.complete_txn_queries(asker, &answers);
                 }
             }
             Message::ShareState(message) => self.handle_state_message(message),
@@ -503,11 +506,11 @@ impl<S: Store> Broker<S> {
                 self.send(from, Message::DirsTell { gather, replicas });
             }
             Message::DirsTell { gather, replicas } => {
-                if let Some(complete) = self.dirs.handle_replicas(gather, replicas) {
+                if let Some(complete) = self.log_dirs.handle_replicas(gather, replicas) {
                     api::k35_describe_log_dirs::finish(self, complete);
                 }
             }
-            Message::DirWish(wish) => self.dirs.wish(wish),
+            Message::DirWish(wish) => self.log_dirs.wish(wish),
             Message::Image(image) => {
                 let version = image.version();
                 self.apply_image(image);
@@ -517,9 +520,9 @@ impl<S: Store> Broker<S> {
             #[expect(deprecated, reason = "released variants")]
             Message::AllLeft { .. } | Message::WantProducerIds | Message::ProducerIds { .. } => {}
             Message::Left => self.cluster.leave(),
-            Message::Stranded => self.connections.send_clients_away(connection_context!(self), self.clock_us),
-            Message::Damaged(is_damaged) => _ = self.cluster.ailments.note_damage(from, is_damaged),
-            Message::LostVote(has_lost_vote) => self.cluster.ailments.has_lost_vote = has_lost_vote,
+            Message::Stranded => self.connections.disconnect_clients(connection_context!(self), self.request_clock_us),
+            Message::Damaged(is_damaged) => _ = self.cluster.faults.note_damage(from, is_damaged),
+            Message::LostVote(has_lost_vote) => self.cluster.faults.has_lost_vote = has_lost_vote,
             Message::EnsureTopic { name } => self.ensure_topic(&name),
             Message::StreamsTopics(message) => self.handle_streams_topics(message),
         }

@@ -84,6 +84,6 @@ impl<S: Store> Broker<S> {
             }
         }
         self.drain_partitions();
-        self.settle();
+        self.finish_input();
     }
 }

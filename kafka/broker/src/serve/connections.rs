@@ -1,7 +1,7 @@
 //! How a connection arrives from another shard, waits and ends. `login` authenticates it, and `throttle` applies its quotas.
 
 use super::effects::{Control, Effect};
-use super::users::Kept;
+use super::scram_users::ScramState;
 use crate::connections::auth::{Authentication, SaslState};
 use crate::connections::sessions::Sessions;
 use crate::connections::{Conn, ConnTimer, Connections, MovedState};
@@ -17,7 +17,7 @@ pub(super) struct Context<'a, C: Chunk> {
     pub(super) now: Now,
     pub(super) image: &'a MetadataImage,
     pub(super) settings: &'a BrokerSettings,
-    pub(super) users: &'a mut Kept,
+    pub(super) users: &'a mut ScramState,
     pub(super) counters: &'a mut Counters,
     pub(super) effects: &'a mut VecDeque<Effect<C>>,
 }
@@ -29,7 +29,7 @@ macro_rules! connection_context {
             now: $broker.now,
             image: &$broker.image,
             settings: &$broker.settings,
-            users: &mut $broker.users,
+            users: &mut $broker.scram,
             counters: &mut $broker.counters,
             effects: &mut $broker.effects,
         }
@@ -70,7 +70,7 @@ impl Connections {
     }
 
     /// Serves nothing more of a connection, and ends it after a delay, behind a last answer if there is one.
-    pub(super) fn turn_away(
+    pub(super) fn reject(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
         conn: ConnId,
@@ -78,11 +78,11 @@ impl Connections {
         reason: String,
         answer: Option<(u64, Vec<u8>)>,
     ) {
-        self.refuse_further(cx, conn);
+        self.stop_serving(cx, conn);
         self.timers.insert((cx.now.mono_ms + delay_ms, conn), ConnTimer::Close(reason, answer));
     }
 
-    pub(super) fn refuse_further(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId) {
+    pub(super) fn stop_serving(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId) {
         let Some(known) = self.by_id.get_mut(&conn) else { return };
         if let Some(ms) = known
             .auth

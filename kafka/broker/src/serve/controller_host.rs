@@ -3,9 +3,9 @@
 //! Shard 0 has the controller while the node leads the quorum. Clients reach it through `cluster::forward`.
 
 use super::admin_log::{Requester, Uncommitted};
-use super::{local_configs, stores};
+use super::{keystores, local_configs};
 use crate::access::Access;
-use crate::api::answer::{Answer, Change, Planner, Planning};
+use crate::api::controller_request::{Change, ControllerResponse, Planner, Planning};
 use crate::api::{k44_incremental_alter_configs, k58_envelope};
 use crate::controller::plan::{Rejection, TakeOver};
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
@@ -26,7 +26,7 @@ struct Waiting {
     deadline_ms: u64,
     origin: Origin,
     header: Header,
-    answer: Answer,
+    answer: ControllerResponse,
 }
 
 /// A broker's part in administration.
@@ -68,7 +68,7 @@ impl<C: Chunk> ControllerHost<C> {
 
     /// A topic was not made on demand. The client hears no reason and asks again and again, so that the operator has to hear
     /// it, and once is enough. A topic that exists by now is none.
-    pub(super) fn note_refused(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
+    pub(super) fn log_auto_create_failure(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
         if rejection.code == ErrorCode::TopicAlreadyExists || self.refusals_told.contains(&rejection.code) {
             tracing::debug!(topic, %rejection, "topic not auto-created");
             return;
@@ -92,7 +92,7 @@ impl<C: Chunk> ControllerHost<C> {
     }
 
     /// Keeps a request for when the first image is there.
-    pub(crate) fn keep_early(&mut self, request: &Request<C>) {
+    pub(crate) fn defer_until_ready(&mut self, request: &Request<C>) {
         self.early.push(request.clone());
     }
 
@@ -142,7 +142,7 @@ impl<S: Store> Broker<S> {
         if self.image.topic(name).is_some() {
             return;
         }
-        if self.me != CONTROLLER {
+        if self.shard != CONTROLLER {
             let msg = Message::EnsureTopic { name: name.into() };
             self.effects.push_back(Effect::Send { to: CONTROLLER, msg });
             return;
@@ -155,7 +155,7 @@ impl<S: Store> Broker<S> {
     /// which are the answer. Names that are taken are left alone. `producer_id` is the highest in any log: ids that are in use
     /// must not be given out again.
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
-        assert!(self.me == CONTROLLER, "only the controller's shard changes metadata");
+        assert!(self.shard == CONTROLLER, "only the controller's shard changes metadata");
         let Some(controller) = self.controller_host.controller().filter(|_| !self.image.has_peers()) else {
             return Vec::new();
         };
@@ -167,62 +167,66 @@ impl<S: Store> Broker<S> {
     }
 
     /// Sends a request on to the controller's shard, or keeps it until the controller serves. `true`: it is taken care of.
-    pub(crate) fn forward_to_controller(&mut self, request: &Request<S::Chunk>) -> bool {
-        if self.me != CONTROLLER {
+    pub(crate) fn pass_to_controller_shard(&mut self, request: &Request<S::Chunk>) -> bool {
+        if self.shard != CONTROLLER {
             self.forward(CONTROLLER, request);
             return true;
         }
         if !self.is_ready() {
-            self.controller_host.keep_early(request);
+            self.controller_host.defer_until_ready(request);
             return true;
         }
         false
     }
 
     /// Has the active controller serve a request, wherever that is.
-    pub(super) fn change(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> Result<(), Disconnect> {
+    pub(super) fn serve_controller_request(
+        &mut self,
+        request: &Request<S::Chunk>,
+        planner: Planner<S::Chunk>,
+    ) -> Result<(), Disconnect> {
         let is_at_broker = !request.client.is_at_controller;
-        if is_at_broker && self.forward_to_controller(request) {
+        if is_at_broker && self.pass_to_controller_shard(request) {
             return Ok(());
         }
         // The broker that forwarded a request has validated it.
         if !self.controller_host.envelopes.contains_key(&request.origin)
             && let Err(why) = local_configs::check(request, self.access(request), &self.settings, &self.image)
         {
-            return self.answer_without_controller(request, planner, Some(&why));
+            return self.respond_without_controller(request, planner, Some(&why));
         }
         if is_at_broker
-            && let Some((values, named)) = stores::to_try(request, self.access(request), &self.settings, &self.image)
+            && let Some((values, named)) = keystores::to_try(request, self.access(request), &self.settings, &self.image)
         {
-            let ticket = self.gathers.next_id();
+            let ticket = self.pending_requests.next_id();
             self.controller_host.trials.insert(ticket, (request.clone(), planner));
             self.effects.push_back(Effect::TryStores { ticket, values, named });
             return Ok(());
         }
-        self.change_now(request, planner)
+        self.plan_change(request, planner)
     }
 
     /// The same on the controller's shard, with nothing more to wait for.
-    pub(super) fn change_now(
+    pub(super) fn plan_change(
         &mut self,
         request: &Request<S::Chunk>,
         planner: Planner<S::Chunk>,
     ) -> Result<(), Disconnect> {
         if k44_incremental_alter_configs::is_of_loggers(request) {
-            return self.answer_without_controller(request, planner, None);
+            return self.respond_without_controller(request, planner, None);
         }
         if !request.client.is_at_controller {
-            self.forward_request(request);
+            self.forward_to_active_controller(request);
             return Ok(());
         }
         let (mut loggers, has_failed) = (self.controller_host.loggers.clone(), self.metadata_log_failure().is_some());
         let Some(controller) = self.controller_host.controller() else {
-            return self.answer_without_controller(request, planner, Some(&ErrorCode::NotController.into()));
+            return self.respond_without_controller(request, planner, Some(&ErrorCode::NotController.into()));
         };
         let newest = Arc::clone(controller.newest());
         let access = Access::new(&newest, &request.client, request.header.key).audited(&self.audit, self.now.mono_ms);
         if let Err(code) = access.cluster() {
-            return self.answer_without_controller(request, planner, Some(&code.into()));
+            return self.respond_without_controller(request, planner, Some(&code.into()));
         }
         let Change { plan, answer, timeout_ms } =
             planner(&mut Planning { controller, loggers: &mut loggers, access, now: self.now }, request)?;
@@ -263,7 +267,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Answers a request by this node's image, and writes nothing: it needs no record, or has failed for the reason `why`.
-    pub(super) fn answer_without_controller(
+    pub(super) fn respond_without_controller(
         &mut self,
         request: &Request<S::Chunk>,
         planner: Planner<S::Chunk>,
@@ -319,7 +323,7 @@ impl<S: Store> Broker<S> {
         if result == Err(ErrorCode::NotController)
             && let Some(envelope) = self.controller_host.envelopes.remove(&origin)
         {
-            return k58_envelope::answer(self, origin, &envelope, Err(ErrorCode::NotController));
+            return k58_envelope::respond(self, origin, &envelope, Err(ErrorCode::NotController));
         }
         if let Err(code) = result {
             answer.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
@@ -328,7 +332,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Ends the waiting of requests whose time is over, and serves those that came too early. Once a turn.
-    pub(crate) fn settle_admin(&mut self) {
+    pub(crate) fn resume_admin_requests(&mut self) {
         if self.controller_host.waiting.is_empty() && self.controller_host.early.is_empty() {
             return;
         }

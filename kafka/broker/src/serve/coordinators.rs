@@ -35,7 +35,7 @@ impl Coordinators {
 
 impl<S: Store> Broker<S> {
     /// This shard has a newer image than `old`, and has yet to open and close partitions.
-    pub(super) fn coordinators_follow_image(&mut self, old: &MetadataImage) {
+    pub(super) fn apply_image_to_coordinators(&mut self, old: &MetadataImage) {
         for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).follow_image(self.now, old, &self.image);
             self.drain_coordinator(kind);
@@ -43,7 +43,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// This broker has begun or ceased to lead a partition of `topic`.
-    pub(super) fn coordinate(&mut self, topic: &str, key: PartitionKey) {
+    pub(super) fn load_or_unload_coordinator(&mut self, topic: &str, key: PartitionKey) {
         let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic) else { return };
         if self.partitions.leads(&key) {
             self.coordinators.of(kind).begin_load(key.index);

@@ -12,11 +12,11 @@ use protocol::ErrorCode;
 use std::net::IpAddr;
 
 /// Passes a request about one group to this shard's coordinator.
-pub(crate) type GroupHandler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Diversion>;
+pub(crate) type GroupHandler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Unserved>;
 
 /// Why this shard's coordinator does not get a request.
 #[derive(Debug)]
-pub(crate) enum Diversion {
+pub(crate) enum Unserved {
     /// It closes its connection.
     Malformed(Disconnect),
     /// It fails as a whole.
@@ -25,9 +25,9 @@ pub(crate) enum Diversion {
     Forward(ShardId),
 }
 
-impl From<Disconnect> for Diversion {
-    fn from(reason: Disconnect) -> Diversion {
-        Diversion::Malformed(reason)
+impl From<Disconnect> for Unserved {
+    fn from(reason: Disconnect) -> Unserved {
+        Unserved::Malformed(reason)
     }
 }
 
@@ -39,47 +39,47 @@ impl<S: Store> Broker<S> {
     ) -> Result<(), Disconnect> {
         match handle(self, request) {
             Ok(()) => self.drain_groups(),
-            Err(Diversion::Malformed(reason)) => return Err(reason),
-            Err(Diversion::Denied(code)) => self.deny(request, code),
-            Err(Diversion::Forward(owner)) => self.forward(owner, request),
+            Err(Unserved::Malformed(reason)) => return Err(reason),
+            Err(Unserved::Denied(code)) => self.deny(request, code),
+            Err(Unserved::Forward(owner)) => self.forward(owner, request),
         }
         Ok(())
     }
 
     /// Succeeds if the client has the right to the group, and this shard owns it. Without an owner the request is served here: the
     /// coordinator has the right error.
-    pub(crate) fn route_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Diversion> {
-        self.access(request).group(group).map_err(Diversion::Denied)?;
-        let owner = self.ask_about_group(group);
-        if owner == self.me { Ok(()) } else { Err(Diversion::Forward(owner)) }
+    pub(crate) fn route_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Unserved> {
+        self.access(request).group(group).map_err(Unserved::Denied)?;
+        let owner = self.group_owner(group);
+        if owner == self.shard { Ok(()) } else { Err(Unserved::Forward(owner)) }
     }
 
     /// The same for a request that needs `share.version`.
-    pub(crate) fn route_share_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Diversion> {
+    pub(crate) fn route_share_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Unserved> {
         if self.image.share_version() == 0 {
-            return Err(Diversion::Denied(ErrorCode::UnsupportedVersion));
+            return Err(Unserved::Denied(ErrorCode::UnsupportedVersion));
         }
         self.route_group(request, group)
     }
 
     /// The shard to be asked about a group: its owner, or this one for the right error.
-    pub(crate) fn ask_about_group(&self, group: &str) -> ShardId {
-        Coordinated::Groups.shard(&self.image, group, self.shards).unwrap_or(self.me)
+    pub(crate) fn group_owner(&self, group: &str) -> ShardId {
+        Coordinated::Groups.shard(&self.image, group, self.shard_count).unwrap_or(self.shard)
     }
 
     /// Notes that the answer to a heartbeat may take its time.
     pub(crate) fn note_heartbeat(&mut self, request: &Request<S::Chunk>, group: &str) {
-        if request.client.heartbeat_wait == HeartbeatWait::None || request.origin.shard != self.me {
+        if request.client.heartbeat_wait == HeartbeatWait::None || request.origin.shard != self.shard {
             return;
         }
-        let owner = self.ask_about_group(group);
+        let owner = self.group_owner(group);
         if let Some(conn) = self.connections.by_id.get_mut(&request.origin.conn) {
             conn.open_heartbeat = Some(OpenHeartbeat { seq: request.origin.seq, owner });
         }
     }
 
     /// Ends the wait of a connection's heartbeat, if one waits. Whoever holds it hears of this behind the heartbeat.
-    pub(crate) fn end_wait(&mut self, conn: ConnId, ending: Ending) {
+    pub(crate) fn end_heartbeat_wait(&mut self, conn: ConnId, ending: Ending) {
         if let Some(open) = self.connections.by_id.get_mut(&conn).and_then(|known| known.open_heartbeat.take()) {
             self.send(open.owner, Message::EndHold { conn, ending });
         }
@@ -94,9 +94,9 @@ impl<S: Store> Broker<S> {
                     self.persister.submit(self.now, Caller::Group(token), key, operation)
                 }
                 GroupEvent::Respond(origin, header, reply) => {
-                    super::group_answers::answered(self, origin, &header, reply)
+                    super::group_responses::respond(self, origin, &header, reply)
                 }
-                GroupEvent::Answer(ticket, answer) => self.tell_group(ticket, answer),
+                GroupEvent::Answer(ticket, answer) => self.send_group_result(ticket, answer),
             }
         }
     }

@@ -7,7 +7,7 @@
 //!  a fetch is waiting ───────────── Join ─► reads and watches, as for the other parts of that fetch
 //! ```
 
-use super::gather::GatherKind;
+use super::pending_requests::RequestKind;
 use crate::api::k01_fetch::DelayedFetch;
 use crate::connections::sessions::{FetchPosition, Sessions, Told, TopicRef};
 use crate::io::{ConnId, ShardId};
@@ -65,7 +65,7 @@ impl<S: Store> Broker<S> {
 
     /// Makes the partitions idle for which a fetch that is complete, and those before it, have found nothing.
     pub(crate) fn watch_quiet_partitions(&mut self, session_id: i32, conn: ConnId, wait: &DelayedFetch) {
-        for (place, want, told) in self.sessions.take_quiet(session_id) {
+        for (place, want, told) in self.fetch_sessions.take_quiet(session_id) {
             let Ok((location, fetch)) = self.resolve_idle(conn, wait, &place, &want, told) else { continue };
             // The owner would refuse a client that is behind, which might lose its turn meanwhile.
             let is_at_end = match fetch.ask.fetcher {
@@ -74,17 +74,17 @@ impl<S: Store> Broker<S> {
                 _ => want.fetch_offset >= told.high_watermark,
             };
             if is_at_end {
-                self.sessions.watch(session_id, place, location, fetch);
+                self.fetch_sessions.watch(session_id, place, location, fetch);
             }
         }
         self.flush_session_outbox();
     }
 
     fn flush_session_outbox(&mut self) {
-        while let Some((owner, commands)) = self.sessions.outbox.commands.pop_first() {
+        while let Some((owner, commands)) = self.fetch_sessions.outbox.commands.pop_first() {
             self.send_idle(owner, Body::Commands(commands));
         }
-        while let Some((topic, count)) = self.sessions.outbox.fetch_counts.pop() {
+        while let Some((topic, count)) = self.fetch_sessions.outbox.fetch_counts.pop() {
             self.counters.add_fetches(topic, count);
         }
     }
@@ -92,27 +92,27 @@ impl<S: Store> Broker<S> {
     fn watches_fired(&mut self, fired: Vec<(i32, WatchId)>) {
         let (mut joins, mut failures) = (BTreeMap::<ShardId, Vec<_>>::new(), Vec::new());
         for (session_id, watch) in fired {
-            let Some((id, place, want, told)) = self.sessions.watch_fired(session_id, watch) else { continue };
-            let Some(gather) = self.gathers.get(id) else { continue };
-            let GatherKind::Fetch(wait) = &gather.kind else { unreachable!("gather ids are not reused") };
+            let Some((id, place, want, told)) = self.fetch_sessions.watch_fired(session_id, watch) else { continue };
+            let Some(gather) = self.pending_requests.get(id) else { continue };
+            let RequestKind::Fetch(wait) = &gather.kind else { unreachable!("gather ids are not reused") };
             marks::reached!("broker: an idle partition joined a waiting fetch");
 
-            let ticket = PartTicket { shard: self.me, gather: id, slot: gather.slots.len() as u32 };
+            let ticket = PartTicket { shard: self.shard, gather: id, slot: gather.slots.len() as u32 };
             let resolved = self.resolve_idle(gather.origin.conn, wait, &place, &want, told);
             match resolved {
                 Ok(((owner, key), fetch)) => joins.entry(owner).or_default().push((ticket, key, fetch.ask)),
                 Err(code) => failures.push((ticket, code)),
             }
-            self.gathers.add_fetch_slot(id, (place, want), told, resolved.ok().map(|((owner, _), _)| owner));
+            self.pending_requests.add_fetch_slot(id, (place, want), told, resolved.ok().map(|((owner, _), _)| owner));
         }
 
         // What can complete a fetch comes last, so that no Join follows the Unwatch of its fetch.
-        let local = joins.remove_entry(&self.me);
+        let local = joins.remove_entry(&self.shard);
         for (owner, parts) in joins.into_iter().chain(local) {
             self.send_idle(owner, Body::Join(parts));
         }
         for (ticket, code) in failures {
-            self.tell(ticket, Tell::Fetched(Fetched::failed(code)));
+            self.send_partition_response(ticket, Tell::Fetched(Fetched::failed(code)));
         }
     }
 

@@ -3,8 +3,8 @@
 
 use crate::Chunk;
 use crate::access::Access;
-use crate::api::alteration;
-use crate::api::answer::invalid;
+use crate::api::alter_configs;
+use crate::api::controller_request::invalid;
 use crate::config::alter::{Operation, Step};
 use crate::config::cordon;
 use crate::config::resource::ResourceType;
@@ -40,7 +40,7 @@ impl BrokerChange {
             let value = if operation == Operation::Delete { "" } else { config.value.as_deref()? };
             Some(Step { key: config.name.to_string(), operation, value: value.to_owned() })
         };
-        let body = alteration::decode(request).unwrap_or_default();
+        let body = alter_configs::decode(request).unwrap_or_default();
         let changes = body.resources.iter().filter(|it| it.resource_type == BROKER).map(|it| BrokerChange {
             name: it.resource_name.to_string(),
             steps: it.configs.iter().filter_map(step).collect(),

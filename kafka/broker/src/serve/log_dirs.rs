@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// One request that waits for what the shards have in the directories, and for the sizes of these.
 #[derive(Debug)]
-pub(crate) struct DirGather {
+pub(crate) struct PendingDescribe {
     pub(crate) origin: Origin,
     pub(crate) header: Header,
     /// Answers that are missing.
@@ -24,14 +24,14 @@ pub(crate) struct DirGather {
 /// What this shard waits for, and what it was told to do later.
 #[derive(Debug, Default)]
 pub(crate) struct LogDirs {
-    gathers: FxHashMap<u64, DirGather>,
+    gathers: FxHashMap<u64, PendingDescribe>,
     next: u64,
     wishes: HashMap<(Arc<str>, i32), DirId>,
 }
 
 impl LogDirs {
     /// Takes the wish for a partition that is made now.
-    pub(crate) fn take_wish(&mut self, topic: &Arc<str>, partition: i32) -> Option<DirId> {
+    pub(crate) fn take_preferred_dir(&mut self, topic: &Arc<str>, partition: i32) -> Option<DirId> {
         if self.wishes.is_empty() { None } else { self.wishes.remove(&(Arc::clone(topic), partition)) }
     }
 
@@ -45,27 +45,28 @@ impl LogDirs {
 
     /// Waits for the system, this shard and so many others. Returns the ticket for their results.
     pub(super) fn open(&mut self, origin: Origin, header: Header, other_shards: usize) -> u64 {
-        let waiting = DirGather { origin, header, open: other_shards + 2, replicas: Vec::new(), volumes: Vec::new() };
-        self.gathers.insert(self.next, waiting);
+        let waiting =
+            PendingDescribe { origin, header, open: other_shards + 2, replicas: Vec::new(), volumes: Vec::new() };
+        self.pending_requests.insert(self.next, waiting);
         self.next += 1;
         self.next - 1
     }
 
     /// Takes a shard's replicas. Returns the request if it is complete.
-    pub(super) fn handle_replicas(&mut self, ticket: u64, replicas: Vec<Replica>) -> Option<DirGather> {
-        self.gathers.get_mut(&ticket)?.replicas.extend(replicas);
+    pub(super) fn handle_replicas(&mut self, ticket: u64, replicas: Vec<Replica>) -> Option<PendingDescribe> {
+        self.pending_requests.get_mut(&ticket)?.replicas.extend(replicas);
         self.count_result(ticket)
     }
 
     /// Takes the sizes of the directories. Returns the request if it is complete.
-    pub(super) fn handle_volumes(&mut self, ticket: u64, volumes: Vec<Option<Volume>>) -> Option<DirGather> {
-        self.gathers.get_mut(&ticket)?.volumes = volumes;
+    pub(super) fn handle_volumes(&mut self, ticket: u64, volumes: Vec<Option<Volume>>) -> Option<PendingDescribe> {
+        self.pending_requests.get_mut(&ticket)?.volumes = volumes;
         self.count_result(ticket)
     }
 
-    fn count_result(&mut self, ticket: u64) -> Option<DirGather> {
-        let waiting = self.gathers.get_mut(&ticket)?;
+    fn count_result(&mut self, ticket: u64) -> Option<PendingDescribe> {
+        let waiting = self.pending_requests.get_mut(&ticket)?;
         waiting.open -= 1;
-        if waiting.open == 0 { self.gathers.remove(&ticket) } else { None }
+        if waiting.open == 0 { self.pending_requests.remove(&ticket) } else { None }
     }
 }

@@ -7,7 +7,7 @@ impl<S: Store> Broker<S> {
     /// What this shard holds of each memory limit. The first shard reports the members and offsets of the whole node.
     pub fn memory_usage(&self) -> Vec<MemoryUsage> {
         let [members, offsets] = self.coordinators.groups.coordinator.pools();
-        let sessions = &self.sessions;
+        let sessions = &self.fetch_sessions;
         let of_sessions = [&sessions.share_memory, &sessions.share_partition_memory, &sessions.node_memory];
         let fullest_of_sessions = of_sessions.into_iter().fold(&sessions.memory, fuller);
         let pools = [
@@ -20,7 +20,7 @@ impl<S: Store> Broker<S> {
         ];
         let own = pools
             .into_iter()
-            .filter(|(limit, _)| self.me.0 == 0 || !matches!(limit, MemoryLimit::Members | MemoryLimit::Offsets));
+            .filter(|(limit, _)| self.shard.0 == 0 || !matches!(limit, MemoryLimit::Members | MemoryLimit::Offsets));
         own.map(|(limit, pool)| MemoryUsage { limit, used_bytes: pool.used(), max_bytes: pool.max() }).collect()
     }
 }

@@ -78,7 +78,7 @@ impl<S: Store> Broker<S> {
         self.drain_acknowledged();
         while let Some(output) = self.partitions.poll() {
             match output {
-                PartitionOutput::Tell(ticket, tell) => self.tell(ticket, tell),
+                PartitionOutput::Tell(ticket, tell) => self.send_partition_response(ticket, tell),
                 PartitionOutput::ReadDisk { ticket, log, range, may_be_empty } => {
                     self.effects.push_back(Effect::ReadDisk { ticket, log, range, may_be_empty });
                 }
@@ -108,16 +108,16 @@ impl<S: Store> Broker<S> {
     /// Reports successful appends to the shards that hold their requests.
     fn drain_acknowledged(&mut self) {
         while let Some((ticket, produced)) = self.partitions.poll_acknowledged() {
-            if ticket.shard == self.me {
+            if ticket.shard == self.shard {
                 k00_produce::resolve(self, ticket, ProduceStatus::Appended(produced));
             } else {
-                self.tell(ticket, Tell::Produced(Ok(produced)));
+                self.send_partition_response(ticket, Tell::Produced(Ok(produced)));
             }
         }
     }
 
     /// Tells the askers of our own appends how they ended.
-    pub(super) fn call_back(&mut self) {
+    pub(super) fn deliver_append_results(&mut self) {
         while let Some((then, result)) = self.partitions.poll_appended() {
             match then {
                 CallBack::Group(token) => self.coordinator_appended(Coordinated::Groups, token, result),
@@ -133,7 +133,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Storage found something out.
-    pub(super) fn stored(&mut self, event: StoreEvent) {
+    pub(super) fn handle_store_event(&mut self, event: StoreEvent) {
         let Some(key) = self.partitions.key_of(event.log()) else { return };
 
         self.partitions.stored(self.now, key, event);

@@ -1,7 +1,7 @@
 //! Hands out producer ids to idempotent producers, and requests blocks of them for this shard and its transaction coordinator.
 
 use super::cluster::{Purpose, context};
-use crate::api::k22_init_producer_id::give;
+use crate::api::k22_init_producer_id::respond_with_id;
 use crate::cluster::context::Context;
 use crate::cluster::links::{Call, Outcome};
 use crate::controller::limits::PRODUCER_IDS_PER_BLOCK;
@@ -21,38 +21,38 @@ pub(super) struct ProducerIds {
 
 impl<S: Store> Broker<S> {
     /// A producer id for this request, now or when a block is there.
-    pub(super) fn give_producer_id(&mut self, origin: Origin, header: Header) {
+    pub(super) fn assign_producer_id(&mut self, origin: Origin, header: Header) {
         match self.producer_ids.block.take() {
-            Some(id) => give(self, origin, &header, Ok((id, 0))),
+            Some(id) => respond_with_id(self, origin, &header, Ok((id, 0))),
             None => {
                 self.producer_ids.waiting.push((origin, header));
-                self.ask_for_ids();
+                self.request_producer_id_block();
             }
         }
     }
 
     /// Asks the controller for a block, unless one is on its way.
-    pub(super) fn ask_for_ids(&mut self) {
+    pub(super) fn request_producer_id_block(&mut self) {
         if std::mem::replace(&mut self.producer_ids.is_requested, true) {
             return;
         }
         let broker_id = self.settings.node_id;
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.image.broker_epoch(broker_id) };
         if !Context::<Purpose>::call_controller(context!(self), Call::of(request), Purpose::ProducerIds) {
-            self.ids_granted(None);
+            self.handle_producer_id_block(None);
         }
     }
 
     /// A block of producer ids is there, or there is none to be had now.
-    pub(super) fn ids_granted(&mut self, granted: Option<Block>) {
+    pub(super) fn handle_producer_id_block(&mut self, granted: Option<Block>) {
         self.producer_ids.is_requested = false;
         if let Some(block) = self.coordinators.transactions.coordinator.ids_granted(self.now, granted) {
             self.producer_ids.block = block;
         }
         for (origin, header) in std::mem::take(&mut self.producer_ids.waiting) {
             match granted {
-                Some(_) => self.give_producer_id(origin, header),
-                None => give(self, origin, &header, Err(ErrorCode::CoordinatorLoadInProgress)),
+                Some(_) => self.assign_producer_id(origin, header),
+                None => respond_with_id(self, origin, &header, Err(ErrorCode::CoordinatorLoadInProgress)),
             }
         }
     }

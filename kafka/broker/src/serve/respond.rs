@@ -51,7 +51,7 @@ impl<S: Store> Broker<S> {
             }
             Err(error) => {
                 tracing::error!(api = header.key.name(), version = header.version, %error, "cannot encode the response");
-                self.close(origin, &Disconnect::Answer(error));
+                self.close_connection(origin, &Disconnect::Answer(error));
             }
         }
     }
@@ -67,11 +67,11 @@ impl<S: Store> Broker<S> {
     pub(crate) fn deliver_response(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
         if !self.admit_response(origin, &parts) {
             let reason = "too many large responses at once for this core's share of responses.bytes.max";
-            self.close(origin, &Disconnect::Unanswerable(reason.to_owned()));
-        } else if origin.shard != self.me {
+            self.close_connection(origin, &Disconnect::Unanswerable(reason.to_owned()));
+        } else if origin.shard != self.shard {
             self.effects.push_back(Effect::Send { to: origin.shard, msg: Message::Answer { origin, parts } });
         } else if let Some(header) = self.controller_host.envelopes.remove(&origin) {
-            k58_envelope::answer(self, origin, &header, Ok(&unframed(&parts)));
+            k58_envelope::respond(self, origin, &header, Ok(&unframed(&parts)));
         } else if origin.conn == IN_PROCESS_CONN {
             self.cluster.local_response(origin.seq, &parts);
         } else if let Some(conn) = self.connections.by_id.get_mut(&origin.conn) {
@@ -84,10 +84,10 @@ impl<S: Store> Broker<S> {
     }
 
     /// Ends the connection of a request, after the answers before it.
-    pub(crate) fn close(&mut self, origin: Origin, refusal: &Disconnect) {
+    pub(crate) fn close_connection(&mut self, origin: Origin, refusal: &Disconnect) {
         if let Some(header) = self.controller_host.envelopes.remove(&origin) {
             // The connection is a broker's, and the fault its client's.
-            return k58_envelope::answer(self, origin, &header, Err(ErrorCode::InvalidRequest));
+            return k58_envelope::respond(self, origin, &header, Err(ErrorCode::InvalidRequest));
         }
         if origin.conn == IN_PROCESS_CONN {
             return self.deliver_response(origin, Vec::new());

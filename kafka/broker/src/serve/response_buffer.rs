@@ -76,7 +76,7 @@ impl<S: Store> Broker<S> {
     /// responses [`Broker::deliver_response`] has to see.
     #[inline]
     pub(crate) fn respond_buffered(&mut self, origin: Origin, encode: impl FnOnce(&mut Writer)) {
-        assert!(origin.shard == self.me, "the buffer is for this shard's connections");
+        assert!(origin.shard == self.shard, "the buffer is for this shard's connections");
         let (Origin { conn, seq, .. }, buffer) = (origin, &mut self.responses);
         if buffer.runs.is_empty() {
             buffer.writer.clear(SPARE_RESPONSE_BYTES_MAX);

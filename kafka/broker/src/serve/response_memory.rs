@@ -72,7 +72,8 @@ impl<S: Store> Broker<S> {
         }
 
         let conn = self.connections.by_id.get(&origin.conn);
-        let is_for_node = origin.shard == self.me && conn.is_none_or(|it| it.is_follower || it.client.is_at_controller);
+        let is_for_node =
+            origin.shard == self.shard && conn.is_none_or(|it| it.is_follower || it.client.is_at_controller);
         let memory = &mut self.response_memory;
         let has_room = is_for_node || memory.queued_bytes + memory.overdrawn_bytes < memory.bytes_max();
         if has_room {

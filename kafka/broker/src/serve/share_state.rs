@@ -31,7 +31,7 @@ impl<S: Store> Broker<S> {
             return;
         }
 
-        let routed = self.persister.route(context!(self), self.shards);
+        let routed = self.persister.route(context!(self), self.shard_count);
         if routed.needs_topic {
             self.ensure_topic(SHARE_STATE_TOPIC);
         }

@@ -43,7 +43,7 @@ impl<S: Store> Broker<S> {
     pub(super) fn drive_shares(&mut self) -> bool {
         let Some(shares) = &mut self.shares else { return false };
         if let Some((to, message)) = shares.outbox.pop_front() {
-            if to == self.me {
+            if to == self.shard {
                 self.handle_share_message(to, message);
             } else {
                 self.effects.push_back(Effect::Send { to, msg: Message::Share(SharePayload(Box::new(message))) });
@@ -86,7 +86,7 @@ impl<S: Store> Broker<S> {
                 // The authorizer borrows the broker.
                 let (mut shares, client) = (self.shares.take().unwrap_or_default(), request.client.clone());
                 let (now_ms, image, outbox) = (self.now.mono_ms, &self.image, &mut shares.outbox);
-                let (me, shards, session_memory) = (self.me, self.shards, &self.sessions.share_memory);
+                let (me, shards, session_memory) = (self.shard, self.shard_count, &self.fetch_sessions.share_memory);
                 let cx = &mut requests::Context { now_ms, me, shards, image, outbox, session_memory };
                 shares.requests.handle_request(cx, &self.access_of(&client, request.header.key), request);
                 self.shares = Some(shares);
@@ -125,7 +125,7 @@ impl<S: Store> Broker<S> {
         match output {
             Output::Create(name) => self.send_share(CONTROLLER, ShareMessage::CreateDeadLetterTopic(name)),
             Output::Read { ticket, source, ask } => {
-                self.ask_owners(ticket, smallvec![(self.me, dead_letters::SLOT, source, Ask::Fetch(ask))])
+                self.send_to_owners(ticket, smallvec![(self.shard, dead_letters::SLOT, source, Ask::Fetch(ask))])
             }
             Output::Write { ticket, target, leader, batch } if leader == self.settings.node_id => {
                 let ask = ProduceAsk {
@@ -136,8 +136,8 @@ impl<S: Store> Broker<S> {
                     enlisting: None,
                     mirror_at: None,
                 };
-                let owner = self.image.owner(target.topic, target.index, self.shards);
-                self.ask_owners(ticket, smallvec![(owner, dead_letters::SLOT, target, Ask::Produce(ask))]);
+                let owner = self.image.owner(target.topic, target.index, self.shard_count);
+                self.send_to_owners(ticket, smallvec![(owner, dead_letters::SLOT, target, Ask::Produce(ask))]);
             }
             Output::Write { ticket, target, leader, batch } => {
                 let Some(to) = self.image.broker_address(leader) else {
@@ -162,10 +162,10 @@ impl<S: Store> Broker<S> {
         act: impl FnOnce(&mut requests::Requests<S::Chunk>, &mut requests::Context<'_, S::Chunk>),
     ) {
         let Shares { requests, outbox, .. } = &mut **self.shares.get_or_insert_default();
-        let (now_ms, image, session_memory) = (self.now.mono_ms, &self.image, &self.sessions.share_memory);
+        let (now_ms, image, session_memory) = (self.now.mono_ms, &self.image, &self.fetch_sessions.share_memory);
         act(
             requests,
-            &mut requests::Context { now_ms, me: self.me, shards: self.shards, image, outbox, session_memory },
+            &mut requests::Context { now_ms, me: self.shard, shards: self.shard_count, image, outbox, session_memory },
         );
     }
 
@@ -173,9 +173,9 @@ impl<S: Store> Broker<S> {
         &mut self,
         act: impl FnOnce(&mut leader::Leader<S::Chunk>, &mut leader::Context<'_, S>),
     ) {
-        let Broker { now, me, ref image, ref mut partitions, ref mut persister, ref mut shares, .. } = *self;
+        let Broker { now, shard: me, ref image, ref mut partitions, ref mut persister, ref mut shares, .. } = *self;
         let Shares { leader, dead_letters, outbox, counters, .. } = &mut **shares.get_or_insert_default();
-        let memory = &mut self.sessions.share_partition_memory;
+        let memory = &mut self.fetch_sessions.share_partition_memory;
         act(
             leader,
             &mut leader::Context { now, me, image, partitions, persister, dead_letters, outbox, counters, memory },

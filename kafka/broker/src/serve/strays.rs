@@ -3,7 +3,7 @@
 //! Listing needs DESCRIBE on the cluster. Deleting needs ALTER on the cluster and DELETE on the topic, and is logged.
 
 use super::admin_log::Requester;
-use super::api::region::respond_private;
+use super::api::private_resources::respond_private;
 use crate::controller::plan::Rejection;
 use crate::io::{Origin, ShardId};
 use crate::log_dirs::DirId;
@@ -73,7 +73,7 @@ impl<S: Store> Broker<S> {
         let mut dirs = dirs.map(|(_, dir)| PathBuf::from(&dir.path));
         let Some(path) = to_delete else {
             // With `core.endpoints` each shard is a broker, and clients ask them all.
-            let is_duplicate = self.settings.has_core_endpoints() && self.me != ShardId(0);
+            let is_duplicate = self.settings.has_core_endpoints() && self.shard != ShardId(0);
             return Ok(StrayTask::List(if is_duplicate { Vec::new() } else { dirs.collect() }));
         };
 

@@ -55,7 +55,9 @@ impl Connections {
             (throttle.quotas, throttle.client_id) = (Arc::clone(&image.clients().quotas), id.clone());
         }
         if throttle.has_mutation_quota {
-            throttle.throttle_time_positions.extend(place_of_delay(&request.header).map(|at| (request.origin.seq, at)));
+            throttle
+                .throttle_time_positions
+                .extend(throttle_time_position(&request.header).map(|at| (request.origin.seq, at)));
         }
         throttle.is_exempt = throttle.request.is_none() || is_exempt(request);
         let for_bytes = throttle
@@ -127,7 +129,7 @@ impl Connections {
             if delay_ms > longest_ms {
                 allowance.charge(-1.0, now_ms);
                 let reason = "its address exceeds its connection_creation_rate".to_owned();
-                return self.turn_away(cx, conn, longest_ms, reason, None);
+                return self.reject(cx, conn, longest_ms, reason, None);
             }
         }
         if let Some(allowance) = Allowance::of_node(cx.image, now_ms).filter(|_| !is_of_nodes) {
@@ -135,7 +137,7 @@ impl Connections {
             if delay_ms > crate::limits::LOGIN_MS / 2 {
                 allowance.charge(-1.0, now_ms);
                 let reason = "too many connections wait for max.connection.creation.rate".to_owned();
-                return self.turn_away(cx, conn, longest_ms, reason, None);
+                return self.reject(cx, conn, longest_ms, reason, None);
             }
         }
         self.mute(cx, conn, delay_ms);
@@ -183,7 +185,7 @@ impl Connections {
 }
 
 /// In the answer to a request that makes or deletes partitions: behind the length, the correlation id, and the header's empty tags.
-fn place_of_delay(header: &Header) -> Option<usize> {
+fn throttle_time_position(header: &Header) -> Option<usize> {
     let (since, flexible_since) = match header.key {
         ApiKey::CreateTopics => (2, 5),
         ApiKey::DeleteTopics => (1, 4),
@@ -198,7 +200,9 @@ fn is_exempt<C: Chunk>(request: &Request<C>) -> bool {
     use protocol::messages::FetchRequest;
     match request.header.key {
         ApiKey::WriteTxnMarkers | ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => true,
-        ApiKey::AddPartitionsToTxn => request.header.version >= crate::api::k24_add_partitions_to_txn::OF_BROKERS_SINCE,
+        ApiKey::AddPartitionsToTxn => {
+            request.header.version >= crate::api::k24_add_partitions_to_txn::INTER_BROKER_SINCE
+        }
         ApiKey::Fetch => request
             .body(FetchRequest::decode)
             .is_ok_and(|it| crate::connections::sender::FetchSender::of(&it, request.header.version).is_node()),

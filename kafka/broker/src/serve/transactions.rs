@@ -2,7 +2,7 @@
 //! coordinates its id, and the answers are put together where they were asked.
 
 use super::cluster::context;
-use super::hanging::Suspects;
+use super::hanging_transactions::Suspects;
 use crate::api::{
     k22_init_producer_id, k24_add_partitions_to_txn, k25_add_offsets_to_txn, k26_end_txn, k65_describe_transactions,
     k66_list_transactions,
@@ -12,7 +12,7 @@ use crate::coordinator::Append;
 use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::ask::{Ask, Enlisting, MarkAsk, PartTicket};
 use crate::request::Request;
-use crate::txn::ask::{Told, TxnAnswer, TxnAsk, TxnQuestion, TxnRequest, TxnTell};
+use crate::txn::ask::{TxnAsk, TxnOutcome, TxnQuery, TxnRequest, TxnResult, TxnTell};
 use crate::txn::coordinator::{Markers, TxnOutput};
 use crate::txn::remote;
 use crate::txn::service::{Questions, Sent};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// Who gets the answers.
 #[derive(Debug)]
-pub(super) enum Asker<C> {
+pub(super) enum TxnCaller<C> {
     Client(Request<C>),
     Partitions(Questions),
     /// The look for hanging transactions.
@@ -43,37 +43,37 @@ impl Enlisting {
 
 impl<S: Store> Broker<S> {
     /// Has each question that the client has the right to answered by its coordinator, a list by every shard, and then the request by its API.
-    pub(crate) fn ask_transactions(
+    pub(crate) fn query_transactions(
         &mut self,
         request: &Request<S::Chunk>,
-        questions: impl IntoIterator<Item = TxnQuestion>,
+        questions: impl IntoIterator<Item = TxnQuery>,
     ) {
-        self.gather_transactions(Asker::Client(request.clone()), questions);
+        self.send_txn_queries(TxnCaller::Client(request.clone()), questions);
     }
 
-    pub(super) fn gather_transactions(
+    pub(super) fn send_txn_queries(
         &mut self,
-        asker: Asker<S::Chunk>,
-        questions: impl IntoIterator<Item = TxnQuestion>,
+        asker: TxnCaller<S::Chunk>,
+        questions: impl IntoIterator<Item = TxnQuery>,
     ) {
         let mut asks = Vec::new();
         for question in questions {
             match &question {
                 // Without an owner the coordinator here has the right error.
-                TxnQuestion::Request(id, _) | TxnQuestion::Describe(id) => {
-                    let owner = Coordinated::Transactions.shard(&self.image, id, self.shards);
-                    asks.push((owner.unwrap_or(self.me), question));
+                TxnQuery::Request(id, _) | TxnQuery::Describe(id) => {
+                    let owner = Coordinated::Transactions.shard(&self.image, id, self.shard_count);
+                    asks.push((owner.unwrap_or(self.shard), question));
                 }
-                TxnQuestion::List(_) => asks.extend((0..self.shards).map(|shard| (ShardId(shard), question.clone()))),
+                TxnQuery::List(_) => asks.extend((0..self.shard_count).map(|shard| (ShardId(shard), question.clone()))),
             }
         }
         if asks.is_empty() {
-            return self.transactions_gathered(asker, &[]);
+            return self.complete_txn_queries(asker, &[]);
         }
-        let denial = |(_, question): &(ShardId, TxnQuestion)| match (&asker, question) {
-            (Asker::Client(request), TxnQuestion::Request(id, _) | TxnQuestion::Describe(id)) => {
+        let denial = |(_, question): &(ShardId, TxnQuery)| match (&asker, question) {
+            (TxnCaller::Client(request), TxnQuery::Request(id, _) | TxnQuery::Describe(id)) => {
                 let is_of_a_node = request.header.key == ApiKey::AddPartitionsToTxn
-                    && request.header.version >= k24_add_partitions_to_txn::OF_BROKERS_SINCE;
+                    && request.header.version >= k24_add_partitions_to_txn::INTER_BROKER_SINCE;
                 if is_of_a_node {
                     self.access(request).as_node().cluster()
                 } else {
@@ -84,51 +84,57 @@ impl<S: Store> Broker<S> {
             _ => None,
         };
         let denials: Vec<Option<ErrorCode>> = asks.iter().map(denial).collect();
-        let gather = self.gathers.next_id();
+        let gather = self.pending_requests.next_id();
         self.txn_queries.open(gather, asker, asks.len());
         for (slot, (to, question)) in (0..).zip(asks) {
-            let (ticket, ask) = (PartTicket { shard: self.me, gather, slot }, TxnAsk(question));
+            let (ticket, ask) = (PartTicket { shard: self.shard, gather, slot }, TxnAsk(question));
             match denials[slot as usize] {
-                Some(code) => self.tell_transaction(ticket, Err(code)),
+                Some(code) => self.send_txn_result(ticket, Err(code)),
                 None => self.send(to, Message::TxnAsk { ticket, ask }),
             }
         }
     }
 
-    pub(super) fn tell_transaction(&mut self, ticket: PartTicket, answer: TxnAnswer) {
+    pub(super) fn send_txn_result(&mut self, ticket: PartTicket, answer: TxnResult) {
         self.send(ticket.shard, Message::TxnTell { ticket, tell: TxnTell(answer) });
     }
 
     /// `answers` are in the order of the questions.
-    pub(super) fn transactions_gathered(&mut self, asker: Asker<S::Chunk>, answers: &[TxnAnswer]) {
+    pub(super) fn complete_txn_queries(&mut self, asker: TxnCaller<S::Chunk>, answers: &[TxnResult]) {
         let request = match asker {
-            Asker::Client(request) => request,
-            Asker::Suspects(suspects) => {
-                let hanging = self.hanging.handle_answers(self.now, &self.partitions, &self.image, suspects, answers);
+            TxnCaller::Client(request) => request,
+            TxnCaller::Suspects(suspects) => {
+                let hanging = self.hanging_transactions.handle_answers(
+                    self.now,
+                    &self.partitions,
+                    &self.image,
+                    suspects,
+                    answers,
+                );
                 return hanging.into_iter().for_each(|suspect| self.abort_hanging(suspect));
             }
-            Asker::Partitions(questions) => {
+            TxnCaller::Partitions(questions) => {
                 for (at, question) in questions {
                     self.partitions.verified(
                         self.now,
                         &question,
-                        Told::of_partition(&answers[0], &at.topic, at.partition),
+                        TxnOutcome::of_partition(&answers[0], &at.topic, at.partition),
                     );
                 }
                 return;
             }
         };
         let served = match request.header.key {
-            ApiKey::InitProducerId => return k22_init_producer_id::answer(self, &request, &answers[0]),
-            ApiKey::AddPartitionsToTxn => k24_add_partitions_to_txn::answer(self, &request, answers),
-            ApiKey::AddOffsetsToTxn => return k25_add_offsets_to_txn::answer(self, &request, &answers[0]),
-            ApiKey::EndTxn => return k26_end_txn::answer(self, &request, &answers[0]),
-            ApiKey::DescribeTransactions => k65_describe_transactions::answer(self, &request, answers),
-            ApiKey::ListTransactions => k66_list_transactions::answer(self, &request, answers),
+            ApiKey::InitProducerId => return k22_init_producer_id::respond(self, &request, &answers[0]),
+            ApiKey::AddPartitionsToTxn => k24_add_partitions_to_txn::respond(self, &request, answers),
+            ApiKey::AddOffsetsToTxn => return k25_add_offsets_to_txn::respond(self, &request, &answers[0]),
+            ApiKey::EndTxn => return k26_end_txn::respond(self, &request, &answers[0]),
+            ApiKey::DescribeTransactions => k65_describe_transactions::respond(self, &request, answers),
+            ApiKey::ListTransactions => k66_list_transactions::respond(self, &request, answers),
             other => unreachable!("{other:?} asks no transaction coordinator"),
         };
         if let Err(refusal) = served {
-            self.close(request.origin, &refusal);
+            self.close_connection(request.origin, &refusal);
         }
     }
 
@@ -146,19 +152,19 @@ impl<S: Store> Broker<S> {
     fn act_on_transactions(&mut self) -> bool {
         let mut has_acted = !self.coordinators.transactions.questions.is_empty();
         if has_acted {
-            self.ask_coordinators();
+            self.send_verifications();
         }
         let mut remote = BTreeMap::new();
         while let Some(output) = self.coordinators.transactions.coordinator.poll() {
             has_acted = true;
             match output {
-                TxnOutput::Answer(ticket, answer) => self.tell_transaction(ticket, answer),
+                TxnOutput::Answer(ticket, answer) => self.send_txn_result(ticket, answer),
                 TxnOutput::Append { partition, batch, token } => {
                     let append = Append { partition, batch, enlisting: None, then: CallBack::Transaction(token) };
                     self.append_for(Coordinated::Transactions, append);
                 }
                 TxnOutput::Mark(markers) => self.send_markers(&markers, &mut remote),
-                TxnOutput::WantIds => self.ask_for_ids(),
+                TxnOutput::WantIds => self.request_producer_id_block(),
             }
         }
         remote.into_iter().for_each(|(leader, markers)| remote::send_markers(context!(self), leader, markers));
@@ -185,19 +191,19 @@ impl<S: Store> Broker<S> {
         if let Some(local) = by_leader.remove(&self.settings.node_id) {
             let asks = (0..).zip(&local.partitions).map(|(slot, at)| {
                 let key = self.image.partition_key(&at.topic, at.partition);
-                let owner = self.image.owner(key.topic, key.index, self.shards);
+                let owner = self.image.owner(key.topic, key.index, self.shard_count);
                 (owner, slot, key, Ask::MarkDecided(ask, markers.decided_ms))
             });
-            let (asks, gather) = (asks.collect(), self.gathers.next_id());
+            let (asks, gather) = (asks.collect(), self.pending_requests.next_id());
             self.coordinators.transactions.await_markers(gather, local);
-            self.ask_owners(gather, asks);
+            self.send_to_owners(gather, asks);
         }
         for (leader, markers) in by_leader {
             remote.entry(leader).or_default().push((markers, coordinator_epoch));
         }
     }
 
-    fn ask_coordinators(&mut self) {
+    fn send_verifications(&mut self) {
         for questions in self.coordinators.transactions.take_questions(&self.image) {
             let (_, first) = &questions[0];
             let (id, adds) = (Arc::clone(&first.enlisting.id), first.enlisting.adds);
@@ -213,7 +219,7 @@ impl<S: Store> Broker<S> {
             } else {
                 TxnRequest::Verify { producer, partitions }
             };
-            self.gather_transactions(Asker::Partitions(questions), [TxnQuestion::Request(id, request)]);
+            self.send_txn_queries(TxnCaller::Partitions(questions), [TxnQuery::Request(id, request)]);
         }
     }
 }

@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 /// What another shard's coordinator is asked.
 #[derive(Clone, Debug)]
-pub struct TxnAsk(pub(crate) TxnQuestion);
+pub struct TxnAsk(pub(crate) TxnQuery);
 
 /// What a coordinator answers another shard.
 #[derive(Clone, Debug)]
-pub struct TxnTell(pub(crate) TxnAnswer);
+pub struct TxnTell(pub(crate) TxnResult);
 
 /// One question.
 #[derive(Clone, Debug)]
-pub(crate) enum TxnQuestion {
+pub(crate) enum TxnQuery {
     /// Of the id's producer, or on its behalf.
     Request(TxnId, TxnRequest),
     Describe(TxnId),
@@ -65,12 +65,12 @@ pub(crate) struct Filter {
     pub(crate) metadata_version: i64,
 }
 
-/// The answer to a [`TxnQuestion`].
-pub(crate) type TxnAnswer = Result<Told, ErrorCode>;
+/// The answer to a [`TxnQuery`].
+pub(crate) type TxnResult = Result<TxnOutcome, ErrorCode>;
 
 /// What went well.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum TxnOutcome {
     /// The id and epoch to go on with.
     Producer(i64, i16),
     /// All but these are in the transaction.
@@ -79,11 +79,11 @@ pub(crate) enum Told {
     Transactions(Vec<(TxnId, Transaction)>),
 }
 
-impl Told {
+impl TxnOutcome {
     /// What an answer to [`TxnRequest::Add`] or [`TxnRequest::Verify`] means for one partition.
-    pub(crate) fn of_partition(answer: &TxnAnswer, topic: &str, partition: i32) -> Result<(), ErrorCode> {
+    pub(crate) fn of_partition(answer: &TxnResult, topic: &str, partition: i32) -> Result<(), ErrorCode> {
         match answer {
-            Ok(Told::Missing(missing))
+            Ok(TxnOutcome::Missing(missing))
                 if !missing.is_empty() && missing.contains(&TopicPartition { topic: topic.into(), partition }) =>
             {
                 Err(ErrorCode::TransactionAbortable)

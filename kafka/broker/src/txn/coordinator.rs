@@ -3,7 +3,7 @@
 //! Kafka refuses every request while a record of its id is being written. Here it is decided against the newest record, durable or not,
 //! and answered when that one is. Each record has the whole state, so one that fails takes nothing from those behind it.
 
-use super::ask::{Filter, Told, TxnAnswer, TxnQuestion, TxnRequest};
+use super::ask::{Filter, TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use super::decide::{Decision, Means, decide};
 use super::ending::Marking;
 use super::limits::{
@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 /// One thing to do.
 #[derive(Debug)]
 pub(crate) enum TxnOutput {
-    Answer(PartTicket, TxnAnswer),
+    Answer(PartTicket, TxnResult),
     /// Append to a partition of `__transaction_state`, then call [`TxnCoordinator::appended`].
     Append {
         partition: i32,
@@ -68,7 +68,7 @@ struct Write {
     due_ms: u64,
     /// `None` forgets the id.
     state: Option<Transaction>,
-    answers: Vec<(PartTicket, TxnAnswer)>,
+    answers: Vec<(PartTicket, TxnResult)>,
 }
 
 /// One id.
@@ -251,30 +251,30 @@ impl TxnCoordinator {
     }
 
     /// Takes a question; its answer comes as [`TxnOutput::Answer`].
-    pub(crate) fn ask(&mut self, now: Now, ticket: PartTicket, question: TxnQuestion) {
+    pub(crate) fn ask(&mut self, now: Now, ticket: PartTicket, question: TxnQuery) {
         self.now = now;
         let answer = match question {
-            TxnQuestion::Request(id, _) | TxnQuestion::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
+            TxnQuery::Request(id, _) | TxnQuery::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
                 Err(ErrorCode::InvalidRequest)
             }
-            TxnQuestion::Request(id, request) => {
+            TxnQuery::Request(id, request) => {
                 return self.serve(&id, Held { ticket, request, until_ms: now.mono_ms + HOLD_MS });
             }
-            TxnQuestion::Describe(id) => self.home_of(&id).and_then(|_| {
+            TxnQuery::Describe(id) => self.home_of(&id).and_then(|_| {
                 let known = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.marking) {
                     (Some(prepared), Some(marking)) => {
                         Some(Transaction { partitions: marking.left.clone(), ..*prepared })
                     }
                     (durable, _) => durable.clone(),
                 });
-                known.map(|known| Told::Transactions(vec![(id, known)])).ok_or(ErrorCode::TransactionalIdNotFound)
+                known.map(|known| TxnOutcome::Transactions(vec![(id, known)])).ok_or(ErrorCode::TransactionalIdNotFound)
             }),
-            TxnQuestion::List(filter) => self.list(&filter),
+            TxnQuery::List(filter) => self.list(&filter),
         };
         self.outputs.push_back(TxnOutput::Answer(ticket, answer));
     }
 
-    fn list(&self, filter: &Filter) -> TxnAnswer {
+    fn list(&self, filter: &Filter) -> TxnResult {
         self.partitions.values().try_for_each(|load| load.check())?;
         let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
         let wanted = self.ids_where(|id, entry| {
@@ -285,7 +285,7 @@ impl TxnCoordinator {
                 && filter.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
         });
         let listed = wanted.into_iter().filter_map(|id| self.entries[&id].durable.clone().map(|it| (id, it)));
-        Ok(Told::Transactions(listed.collect()))
+        Ok(TxnOutcome::Transactions(listed.collect()))
     }
 
     fn serve(&mut self, id: &TxnId, asked: Held) {
@@ -308,7 +308,7 @@ impl TxnCoordinator {
                 // A producer dies of a refusal and believes a commit, so neither may come from a coordinator of yesterday, which can
                 // commit no record. That a partition is in the open transaction is asked too often for that, and no state
                 // makes a timeout valid.
-                let is_routine = matches!(&answer, Ok(Told::Missing(missing)) if missing.is_empty())
+                let is_routine = matches!(&answer, Ok(TxnOutcome::Missing(missing)) if missing.is_empty())
                     || answer == Err(ErrorCode::InvalidTransactionTimeout);
                 if self.settings.may_be_deposed && !is_routine && !marks::planted!("coordinator: refuse from memory") {
                     self.write(id, known.cloned());
@@ -517,7 +517,7 @@ mod tests {
             let (mut it, now) = (loaded(), Now::default());
             it.settings.may_be_deposed = true;
             let end = TxnRequest::End { producer: (7, 0), is_commit: true, version: 2 };
-            it.ask(now, TICKET, TxnQuestion::Request("id".into(), end));
+            it.ask(now, TICKET, TxnQuery::Request("id".into(), end));
             let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it has answered from memory") };
             assert!(it.poll().is_none());
             it.appended(now, token, appended);
@@ -530,7 +530,7 @@ mod tests {
         let (mut it, now) = (loaded(), Now::default());
         let init = |it: &mut TxnCoordinator, id: &str| {
             it.ids = Block::starting(0);
-            let request = TxnQuestion::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
+            let request = TxnQuery::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
             it.ask(now, TICKET, request);
             loop {
                 match it.poll() {
@@ -573,7 +573,7 @@ mod tests {
         let add = |epoch| TxnRequest::Add { producer: (0, epoch), partitions: vec![at.clone()], version: 2 };
         let end = |epoch| TxnRequest::End { producer: (0, epoch), is_commit: true, version: 2 };
         for request in [TxnRequest::Init { timeout_ms: 1_000, current: None }, add(0), end(0), add(1), end(1)] {
-            it.ask(now, TICKET, TxnQuestion::Request(id.clone(), request));
+            it.ask(now, TICKET, TxnQuery::Request(id.clone(), request));
             assert_eq!(settle(&mut it, now), 1);
         }
         let later = Now { mono_ms: DEFER_MS, ..now };

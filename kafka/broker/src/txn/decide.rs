@@ -1,7 +1,7 @@
 //! What a request makes of an id's state: Kafka's checks in Kafka's order, as pure functions. None is called while a transaction is
 //! prepared, when Kafka says CONCURRENT_TRANSACTIONS: requests wait for its end.
 
-use super::ask::{Told, TxnAnswer, TxnRequest};
+use super::ask::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
 use super::state::{BUMPS_SINCE, NO_PRODUCER, State, Transaction};
 use crate::controller::producer_ids::Block;
@@ -21,9 +21,9 @@ pub(super) struct Means<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     /// Nothing changes.
-    Answer(TxnAnswer),
+    Answer(TxnResult),
     /// The answer is true once this is durable.
-    Write(Transaction, Told),
+    Write(Transaction, TxnOutcome),
     /// The transaction is aborted so, and then the request is looked at again.
     AbortFirst(Transaction),
     /// The same once there are producer ids.
@@ -41,7 +41,7 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TxnRequest, means: &
         (TxnRequest::Verify { producer, partitions }, Some(known)) => known.check_producer(*producer).map(|()| {
             let missing =
                 partitions.iter().filter(|at| known.state != State::Ongoing || !known.partitions.contains(at));
-            Decision::Answer(Ok(Told::Missing(missing.cloned().collect_set())))
+            Decision::Answer(Ok(TxnOutcome::Missing(missing.cloned().collect_set())))
         }),
         (&TxnRequest::End { producer, is_commit, version }, Some(known)) => {
             end(known, producer, is_commit, version, means)
@@ -68,7 +68,7 @@ fn init(
             return Err(ErrorCode::ProducerFenced);
         }
         if known.epoch <= means.settings.epoch_max {
-            return Ok(Decision::Answer(Ok(Told::Producer(known.producer_id, known.epoch))));
+            return Ok(Decision::Answer(Ok(TxnOutcome::Producer(known.producer_id, known.epoch))));
         }
     }
     if let Some(open) = known.filter(|known| known.state == State::Ongoing) {
@@ -96,13 +96,13 @@ fn init(
         started_ms: -1,
         version: 0,
     };
-    Ok(Decision::Write(next, Told::Producer(producer_id, epoch)))
+    Ok(Decision::Write(next, TxnOutcome::Producer(producer_id, epoch)))
 }
 
 fn add(known: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i64) -> Decision {
     let is_open = known.state == State::Ongoing;
     if is_open && partitions.iter().all(|at| known.partitions.contains(at)) {
-        return Decision::Answer(Ok(Told::Missing(Default::default())));
+        return Decision::Answer(Ok(TxnOutcome::Missing(Default::default())));
     }
     let next = Transaction {
         last_epoch: -1,
@@ -113,7 +113,7 @@ fn add(known: &Transaction, partitions: &[TopicPartition], version: i16, now_ms:
         version,
         ..*known
     };
-    Decision::Write(next, Told::Missing(Default::default()))
+    Decision::Write(next, TxnOutcome::Missing(Default::default()))
 }
 
 fn end(
@@ -125,7 +125,7 @@ fn end(
 ) -> Result<Decision, ErrorCode> {
     let bumps = version >= BUMPS_SINCE;
     let done = if is_commit { State::CompleteCommit } else { State::CompleteAbort };
-    let go_on = Decision::Answer(Ok(Told::Producer(known.producer_id, known.epoch)));
+    let go_on = Decision::Answer(Ok(TxnOutcome::Producer(known.producer_id, known.epoch)));
     let is_repeated =
         producer == (known.producer_id, known.epoch.wrapping_sub(1)) || known.has_replaced(producer, means.settings);
     // If the last end has not raised the epoch, it was a twin's, and the epoch is that one's too.
@@ -151,7 +151,7 @@ fn end(
     }
     Ok(prepare(known, is_commit, version, bumps, means).map_or(Decision::NeedsId, |next| {
         let (producer_id, epoch) = next.next_producer();
-        Decision::Write(next, Told::Producer(producer_id, epoch))
+        Decision::Write(next, TxnOutcome::Producer(producer_id, epoch))
     }))
 }
 

@@ -17,7 +17,7 @@ use protocol::{ErrorCode, VersionRange, decision_times};
 use std::collections::HashMap;
 
 /// From this version on brokers ask.
-pub(crate) const OF_BROKERS_SINCE: i16 = 4;
+pub(crate) const INTER_BROKER_SINCE: i16 = 4;
 
 type Context<'a> = crate::cluster::context::Context<'a, TxnCall>;
 
@@ -49,7 +49,7 @@ pub(crate) fn send_questions(cx: &mut Context<'_>, coordinator: i32, questions: 
             .collect(),
     };
     let call = Call::of(AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() });
-    let call = Call { versions: VersionRange::new(OF_BROKERS_SINCE, call.versions.max), ..call };
+    let call = Call { versions: VersionRange::new(INTER_BROKER_SINCE, call.versions.max), ..call };
     call_broker(cx, coordinator, Lane::Verifications, call, TxnCall::Questions(questions));
 }
 

@@ -1,7 +1,7 @@
 //! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
 //! interface.
 
-use super::ask::{TxnQuestion, TxnRequest};
+use super::ask::{TxnQuery, TxnRequest};
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::KAFKA_RESIGNS_MS;
 use super::settings::TxnSettings;
@@ -53,17 +53,17 @@ impl Transactions {
         now: Now,
         image: &MetadataImage,
         ticket: PartTicket,
-        question: TxnQuestion,
+        question: TxnQuery,
     ) -> Result<(), ErrorCode> {
         let is_unknown =
             |at: &TopicPartition| image.topic(&at.topic).and_then(|topic| topic.partition(at.partition)).is_none();
         let is_behind = match &question {
-            TxnQuestion::Request(id, TxnRequest::Add { .. }) if self.is_contested(now, image, id) => true,
+            TxnQuery::Request(id, TxnRequest::Add { .. }) if self.is_contested(now, image, id) => true,
             // A partition that the metadata does not have would be taken for deleted, and get no marker.
-            TxnQuestion::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
+            TxnQuery::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)
             }
-            TxnQuestion::List(filter) => image.version() < filter.metadata_version,
+            TxnQuery::List(filter) => image.version() < filter.metadata_version,
             _ => false,
         };
         if is_behind {

@@ -3,7 +3,7 @@
 //! coordinator assigned. Nobody leads.
 
 use super::member::{Classic, ConsumerMember, Facts, sorted_names};
-use super::membership::Place;
+use super::membership::Joining;
 use super::memory;
 use super::migrate;
 use super::partitions::PartitionSet;
@@ -29,7 +29,7 @@ impl Coordinator {
         group.become_classic(&mut self.fx);
         let Some(state) = group.consumer() else { return false };
 
-        let (id, place) = match state.check_classic_join(&mut self.fx, request) {
+        let (id, joining) = match state.check_classic_join(&mut self.fx, request) {
             Ok(admitted) => admitted,
             Err(ErrorCode::MemberIdRequired) => {
                 let id = self.fx.ids.next(&request.client_id);
@@ -41,12 +41,11 @@ impl Coordinator {
                 return true;
             }
         };
-        let replaces_consumer =
-            matches!(&place, Place::Of(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
+        let replaces_consumer = matches!(&joining, Joining::Replacing(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
 
         let Some(state) = group.kind.of_mut::<ConsumerGroup>() else { return false };
         let mut turn = Turn::new(&mut self.fx, &group.id);
-        if let Place::Of(old) = place {
+        if let Joining::Replacing(old) = joining {
             state.replace(&mut turn, &old, &id);
         }
         let reply = state.classic_join(&mut turn, &id, request);
@@ -62,8 +61,8 @@ impl Coordinator {
 }
 
 impl ConsumerGroup {
-    /// The id and the place of a member that may join; changes nothing but the source of ids.
-    fn check_classic_join(&self, fx: &mut Effects, request: &JoinRequest) -> Result<(MemberId, Place), ErrorCode> {
+    /// The id of a member that may join, and whom it replaces; changes nothing but the source of ids.
+    fn check_classic_join(&self, fx: &mut Effects, request: &JoinRequest) -> Result<(MemberId, Joining), ErrorCode> {
         let is_unnamed = request.member.as_str().is_empty();
         if fx.settings.consumer.migration.is_disabled() {
             return Err(ErrorCode::InconsistentGroupProtocol);
@@ -85,8 +84,8 @@ impl ConsumerGroup {
             self.find(&request.group, &request.member, request.instance.as_ref()).map_err(|refused| refused.error)?;
         }
         let id = if is_unnamed { fx.ids.next(request.id_prefix()) } else { request.member.clone() };
-        let place = self.place_for(&id, request.instance.as_ref(), true).map_err(|refused| refused.error)?;
-        let is_more = place == Place::Own && !self.members.contains_key(&id);
+        let joining = self.check_instance(&id, request.instance.as_ref(), true).map_err(|refused| refused.error)?;
+        let is_more = joining == Joining::AsItself && !self.members.contains_key(&id);
         if is_more && self.members.len() >= fx.settings.consumer.members_max {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
@@ -99,7 +98,7 @@ impl ConsumerGroup {
             .and_then(|()| fx.check_memory(&request.group, facts.bytes(&id), charge))
             .and_then(|()| memory::check_subscription(fx, &request.group, Some(self), &facts, None))
             .map_err(|refused| refused.error)?;
-        Ok((id, place))
+        Ok((id, joining))
     }
 
     /// Whether all other members of the classic protocol support one of these: the group may go back to it.

@@ -3,7 +3,7 @@
 
 use super::describe::TYPE;
 use super::member::{Facts, sorted_names};
-use super::membership::Place;
+use super::membership::Joining;
 use super::memory;
 use super::partitions::PartitionSet;
 use super::pattern::Pattern;
@@ -240,7 +240,7 @@ impl Coordinator {
         let is_vacant = group.is_none_or(Group::is_vacant);
 
         // A member that is refused leaves the group as it was.
-        let (place, records) = if let Some(state) = group.and_then(Group::consumer) {
+        let (joining, records) = if let Some(state) = group.and_then(Group::consumer) {
             (check(state)?, Vec::new())
         } else if is_vacant {
             let state = ConsumerGroup::initial();
@@ -256,9 +256,9 @@ impl Coordinator {
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
         let mut turn = Turn { fx: &mut self.fx, group: id, records };
-        match place {
-            Place::Of(old) => state.replace(&mut turn, &old, &request.member),
-            Place::Own => state.come_back(&request.member),
+        match joining {
+            Joining::Replacing(old) => state.replace(&mut turn, &old, &request.member),
+            Joining::AsItself => state.come_back(&request.member),
         }
         let reply = state.heartbeat(&mut turn, request);
         let mut records = turn.records;
@@ -329,14 +329,14 @@ impl Coordinator {
 }
 
 impl ConsumerGroup {
-    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<Place, Refused> {
-        let place = self.place_for(&request.member, request.instance.as_ref(), false)?;
-        let is_more = place == Place::Own && !self.members.contains_key(&request.member);
+    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<Joining, Refused> {
+        let joining = self.check_instance(&request.member, request.instance.as_ref(), false)?;
+        let is_more = joining == Joining::AsItself && !self.members.contains_key(&request.member);
         if is_more {
             modern::check_size(TYPE, self.members.len(), members_max)?;
         }
         self.check_pattern(request)?;
-        Ok(place)
+        Ok(joining)
     }
 
     fn check_pattern(&self, request: &ConsumerHeartbeat) -> Result<(), Refused> {

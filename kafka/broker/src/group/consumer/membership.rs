@@ -10,31 +10,33 @@ use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::modern::{self, LEFT_FOR_NOW, Progress, Refused, Turn, cancel_timers};
 use crate::group::timers::Timer;
 
-/// Whose place a member takes that joins.
+/// How a member joins the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
-    /// Its own: it is new, or was there.
-    Own,
-    /// That of the static member of its instance, which it replaces.
-    Of(MemberId),
+pub(super) enum Joining {
+    /// As a new member, or as one that rejoins.
+    AsItself,
+    /// It replaces this static member, which has the same `group.instance.id`.
+    Replacing(MemberId),
 }
 
 impl ConsumerGroup {
-    /// Whether a member may join under this id, and whose place it takes. Changes nothing.
-    pub(super) fn place_for(
+    /// Whether a member may join under this id, and which static member it replaces. Changes nothing.
+    pub(super) fn check_instance(
         &self,
         id: &MemberId,
         instance: Option<&InstanceId>,
         is_classic: bool,
-    ) -> Result<Place, Refused> {
-        let Some(instance) = instance else { return Ok(Place::Own) };
-        let Some(current) = self.statics.get(instance).filter(|current| *current != id) else { return Ok(Place::Own) };
-        let Some(member) = self.members.get(current) else { return Ok(Place::Own) };
+    ) -> Result<Joining, Refused> {
+        let Some(instance) = instance else { return Ok(Joining::AsItself) };
+        let Some(current) = self.statics.get(instance).filter(|current| *current != id) else {
+            return Ok(Joining::AsItself);
+        };
+        let Some(member) = self.members.get(current) else { return Ok(Joining::AsItself) };
         // Members of the classic protocol never say that they will be back, so that their instance is taken over without.
         if !is_classic && !member.is_classic() && member.epoch != LEFT_FOR_NOW {
             return Err(modern::unreleased_instance(id, instance, current));
         }
-        Ok(Place::Of(current.clone()))
+        Ok(Joining::Replacing(current.clone()))
     }
 
     /// Whether a heartbeat of this epoch is of the member as it is. An answer may have been lost: the epoch before is fine as long

@@ -1,5 +1,5 @@
 //! The answers to requests that are refused as a whole for want of a right. Those that the controller plans are
-//! [`Answer::fail`](super::answer::Answer::fail)'s; what is refused in part is its handler's.
+//! [`ControllerResponse::fail`](super::controller_request::ControllerResponse::fail)'s; what is refused in part is its handler's.
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
@@ -10,7 +10,7 @@ impl<S: Store> Broker<S> {
     /// Answers a request with `code`, wherever its answer has room for one.
     pub(crate) fn deny(&mut self, request: &Request<S::Chunk>, code: ErrorCode) {
         if let Err(refusal) = answer(self, request, code) {
-            self.close(request.origin, &refusal);
+            self.close_connection(request.origin, &refusal);
         }
     }
 }
@@ -126,7 +126,9 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
         | ApiKey::WriteShareGroupState
         | ApiKey::DeleteShareGroupState
         | ApiKey::ReadShareGroupStateSummary => super::k83_share_group_state::refuse(broker, request, code)?,
-        key if raft::VERSIONS.iter().any(|known| known.key == key) => broker.refuse(request, &code.into())?,
+        key if raft::VERSIONS.iter().any(|known| known.key == key) => {
+            broker.respond_unforwarded(request, &code.into())?
+        }
         key => return Err(Disconnect::Denied(key)),
     }
     Ok(())

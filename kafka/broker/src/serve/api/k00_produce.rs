@@ -96,7 +96,7 @@ pub(crate) fn log_for_in_place_receive<S: Store>(
     };
     let topic = topic.ok().filter(|topic| !topic.internal)?;
     let (owner, key) = broker.locate(topic, index).ok()?;
-    if owner == broker.me { broker.partitions.place_of(&key, bytes) } else { None }
+    if owner == broker.shard { broker.partitions.place_of(&key, bytes) } else { None }
 }
 
 fn produce<S: Store>(
@@ -105,11 +105,11 @@ fn produce<S: Store>(
     apart: Option<S::Chunk>,
 ) -> Result<(), Disconnect> {
     let (header, body) = (&request.header, &request.frame[request.body..]);
-    let mut pending = broker.produces.reserve();
+    let mut pending = broker.pending_produces.reserve();
     let options = match pending.body.decode(body, header.version) {
         Ok(options) => options,
         Err(error) => {
-            broker.produces.release(pending);
+            broker.pending_produces.release(pending);
             return Err(Disconnect::Decode { what: header.key.name(), error });
         }
     };
@@ -144,7 +144,7 @@ fn produce<S: Store>(
     } else {
         submit(broker, request, &pending, acks, enlisting.as_ref(), apart);
         // Results that are known already stay queued in the partitions until the end of this input.
-        broker.produces.insert(pending);
+        broker.pending_produces.insert(pending);
     }
     Ok(())
 }
@@ -253,7 +253,7 @@ fn submit<S: Store>(
             }
 
             let (key, slot) = (PartitionKey { topic, index: partition.index }, slot as u32);
-            if owner == broker.me {
+            if owner == broker.shard {
                 broker.partitions.produce(broker.now, PartTicket { shard: owner, gather: pending.id, slot }, key, ask);
             } else {
                 send(broker, first_effect, owner, pending.id, (slot, key, Ask::Produce(ask)));

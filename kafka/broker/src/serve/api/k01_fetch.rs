@@ -45,7 +45,7 @@ use crate::partition::restore::restore;
 use crate::replication::session::end_of_batches;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::connections::connection_context;
-use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Chunk, Client, Origin, Store};
 use protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
@@ -157,7 +157,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     if !wait.fits_session() {
         if let SessionUse::Resume { id, .. } = session {
             // As after an eviction, the client continues with full fetches.
-            broker.sessions.remove(id);
+            broker.fetch_sessions.remove(id);
             refuse(broker, request.origin, &request.header, ErrorCode::FetchSessionIdNotFound);
             return Ok(());
         }
@@ -165,9 +165,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
 
     let deadline_ms = waits.then(|| broker.now.mono_ms + u64::from(body.max_wait_ms.unsigned_abs()));
-    let gather = broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Fetch(wait));
+    let gather = broker.fan_out(request.origin, &request.header, deadline_ms, parts, RequestKind::Fetch(wait));
     if let SessionUse::Resume { id, .. } = session
-        && let Some(session) = broker.sessions.get_mut(id)
+        && let Some(session) = broker.fetch_sessions.get_mut(id)
     {
         session.gather = (bytes_min > 0).then_some(gather);
     }
@@ -190,10 +190,10 @@ fn plan<S: Store>(
     match epoch {
         INITIAL_EPOCH | FINAL_EPOCH => {
             if id != 0 {
-                broker.sessions.remove(id);
+                broker.fetch_sessions.remove(id);
             }
             if epoch == INITIAL_EPOCH {
-                broker.sessions.allow_for_replicas(broker.partitions.replica_count());
+                broker.fetch_sessions.allow_for_replicas(broker.partitions.replica_count());
             }
             let session = if epoch == INITIAL_EPOCH { SessionUse::Open } else { SessionUse::None };
             Ok((session, wants(body, by_id)))
@@ -218,7 +218,7 @@ fn plan<S: Store>(
             // A fetch that does not wait must see the changes of this turn too.
             broker.drive_idle_fetches();
             let now_ms = broker.now.mono_ms;
-            Ok(match broker.sessions.resume(id, epoch, requester, wants(body, by_id), &forgotten, now_ms)? {
+            Ok(match broker.fetch_sessions.resume(id, epoch, requester, wants(body, by_id), &forgotten, now_ms)? {
                 Some(session) => (
                     SessionUse::Resume { id, epoch, has_idle: session.idle.len() > 0 },
                     session.in_turn(body.continues),
@@ -259,12 +259,12 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(TopicPartition, FetchPosi
 }
 
 /// The parts of a fetch, in order; consecutive partitions of one topic share its entry in the answer.
-fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut DelayedFetch) -> Parts<S::Chunk> {
+fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut DelayedFetch) -> SplitRequest<S::Chunk> {
     let access = broker.access_of(client, ApiKey::Fetch);
     let access = if wait.is_replica { access.as_node() } else { access };
     let is_refused =
         wait.is_replica && (!broker.settings.has_inter_broker_listener() || access.quietly().cluster().is_err());
-    let mut parts = Parts::new();
+    let mut parts = SplitRequest::new();
     let mut last: Option<&TopicRef> = None;
     let mut topic = Err(ErrorCode::UnknownTopicOrPartition);
     for ((name, index), want) in &wait.positions {
@@ -272,7 +272,7 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut DelayedFetch) -
             last = Some(name);
             topic = name.authorize(&access);
             let (name, id) = name.name_and_id();
-            parts.topic(name, id);
+            parts.add_topic(name, id);
         }
         let place = match &topic {
             _ if is_refused => Err(ErrorCode::TopicAuthorizationFailed),
@@ -286,20 +286,20 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut DelayedFetch) -
                 if !wait.is_replica {
                     wait.absent.push(parts.slots.len());
                 }
-                parts.told(*index, Tell::Fetched(Fetched::failed(code)));
+                parts.add_result(*index, Tell::Fetched(Fetched::failed(code)));
             }
             Ok(((owner, key), ask)) => {
                 if wait.bytes_min > 0 && !wait.watching_shards.contains(&owner) {
                     wait.watching_shards.push(owner);
                 }
-                parts.ask(owner, key, Ask::Fetch(ask));
+                parts.add_request(owner, key, Ask::Fetch(ask));
             }
         }
     }
 
     // An observer's response is selected from everything that was read.
-    if broker.shards > 1 && !matches!(wait.sender, FetchSender::Observer | FetchSender::QuietObserver) {
-        divide_limit(&mut parts, wait, broker.shards);
+    if broker.shard_count > 1 && !matches!(wait.sender, FetchSender::Observer | FetchSender::QuietObserver) {
+        divide_limit(&mut parts, wait, broker.shard_count);
     }
     parts
 }
@@ -308,7 +308,7 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut DelayedFetch) -
 ///
 /// The shards read at the same time, and what exceeded the limit would be discarded. Idle partitions leave a fetch session, so
 /// the limit soon goes to those that have records. Each shard still returns a first batch of any size.
-fn divide_limit<C>(parts: &mut Parts<C>, wait: &DelayedFetch, shards: u16) {
+fn divide_limit<C>(parts: &mut SplitRequest<C>, wait: &DelayedFetch, shards: u16) {
     let mut wanted: SmallVec<[u64; 64]> = smallvec::smallvec![0; usize::from(shards)];
     let mut largest = 0;
     for (owner, ask) in parts.fetches() {
@@ -393,7 +393,7 @@ fn refuse<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, cod
 }
 
 /// Answers with what the parts found.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, wait: &DelayedFetch) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, wait: &DelayedFetch) {
     let lost = Fetched::failed(ErrorCode::UnknownServerError);
     let converted: Vec<Fetched<S::Chunk>>;
     let mut fetched: SmallVec<[&Fetched<S::Chunk>; 8]> =
@@ -425,7 +425,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         Ok(settled) => settled,
         Err(code) => return refuse(broker, gather.origin, &gather.header, code),
     };
-    if let Some(queue) = broker.sessions.get_mut(session_id).and_then(|it| it.fair_queue.as_mut()) {
+    if let Some(queue) = broker.fetch_sessions.get_mut(session_id).and_then(|it| it.fair_queue.as_mut()) {
         queue.charge(wait.positions.iter().zip(&fetched).zip(&records).map(|(((place, want), fetched), pieces)| {
             (place, pieces.iter().map(|piece| piece.len()).sum(), observer_fetch::is_behind(want, fetched, pieces))
         }));
@@ -438,7 +438,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let mut responses: Vec<FetchableTopicResponse<'_>> = Vec::with_capacity(1);
     let mut slot = 0;
     let mut idle =
-        broker.sessions.get_mut(session_id).map(|it| &mut it.idle).filter(|it| !wait.is_replica && it.len() > 0);
+        broker.fetch_sessions.get_mut(session_id).map(|it| &mut it.idle).filter(|it| !wait.is_replica && it.len() > 0);
     idle.iter_mut().for_each(|idle| idle.count_fetch());
     for topic in &gather.topics {
         let own = slot..slot + topic.partitions.len();
@@ -458,7 +458,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         for index in &topic.partitions {
             if told.as_ref().is_none_or(|told| told[slot]) {
                 let mut data = encode(*index, slot, fetched[slot], &records[slot], wait.read_committed);
-                data.error_code = known_to(gather.header.version, fetched[slot].code).code();
+                data.error_code = downgrade_fenced(gather.header.version, fetched[slot].code).code();
                 partitions.push(data);
             }
             slot += 1;
@@ -484,7 +484,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
 }
 
 /// Clients up to version 5 do not know KAFKA_STORAGE_ERROR and would not try again.
-fn known_to(version: i16, code: ErrorCode) -> ErrorCode {
+fn downgrade_fenced(version: i16, code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::KafkaStorageError if version <= 5 => ErrorCode::NotLeaderOrFollower,
         code => code,
@@ -538,14 +538,14 @@ fn down_convert_all<S: Store>(
 }
 
 /// Begins an old client's fetch again, further on.
-fn read_on<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, mut wait: DelayedFetch) {
+fn read_on<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, mut wait: DelayedFetch) {
     let Some(conn) = broker.connections.by_id.get(&gather.origin.conn) else { return };
     let parts = ask(broker, &conn.client, &mut wait);
-    broker.gather(gather.origin, &gather.header, gather.deadline_ms, parts, GatherKind::Fetch(wait));
+    broker.fan_out(gather.origin, &gather.header, gather.deadline_ms, parts, RequestKind::Fetch(wait));
 }
 
 /// The records of each slot that fit the answer: the first set whole, of the others what stays below the limit.
-fn within<C: Chunk>(gather: &Gather<C>, bytes_max: usize) -> SmallVec<[Vec<C>; 8]> {
+fn within<C: Chunk>(gather: &PendingRequest<C>, bytes_max: usize) -> SmallVec<[Vec<C>; 8]> {
     let mut taken = 0;
     let fits = |slot: &Option<Tell<C>>| {
         let Some(fetched) = fetched_of(slot) else { return Vec::new() };
@@ -574,10 +574,10 @@ fn settle<S: Store>(
     });
     match wait.session {
         SessionUse::None => Ok((0, None)),
-        SessionUse::Open => Ok((broker.sessions.open(&wait.sender, news.collect(), broker.now.mono_ms), None)),
+        SessionUse::Open => Ok((broker.fetch_sessions.open(&wait.sender, news.collect(), broker.now.mono_ms), None)),
         SessionUse::Resume { id, epoch, .. } => {
             let news: Vec<_> = news.map(|(place, _, news)| (place, news)).collect();
-            Ok((id, Some(broker.sessions.select(id, epoch, &news)?)))
+            Ok((id, Some(broker.fetch_sessions.select(id, epoch, &news)?)))
         }
     }
 }

@@ -16,7 +16,7 @@
 use crate::partition::ask::{Ask, ListAsk, Listed, Tell};
 use crate::partition::lookup;
 use crate::request::{Disconnect, Request};
-use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Store};
 use protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -38,9 +38,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         body.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&*topic.name, it.partition_index)));
     let mut seen = HashSet::new();
     let twice: HashSet<(&str, i32)> = named.filter(|place| !seen.insert(*place)).collect();
-    let mut parts = Parts::new();
+    let mut parts = SplitRequest::new();
     for asked in &body.topics {
-        parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
+        parts.add_topic(Arc::from(&*asked.name), Uuid::ZERO);
         let access = broker.access(request);
         let is_node = body.replica_id >= 0 && access.as_node().quietly().cluster().is_ok();
         let topic = if is_node { access.as_node() } else { access }.topic_ref(&asked.name);
@@ -56,13 +56,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             };
             let place = checked.and(topic).and_then(|topic| broker.locate(topic, partition.partition_index));
             match place {
-                Err(code) => parts.told(partition.partition_index, Tell::Listed(Err(code))),
-                Ok((owner, key)) => parts.ask(owner, key, ask(partition, &body, request.header.version)),
+                Err(code) => parts.add_result(partition.partition_index, Tell::Listed(Err(code))),
+                Ok((owner, key)) => parts.add_request(owner, key, ask(partition, &body, request.header.version)),
             }
         }
     }
     let deadline_ms = Some(broker.now.mono_ms + u64::from(broker.settings.request_timeout_ms.unsigned_abs()));
-    broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::ListOffsets);
+    broker.fan_out(request.origin, &request.header, deadline_ms, parts, RequestKind::ListOffsets);
     Ok(())
 }
 
@@ -92,7 +92,7 @@ fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics = gather.results(|index, slot| encode(gather.header.version, index, slot));
     let topics = topics.map(|(name, partitions)| ListOffsetsTopicResponse { name: name.into(), partitions });
     let response = ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() };

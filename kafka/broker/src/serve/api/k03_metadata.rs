@@ -14,7 +14,7 @@
 //! With `core.endpoints` each core is a broker, and
 //! shown as leader and replica of what it owns ([`cores`](crate::cores)).
 
-use super::repeats::distinct_by;
+use super::dedup::distinct_by;
 use crate::access::{Access, NOT_ASKED};
 use crate::controller::names;
 use crate::cores::Endpoint;
@@ -36,10 +36,10 @@ const BY_ID_FROM: i16 = 12;
 /// Answers a Metadata request, or has missing topics made first.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
-        broker.controller_host.keep_early(request);
+        broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
-    if request.origin.shard == broker.me
+    if request.origin.shard == broker.shard
         && broker.connections.withholds_metadata(connection_context!(broker), request.origin)
     {
         return Ok(());
@@ -47,16 +47,16 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(MetadataRequest::decode)?;
     let missing = to_be_made(&broker.image, broker.access(request).quietly(), &body);
     if missing.is_empty() {
-        return answer(broker, request);
+        return respond(broker, request);
     }
-    if !broker.forward_to_controller(request) {
+    if !broker.pass_to_controller_shard(request) {
         broker.request_topics(&missing, &[], Some(request));
     }
     Ok(())
 }
 
 /// Answers with what is there.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(MetadataRequest::decode)?;
     let image = broker.image.clone();
     let response = response(&image, broker.access(request), &body, request.header.version, request.client.local);

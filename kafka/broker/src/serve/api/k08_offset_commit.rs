@@ -13,7 +13,7 @@ use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTo
 use crate::metadata::TopicImage;
 use crate::metadata::region::RegionRole;
 use crate::request::Request;
-use crate::serve::groups::Diversion;
+use crate::serve::groups::Unserved;
 use crate::{Broker, Store};
 use protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
@@ -26,7 +26,7 @@ use std::sync::Arc;
 const TOPIC_IDS_SINCE: i16 = 10;
 
 /// Commits the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(OffsetCommitRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let version = request.header.version;
@@ -59,7 +59,7 @@ fn commit_topic(access: Access<'_>, asked: &OffsetCommitRequestTopic<'_>, versio
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_deref().unwrap_or_default().into(),
-        refused: refusal_of(&known, partition.partition_index),
+        refused: partition_error(&known, partition.partition_index),
     });
     CommitTopic {
         name: known.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone()),
@@ -69,7 +69,7 @@ fn commit_topic(access: Access<'_>, asked: &OffsetCommitRequestTopic<'_>, versio
 }
 
 /// Why no offset can be committed for a partition of the topic that was looked up.
-pub(super) fn refusal_of(topic: &Result<Arc<TopicImage>, ErrorCode>, index: i32) -> Option<ErrorCode> {
+pub(super) fn partition_error(topic: &Result<Arc<TopicImage>, ErrorCode>, index: i32) -> Option<ErrorCode> {
     match topic {
         Ok(topic) => topic.partition(index).is_none().then_some(ErrorCode::UnknownTopicOrPartition),
         Err(code) => Some(*code),

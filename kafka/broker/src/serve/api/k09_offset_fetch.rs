@@ -9,13 +9,13 @@
 //! 848 (member epoch, of groups of the new protocol), 516 (topic ids from version 10 on). Deviations: a group or partition that
 //! is named twice is answered once, for its first entry.
 
-use super::repeats::distinct_by;
+use super::dedup::distinct_by;
 use crate::access::Access;
-use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsAnswer, OffsetsQuestion, OffsetsTopic};
+use crate::group::ask::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use crate::group::offsets::{Committed, TopicPartition};
 use crate::io::Origin;
 use crate::request::{Disconnect, Request};
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
@@ -50,7 +50,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             });
             without_repeats(topic.collect())
         });
-        vec![OffsetsQuestion {
+        vec![OffsetsQuery {
             origin: request.origin,
             group: (&*body.group_id).into(),
             reader: None,
@@ -58,7 +58,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             require_stable: body.require_stable,
         }]
     };
-    broker.gather_groups(request, asks.into_iter().map(GroupQuestion::Fetch).collect());
+    broker.query_groups(request, asks.into_iter().map(GroupQuery::Fetch).collect());
     Ok(())
 }
 
@@ -68,7 +68,7 @@ fn ask_group<S: Store>(
     group: &OffsetFetchRequestGroup<'_>,
     version: i16,
     require_stable: bool,
-) -> OffsetsQuestion {
+) -> OffsetsQuery {
     let name = |name: &str, id: Uuid| match version >= TOPIC_IDS_SINCE {
         true => broker.image.topic_by_id(id).map_or_else(|| Arc::from(""), |topic| topic.name.clone()),
         false => Arc::from(name),
@@ -82,7 +82,7 @@ fn ask_group<S: Store>(
         without_repeats(topic.collect())
     });
     let reader = group.member_id.as_deref().map(|member| (member.into(), group.member_epoch));
-    OffsetsQuestion { origin, group: (&*group.group_id).into(), reader, topics, require_stable }
+    OffsetsQuery { origin, group: (&*group.group_id).into(), reader, topics, require_stable }
 }
 
 /// Each offset may carry kilobytes of metadata.
@@ -96,10 +96,10 @@ fn without_repeats(mut topics: Vec<OffsetsTopic>) -> Vec<OffsetsTopic> {
 }
 
 /// Answers once every group was looked up.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: &[GroupAnswer]) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let version = gather.header.version;
     let fetched = tells.iter().filter_map(|tell| match tell {
-        GroupAnswer::Fetched(fetched) => Some(fetched),
+        GroupResult::Fetched(fetched) => Some(fetched),
         _ => None,
     });
     let access = broker.access_of(&gather.client, gather.header.key);
@@ -115,7 +115,7 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
 fn encode_group<'a, S: Store>(
     broker: &Broker<S>,
     access: Access<'_>,
-    tell: &'a OffsetsAnswer,
+    tell: &'a OffsetsResult,
     version: i16,
 ) -> OffsetFetchResponseGroup<'a> {
     let mut response = OffsetFetchResponseGroup {
@@ -149,7 +149,7 @@ fn encode_group<'a, S: Store>(
 }
 
 /// Versions 0 to 7. The first two have no error but those of partitions.
-fn encode_single<'a>(access: Access<'_>, tell: &'a OffsetsAnswer, version: i16) -> OffsetFetchResponse<'a> {
+fn encode_single<'a>(access: Access<'_>, tell: &'a OffsetsResult, version: i16) -> OffsetFetchResponse<'a> {
     if tell.error != ErrorCode::None && version >= TOP_ERROR_SINCE {
         return OffsetFetchResponse { error_code: tell.error.code(), ..OffsetFetchResponse::default() };
     }
@@ -177,7 +177,7 @@ fn encode_single<'a>(access: Access<'_>, tell: &'a OffsetsAnswer, version: i16) 
 /// The topics of an answer, and whether each is denied. Those that were not named are left out then.
 fn visible<'a>(
     access: Access<'_>,
-    tell: &'a OffsetsAnswer,
+    tell: &'a OffsetsResult,
 ) -> impl Iterator<Item = (&'a OffsetsTopic, &'a [Option<Committed>], bool)> {
     let access = if tell.is_of_all { access.quietly() } else { access };
     let is_denied =
@@ -192,7 +192,7 @@ fn visible<'a>(
 
 /// What is said of one partition: `committed` and `error`, unless its topic is denied or a transaction may be about to replace it.
 fn encode_partition<'a>(
-    tell: &OffsetsAnswer,
+    tell: &OffsetsResult,
     topic: &OffsetsTopic,
     is_denied: bool,
     partition: i32,

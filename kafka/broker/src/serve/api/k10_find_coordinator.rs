@@ -82,7 +82,7 @@ fn find<S: Store>(
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
 
-    let shard = kind.shard(&broker.image, key, broker.shards).ok_or(ErrorCode::NotCoordinator)?;
+    let shard = kind.shard(&broker.image, key, broker.shard_count).ok_or(ErrorCode::NotCoordinator)?;
     let leader = kind.home(&broker.image, key).map_or(NO_NODE, |home| home.leader);
     let core = if broker.settings.has_core_endpoints() { usize::from(shard.0) } else { 0 };
     let endpoints = broker.image.client_endpoints(leader, request.client.local);

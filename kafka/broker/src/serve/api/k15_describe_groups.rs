@@ -7,12 +7,12 @@
 //! KIPs: 345 (instances, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: a group that is named twice is
 //! described once.
 
-use super::repeats::distinct;
-use crate::group::ask::{GroupAnswer, GroupQuestion};
+use super::dedup::distinct;
+use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::describe::{CLASSIC, DescribedGroup as Group, DescribedMember, Undescribed};
 use crate::group::ids::GroupId;
 use crate::request::{Disconnect, Request};
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::describe_groups::{
@@ -29,16 +29,16 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(DescribeGroupsRequest::decode)?;
     let asks = Vec::from_iter(distinct(&body.groups).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
-        GroupQuestion::Describe { group: GroupId::from(&**group), operations }
+        GroupQuery::Describe { group: GroupId::from(&**group), operations }
     }));
-    broker.gather_groups(request, asks);
+    broker.query_groups(request, asks);
     Ok(())
 }
 
 /// Answers once every group was asked about.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: &[GroupAnswer]) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let groups = tells.iter().filter_map(|tell| match tell {
-        GroupAnswer::Described { group, operations, described } => {
+        GroupResult::Described { group, operations, described } => {
             Some(encode(group, *operations, described, gather.header.version))
         }
         _ => None,

@@ -7,9 +7,9 @@
 //!
 //! KIPs: 518 (states), 848 and 1043 (types). Deviations: none known.
 
-use crate::group::ask::{GroupAnswer, GroupQuestion};
+use crate::group::ask::{GroupQuery, GroupResult};
 use crate::request::{Disconnect, Request};
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
@@ -18,22 +18,22 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(ListGroupsRequest::decode)?;
     let words = |filter: &[protocol::Str<'_>]| filter.iter().map(|word| word.to_string()).collect::<Vec<_>>();
     let (states, types) = (words(&body.states_filter), words(&body.types_filter));
-    broker.gather_groups(request, vec![GroupQuestion::List { states, types }]);
+    broker.query_groups(request, vec![GroupQuery::List { states, types }]);
     Ok(())
 }
 
 /// Answers once every shard has listed its groups.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: &[GroupAnswer]) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let mut response = ListGroupsResponse::default();
     for tell in tells {
         match tell {
-            GroupAnswer::Listed(Ok(groups)) => response.groups.extend(groups.iter().map(|group| ListedGroup {
+            GroupResult::Listed(Ok(groups)) => response.groups.extend(groups.iter().map(|group| ListedGroup {
                 group_id: group.group.as_str().into(),
                 protocol_type: (&*group.protocol_type).into(),
                 group_state: group.state.into(),
                 group_type: group.group_type.into(),
             })),
-            GroupAnswer::Listed(Err(error)) => response.error_code = error.code(),
+            GroupResult::Listed(Err(error)) => response.error_code = error.code(),
             _ => {}
         }
     }

@@ -1,6 +1,6 @@
 //! SaslHandshake, key 17, versions 0 and 1.
 //!
-//! Behaviour: names the mechanism of a login (`serve::login`). After version 0 its messages come bare, after version 1 in
+//! Behaviour: names the mechanism of a login (`serve::authentication`). After version 0 its messages come bare, after version 1 in
 //! SaslAuthenticate. One that the listener lacks is UNSUPPORTED_SASL_MECHANISM, and ends the connection. At a listener without SASL,
 //! in a session without an end, or twice in a second, it is ILLEGAL_SASL_STATE.
 //!
@@ -22,6 +22,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mechanisms = mechanisms.into_iter().map(Into::into).collect();
     let response = SaslHandshakeResponse { error_code: code.code(), mechanisms };
     let failure = refusal.zip(Some(broker.settings.security.refusal_delay_ms));
-    broker.answer_login(request.origin, &request.header, failure, |w| response.encode(w, version));
+    broker.respond_to_sasl(request.origin, &request.header, failure, |w| response.encode(w, version));
     Ok(())
 }

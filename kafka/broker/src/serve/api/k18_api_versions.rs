@@ -68,7 +68,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 .is_ok_and(|id| broker.image.health().unreachable.contains(&id))
                 .into(),
             sickness::CLIENT_SOFTWARE_NAME if is_authenticated => {
-                Sickness::encode(|cause| broker.cluster.ailments.suffers(&broker.image, cause))
+                Sickness::encode(|cause| broker.cluster.faults.suffers(&broker.image, cause))
             }
             _ => 0,
         };
@@ -85,7 +85,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         if &*body.client_software_name == sickness::CLIENT_SOFTWARE_NAME && is_authenticated {
             let name = Build::current().feature_name().into();
             response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
-            for name in Sickness::feature_names(|cause| broker.cluster.ailments.suffers(&broker.image, cause)) {
+            for name in Sickness::feature_names(|cause| broker.cluster.faults.suffers(&broker.image, cause)) {
                 response.supported_features.push(SupportedFeatureKey {
                     name: name.into(),
                     min_version: 1,
@@ -118,7 +118,7 @@ fn response<S: Store>(
     let of_controllers = CONTROLLER_VERSIONS.iter().chain(raft::VERSIONS).filter(|_| client.is_at_controller);
     let known: BTreeMap<i16, &ApiVersionRow> =
         VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect_map();
-    let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());
+    let served = known.into_values().filter(|known| super::lookup(broker, client, known.key).is_advertised());
     let kraft_version = broker.cluster.kraft_version(broker.settings.cluster());
     let feature = |(name, min, max): (&'static str, i16, i16)| {
         // A single node can have inherited levels from Kafka that it does not serve.

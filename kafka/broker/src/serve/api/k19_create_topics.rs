@@ -8,9 +8,9 @@
 //!
 //! Deviations: `remote.storage.enable=true` is refused until there is tiered storage.
 
-use super::answer::{Change, Planning, invalid, once_each};
-use super::description::{Describe, is_wanted};
-use super::mutations::Mutations;
+use super::config_entries::{Describe, is_wanted};
+use super::controller_request::{Change, Planning, invalid, unique_topics};
+use super::mutation_quota::MutationQuota;
 use crate::config::Values;
 use crate::controller::plan::{Layout, NewTopic, Rejection};
 use crate::metadata::{MetadataImage, TopicImage};
@@ -30,11 +30,11 @@ const STRICT_SINCE: i16 = 6;
 /// Makes topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreateTopicsRequest::decode)?;
-    let mut mutations = Mutations::of(planning, request, STRICT_SINCE);
+    let mut mutations = MutationQuota::of(planning, request, STRICT_SINCE);
     let Planning { controller, access, .. } = planning;
     let mut plan = controller.plan();
     let mut topics: Vec<CreatableTopicResult<'static>> = Vec::new();
-    for (topic, unique) in once_each(&body.topics, |topic| &topic.name) {
+    for (topic, unique) in unique_topics(&body.topics, |topic| &topic.name) {
         let planned = unique
             .and_then(|()| access.topic_name(&topic.name).map_err(|code| Rejection::new(code, "Authorization failed.")))
             .and_then(|()| mutations.check())

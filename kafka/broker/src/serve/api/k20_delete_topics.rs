@@ -6,8 +6,8 @@
 //! KIPs: 4, 516 (ids). Deviations: the broker's own topics are refused with INVALID_TOPIC_EXCEPTION; Kafka deletes
 //! them. `offsets.topic.delete.enable` allows it for `__consumer_offsets`.
 
-use super::answer::{Change, Planning, error_of, invalid};
-use super::mutations::Mutations;
+use super::controller_request::{Change, Planning, error_of, invalid};
+use super::mutation_quota::MutationQuota;
 use crate::controller::plan::{Plan, Rejection};
 use crate::metadata::TopicImage;
 use crate::metadata::ensemble;
@@ -35,7 +35,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     };
     let newest = planning.controller.newest();
     let allowed = newest.brokers_setting(ensemble::DELETE_TOPICS).unwrap_or(newest.settings().delete_topic_enable);
-    let mut mutations = Mutations::of(planning, request, STRICT_SINCE);
+    let mut mutations = MutationQuota::of(planning, request, STRICT_SINCE);
     let (plan, responses) = if allowed {
         plan(planning, &mut mutations, &named)
     } else {
@@ -52,7 +52,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
 
 fn plan(
     planning: &Planning<'_>,
-    mutations: &mut Mutations,
+    mutations: &mut MutationQuota,
     named: &[DeleteTopicState<'_>],
 ) -> (Plan, Vec<DeletableTopicResult<'static>>) {
     let Planning { controller, access, .. } = planning;

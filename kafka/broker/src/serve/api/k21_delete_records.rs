@@ -10,7 +10,7 @@ use crate::metadata::TopicImage;
 use crate::partition::ask::{Ask, Tell};
 use crate::request::{Disconnect, Request};
 use crate::serve::admin_log::Requester;
-use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Store};
 use protocol::messages::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
@@ -24,24 +24,24 @@ const FLUSH_MS: i32 = 30_000;
 /// Raises the starts of the partitions that one request names.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DeleteRecordsRequest::decode)?;
-    let (mut parts, mut is_replicated) = (Parts::new(), false);
+    let (mut parts, mut is_replicated) = (SplitRequest::new(), false);
     for asked in &body.topics {
-        parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
+        parts.add_topic(Arc::from(&*asked.name), Uuid::ZERO);
         let topic = broker.access(request).topic_ref(&asked.name).and_then(deletable);
         for partition in &asked.partitions {
             let place = topic.and_then(|topic| broker.locate(topic, partition.partition_index));
             let state = topic.ok().and_then(|topic| topic.partition(partition.partition_index));
             is_replicated |= state.is_some_and(|state| state.replicas.len() > 1);
             match place {
-                Err(code) => parts.told(partition.partition_index, Tell::Deleted(Err(code))),
-                Ok((owner, key)) => parts.ask(owner, key, Ask::DeleteRecords { offset: partition.offset }),
+                Err(code) => parts.add_result(partition.partition_index, Tell::Deleted(Err(code))),
+                Ok((owner, key)) => parts.add_request(owner, key, Ask::DeleteRecords { offset: partition.offset }),
             }
         }
     }
     let timeout_ms = body.timeout_ms.max(if is_replicated { 0 } else { FLUSH_MS });
     let deadline_ms = Some(broker.now.mono_ms + u64::from(timeout_ms.unsigned_abs()));
-    let kind = GatherKind::DeleteRecords(Box::new(Requester::new(&request.client, &request.header)));
-    broker.gather(request.origin, &request.header, deadline_ms, parts, kind);
+    let kind = RequestKind::DeleteRecords(Box::new(Requester::new(&request.client, &request.header)));
+    broker.fan_out(request.origin, &request.header, deadline_ms, parts, kind);
     Ok(())
 }
 
@@ -59,11 +59,11 @@ fn deletable(topic: &Arc<TopicImage>) -> Result<&Arc<TopicImage>, ErrorCode> {
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics =
         gather.results(encode).map(|(name, partitions)| DeleteRecordsTopicResult { name: name.into(), partitions });
     let response = DeleteRecordsResponse { topics: topics.collect(), ..DeleteRecordsResponse::default() };
-    if let GatherKind::DeleteRecords(requester) = &gather.kind {
+    if let RequestKind::DeleteRecords(requester) = &gather.kind {
         response.topics.iter().for_each(|topic| log(requester, topic));
     }
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));

@@ -10,9 +10,9 @@
 //! KIPs: 98, 360, 588. Deviations: the answer waits for that abort, where Kafka answers CONCURRENT_TRANSACTIONS. A producer that brings
 //! an old epoch is fenced without harm to the open transaction of its successor.
 
-use super::k24_add_partitions_to_txn::known_to;
+use super::k24_add_partitions_to_txn::downgrade_fenced;
 use crate::request::{Disconnect, Header, Request};
-use crate::txn::ask::{Told, TxnAnswer, TxnQuestion, TxnRequest};
+use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::{Broker, Origin, Store};
 use protocol::ErrorCode;
 use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -36,33 +36,33 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
     };
     if let Err(code) = may {
-        give(broker, origin, &request.header, Err(code));
+        respond_with_id(broker, origin, &request.header, Err(code));
     } else if half {
-        give(broker, origin, &request.header, Err(ErrorCode::InvalidRequest));
+        respond_with_id(broker, origin, &request.header, Err(ErrorCode::InvalidRequest));
     } else if let Some(id) = &body.transactional_id {
         let current = (body.producer_id != NONE).then_some((body.producer_id, body.producer_epoch));
         let init = TxnRequest::Init { timeout_ms: body.transaction_timeout_ms, current };
-        broker.ask_transactions(request, [TxnQuestion::Request((&**id).into(), init)]);
+        broker.query_transactions(request, [TxnQuery::Request((&**id).into(), init)]);
     } else if broker.is_ready() {
-        broker.give_producer_id(origin, request.header.clone());
+        broker.assign_producer_id(origin, request.header.clone());
     } else {
-        broker.controller_host.keep_early(request);
+        broker.controller_host.defer_until_ready(request);
     }
     Ok(())
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnAnswer) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
     let producer = match *answer {
-        Ok(Told::Producer(id, epoch)) => Ok((id, epoch)),
+        Ok(TxnOutcome::Producer(id, epoch)) => Ok((id, epoch)),
         Ok(_) => unreachable!("a producer is answered with its id"),
-        Err(code) => Err(known_to(request.header.version, FENCED_SINCE, code)),
+        Err(code) => Err(downgrade_fenced(request.header.version, FENCED_SINCE, code)),
     };
-    give(broker, request.origin, &request.header, producer);
+    respond_with_id(broker, request.origin, &request.header, producer);
 }
 
 /// Answers with an id and an epoch, or with the reason why there is none.
-pub(crate) fn give<S: Store>(
+pub(crate) fn respond_with_id<S: Store>(
     broker: &mut Broker<S>,
     origin: Origin,
     header: &Header,

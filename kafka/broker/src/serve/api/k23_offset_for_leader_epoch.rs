@@ -8,7 +8,7 @@
 
 use crate::partition::ask::{Ask, Tell};
 use crate::request::{Disconnect, Request};
-use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Store};
 use protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
@@ -19,26 +19,26 @@ use std::sync::Arc;
 /// Finds where the epochs ended that one request asks for.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetForLeaderEpochRequest::decode)?;
-    let mut parts = Parts::new();
+    let mut parts = SplitRequest::new();
     for asked in &body.topics {
-        parts.topic(Arc::from(&*asked.topic), Uuid::ZERO);
+        parts.add_topic(Arc::from(&*asked.topic), Uuid::ZERO);
         let topic = broker.access(request).topic_ref(&asked.topic);
         for partition in &asked.partitions {
             let place = topic.and_then(|t| broker.locate(t, partition.partition));
             let current_epoch = partition.current_leader_epoch;
             let epoch = partition.leader_epoch;
             match place {
-                Err(code) => parts.told(partition.partition, Tell::EpochEnded(Err(code))),
-                Ok((owner, key)) => parts.ask(owner, key, Ask::EpochEnd { current_epoch, epoch }),
+                Err(code) => parts.add_result(partition.partition, Tell::EpochEnded(Err(code))),
+                Ok((owner, key)) => parts.add_request(owner, key, Ask::EpochEnd { current_epoch, epoch }),
             }
         }
     }
-    broker.gather(request.origin, &request.header, None, parts, GatherKind::EpochEnd);
+    broker.fan_out(request.origin, &request.header, None, parts, RequestKind::OffsetForLeaderEpoch);
     Ok(())
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics =
         gather.results(encode).map(|(name, partitions)| OffsetForLeaderTopicResult { topic: name.into(), partitions });
     let response = OffsetForLeaderEpochResponse { topics: topics.collect(), ..OffsetForLeaderEpochResponse::default() };

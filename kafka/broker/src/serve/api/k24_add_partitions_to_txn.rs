@@ -8,8 +8,8 @@
 
 use crate::group::offsets::TopicPartition;
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{Told, TxnAnswer, TxnQuestion, TxnRequest};
-pub(crate) use crate::txn::remote::OF_BROKERS_SINCE;
+use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+pub(crate) use crate::txn::remote::INTER_BROKER_SINCE;
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
@@ -25,7 +25,7 @@ pub(super) const FENCED_SINCE: i16 = 2;
 /// Asks the coordinators.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddPartitionsToTxnRequest::decode)?;
-    if request.header.version >= OF_BROKERS_SINCE {
+    if request.header.version >= INTER_BROKER_SINCE {
         if let Err(code) = broker.access(request).as_node().cluster() {
             let response = AddPartitionsToTxnResponse { error_code: code.code(), ..Default::default() };
             broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
@@ -38,15 +38,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             } else {
                 TxnRequest::Add { producer, partitions, version: BUMPS_SINCE }
             };
-            TxnQuestion::Request(Arc::from(&*it.transactional_id), asked)
+            TxnQuery::Request(Arc::from(&*it.transactional_id), asked)
         });
-        broker.ask_transactions(request, questions);
+        broker.query_transactions(request, questions);
         return Ok(());
     }
     let partitions = partitions_of(&body.v3_and_below_topics);
     let access = broker.access(request);
     if let Err(code) = access.transactional_id(&body.v3_and_below_transactional_id) {
-        return answer(broker, request, &[Err(code)]);
+        return respond(broker, request, &[Err(code)]);
     }
     let refusal = |topic: &str, index| match access.topic(topic) {
         Ok(topic) if topic.internal && broker.settings.security.authorizer.is_some() => {
@@ -58,7 +58,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     if partitions.iter().all(|at| refusal(&at.topic, at.partition).is_none()) {
         let producer = (body.v3_and_below_producer_id, body.v3_and_below_producer_epoch);
         let add = TxnRequest::Add { producer, partitions, version: 0 };
-        broker.ask_transactions(request, [TxnQuestion::Request(Arc::from(&*body.v3_and_below_transactional_id), add)]);
+        broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.v3_and_below_transactional_id), add)]);
         return Ok(());
     }
     let results_by_topic_v3_and_below = results(&body.v3_and_below_topics, |topic, index| {
@@ -79,21 +79,21 @@ fn partitions_of(topics: &[AddPartitionsToTxnTopic<'_>]) -> Vec<TopicPartition> 
 }
 
 /// Answers once every coordinator has.
-pub(crate) fn answer<S: Store>(
+pub(crate) fn respond<S: Store>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
-    answers: &[TxnAnswer],
+    answers: &[TxnResult],
 ) -> Result<(), Disconnect> {
     let (body, version) = (request.body(AddPartitionsToTxnRequest::decode)?, request.header.version);
     let told = |topics, answer| {
         results(topics, |topic, index| {
-            Told::of_partition(answer, topic, index)
+            TxnOutcome::of_partition(answer, topic, index)
                 .err()
-                .map_or(ErrorCode::None, |code| known_to(version, FENCED_SINCE, code))
+                .map_or(ErrorCode::None, |code| downgrade_fenced(version, FENCED_SINCE, code))
         })
     };
     let mut response = AddPartitionsToTxnResponse::default();
-    if version < OF_BROKERS_SINCE {
+    if version < INTER_BROKER_SINCE {
         response.results_by_topic_v3_and_below = told(&body.v3_and_below_topics, &answers[0]);
     }
     for (asked, answer) in body.transactions.iter().zip(answers) {
@@ -119,6 +119,6 @@ fn results<'a>(
 }
 
 /// A coordinator's code for a client that knows PRODUCER_FENCED only from version `fenced_since` on.
-pub(super) fn known_to(version: i16, fenced_since: i16, code: ErrorCode) -> ErrorCode {
+pub(super) fn downgrade_fenced(version: i16, fenced_since: i16, code: ErrorCode) -> ErrorCode {
     if code == ErrorCode::ProducerFenced && version < fenced_since { ErrorCode::InvalidProducerEpoch } else { code }
 }

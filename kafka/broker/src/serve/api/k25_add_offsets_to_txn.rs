@@ -6,11 +6,11 @@
 //! KIPs: 98, 588. Deviations: if the topic cannot be created, the response is COORDINATOR_LOAD_IN_PROGRESS. Kafka fails the
 //! FindCoordinator that follows. `serve::lost_coordinator` may close librdkafka's connection if the transaction then stalls.
 
-use super::k24_add_partitions_to_txn::{FENCED_SINCE, known_to};
+use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::group::offsets::TopicPartition;
 use crate::metadata::{Coordinated, OFFSETS_TOPIC};
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{TxnAnswer, TxnQuestion, TxnRequest};
+use crate::txn::ask::{TxnQuery, TxnRequest, TxnResult};
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -21,17 +21,17 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
     let access = broker.access(request);
     if let Err(code) = access.transactional_id(&body.transactional_id).and_then(|()| access.group(&body.group_id)) {
-        answer(broker, request, &Err(code));
+        respond(broker, request, &Err(code));
         return Ok(());
     }
 
-    if request.origin.shard == broker.me {
+    if request.origin.shard == broker.shard {
         broker.connections.watch_offset_commit(request.origin.conn, broker.now.mono_ms);
     }
     if broker.image.topic(OFFSETS_TOPIC).is_some() {
         return add(broker, request);
     }
-    if !broker.forward_to_controller(request) {
+    if !broker.pass_to_controller_shard(request) {
         broker.request_topics(&[OFFSETS_TOPIC.to_owned()], &[], Some(request));
     }
     Ok(())
@@ -41,19 +41,21 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 pub(crate) fn add<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
     let Some(home) = Coordinated::Groups.home(&broker.image, &body.group_id) else {
-        answer(broker, request, &Err(ErrorCode::CoordinatorLoadInProgress));
+        respond(broker, request, &Err(ErrorCode::CoordinatorLoadInProgress));
         return Ok(());
     };
     let partitions = vec![TopicPartition { topic: OFFSETS_TOPIC.into(), partition: home.partition_id }];
     let add = TxnRequest::Add { producer: (body.producer_id, body.producer_epoch), partitions, version: 0 };
-    broker.ask_transactions(request, [TxnQuestion::Request(Arc::from(&*body.transactional_id), add)]);
+    broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.transactional_id), add)]);
     Ok(())
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnAnswer) {
-    let code =
-        answer.as_ref().err().map_or(ErrorCode::None, |code| known_to(request.header.version, FENCED_SINCE, *code));
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
+    let code = answer
+        .as_ref()
+        .err()
+        .map_or(ErrorCode::None, |code| downgrade_fenced(request.header.version, FENCED_SINCE, *code));
     let response = AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code: code.code() };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
 }

@@ -6,9 +6,9 @@
 //! KIPs: 98, 588, 890. Deviations: it waits as AddPartitionsToTxn does. A commit in version 5 that its timeout has beaten is
 //! PRODUCER_FENCED, as in Kafka after 4.3.1 (KAFKA-20785).
 
-use super::k24_add_partitions_to_txn::{FENCED_SINCE, known_to};
+use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{Told, TxnAnswer, TxnQuestion, TxnRequest};
+use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, Store};
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
@@ -22,17 +22,17 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(EndTxnRequest::decode)?;
     let version = if request.header.version >= NEXT_EPOCH_SINCE { BUMPS_SINCE } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
-    broker.ask_transactions(request, [TxnQuestion::Request(Arc::from(&*body.transactional_id), end)]);
+    broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.transactional_id), end)]);
     Ok(())
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnAnswer) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
     let mut response = EndTxnResponse::default();
     match *answer {
-        Ok(Told::Producer(id, epoch)) => (response.producer_id, response.producer_epoch) = (id, epoch),
+        Ok(TxnOutcome::Producer(id, epoch)) => (response.producer_id, response.producer_epoch) = (id, epoch),
         Ok(_) => unreachable!("the end of a transaction is answered with its producer"),
-        Err(code) => response.error_code = known_to(request.header.version, FENCED_SINCE, code).code(),
+        Err(code) => response.error_code = downgrade_fenced(request.header.version, FENCED_SINCE, code).code(),
     }
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
 }

@@ -13,7 +13,7 @@
 
 use crate::partition::ask::{Ask, MarkAsk, Tell};
 use crate::request::{Disconnect, Request};
-use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::txn::limits::WRITE_WAIT_MS;
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, Store};
@@ -28,7 +28,7 @@ use std::sync::Arc;
 /// Asks the owners of the partitions.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, times) = request.body(decision_times::decode)?;
-    let mut parts = Parts::new();
+    let mut parts = SplitRequest::new();
     let markers = body.markers.iter().enumerate();
     for (at, marker, asked) in
         markers.flat_map(|(at, marker)| marker.topics.iter().map(move |topic| (at, marker, topic)))
@@ -40,25 +40,26 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             bumps_epoch: i16::from(marker.transaction_version) >= BUMPS_SINCE,
             may_be_stale: true,
         };
-        parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
+        parts.add_topic(Arc::from(&*asked.name), Uuid::ZERO);
         let topic = broker.access(request).topic_ref(&asked.name);
         for &index in &asked.partition_indexes {
             match topic.and_then(|topic| broker.locate(topic, index)) {
-                Err(code) => parts.told(index, Tell::Marked(Err(code))),
+                Err(code) => parts.add_result(index, Tell::Marked(Err(code))),
                 Ok((owner, key)) => {
-                    parts.ask(owner, key, times.get(at).map_or(Ask::Mark(ask), |ms| Ask::MarkDecided(ask, *ms)))
+                    parts.add_request(owner, key, times.get(at).map_or(Ask::Mark(ask), |ms| Ask::MarkDecided(ask, *ms)))
                 }
             }
         }
     }
-    let kind =
-        GatherKind::Markers(body.markers.iter().map(|marker| (marker.producer_id, marker.topics.len())).collect());
-    broker.gather(request.origin, &request.header, Some(broker.now.mono_ms + WRITE_WAIT_MS), parts, kind);
+    let kind = RequestKind::WriteTxnMarkers(
+        body.markers.iter().map(|marker| (marker.producer_id, marker.topics.len())).collect(),
+    );
+    broker.fan_out(request.origin, &request.header, Some(broker.now.mono_ms + WRITE_WAIT_MS), parts, kind);
     Ok(())
 }
 
 /// Answers once every part is in. `markers` are the producer id of each, and the number of its topics.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, markers: &[(i64, usize)]) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, markers: &[(i64, usize)]) {
     let mut topics =
         gather.results(encode).map(|(name, partitions)| WritableTxnMarkerTopicResult { name: name.into(), partitions });
     let marker =

@@ -6,12 +6,12 @@
 //!
 //! KIPs: 98, 320, 447, 890, 1319 (topic ids). Deviations: none known.
 
-use super::k08_offset_commit::refusal_of;
+use super::k08_offset_commit::partition_error;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::group::transactional::InTransaction;
 use crate::partition::ask::Enlisting;
 use crate::request::Request;
-use crate::serve::groups::Diversion;
+use crate::serve::groups::Unserved;
 use crate::{Broker, Store};
 use protocol::messages::txn_offset_commit_v6::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -28,9 +28,9 @@ const ADDS_SINCE: i16 = 5;
 const TOPIC_IDS_SINCE: i16 = 6;
 
 /// Stages the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(TxnOffsetCommitRequest::decode)?;
-    broker.access(request).transactional_id(&body.transactional_id).map_err(Diversion::Denied)?;
+    broker.access(request).transactional_id(&body.transactional_id).map_err(Unserved::Denied)?;
     broker.route_group(request, &body.group_id)?;
     let refusal = if body.group_id.is_empty() {
         Some(ErrorCode::InvalidGroupId)
@@ -49,7 +49,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             offset: it.committed_offset,
             leader_epoch: it.committed_leader_epoch,
             metadata: it.committed_metadata.as_deref().unwrap_or_default().into(),
-            refused: refusal_of(&topic, it.partition_index).or(refusal),
+            refused: partition_error(&topic, it.partition_index).or(refusal),
         });
         let name = topic.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone());
         CommitTopic { name, id: asked.topic_id.0, partitions: partitions.collect() }

@@ -4,7 +4,7 @@
 //!
 //! KIPs: 140, 290 (prefixes), 373 (users). Deviations: the rules come in order.
 
-use super::answer::invalid;
+use super::controller_request::invalid;
 use crate::controller::plan::Rejection;
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};

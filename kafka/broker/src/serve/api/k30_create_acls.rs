@@ -4,7 +4,7 @@
 //!
 //! KIPs: 140, 290, 373, 801, 1276 (subnets). Deviations: a rule has at most 8 KiB. Hosts are compared as addresses, so `::1` matches.
 
-use super::answer::{Change, Planning, error_of, invalid};
+use super::controller_request::{Change, Planning, error_of, invalid};
 use super::k29_describe_acls::check_authorizer;
 use crate::controller::plan::Rejection;
 use crate::metadata::features::ACL_SUBNETS_SINCE;

@@ -5,7 +5,7 @@
 //!
 //! KIPs: 140, 290, 373, 801. Deviations: a rule that several filters match counts once for each.
 
-use super::answer::{Answer, Change, Planning, error_of, invalid};
+use super::controller_request::{Change, ControllerResponse, Planning, error_of, invalid};
 use super::k29_describe_acls::{check_authorizer, check_filter};
 use crate::controller::limits::CHANGES_PER_REQUEST_MAX;
 use crate::request::{Disconnect, Request};
@@ -36,7 +36,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let matching_acls = found.inspect(|(id, _)| ids.push(*id)).map(|(_, acl)| matching(acl)).collect();
         DeleteAclsFilterResult { error_code, error_message, matching_acls }
     });
-    let mut answer = Answer::from(DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() });
+    let mut answer =
+        ControllerResponse::from(DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() });
     let deleted = match ids.len() {
         ..=CHANGES_PER_REQUEST_MAX => plan.delete_acls(ids.into_iter().collect_set().into_iter()),
         _ => Err(invalid(format!(

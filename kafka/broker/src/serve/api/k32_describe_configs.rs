@@ -7,14 +7,14 @@
 //!
 //! KIPs: 133, 226 (sources, synonyms), 569 (types and documentation from version 3 on), 412, 714, 848. Deviations: the synonyms
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
-//! that key's; Kafka shows the value and calls it a default. Our own keys and defaults are listed too, and [`region`] adds a private resource type.
+//! that key's; Kafka shows the value and calls it a default. Our own keys and defaults are listed too, and [`private_resources`] adds a private resource type.
 //! A resource that is repeated with the same keys is described once. Those that do not fit `responses.bytes.max` are INVALID_REQUEST.
 
-use super::alteration::own_number;
-use super::answer::invalid;
-use super::description::{Describe, Entry, is_wanted};
-use super::region;
-use super::repeats::distinct_by;
+use super::alter_configs::check_own_node_id;
+use super::config_entries::{Describe, Entry, is_wanted};
+use super::controller_request::invalid;
+use super::dedup::distinct_by;
+use super::private_resources;
 use crate::access::Access;
 use crate::config::layers::Source;
 use crate::config::resource::ResourceType;
@@ -32,27 +32,27 @@ use protocol::{ErrorCode, Str};
 /// Describes configurations. Loggers are the controller's shard's to describe.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
-        broker.controller_host.keep_early(request);
+        broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
     let body = request.body(DescribeConfigsRequest::decode)?;
     let of_loggers = body.resources.iter().any(|resource| resource.resource_type == ResourceType::BrokerLogger as i8);
-    if of_loggers && broker.forward_to_controller(request) {
+    if of_loggers && broker.pass_to_controller_shard(request) {
         return Ok(());
     }
-    if region::is_for_controller(&body) && !request.client.is_at_controller {
-        if !broker.forward_to_controller(request) {
-            broker.forward_request(request);
+    if private_resources::is_for_controller(&body) && !request.client.is_at_controller {
+        if !broker.pass_to_controller_shard(request) {
+            broker.forward_to_active_controller(request);
         }
         return Ok(());
     }
-    if region::serve_local(broker, request, &body) {
+    if private_resources::serve_local(broker, request, &body) {
         return Ok(());
     }
 
     // A private resource counts only in first place, which bounds the cost of a request.
     let private = body.resources.first().filter(|it| it.resource_type == protocol::region::RESOURCE_TYPE);
-    let mut results = Vec::from_iter(private.map(|resource| region::describe(broker, request, resource)));
+    let mut results = Vec::from_iter(private.map(|resource| private_resources::describe(broker, request, resource)));
     let image = broker.image.clone();
     let describe =
         Describe { image: &image, synonyms: body.include_synonyms, documentation: body.include_documentation };
@@ -146,13 +146,13 @@ fn entries(
         Some(ResourceType::Broker) => {
             let unexpected =
                 |own, _| format!("Unexpected broker id, expected {own} or empty string, but received {name}");
-            own_number(settings, "Broker", name, unexpected)?;
+            check_own_node_id(settings, "Broker", name, unexpected)?;
             Ok(describe.broker())
         }
         Some(ResourceType::BrokerLogger) if name.is_empty() => Err(invalid("Broker id must not be empty")),
         Some(ResourceType::BrokerLogger) => {
             let unexpected = |own, _| format!("Unexpected broker id, expected {own} but received {name}");
-            own_number(settings, "Broker", name, unexpected)?;
+            check_own_node_id(settings, "Broker", name, unexpected)?;
             Ok(describe.loggers(loggers))
         }
         Some(ResourceType::ClientMetrics) if name.is_empty() => {

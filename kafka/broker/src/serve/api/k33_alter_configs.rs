@@ -5,16 +5,16 @@
 //!
 //! KIPs: 133, 226. Deviations: none known.
 
-use super::alteration::{self, Mode, Planned};
-use super::answer::{Change, Planning, error_of};
+use super::alter_configs::{self, Mode, Planned};
+use super::controller_request::{Change, Planning, error_of};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::alter_configs::{AlterConfigsResourceResponse, AlterConfigsResponse};
 
 /// Replaces configurations.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
-    let body = alteration::decode(request)?;
-    let Planned { plan, outcomes, .. } = alteration::plan(planning, &body.resources, Mode::Replace);
+    let body = alter_configs::decode(request)?;
+    let Planned { plan, outcomes, .. } = alter_configs::plan(planning, &body.resources, Mode::Replace);
 
     let responses = body.resources.iter().zip(outcomes).map(|(it, outcome)| {
         let ((error_code, error_message), resource_name) = (error_of(outcome), it.resource_name.to_string().into());

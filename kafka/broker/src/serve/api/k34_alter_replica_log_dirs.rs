@@ -15,7 +15,7 @@ use crate::log_dirs::{DirId, DirWish};
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{Ask, Tell};
 use crate::request::{Disconnect, Request};
-use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, BrokerSettings, Message, Store};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
@@ -33,12 +33,12 @@ const FUTURE_BYTES: usize = 40;
 /// Asks the owners of the partitions to move them.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AlterReplicaLogDirsRequest::decode)?;
-    let mut parts = Parts::new();
+    let mut parts = SplitRequest::new();
     for asked in &body.dirs {
         let dir = dir_for_moves(&broker.settings, &broker.image, &asked.path);
         for topic in &asked.topics {
             let name: Arc<str> = Arc::from(&*topic.name);
-            parts.topic(Arc::clone(&name), Uuid::ZERO);
+            parts.add_topic(Arc::clone(&name), Uuid::ZERO);
             let found = broker.access(request).topic(&name);
             for &index in &topic.partitions {
                 let place = check_name(&name, index).and(dir).and_then(|dir| {
@@ -47,18 +47,18 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                         // Every shard remembers it, because the partition has no owner yet.
                         let wish = DirWish { topic: Arc::clone(&name), partition: index, dir };
                         broker.broadcast(|| Message::DirWish(wish.clone()));
-                        broker.dirs.wish(wish);
+                        broker.log_dirs.wish(wish);
                     }
                     Ok((place?, dir))
                 });
                 match place {
-                    Err(code) => parts.told(index, Tell::Moving(Err(code))),
-                    Ok(((owner, key), dir)) => parts.ask(owner, key, Ask::Move(dir)),
+                    Err(code) => parts.add_result(index, Tell::Moving(Err(code))),
+                    Ok(((owner, key), dir)) => parts.add_request(owner, key, Ask::Move(dir)),
                 }
             }
         }
     }
-    broker.gather(request.origin, &request.header, None, parts, GatherKind::Moves);
+    broker.fan_out(request.origin, &request.header, None, parts, RequestKind::AlterReplicaLogDirs);
     Ok(())
 }
 
@@ -78,7 +78,7 @@ fn dir_for_moves(settings: &BrokerSettings, image: &MetadataImage, path: &str) -
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let mut by_topic: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for (name, partitions) in gather.results(encode) {
         by_topic.entry(name).or_default().extend(partitions);

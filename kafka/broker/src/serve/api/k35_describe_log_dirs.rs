@@ -12,7 +12,7 @@
 use crate::config::cordon;
 use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
 use crate::request::{Disconnect, Request};
-use crate::serve::log_dirs::DirGather;
+use crate::serve::log_dirs::PendingDescribe;
 use crate::{Broker, Effect, Message, Store};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs::{
@@ -34,9 +34,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     });
 
     // With ports of their own, each core speaks for itself, and clients ask them all.
-    let (me, has_others) = (broker.me, !broker.settings.has_core_endpoints());
-    let other_shards = if has_others { usize::from(broker.shards) - 1 } else { 0 };
-    let gather = broker.dirs.open(request.origin, request.header.clone(), other_shards);
+    let (me, has_others) = (broker.shard, !broker.settings.has_core_endpoints());
+    let other_shards = if has_others { usize::from(broker.shard_count) - 1 } else { 0 };
+    let gather = broker.log_dirs.open(request.origin, request.header.clone(), other_shards);
     broker.effects.push_back(Effect::MeasureDirs { ticket: gather });
     if has_others {
         broker.broadcast(|| Message::DirsAsk { gather, wanted: wanted.clone() });
@@ -46,7 +46,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every shard and the system have said what they know.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, mut gather: DirGather) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, mut gather: PendingDescribe) {
     let order = |replica: &Replica| (replica.dir, Arc::clone(&replica.topic), replica.partition);
     gather.replicas.sort_by_cached_key(order);
     let settings = Arc::clone(&broker.settings);

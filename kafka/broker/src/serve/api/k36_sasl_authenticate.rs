@@ -1,6 +1,6 @@
 //! SaslAuthenticate, key 36, versions 0 to 2.
 //!
-//! Behaviour: one message of a login (`serve::login`), and the server's. The last answer says when the session ends. A wrong proof is
+//! Behaviour: one message of a login (`serve::authentication`), and the server's. The last answer says when the session ends. A wrong proof is
 //! SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and ends the connection.
 //!
 //! KIPs: 152, 368. Deviations: SCRAM refuses an unknown user at the second message, as a wrong password. Another request in the
@@ -18,7 +18,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let stage = broker.connections.login_of(request.origin.conn).map(|login| &login.state);
     let refusal = match stage {
         Some(SaslState::Authenticate { .. }) => {
-            broker.take_message(request.origin, Some(&request.header), &body.auth_bytes);
+            broker.handle_sasl_message(request.origin, Some(&request.header), &body.auth_bytes);
             return Ok(());
         }
         Some(SaslState::Handshake | SaslState::Failed) => Some("it has not completed SaslHandshake".to_owned()),
@@ -29,6 +29,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let (error_code, error_message) = (ErrorCode::IllegalSaslState.code(), Some(message.into()));
     let response = SaslAuthenticateResponse { error_code, error_message, ..Default::default() };
     let failure = refusal.zip(Some(broker.settings.security.refusal_delay_ms));
-    broker.answer_login(request.origin, &request.header, failure, |w| response.encode(w, request.header.version));
+    broker.respond_to_sasl(request.origin, &request.header, failure, |w| response.encode(w, request.header.version));
     Ok(())
 }

@@ -5,8 +5,8 @@
 //!
 //! KIPs: 195, 599 (version 3 says that clients understand throttling). Deviations: none known.
 
-use super::answer::{Change, Planning, error_of, once_each};
-use super::mutations::Mutations;
+use super::controller_request::{Change, Planning, error_of, unique_topics};
+use super::mutation_quota::MutationQuota;
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
@@ -20,9 +20,9 @@ const STRICT_SINCE: i16 = 3;
 /// Adds partitions to topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreatePartitionsRequest::decode)?;
-    let (mut plan, mut mutations) = (planning.controller.plan(), Mutations::of(planning, request, STRICT_SINCE));
+    let (mut plan, mut mutations) = (planning.controller.plan(), MutationQuota::of(planning, request, STRICT_SINCE));
     let mut results = Vec::new();
-    for (topic, unique) in once_each(&body.topics, |topic| &topic.name) {
+    for (topic, unique) in unique_topics(&body.topics, |topic| &topic.name) {
         let had = plan.image().topic(&topic.name).map_or(0, |known| known.partitions.len());
         let grown = unique
             .and_then(|()| planning.access.topic_name(&topic.name).map_err(Rejection::from))

@@ -5,7 +5,7 @@
 //!
 //! KIPs: 48, 373 (for others). Deviations: tokens that have expired are removed when one is made, not by the hour.
 
-use super::answer::{Change, Planning};
+use super::controller_request::{Change, Planning};
 use super::tokens;
 use crate::controller::plan::Plan;
 use crate::metadata::image::Token;

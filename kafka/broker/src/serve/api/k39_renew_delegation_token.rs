@@ -4,7 +4,7 @@
 //!
 //! KIPs: 48. Deviations: none known.
 
-use super::answer::{Change, Planning};
+use super::controller_request::{Change, Planning};
 use super::tokens;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;

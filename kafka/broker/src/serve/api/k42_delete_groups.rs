@@ -3,11 +3,11 @@
 //! Behaviour: groups without members go with all their offsets, once the tombstones are durable; each group has its own error:
 //! NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND. KIPs: 229. Deviations: none known.
 
-use crate::group::ask::{GroupAnswer, GroupQuestion};
+use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::ids::GroupId;
 use crate::request::{Disconnect, Request};
 use crate::serve::admin_log::Requester;
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::messages::delete_groups_v3::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
@@ -17,14 +17,14 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut groups: Vec<GroupId> = body.groups_names.iter().map(|name| GroupId::from(&**name)).collect();
     groups.sort_unstable();
     groups.dedup();
-    broker.gather_groups(request, groups.into_iter().map(GroupQuestion::Delete).collect());
+    broker.query_groups(request, groups.into_iter().map(GroupQuery::Delete).collect());
     Ok(())
 }
 
 /// Answers once every group is gone, or stays.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: &[GroupAnswer]) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let results = tells.iter().filter_map(|tell| match tell {
-        GroupAnswer::Deleted(group, error) => Some(DeletableGroupResult {
+        GroupResult::Deleted(group, error) => Some(DeletableGroupResult {
             group_id: group.as_str().into(),
             error_code: error.code(),
             error_message: None,

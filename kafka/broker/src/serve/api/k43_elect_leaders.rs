@@ -6,7 +6,7 @@
 //! KIPs: 183, 460 (unclean elections, version 1). Deviations: an unclean election picks the most complete log, not the first replica.
 //! Type [`UNCLEAN_DRY_RUN`] only describes such an election.
 
-use super::answer::{Change, Planning, error_of};
+use super::controller_request::{Change, Planning, error_of};
 use crate::controller::elect::Election;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;

@@ -8,8 +8,8 @@
 //! KIPs: 339, 226 (brokers), 412 (loggers), 714 (client metrics), 848 (groups). Deviations: an operation that nobody knows is
 //! INVALID_REQUEST; Kafka answers UNKNOWN_SERVER_ERROR.
 
-use super::alteration::{self, Mode, Planned};
-use super::answer::{Change, Planning, error_of};
+use super::alter_configs::{self, Mode, Planned};
+use super::controller_request::{Change, Planning, error_of};
 use crate::config::resource::ResourceType;
 use crate::request::{Disconnect, Request};
 
@@ -28,8 +28,8 @@ pub(crate) fn is_of_loggers<C: Chunk>(request: &Request<C>) -> bool {
 
 /// Alters configurations.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
-    let body = alteration::decode(request)?;
-    let Planned { plan, loggers, outcomes } = alteration::plan(planning, &body.resources, Mode::Incremental);
+    let body = alter_configs::decode(request)?;
+    let Planned { plan, loggers, outcomes } = alter_configs::plan(planning, &body.resources, Mode::Incremental);
 
     if !body.validate_only {
         *planning.loggers = loggers;

@@ -6,7 +6,7 @@
 //! KIPs: 455, 860 (replication factor, version 1). Deviations: a cancellation that would lose records is refused even where unclean
 //! elections are allowed.
 
-use super::answer::{Change, Planning, error_of};
+use super::controller_request::{Change, Planning, error_of};
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;

@@ -4,7 +4,7 @@
 //!
 //! KIPs: 455. Deviations: none known.
 
-use super::answer::{Change, Planning};
+use super::controller_request::{Change, Planning};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::list_partition_reassignments::{

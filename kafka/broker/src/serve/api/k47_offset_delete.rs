@@ -4,10 +4,10 @@
 //! GROUP_SUBSCRIBED_TO_TOPIC for the others. A group with members that is not a consumer group keeps all
 //! (NON_EMPTY_GROUP). KIPs: 496. Deviations: none known.
 
-use super::k08_offset_commit::refusal_of;
+use super::k08_offset_commit::partition_error;
 use crate::group::delete::{OffsetDeleteReply, OffsetDeleteTopic};
 use crate::request::Request;
-use crate::serve::groups::Diversion;
+use crate::serve::groups::Unserved;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::offset_delete::{
@@ -15,12 +15,12 @@ use protocol::messages::offset_delete::{
 };
 
 /// Deletes the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(OffsetDeleteRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let topics = body.topics.iter().map(|topic| {
         let known = broker.access(request).topic(&topic.name);
-        let outcome = |index: i32| refusal_of(&known, index).unwrap_or(ErrorCode::None);
+        let outcome = |index: i32| partition_error(&known, index).unwrap_or(ErrorCode::None);
         let partitions = topic.partitions.iter().map(|p| (p.partition_index, outcome(p.partition_index)));
         OffsetDeleteTopic { name: (&*topic.name).into(), partitions: partitions.collect() }
     });

@@ -4,7 +4,7 @@
 //!
 //! KIPs: 546, 599, 612. Deviations: an `ip` is an address, never a name.
 
-use super::answer::{Change, Planning, error_of, invalid};
+use super::controller_request::{Change, Planning, error_of, invalid};
 use super::k48_describe_client_quotas::ENTITIES;
 use crate::controller::plan::{Plan, Rejection};
 use crate::quota::{Entity, IP, Kind};

@@ -5,7 +5,7 @@
 //!
 //! KIPs: 554. Deviations: a salted password of another length than its mechanism's is UNACCEPTABLE_CREDENTIAL: nobody could log in by it.
 
-use super::answer::{Change, Planning, error_of};
+use super::controller_request::{Change, Planning, error_of};
 use crate::controller::plan::{Plan, Rejection};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;

@@ -4,7 +4,7 @@
 //!
 //! KIPs: 497, 704 (recovery), 841 (fenced replicas), 903 (broker epochs). Deviations: INELIGIBLE_REPLICA raises the partition epoch.
 
-use super::answer::{Change, Planning};
+use super::controller_request::{Change, Planning};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::alter_partition::{

@@ -4,7 +4,7 @@
 //!
 //! KIPs: 584, 778, 1022. Deviations: `kraft.version` rises without a request, except on a node without a controller listener.
 
-use super::answer::{Change, Planning, error_of};
+use super::controller_request::{Change, Planning, error_of};
 use crate::controller::plan::{Direction, Rejection};
 use crate::metadata::record::METADATA_VERSION;
 use crate::request::{Disconnect, Request};

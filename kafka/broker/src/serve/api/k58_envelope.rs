@@ -34,19 +34,21 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
 
     let Some(client) = client_of(&body, &request.client) else {
-        answer(broker, request.origin, &request.header, Err(ErrorCode::PrincipalDeserializationFailure));
+        respond(broker, request.origin, &request.header, Err(ErrorCode::PrincipalDeserializationFailure));
         return Ok(());
     };
     let inner = Request::decode(request.origin, client, S::Chunk::from_vec(body.request_data.to_vec()));
     let may_be_forwarded = |inner: &Request<S::Chunk>| {
-        matches!(super::row::<S>(inner.header.key), Api::Change(_) | Api::Quorum | Api::Refused)
+        matches!(super::broker_api::<S>(inner.header.key), Api::Controller(_) | Api::Quorum | Api::TelemetryDisabled)
             || (inner.header.key == ApiKey::DescribeConfigs
-                && inner.body(DescribeConfigsRequest::decode).is_ok_and(|body| super::region::is_for_controller(&body)))
+                && inner
+                    .body(DescribeConfigsRequest::decode)
+                    .is_ok_and(|body| super::private_resources::is_for_controller(&body)))
     };
     match inner.ok().filter(may_be_forwarded) {
-        None => answer(broker, request.origin, &request.header, Err(ErrorCode::InvalidRequest)),
+        None => respond(broker, request.origin, &request.header, Err(ErrorCode::InvalidRequest)),
         Some(_) if broker.controller_host.controller().is_none() => {
-            answer(broker, request.origin, &request.header, Err(ErrorCode::NotController))
+            respond(broker, request.origin, &request.header, Err(ErrorCode::NotController))
         }
         Some(inner) => {
             broker.controller_host.envelopes.insert(request.origin, request.header.clone());
@@ -85,7 +87,7 @@ pub(crate) fn handle_proxy<S: Store>(broker: &mut Broker<S>, request: &Request<S
         }
         &[][..]
     });
-    answer(broker, request.origin, &request.header, outcome);
+    respond(broker, request.origin, &request.header, outcome);
     Ok(())
 }
 
@@ -111,7 +113,7 @@ fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
 }
 
 /// Answers with the header and body of the inner answer, or with why there is none.
-pub(crate) fn answer<S: Store>(
+pub(crate) fn respond<S: Store>(
     broker: &mut Broker<S>,
     origin: Origin,
     header: &Header,

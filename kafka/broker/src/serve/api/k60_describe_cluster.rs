@@ -21,7 +21,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     // A new node asks a controller for the cluster's id, before there may be a quorum.
     let is_at_controller = request.client.is_at_controller;
     if !broker.is_ready() && !is_at_controller {
-        broker.controller_host.keep_early(request);
+        broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
     let body = request.body(DescribeClusterRequest::decode)?;

@@ -9,7 +9,7 @@
 use crate::partition::ask::{Ask, Tell};
 use crate::partition::producers::Active;
 use crate::request::{Disconnect, Request};
-use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Store};
 use protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
@@ -21,24 +21,24 @@ use std::sync::Arc;
 /// Asks the owners of the partitions.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeProducersRequest::decode)?;
-    let (mut parts, mut seen) = (Parts::new(), HashSet::new());
+    let (mut parts, mut seen) = (SplitRequest::new(), HashSet::new());
     for asked in &body.topics {
-        parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
+        parts.add_topic(Arc::from(&*asked.name), Uuid::ZERO);
         let topic = broker.access(request).topic_ref(&asked.name);
         for &index in &asked.partition_indexes {
             match topic.and_then(|topic| broker.locate(topic, index)) {
-                Err(code) => parts.told(index, Tell::Producers(Err(code))),
-                Ok((owner, key)) if seen.insert(key) => parts.ask(owner, key, Ask::Producers),
+                Err(code) => parts.add_result(index, Tell::Producers(Err(code))),
+                Ok((owner, key)) if seen.insert(key) => parts.add_request(owner, key, Ask::Producers),
                 Ok(_) => {}
             }
         }
     }
-    broker.gather(request.origin, &request.header, None, parts, GatherKind::Producers);
+    broker.fan_out(request.origin, &request.header, None, parts, RequestKind::DescribeProducers);
     Ok(())
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics = gather.results(encode).map(|(name, partitions)| TopicResponse { name: name.into(), partitions });
     let response = DescribeProducersResponse { topics: topics.collect(), ..DescribeProducersResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));

@@ -6,7 +6,7 @@
 //! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: the request of a Ringlog broker carries a [`History`]. A process
 //! that has proved to be a [duplicate](crate::controller::duplicates) is refused even after the session has ended.
 
-use super::answer::{Change, Planning};
+use super::controller_request::{Change, Planning};
 use crate::controller::history::History;
 use crate::controller::limits::REGISTRATION_BYTES_MAX;
 use crate::controller::plan::Rejection;

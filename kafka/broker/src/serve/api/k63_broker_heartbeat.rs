@@ -6,7 +6,7 @@
 //! That of a Ringlog broker carries a [`DiskReport`], a [`Reading`] of its clock and its [`Generations`], and waits for a commit only to
 //! end a controlled shutdown.
 
-use super::answer::{Answer, Change, Planning};
+use super::controller_request::{Change, ControllerResponse, Planning};
 use crate::controller::clocks::{Reading, TimedResponse};
 use crate::controller::disk_report::{DiskReport, FIXED_BYTES};
 use crate::controller::generations::{self, Generations};
@@ -50,7 +50,7 @@ fn compare_clocks<C: Chunk>(
     request: &Request<C>,
     broker_id: i32,
     response: BrokerHeartbeatResponse,
-) -> Result<Answer, Disconnect> {
+) -> Result<ControllerResponse, Disconnect> {
     if response.error_code != ErrorCode::None.code() {
         return Ok(response.into());
     }

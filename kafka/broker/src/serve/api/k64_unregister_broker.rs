@@ -5,7 +5,7 @@
 //! KIPs: 500. Deviations: a broker that is running is not taken out (INVALID_REQUEST): Kafka does that, and leaves its
 //! partitions without a leader until it is started again.
 
-use super::answer::{Change, Planning, error_of, invalid};
+use super::controller_request::{Change, Planning, error_of, invalid};
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;

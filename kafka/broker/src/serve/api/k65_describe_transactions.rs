@@ -8,7 +8,7 @@
 use crate::group::offsets::by_topic;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use crate::txn::ask::{Told, TxnAnswer, TxnQuestion};
+use crate::txn::ask::{TxnOutcome, TxnQuery, TxnResult};
 use crate::{Broker, Store};
 use protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// Asks the coordinators.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    broker.ask_transactions(request, ids(request)?.iter().map(|id| TxnQuestion::Describe(Arc::from(&**id))));
+    broker.query_transactions(request, ids(request)?.iter().map(|id| TxnQuery::Describe(Arc::from(&**id))));
     Ok(())
 }
 
@@ -31,15 +31,15 @@ fn ids<C: Chunk>(request: &Request<C>) -> Result<Vec<Cow<'_, str>>, Disconnect> 
 }
 
 /// Answers once every coordinator has.
-pub(crate) fn answer<S: Store>(
+pub(crate) fn respond<S: Store>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
-    answers: &[TxnAnswer],
+    answers: &[TxnResult],
 ) -> Result<(), Disconnect> {
     let access = broker.access(request).quietly();
     let topic = |(topic, partitions): (Arc<str>, _)| TopicData { topic: topic.to_string().into(), partitions };
     let states = ids(request)?.into_iter().zip(answers).map(|(transactional_id, answer)| match answer {
-        Ok(Told::Transactions(found)) => {
+        Ok(TxnOutcome::Transactions(found)) => {
             let (_, it) = &found[0];
             TransactionState {
                 error_code: 0,

@@ -7,7 +7,7 @@
 
 use crate::group::consumer::pattern::Pattern;
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{Filter, Told, TxnAnswer, TxnQuestion};
+use crate::txn::ask::{Filter, TxnOutcome, TxnQuery, TxnResult};
 use crate::txn::state::State;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
@@ -20,7 +20,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(ListTransactionsRequest::decode)?;
     let text = body.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
     let Ok(pattern) = text.map(|text| Pattern::over(Alphabet::Unicode, text)).transpose() else {
-        return answer(broker, request, &[Err(ErrorCode::InvalidRegularExpression)]);
+        return respond(broker, request, &[Err(ErrorCode::InvalidRegularExpression)]);
     };
     let is_wanted = |state: &State| body.state_filters.contains(&state.name().into());
     let filter = Filter {
@@ -30,15 +30,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         pattern,
         metadata_version: 0,
     };
-    broker.ask_transactions(request, [TxnQuestion::List(Arc::new(filter))]);
+    broker.query_transactions(request, [TxnQuery::List(Arc::new(filter))]);
     Ok(())
 }
 
 /// Answers once every shard has.
-pub(crate) fn answer<S: Store>(
+pub(crate) fn respond<S: Store>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
-    answers: &[TxnAnswer],
+    answers: &[TxnResult],
 ) -> Result<(), Disconnect> {
     let mut unknown_state_filters = request.body(ListTransactionsRequest::decode)?.state_filters;
     let names = State::ALL.map(State::name);
@@ -46,7 +46,7 @@ pub(crate) fn answer<S: Store>(
     let mut response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
     for answer in answers {
         match answer {
-            Ok(Told::Transactions(all)) => {
+            Ok(TxnOutcome::Transactions(all)) => {
                 response.transaction_states.extend(all.iter().map(|(id, it)| TransactionState {
                     transactional_id: (&**id).into(),
                     producer_id: it.producer_id,

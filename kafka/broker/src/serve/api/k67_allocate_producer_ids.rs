@@ -2,7 +2,7 @@
 //!
 //! Behaviour: a block of ids that no broker has had. KIPs: 730. Deviations: none known.
 
-use super::answer::{Change, Planning};
+use super::controller_request::{Change, Planning};
 use crate::controller::limits::PRODUCER_IDS_PER_BLOCK;
 use crate::controller::producer_ids::reserve_for;
 use crate::request::{Disconnect, Request};

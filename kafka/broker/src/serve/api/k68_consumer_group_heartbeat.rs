@@ -13,7 +13,7 @@ use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::group::modern::Refused;
 use crate::request::Request;
-use crate::serve::groups::{Diversion, java_host};
+use crate::serve::groups::{Unserved, java_host};
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat::{
@@ -22,7 +22,7 @@ use protocol::messages::consumer_group_heartbeat::{
 use std::sync::Arc;
 
 /// Takes a heartbeat.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(ConsumerGroupHeartbeatRequest::decode)?;
     if !broker.image.serves_consumer_protocol() {
         let reply = Err(ErrorCode::UnsupportedVersion.into());
@@ -33,7 +33,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     broker.note_heartbeat(request, &body.group_id);
     broker.route_group(request, &body.group_id)?;
     for name in body.subscribed_topic_names.iter().flatten() {
-        broker.access(request).topic_name(name).map_err(Diversion::Denied)?;
+        broker.access(request).topic_name(name).map_err(Unserved::Denied)?;
     }
     let heartbeat = ConsumerHeartbeat {
         viewer: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),

@@ -6,9 +6,9 @@
 //! KIPs: 848, 1099 (type of a member, version 1). Deviations: members are sorted by id; Kafka's are in hash order. A group that is
 //! named twice is described once.
 
-use super::repeats::distinct;
+use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::ask::{GroupAnswer, GroupQuestion};
+use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::consumer::describe::{DescribedConsumerGroup, TYPE};
 use crate::group::consumer::member::ConsumerMember;
 use crate::group::consumer::partitions::{self, PartitionSet};
@@ -16,7 +16,7 @@ use crate::group::describe::Undescribed;
 use crate::group::ids::{GroupId, MemberId};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_describe::{
@@ -39,18 +39,18 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
     let asks = Vec::from_iter(distinct(&body.group_ids).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
-        GroupQuestion::DescribeConsumer { group: GroupId::from(&**group), operations }
+        GroupQuery::DescribeConsumer { group: GroupId::from(&**group), operations }
     }));
-    broker.gather_groups(request, asks);
+    broker.query_groups(request, asks);
     Ok(())
 }
 
 /// Answers once every group was asked about.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: &[GroupAnswer]) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let image = Arc::clone(&broker.image);
     let access = broker.access_of(&gather.client, gather.header.key);
     let groups = tells.iter().filter_map(|tell| match tell {
-        GroupAnswer::DescribedConsumer { group, operations, described } => {
+        GroupResult::DescribedConsumer { group, operations, described } => {
             Some(encode(&image, access, group, *operations, described))
         }
         _ => None,

@@ -2,7 +2,7 @@
 //!
 //! Behaviour: writes down where a controller listens and which features it has. KIPs: 919. Deviations: none known.
 
-use super::answer::{Change, Planning, error_of};
+use super::controller_request::{Change, Planning, error_of};
 use crate::controller::limits::REGISTRATION_BYTES_MAX;
 use crate::metadata::features::CONTROLLERS_SINCE;
 use crate::request::{Disconnect, Request};

@@ -29,7 +29,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         });
     }
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
-    let wanted = telemetry::wanted(&mut broker.patterns, &broker.image, conn, request, instance);
+    let wanted = telemetry::wanted(&mut broker.telemetry_patterns, &broker.image, conn, request, instance);
     let (now_ms, telemetry_max_bytes) = (broker.now.mono_ms, telemetry::bytes_max(&broker.settings));
     let is_early =
         |it: &TelemetryState| !it.may_resubscribe && now_ms < it.last_ms + u64::from(wanted.interval_ms.unsigned_abs());

@@ -17,7 +17,8 @@ use protocol::{ErrorCode, Uuid};
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(PushTelemetryRequest::decode)?;
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
-    let wanted = telemetry::wanted(&mut broker.patterns, &broker.image, conn, request, body.client_instance_id);
+    let wanted =
+        telemetry::wanted(&mut broker.telemetry_patterns, &broker.image, conn, request, body.client_instance_id);
     let (now_ms, bytes_max) = (broker.now.mono_ms, telemetry::bytes_max(&broker.settings).unsigned_abs() as usize);
     let pushes = conn.telemetry.get_or_insert_default();
     let is_early = pushes.has_pushed && now_ms < pushes.last_ms + u64::from(wanted.interval_ms.unsigned_abs());

@@ -6,7 +6,7 @@
 //! KIPs: 858. Deviations: a partition without a leader gets one as soon as an eligible replica has a directory again. A request
 //! without directories may carry [replica reports](crate::replication::report).
 
-use super::answer::{Change, Planning};
+use super::controller_request::{Change, Planning};
 use crate::metadata::features::DIRECTORIES_SINCE;
 use crate::replication::report;
 use crate::request::{Disconnect, Request};

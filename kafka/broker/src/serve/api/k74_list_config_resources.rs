@@ -20,7 +20,7 @@ use protocol::messages::list_config_resources::{
 /// Lists resources.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
-        broker.controller_host.keep_early(request);
+        broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
     let body = request.body(ListConfigResourcesRequest::decode)?;

@@ -11,17 +11,17 @@ use crate::group::consumer::member::sorted_names;
 use crate::group::modern::Refused;
 use crate::group::share::heartbeat::ShareHeartbeat;
 use crate::request::Request;
-use crate::serve::groups::{Diversion, java_host};
+use crate::serve::groups::{Unserved, java_host};
 use crate::{Broker, Store};
 use protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
 };
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(ShareGroupHeartbeatRequest::decode)?;
     broker.route_share_group(request, &body.group_id)?;
     for name in body.subscribed_topic_names.iter().flatten() {
-        broker.access(request).topic_name(name).map_err(Diversion::Denied)?;
+        broker.access(request).topic_name(name).map_err(Unserved::Denied)?;
     }
 
     let heartbeat = ShareHeartbeat {

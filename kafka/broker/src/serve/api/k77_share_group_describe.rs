@@ -5,16 +5,16 @@
 //!
 //! KIPs: 932. Deviations: members are sorted by id; a group that is named twice is described once.
 
-use super::repeats::distinct;
+use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::ask::{GroupAnswer, GroupQuestion};
+use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::describe::Undescribed;
 use crate::group::ids::GroupId;
 use crate::group::modern::Refused;
 use crate::group::share::admin::DescribedShareGroup;
 use crate::group::share::{assignor, state};
 use crate::request::{Disconnect, Request};
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::share_group_describe::{
@@ -35,16 +35,16 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
     let queries = Vec::from_iter(distinct(&body.group_ids).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
-        GroupQuestion::DescribeShare { group: (&**group).into(), operations }
+        GroupQuery::DescribeShare { group: (&**group).into(), operations }
     }));
-    broker.gather_groups(request, queries);
+    broker.query_groups(request, queries);
     Ok(())
 }
 
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, answers: &[GroupAnswer]) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, answers: &[GroupResult]) {
     let access = broker.access_of(&gather.client, gather.header.key);
     let groups = answers.iter().map(|answer| {
-        let GroupAnswer::DescribedShare { group, operations, described } = answer else { unreachable!("{answer:?}") };
+        let GroupResult::DescribedShare { group, operations, described } = answer else { unreachable!("{answer:?}") };
         let group_id = group.as_str().into();
         match encode(access, group, described) {
             Ok(described) => DescribedGroup { group_id, authorized_operations: *operations, ..described },

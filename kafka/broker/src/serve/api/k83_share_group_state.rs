@@ -26,8 +26,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return refuse(broker, request, ErrorCode::InvalidRequest);
     }
 
-    let id = broker.gathers.next_id();
-    broker.state_requests.open(id, (request.origin, request.header.clone()), operations.len());
+    let id = broker.pending_requests.next_id();
+    broker.share_state_requests.open(id, (request.origin, request.header.clone()), operations.len());
     for (slot, (key, operation)) in operations.into_iter().enumerate() {
         broker.persister.submit(broker.now, Caller::Peer(id, slot), key, operation);
     }
@@ -36,9 +36,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 /// Takes the result of one partition, and responds after the last.
 pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, slot: usize, result: (PartitionKey, StateResult)) {
-    assert!(broker.state_requests.contains(id), "a request outlives its operations");
-    let ticket = PartTicket { shard: broker.me, gather: id, slot: slot as u32 };
-    if let Some(((origin, header), results)) = broker.state_requests.fill(ticket, result) {
+    assert!(broker.share_state_requests.contains(id), "a request outlives its operations");
+    let ticket = PartTicket { shard: broker.shard, gather: id, slot: slot as u32 };
+    if let Some(((origin, header), results)) = broker.share_state_requests.fill(ticket, result) {
         respond(broker, origin, &header, &results);
     }
 }

@@ -18,7 +18,7 @@ use crate::group::streams::request::{Sender, StreamsHeartbeat, check_limit};
 use crate::group::streams::tasks;
 use crate::request::Request;
 use crate::serve::cluster::streams_topics::StreamsTopics;
-use crate::serve::groups::{Diversion, java_host};
+use crate::serve::groups::{Unserved, java_host};
 use crate::{Broker, Message, Store};
 use protocol::ErrorCode;
 use protocol::messages::streams_group_heartbeat_v1::{
@@ -29,7 +29,7 @@ use protocol::messages::streams_group_heartbeat_v1::{
 /// Older clients report no task offsets. They get no interval for them, as from Kafka 4.3.
 const TASK_OFFSETS_SINCE: i16 = 1;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(StreamsGroupHeartbeatRequest::decode)?;
     let served = if broker.image.serves_streams_protocol() {
         broker.route_group(request, &body.group_id)?;

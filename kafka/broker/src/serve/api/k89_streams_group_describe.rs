@@ -6,9 +6,9 @@
 //! KIPs: 1071, 1331 (version 1; a topology description is never stored, as in Kafka without a plugin). Deviations: members are
 //! sorted by id; a group that is named twice is described once.
 
-use super::repeats::distinct;
+use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::ask::{GroupAnswer, GroupQuestion};
+use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::describe::Undescribed;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::streams::describe::DescribedStreamsGroup;
@@ -18,7 +18,7 @@ use crate::group::streams::tasks::{self, Tasks};
 use crate::group::streams::topology::{InternalTopic, Topology};
 use crate::group::streams::{TYPE, sticky};
 use crate::request::{Disconnect, Request};
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::streams_group_describe_v1::{
@@ -40,19 +40,19 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
 
-    let queries = Vec::from_iter(distinct(&body.group_ids).map(|group| GroupQuestion::DescribeStreams {
+    let queries = Vec::from_iter(distinct(&body.group_ids).map(|group| GroupQuery::DescribeStreams {
         group: GroupId::from(&**group),
         operations: broker.access(request).operations(body.include_authorized_operations, Resource::Group, group),
         wants_description: body.include_topology_description,
     }));
-    broker.gather_groups(request, queries);
+    broker.query_groups(request, queries);
     Ok(())
 }
 
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, results: &[GroupAnswer]) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, results: &[GroupResult]) {
     let access = broker.access_of(&gather.client, gather.header.key);
     let groups = results.iter().filter_map(|result| {
-        let GroupAnswer::DescribedStreams { group: id, operations, wants_description, described } = result else {
+        let GroupResult::DescribedStreams { group: id, operations, wants_description, described } = result else {
             return None;
         };
         Some(match described {

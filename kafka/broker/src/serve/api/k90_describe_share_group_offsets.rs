@@ -14,14 +14,14 @@
 //! A group that is named twice is described once. Naming more than 100,000 partitions is INVALID_REQUEST.
 
 use crate::cluster::links::{Call, Lane, Outcome};
-use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsTopic};
+use crate::group::ask::{GroupQuery, GroupResult, OffsetsTopic};
 use crate::io::{LeaderEpoch, Origin};
 use crate::partition::ask::{Ask, ListAsk, Listed, PartTicket};
 use crate::partition::lookup::{EARLIEST, LATEST};
 use crate::region::sample::{list_ends, listed_offsets};
 use crate::request::{Disconnect, Header, Request};
-use crate::serve::gather::MostlyOne;
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
+use crate::serve::pending_requests::InlineVec;
 use crate::share_state::{Caller, Operation, ShareKey, ShareState, StateResult};
 use crate::{Broker, PartitionKey, Store};
 use protocol::limits::CLASSIC_STRING_BYTES_MAX;
@@ -83,15 +83,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         |it: RequestTopic<'_>| OffsetsTopic { name: (&*it.topic_name).into(), id: [0; 16], partitions: it.partitions };
     let queries = Vec::from_iter(groups.into_iter().map(|it| {
         let topics = it.topics.map(|topics| topics.into_iter().map(topic).collect());
-        GroupQuestion::SharePartitions { group: (&*it.group_id).into(), topics }
+        GroupQuery::SharePartitions { group: (&*it.group_id).into(), topics }
     }));
-    broker.gather_groups(request, queries);
+    broker.query_groups(request, queries);
     Ok(())
 }
 
 /// The partitions of every group are known.
-pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, answers: Vec<GroupAnswer>) {
-    let id = broker.gathers.next_id();
+pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, answers: Vec<GroupResult>) {
+    let id = broker.pending_requests.next_id();
     let (mut groups, mut lagging, mut open) = (Vec::new(), BTreeSet::new(), 0);
     for (slot, answer) in answers.into_iter().enumerate() {
         let (group, partitions) = outline(broker, gather, answer);
@@ -123,25 +123,27 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGathe
         }
         broker.cluster.wake_ms = 0;
     }
-    let lookups = MostlyOne::from_iter((0..).zip(&local).map(|(slot, &(key, timestamp))| {
+    let lookups = InlineVec::from_iter((0..).zip(&local).map(|(slot, &(key, timestamp))| {
         let ask = ListAsk { timestamp, current_epoch: -1, replica_id: -1, read_committed: false };
-        (broker.image.owner(key.topic, key.index, broker.shards), slot, key, Ask::ListOffset(ask))
+        (broker.image.owner(key.topic, key.index, broker.shard_count), slot, key, Ask::ListOffset(ask))
     }));
 
     // This function counts as a part too, so that a request without partitions completes.
     let (origin, header, open) = (gather.origin, gather.header.clone(), open + local.len() + 1);
-    broker.share_descriptions.insert(id, Description { origin, header, groups, local, offsets: HashMap::new(), open });
-    broker.ask_owners(id, lookups);
+    broker
+        .share_offset_requests
+        .insert(id, Description { origin, header, groups, local, offsets: HashMap::new(), open });
+    broker.send_to_owners(id, lookups);
     resolve(broker, id, |_| {});
 }
 
 /// One group's response without offsets, and the partitions that may have some.
 fn outline<S: Store>(
     broker: &Broker<S>,
-    gather: &GroupGather,
-    answer: GroupAnswer,
+    gather: &PendingGroupRequest,
+    answer: GroupResult,
 ) -> (Group<'static>, BTreeSet<PartitionKey>) {
-    let GroupAnswer::SharePartitions { group, is_of_all, mut topics } = answer else { unreachable!("{answer:?}") };
+    let GroupResult::SharePartitions { group, is_of_all, mut topics } = answer else { unreachable!("{answer:?}") };
     if broker.image.share_version() == 0 {
         topics = Err(ErrorCode::UnsupportedVersion);
     } else if group.as_str().len() > CLASSIC_STRING_BYTES_MAX {
@@ -195,11 +197,11 @@ pub(crate) fn remote_ends_read<S: Store>(
 
 /// Stores one part, and responds after the last.
 fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut Description)) {
-    let Some(pending) = broker.share_descriptions.get_mut(&id) else { unreachable!("a request outlives its parts") };
+    let Some(pending) = broker.share_offset_requests.get_mut(&id) else { unreachable!("a request outlives its parts") };
     store(pending);
     pending.open -= 1;
     if pending.open == 0
-        && let Some(complete) = broker.share_descriptions.remove(&id)
+        && let Some(complete) = broker.share_offset_requests.remove(&id)
     {
         respond(broker, complete);
     }

@@ -8,7 +8,7 @@
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
 use crate::request::Request;
-use crate::serve::groups::Diversion;
+use crate::serve::groups::Unserved;
 use crate::{Broker, Store};
 use protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsResponsePartition as Partition, AlterShareGroupOffsetsResponseTopic as Topic,
@@ -17,7 +17,7 @@ use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRe
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(AlterShareGroupOffsetsRequest::decode)?;
     broker.route_share_group(request, &body.group_id)?;
 

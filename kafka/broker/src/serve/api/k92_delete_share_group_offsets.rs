@@ -8,13 +8,13 @@
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
 use crate::request::Request;
-use crate::serve::groups::Diversion;
+use crate::serve::groups::Unserved;
 use crate::{Broker, Store};
 use protocol::Uuid;
 use protocol::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic as Topic;
 use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(DeleteShareGroupOffsetsRequest::decode)?;
     broker.route_share_group(request, &body.group_id)?;
 

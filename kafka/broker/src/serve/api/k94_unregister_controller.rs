@@ -5,7 +5,7 @@
 //!
 //! KIPs: 1312. Deviations: none known.
 
-use super::answer::{Change, Planning, error_of};
+use super::controller_request::{Change, Planning, error_of};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};

@@ -1,4 +1,4 @@
-//! One file per API key, named as the key: versions, behaviour, KIPs and deviations at its head, its handler below. [`row`] is
+//! One file per API key, named as the key: versions, behaviour, KIPs and deviations at its head, its handler below. [`broker_api`] is
 //! the one table of them.
 
 pub mod k00_produce;
@@ -84,15 +84,15 @@ pub mod k92_delete_share_group_offsets;
 pub mod k93_streams_group_topology_description_update;
 mod k94_unregister_controller;
 
-pub(crate) mod alteration;
-pub(crate) mod answer;
+pub(crate) mod alter_configs;
+pub(crate) mod config_entries;
+pub(crate) mod controller_request;
+mod dedup;
 mod denied;
-pub(crate) mod description;
-mod in_force;
-mod mutations;
+mod effective_configs;
+mod mutation_quota;
 mod observer_fetch;
-pub(crate) mod region;
-mod repeats;
+pub(crate) mod private_resources;
 mod share_request;
 pub mod telemetry;
 mod tokens;
@@ -111,44 +111,44 @@ pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -
 /// What becomes of requests of one key.
 pub(crate) enum Api<S: Store> {
     /// They are served in the versions that Kafka 4.4.0 has and, where `legacy.clients` says so, in those that it removed.
-    Served(Handler<S>),
+    Local(Handler<S>),
     /// The same, on the shard of the one group that they name.
     Group(GroupHandler<S>),
     /// The same, by the active controller.
-    Change(answer::Planner<S::Chunk>),
+    Controller(controller_request::Planner<S::Chunk>),
     /// The quorum of the controllers serves them.
     Quorum,
     /// They are served in any version.
     AnyVersion(Handler<S>),
     /// Client telemetry while it is not accepted: see [`telemetry::refuse`].
-    Refused,
+    TelemetryDisabled,
     /// Clients do not send them: the connection ends, as at Kafka.
-    Foreign,
+    NotServed,
 }
 
 impl<S: Store> Api<S> {
     /// Whether ApiVersions lists the key. A client takes "listed" for "works", so that only keys that work are.
     pub(crate) fn is_advertised(&self) -> bool {
         match self {
-            Api::Served(_) | Api::Group(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => true,
-            Api::Refused | Api::Foreign => false,
+            Api::Local(_) | Api::Group(_) | Api::Controller(_) | Api::Quorum | Api::AnyVersion(_) => true,
+            Api::TelemetryDisabled | Api::NotServed => false,
         }
     }
 }
 
 /// What becomes of a key that this client sends to this node.
-pub(crate) fn of<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
+pub(crate) fn lookup<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
     let takes_telemetry = || !client.is_at_controller && telemetry::is_accepted(&broker.image, &broker.settings);
     match key {
-        ApiKey::GetTelemetrySubscriptions if takes_telemetry() => Api::Served(k71_get_telemetry_subscriptions::handle),
-        ApiKey::PushTelemetry if takes_telemetry() => Api::Served(k72_push_telemetry::handle),
-        _ if client.is_at_controller => controller_row(key),
-        _ => row(key),
+        ApiKey::GetTelemetrySubscriptions if takes_telemetry() => Api::Local(k71_get_telemetry_subscriptions::handle),
+        ApiKey::PushTelemetry if takes_telemetry() => Api::Local(k72_push_telemetry::handle),
+        _ if client.is_at_controller => controller_api(key),
+        _ => broker_api(key),
     }
 }
 
 /// The keys of a controller's listener.
-fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
+fn controller_api<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
         Key::ApiVersions
@@ -158,106 +158,104 @@ fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
         | Key::DescribeConfigs
         | Key::DescribeDelegationToken
         | Key::DescribeUserScramCredentials
-        | Key::DescribeCluster => row(key),
+        | Key::DescribeCluster => broker_api(key),
         _ if raft::VERSIONS.iter().any(|known| known.key == key) => Api::Quorum,
-        Key::AlterPartition => Api::Change(k56_alter_partition::change),
+        Key::AlterPartition => Api::Controller(k56_alter_partition::change),
         Key::Envelope => Api::AnyVersion(k58_envelope::handle),
-        Key::BrokerRegistration => Api::Change(k62_broker_registration::change),
-        Key::BrokerHeartbeat => Api::Change(k63_broker_heartbeat::change),
-        Key::AllocateProducerIds => Api::Change(k67_allocate_producer_ids::change),
-        Key::ControllerRegistration => Api::Change(k70_controller_registration::change),
-        Key::AssignReplicasToDirs => Api::Change(k73_assign_replicas_to_dirs::change),
-        _ => match row(key) {
-            Api::Served(_) | Api::Group(_) => Api::Foreign,
+        Key::BrokerRegistration => Api::Controller(k62_broker_registration::change),
+        Key::BrokerHeartbeat => Api::Controller(k63_broker_heartbeat::change),
+        Key::AllocateProducerIds => Api::Controller(k67_allocate_producer_ids::change),
+        Key::ControllerRegistration => Api::Controller(k70_controller_registration::change),
+        Key::AssignReplicasToDirs => Api::Controller(k73_assign_replicas_to_dirs::change),
+        _ => match broker_api(key) {
+            Api::Local(_) | Api::Group(_) => Api::NotServed,
             other => other,
         },
     }
 }
 
 /// The keys of a broker's listener.
-pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
+pub(crate) fn broker_api<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
-        Key::Produce => Api::Served(k00_produce::handle),
-        Key::Fetch => Api::Served(k01_fetch::handle),
-        Key::ListOffsets => Api::Served(k02_list_offsets::handle),
-        Key::Metadata => Api::Served(k03_metadata::handle),
+        Key::Produce => Api::Local(k00_produce::handle),
+        Key::Fetch => Api::Local(k01_fetch::handle),
+        Key::ListOffsets => Api::Local(k02_list_offsets::handle),
+        Key::Metadata => Api::Local(k03_metadata::handle),
         Key::OffsetCommit => Api::Group(k08_offset_commit::handle),
-        Key::OffsetFetch => Api::Served(k09_offset_fetch::handle),
-        Key::FindCoordinator => Api::Served(k10_find_coordinator::handle),
+        Key::OffsetFetch => Api::Local(k09_offset_fetch::handle),
+        Key::FindCoordinator => Api::Local(k10_find_coordinator::handle),
         Key::JoinGroup => Api::Group(k11_join_group::handle),
         Key::Heartbeat => Api::Group(k12_heartbeat::handle),
         Key::LeaveGroup => Api::Group(k13_leave_group::handle),
         Key::SyncGroup => Api::Group(k14_sync_group::handle),
-        Key::DescribeGroups => Api::Served(k15_describe_groups::handle),
-        Key::ListGroups => Api::Served(k16_list_groups::handle),
-        Key::SaslHandshake => Api::Served(k17_sasl_handshake::handle),
+        Key::DescribeGroups => Api::Local(k15_describe_groups::handle),
+        Key::ListGroups => Api::Local(k16_list_groups::handle),
+        Key::SaslHandshake => Api::Local(k17_sasl_handshake::handle),
         Key::ApiVersions => Api::AnyVersion(k18_api_versions::handle),
-        Key::CreateTopics => Api::Change(k19_create_topics::change),
-        Key::DeleteTopics => Api::Change(k20_delete_topics::change),
-        Key::DeleteRecords => Api::Served(k21_delete_records::handle),
-        Key::InitProducerId => Api::Served(k22_init_producer_id::handle),
-        Key::OffsetForLeaderEpoch => Api::Served(k23_offset_for_leader_epoch::handle),
-        Key::AddPartitionsToTxn => Api::Served(k24_add_partitions_to_txn::handle),
-        Key::AddOffsetsToTxn => Api::Served(k25_add_offsets_to_txn::handle),
-        Key::EndTxn => Api::Served(k26_end_txn::handle),
-        Key::WriteTxnMarkers => Api::Served(k27_write_txn_markers::handle),
+        Key::CreateTopics => Api::Controller(k19_create_topics::change),
+        Key::DeleteTopics => Api::Controller(k20_delete_topics::change),
+        Key::DeleteRecords => Api::Local(k21_delete_records::handle),
+        Key::InitProducerId => Api::Local(k22_init_producer_id::handle),
+        Key::OffsetForLeaderEpoch => Api::Local(k23_offset_for_leader_epoch::handle),
+        Key::AddPartitionsToTxn => Api::Local(k24_add_partitions_to_txn::handle),
+        Key::AddOffsetsToTxn => Api::Local(k25_add_offsets_to_txn::handle),
+        Key::EndTxn => Api::Local(k26_end_txn::handle),
+        Key::WriteTxnMarkers => Api::Local(k27_write_txn_markers::handle),
         Key::TxnOffsetCommit => Api::Group(k28_txn_offset_commit::handle),
-        Key::DescribeAcls => Api::Served(k29_describe_acls::handle),
-        Key::CreateAcls => Api::Change(k30_create_acls::change),
-        Key::DeleteAcls => Api::Change(k31_delete_acls::change),
-        Key::DescribeConfigs => Api::Served(k32_describe_configs::handle),
-        Key::AlterConfigs => Api::Change(k33_alter_configs::change),
-        Key::AlterReplicaLogDirs => Api::Served(k34_alter_replica_log_dirs::handle),
-        Key::DescribeLogDirs => Api::Served(k35_describe_log_dirs::handle),
-        Key::SaslAuthenticate => Api::Served(k36_sasl_authenticate::handle),
-        Key::CreatePartitions => Api::Change(k37_create_partitions::change),
-        Key::CreateDelegationToken => Api::Change(k38_create_delegation_token::change),
-        Key::RenewDelegationToken => Api::Change(k39_renew_delegation_token::change),
-        Key::ExpireDelegationToken => Api::Change(k40_expire_delegation_token::change),
-        Key::DescribeDelegationToken => Api::Served(k41_describe_delegation_token::handle),
-        Key::DeleteGroups => Api::Served(k42_delete_groups::handle),
-        Key::ElectLeaders => Api::Change(k43_elect_leaders::change),
-        Key::IncrementalAlterConfigs => Api::Change(k44_incremental_alter_configs::change),
-        Key::AlterPartitionReassignments => Api::Change(k45_alter_partition_reassignments::change),
-        Key::ListPartitionReassignments => Api::Change(k46_list_partition_reassignments::change),
+        Key::DescribeAcls => Api::Local(k29_describe_acls::handle),
+        Key::CreateAcls => Api::Controller(k30_create_acls::change),
+        Key::DeleteAcls => Api::Controller(k31_delete_acls::change),
+        Key::DescribeConfigs => Api::Local(k32_describe_configs::handle),
+        Key::AlterConfigs => Api::Controller(k33_alter_configs::change),
+        Key::AlterReplicaLogDirs => Api::Local(k34_alter_replica_log_dirs::handle),
+        Key::DescribeLogDirs => Api::Local(k35_describe_log_dirs::handle),
+        Key::SaslAuthenticate => Api::Local(k36_sasl_authenticate::handle),
+        Key::CreatePartitions => Api::Controller(k37_create_partitions::change),
+        Key::CreateDelegationToken => Api::Controller(k38_create_delegation_token::change),
+        Key::RenewDelegationToken => Api::Controller(k39_renew_delegation_token::change),
+        Key::ExpireDelegationToken => Api::Controller(k40_expire_delegation_token::change),
+        Key::DescribeDelegationToken => Api::Local(k41_describe_delegation_token::handle),
+        Key::DeleteGroups => Api::Local(k42_delete_groups::handle),
+        Key::ElectLeaders => Api::Controller(k43_elect_leaders::change),
+        Key::IncrementalAlterConfigs => Api::Controller(k44_incremental_alter_configs::change),
+        Key::AlterPartitionReassignments => Api::Controller(k45_alter_partition_reassignments::change),
+        Key::ListPartitionReassignments => Api::Controller(k46_list_partition_reassignments::change),
         Key::OffsetDelete => Api::Group(k47_offset_delete::handle),
-        Key::DescribeClientQuotas => Api::Served(k48_describe_client_quotas::handle),
-        Key::AlterClientQuotas => Api::Change(k49_alter_client_quotas::change),
-        Key::DescribeUserScramCredentials => Api::Served(k50_describe_user_scram_credentials::handle),
-        Key::AlterUserScramCredentials => Api::Change(k51_alter_user_scram_credentials::change),
+        Key::DescribeClientQuotas => Api::Local(k48_describe_client_quotas::handle),
+        Key::AlterClientQuotas => Api::Controller(k49_alter_client_quotas::change),
+        Key::DescribeUserScramCredentials => Api::Local(k50_describe_user_scram_credentials::handle),
+        Key::AlterUserScramCredentials => Api::Controller(k51_alter_user_scram_credentials::change),
         Key::DescribeQuorum | Key::AddRaftVoter | Key::RemoveRaftVoter => Api::Quorum,
-        Key::UpdateFeatures => Api::Change(k57_update_features::change),
-        Key::DescribeCluster => Api::Served(k60_describe_cluster::handle),
-        Key::DescribeProducers => Api::Served(k61_describe_producers::handle),
-        Key::UnregisterBroker => Api::Change(k64_unregister_broker::change),
-        Key::UnregisterController => Api::Change(k94_unregister_controller::change),
-        Key::DescribeTransactions => Api::Served(k65_describe_transactions::handle),
-        Key::ListTransactions => Api::Served(k66_list_transactions::handle),
+        Key::UpdateFeatures => Api::Controller(k57_update_features::change),
+        Key::DescribeCluster => Api::Local(k60_describe_cluster::handle),
+        Key::DescribeProducers => Api::Local(k61_describe_producers::handle),
+        Key::UnregisterBroker => Api::Controller(k64_unregister_broker::change),
+        Key::UnregisterController => Api::Controller(k94_unregister_controller::change),
+        Key::DescribeTransactions => Api::Local(k65_describe_transactions::handle),
+        Key::ListTransactions => Api::Local(k66_list_transactions::handle),
         Key::ConsumerGroupHeartbeat => Api::Group(k68_consumer_group_heartbeat::handle),
-        Key::ConsumerGroupDescribe => Api::Served(k69_consumer_group_describe::handle),
-        Key::GetTelemetrySubscriptions | Key::PushTelemetry => Api::Refused,
-        Key::ListConfigResources => Api::Served(k74_list_config_resources::handle),
-        Key::DescribeTopicPartitions => Api::Served(k75_describe_topic_partitions::handle),
+        Key::ConsumerGroupDescribe => Api::Local(k69_consumer_group_describe::handle),
+        Key::GetTelemetrySubscriptions | Key::PushTelemetry => Api::TelemetryDisabled,
+        Key::ListConfigResources => Api::Local(k74_list_config_resources::handle),
+        Key::DescribeTopicPartitions => Api::Local(k75_describe_topic_partitions::handle),
         Key::ShareGroupHeartbeat => Api::Group(k76_share_group_heartbeat::handle),
-        Key::ShareGroupDescribe => Api::Served(k77_share_group_describe::handle),
-        Key::ShareFetch => Api::Served(k78_share_fetch::handle),
-        Key::ShareAcknowledge => Api::Served(k79_share_acknowledge::handle),
+        Key::ShareGroupDescribe => Api::Local(k77_share_group_describe::handle),
+        Key::ShareFetch => Api::Local(k78_share_fetch::handle),
+        Key::ShareAcknowledge => Api::Local(k79_share_acknowledge::handle),
 
         Key::InitializeShareGroupState
         | Key::ReadShareGroupState
         | Key::WriteShareGroupState
         | Key::DeleteShareGroupState
-        | Key::ReadShareGroupStateSummary => Api::Served(k83_share_group_state::handle),
-        Key::DescribeShareGroupOffsets => Api::Served(k90_describe_share_group_offsets::handle),
+        | Key::ReadShareGroupStateSummary => Api::Local(k83_share_group_state::handle),
+        Key::DescribeShareGroupOffsets => Api::Local(k90_describe_share_group_offsets::handle),
         Key::AlterShareGroupOffsets => Api::Group(k91_alter_share_group_offsets::handle),
         Key::DeleteShareGroupOffsets => Api::Group(k92_delete_share_group_offsets::handle),
         Key::StreamsGroupHeartbeat => Api::Group(k88_streams_group_heartbeat::handle),
-        Key::StreamsGroupDescribe => Api::Served(k89_streams_group_describe::handle),
-        Key::StreamsGroupTopologyDescriptionUpdate => {
-            Api::Served(k93_streams_group_topology_description_update::handle)
-        }
-        _ => Api::Foreign,
+        Key::StreamsGroupDescribe => Api::Local(k89_streams_group_describe::handle),
+        Key::StreamsGroupTopologyDescriptionUpdate => Api::Local(k93_streams_group_topology_description_update::handle),
+        _ => Api::NotServed,
     }
 }
 
@@ -270,7 +268,7 @@ mod tests {
     #[test]
     fn every_key_that_kafka_advertises_is_served() {
         for known in VERSIONS {
-            assert!(row::<Memory>(known.key).is_advertised(), "{} has no row", known.key.name());
+            assert!(broker_api::<Memory>(known.key).is_advertised(), "{} has no row", known.key.name());
         }
     }
 }

@@ -49,7 +49,8 @@ pub(super) fn submit<S: Store>(
     // With `core.endpoints`, a member has a session with each core.
     let core =
         broker.settings.core_ports.iter().find_map(|ports| ports.iter().position(|it| *it == client.local.port()));
-    let shard = core.map_or_else(|| session.shard(broker.shards), |core| ShardId(core as u16 % broker.shards));
+    let shard =
+        core.map_or_else(|| session.shard(broker.shard_count), |core| ShardId(core as u16 % broker.shard_count));
     let request = ShareRequest { origin, header: header.clone(), client: client.clone(), connection, session, body };
     broker.send_share(shard, ShareMessage::Request(Box::new(request)));
 }
@@ -70,7 +71,7 @@ impl LeaderHints {
         if errors.iter().all(|it| !matches!(it.code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)) {
             return (0, 0);
         }
-        let Some((endpoint, epoch)) = broker.other_leader(conn, key) else { return (-1, -1) };
+        let Some((endpoint, epoch)) = broker.leader_hint(conn, key) else { return (-1, -1) };
         let id = endpoint.id;
         if !self.0.contains(&endpoint) {
             self.0.push(endpoint);

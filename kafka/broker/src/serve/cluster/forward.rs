@@ -2,7 +2,7 @@
 
 use super::context;
 use crate::api::{self, Api, k03_metadata, k25_add_offsets_to_txn};
-use crate::cluster::forward::{ADD_USERS, Asker, refused_topics};
+use crate::cluster::forward::{ADD_USERS, ForwardedFor, refused_topics};
 use crate::controller::plan::Rejection;
 use crate::io::{ReplyPart, Timer};
 use crate::request::{Disconnect, Request};
@@ -12,8 +12,8 @@ use protocol::{ApiKey, Reader};
 
 impl<S: Store> Broker<S> {
     /// Has the controller answer a client.
-    pub(crate) fn forward_request(&mut self, request: &Request<S::Chunk>) {
-        self.cluster.forwards.begin(context!(self), request.frame.clone(), Asker::Client(request.clone()));
+    pub(crate) fn forward_to_active_controller(&mut self, request: &Request<S::Chunk>) {
+        self.cluster.forwards.begin(context!(self), request.frame.clone(), ForwardedFor::Client(request.clone()));
         self.drain_forwards();
     }
 
@@ -45,14 +45,14 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    fn end_forward(&mut self, asker: Asker<S::Chunk>, answer: Result<Vec<u8>, Rejection>) {
+    fn end_forward(&mut self, asker: ForwardedFor<S::Chunk>, answer: Result<Vec<u8>, Rejection>) {
         let (served, request) = match (asker, answer) {
-            (Asker::Client(request), Ok(answer)) => {
+            (ForwardedFor::Client(request), Ok(answer)) => {
                 let frame = [&(answer.len() as u32).to_be_bytes()[..], &answer].concat();
                 return self.deliver_response(request.origin, vec![ReplyPart::Bytes(frame)]);
             }
-            (Asker::Client(request), Err(why)) => (self.refuse(&request, &why), request),
-            (Asker::FirstUsers, answer) => {
+            (ForwardedFor::Client(request), Err(why)) => (self.respond_unforwarded(&request, &why), request),
+            (ForwardedFor::FirstUsers, answer) => {
                 let body = answer.as_ref().ok().and_then(|answer| ADD_USERS.body(answer).ok()).unwrap_or_default();
                 let results = AlterUserScramCredentialsResponse::decode(&mut Reader::new(body), ADD_USERS.version)
                     .unwrap_or_default()
@@ -66,29 +66,35 @@ impl<S: Store> Broker<S> {
                 }
                 return;
             }
-            (Asker::StreamsTopics(group, _), response) => return self.end_streams_topics(group.into(), response),
-            (Asker::Topics(waiting), answer) => {
+            (ForwardedFor::StreamsTopics(group, _), response) => {
+                return self.end_streams_topics(group.into(), response);
+            }
+            (ForwardedFor::Topics(waiting), answer) => {
                 for (topic, rejection) in refused_topics(&answer.unwrap_or_default()) {
-                    self.controller_host.note_refused(&self.image, &topic, &rejection);
+                    self.controller_host.log_auto_create_failure(&self.image, &topic, &rejection);
                 }
                 let Some(request) = waiting else { return };
                 match request.header.key {
                     ApiKey::AddOffsetsToTxn => (k25_add_offsets_to_txn::add(self, &request), request),
-                    _ => (k03_metadata::answer(self, &request), request),
+                    _ => (k03_metadata::respond(self, &request), request),
                 }
             }
         };
         if let Err(refusal) = served {
-            self.close(request.origin, &refusal);
+            self.close_connection(request.origin, &refusal);
         }
     }
 
     /// Answers a request that no controller has served.
-    pub(crate) fn refuse(&mut self, request: &Request<S::Chunk>, why: &Rejection) -> Result<(), Disconnect> {
-        if let Api::Change(planner) = api::row::<S>(request.header.key) {
-            return self.answer_without_controller(request, planner, Some(why));
+    pub(crate) fn respond_unforwarded(
+        &mut self,
+        request: &Request<S::Chunk>,
+        why: &Rejection,
+    ) -> Result<(), Disconnect> {
+        if let Api::Controller(planner) = api::broker_api::<S>(request.header.key) {
+            return self.respond_without_controller(request, planner, Some(why));
         } else if request.header.key == ApiKey::DescribeConfigs {
-            return api::region::refuse(self, request, why);
+            return api::private_resources::refuse(self, request, why);
         }
         let mut response =
             request.body(|r, version| raft::Request::decode(r, request.header.key, version))?.refusal(why.code);

@@ -20,7 +20,7 @@ impl<S: Store> Broker<S> {
             let identity = Some(Arc::new(Identity { principal: door::WATCHER.to_owned(), by_token: false }));
             let client = Client { identity, ..Client::at_controller(address, address) };
 
-            let origin = Origin { shard: self.me, conn: IN_PROCESS_CONN, seq };
+            let origin = Origin { shard: self.shard, conn: IN_PROCESS_CONN, seq };
             self.send(CONTROLLER, Message::Forward { origin, client, frame });
         }
     }

@@ -39,30 +39,30 @@ impl<S: Store> Broker<S> {
     /// Takes this node's place in the quorum.
     pub(in crate::serve) fn start_quorum(&mut self) {
         let (found, restored) = (std::mem::take(&mut self.cluster.found), self.cluster.restored.take().map(|it| *it));
-        match Membership::new(self.now, &self.settings, self.shards, found, restored, self.cluster.lost) {
+        match Membership::new(self.now, &self.settings, self.shard_count, found, restored, self.cluster.lost) {
             Ok(mut membership) => {
                 let (probe_contents, committed) = std::mem::take(&mut self.cluster.past);
                 membership.adopt_past(&probe_contents, committed);
                 self.cluster.membership.insert(Box::new(membership)).resume_recovery(self.now);
             }
-            Err(reason) => self.give_up(reason),
+            Err(reason) => self.fail_node(reason),
         }
         self.drain_quorum();
     }
 
     /// Serves a request of the quorum's, or forwards a client's to its leader.
-    pub(in crate::serve) fn ask_quorum(&mut self, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    pub(in crate::serve) fn serve_quorum_request(&mut self, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
         let mut body = request.body(|r, version| raft::Request::decode(r, request.header.key, version))?;
         if !request.client.is_at_controller {
-            if !self.forward_to_controller(request) {
-                self.forward_request(request);
+            if !self.pass_to_controller_shard(request) {
+                self.forward_to_active_controller(request);
             }
         } else if let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster()) {
             let refusal = match membership.screen(self.now, request, &mut body, cluster) {
                 Screened::Admitted => membership.intercept(self.now, request, &body),
                 Screened::Refused(code) => Some(code),
                 Screened::Fatal(reason) => {
-                    self.give_up(reason);
+                    self.fail_node(reason);
                     return Ok(());
                 }
             };
@@ -104,7 +104,7 @@ impl<S: Store> Broker<S> {
                 membership.fail_log(controller, reason);
                 self.drive_controller();
             }
-            _ => self.give_up(reason),
+            _ => self.fail_node(reason),
         }
     }
 
@@ -175,13 +175,13 @@ impl<S: Store> Broker<S> {
 
         let Some(membership) = &mut self.cluster.membership else { return };
         match membership.poll_image(context!(self), cluster, &health) {
-            Ok(Some(image)) if !self.has_image && self.shards > 1 => return self.send_first_image(&image),
+            Ok(Some(image)) if !self.has_image && self.shard_count > 1 => return self.send_first_image(&image),
             Ok(Some(image)) => {
                 self.publish_image(&image);
-                self.cluster.shard_applied(self.me, image.version());
+                self.cluster.shard_applied(self.shard, image.version());
             }
             Ok(None) => {}
-            Err(reason) => self.give_up(reason),
+            Err(reason) => self.fail_node(reason),
         }
 
         let Some(membership) = &mut self.cluster.membership else { return };
@@ -218,7 +218,7 @@ impl<S: Store> Broker<S> {
                     self.cluster.leave();
                     self.broadcast(|| Message::Left);
                 }
-                MemberEvent::Failed(reason) => self.give_up(reason),
+                MemberEvent::Failed(reason) => self.fail_node(reason),
             }
         }
     }

@@ -3,12 +3,12 @@
 //!
 //! Shard 0 has the [`Membership`] and the [`Forwards`]. Every shard has [`Fetchers`], a [`Review`] and a [`Region`] link.
 
+mod faults;
 mod forward;
 mod in_process;
+mod isolation;
 mod membership;
 mod replicas;
-mod sickness;
-mod stranded;
 pub(super) mod streams_topics;
 
 use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
@@ -93,7 +93,7 @@ pub(crate) struct Cluster<C> {
     /// On shard 0, from when it is sent to the others until the next input.
     pub(super) first_image: Option<Arc<MetadataImage>>,
     is_stranded: bool,
-    pub(super) ailments: sickness::Ailments,
+    pub(super) faults: faults::Faults,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(crate) wake_ms: u64,
     /// The system's time at this input. The broker acts on [`MetadataImage::time`].
@@ -118,7 +118,7 @@ impl<C: Chunk> Cluster<C> {
             has_shard_map: false,
             first_image: None,
             is_stranded: false,
-            ailments: Default::default(),
+            faults: Default::default(),
             wake_ms: 0,
             system_wall_ms: 0,
             has_left: false,
@@ -181,7 +181,7 @@ impl<S: Store> Broker<S> {
         !self.settings.cluster().has_quorum_address() || self.cluster.has_left
     }
 
-    pub(super) fn cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
+    pub(super) fn handle_cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
         let (now, may_stop, cluster) = (self.now, self.may_stop(), &mut self.cluster);
         cluster.wake_ms = 0;
         match (input, &mut cluster.membership) {
@@ -208,7 +208,7 @@ impl<S: Store> Broker<S> {
         let mut timer = Timer::new(self.now);
         self.cluster.wake_ms = u64::MAX;
         while let Some((purpose, outcome)) = self.cluster.links.ended.pop_front() {
-            self.call_ended(purpose, &outcome, cluster);
+            self.handle_call_outcome(purpose, &outcome, cluster);
         }
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
@@ -233,7 +233,7 @@ impl<S: Store> Broker<S> {
 
         self.announce_damage();
         if let Some(membership) = &self.cluster.membership
-            && let Some(has_lost_vote) = self.cluster.ailments.review_vote(membership.quorum(), &self.settings)
+            && let Some(has_lost_vote) = self.cluster.faults.review_vote(membership.quorum(), &self.settings)
         {
             self.broadcast(|| Message::LostVote(has_lost_vote));
         }
@@ -250,7 +250,7 @@ impl<S: Store> Broker<S> {
         self.partitions.wake_followers();
     }
 
-    fn call_ended(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {
+    fn handle_call_outcome(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {
         match purpose {
             Purpose::Member(call) => {
                 let Some(membership) = &mut self.cluster.membership else { return };
@@ -258,14 +258,14 @@ impl<S: Store> Broker<S> {
                 match membership.handle_response(self.now, call, outcome, cluster) {
                     Ok(()) if is_of_quorum => self.drain_quorum(),
                     Ok(()) => {}
-                    Err(reason) => self.give_up(reason),
+                    Err(reason) => self.fail_node(reason),
                 }
             }
             Purpose::Forward(call) => {
                 self.cluster.forwards.handle_response(context!(self), call, outcome);
                 self.drain_forwards();
             }
-            Purpose::ProducerIds => self.ids_granted(granted_block(outcome)),
+            Purpose::ProducerIds => self.handle_producer_id_block(granted_block(outcome)),
             Purpose::Balancer(measurement) => {
                 if let Some(controller) = self.controller_host.controller() {
                     controller
@@ -298,7 +298,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// This shard has a newer image than `old`.
-    pub(super) fn cluster_follows_image(&mut self, old: &MetadataImage) {
+    pub(super) fn apply_image_to_cluster(&mut self, old: &MetadataImage) {
         if let Some(membership) = &mut self.cluster.membership {
             membership.choose_neighbours(context!(self));
         }
@@ -326,7 +326,7 @@ impl<S: Store> Broker<S> {
         }
         // A status request may come before the first review.
         if !self.has_image {
-            self.cluster.ailments.review_logs(&self.image, &self.partitions);
+            self.cluster.faults.review_logs(&self.image, &self.partitions);
             self.announce_damage();
         }
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
@@ -351,7 +351,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// The node cannot be a member any more; the process says why and ends.
-    fn give_up(&mut self, reason: String) {
+    fn fail_node(&mut self, reason: String) {
         self.cluster.membership = None;
         self.resign_controller();
         self.controller_host.failure.get_or_insert(reason);

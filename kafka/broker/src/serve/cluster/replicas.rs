@@ -18,7 +18,7 @@ impl<S: Store> Broker<S> {
 
         self.partitions.commit_all();
         self.partitions.note_suspects();
-        self.cluster.ailments.review_logs(&self.image, &self.partitions);
+        self.cluster.faults.review_logs(&self.image, &self.partitions);
         if self.image.health().dirs.iter().any(|dir| *dir != DirHealth::Healthy) {
             // Replicas may have been created in that directory, or moved away from it.
             self.partitions.follow_health(&self.image);
@@ -27,7 +27,7 @@ impl<S: Store> Broker<S> {
         if self.cluster.review_isolation(self.now, &self.image, &self.settings, &self.partitions) {
             marks::reached!("node: a stranded node sent its clients away");
             self.broadcast(|| Message::Stranded);
-            self.send(self.me, Message::Stranded);
+            self.send(self.shard, Message::Stranded);
         }
         if self.image.generation() > 0 {
             self.partitions.abort_inherited(self.now.wall_ms);
@@ -43,8 +43,8 @@ impl<S: Store> Broker<S> {
 
     /// Tells the other shards when this one gets its first damaged replica, or loses its last.
     pub(super) fn announce_damage(&mut self) {
-        let is_damaged = self.partitions.has_repairs() || self.cluster.ailments.has_corrupt_log;
-        if self.cluster.ailments.note_damage(self.me, is_damaged) {
+        let is_damaged = self.partitions.has_repairs() || self.cluster.faults.has_corrupt_log;
+        if self.cluster.faults.note_damage(self.shard, is_damaged) {
             self.broadcast(|| Message::Damaged(is_damaged));
         }
     }

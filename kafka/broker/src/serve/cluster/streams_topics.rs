@@ -2,7 +2,7 @@
 //! which applies the ACLs and quotas of the client whose heartbeat caused it. Errors travel back to the group.
 
 use super::context;
-use crate::cluster::forward::{Asker, create_topics_frame, refused_topics};
+use crate::cluster::forward::{ForwardedFor, create_topics_frame, refused_topics};
 use crate::controller::plan::Rejection;
 use crate::group::ids::GroupId;
 use crate::{Broker, Chunk, Client, Message, Store};
@@ -34,7 +34,11 @@ impl<S: Store> Broker<S> {
         match hop {
             Hop::Create(client, topics) => {
                 let frame = S::Chunk::from_vec(create_topics_frame(topics, self.settings.request_timeout_ms));
-                self.cluster.forwards.begin(context!(self), frame, Asker::StreamsTopics(group.to_string(), client));
+                self.cluster.forwards.begin(
+                    context!(self),
+                    frame,
+                    ForwardedFor::StreamsTopics(group.to_string(), client),
+                );
                 self.drain_forwards();
             }
             Hop::Failed(errors) => self.coordinators.groups.coordinator.on_creation_failed(&group, &errors),
@@ -51,7 +55,7 @@ impl<S: Store> Broker<S> {
         };
 
         if !errors.is_empty() {
-            let owner = self.ask_about_group(group.as_str());
+            let owner = self.group_owner(group.as_str());
             self.send(owner, Message::StreamsTopics(StreamsTopics { group, hop: Hop::Failed(errors) }));
         }
     }

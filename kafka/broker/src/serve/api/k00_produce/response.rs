@@ -27,14 +27,14 @@ pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, resu
             ticket.gather,
             if let ProduceStatus::Failed(failure) = result { failure.code } else { ErrorCode::None },
         );
-    } else if let Some(complete) = broker.produces.resolve(ticket, result) {
+    } else if let Some(complete) = broker.pending_produces.resolve(ticket, result) {
         finish(broker, complete);
     }
 }
 
 /// Responds to the requests that have timed out.
 pub(crate) fn expire<S: Store>(broker: &mut Broker<S>) {
-    while let Some(mut expired) = broker.produces.pop_expired(broker.now.mono_ms) {
+    while let Some(mut expired) = broker.pending_produces.pop_expired(broker.now.mono_ms) {
         let has_controller = broker.image.controller_id().is_some();
         let message =
             (!has_controller).then(|| format!("A replica is not responding, and stays in the ISR. {NO_CONTROLLER}"));
@@ -69,14 +69,17 @@ pub(super) fn finish<S: Store>(broker: &mut Broker<S>, request: Box<PendingProdu
 
     let (origin, wants_response) = (request.origin, request.deadline_ms.is_some());
     match (wants_response, first_error) {
-        (true, None) if origin.shard == broker.me => respond_success(broker, &request),
+        (true, None) if origin.shard == broker.shard => respond_success(broker, &request),
         (true, _) => respond_in_full(broker, &request),
         (false, None) => broker.effects.push_back(Effect::NoReply { conn: origin.conn, seq: origin.seq }),
         (false, Some(code)) => {
-            broker.close(origin, &Disconnect::Unanswerable(format!("a produce request with acks=0 failed: {code}")));
+            broker.close_connection(
+                origin,
+                &Disconnect::Unanswerable(format!("a produce request with acks=0 failed: {code}")),
+            );
         }
     }
-    broker.produces.release(request);
+    broker.pending_produces.release(request);
 }
 
 fn respond_success<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
@@ -120,7 +123,7 @@ fn respond_in_full<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
 fn name_leaders<S: Store>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
     let leader_of = |name: &str, id: Uuid, index| {
         let topic = if id == Uuid::ZERO { broker.image.topic(name)?.id } else { id };
-        broker.other_leader(conn, crate::PartitionKey { topic, index })
+        broker.leader_hint(conn, crate::PartitionKey { topic, index })
     };
     for topic in &mut response.responses {
         for partition in

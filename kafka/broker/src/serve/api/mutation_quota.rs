@@ -1,13 +1,13 @@
 //! `controller_mutation_rate`: how many partitions a client may make and delete (KIP-599).
 
-use super::answer::Planning;
+use super::controller_request::Planning;
 use crate::controller::plan::Rejection;
 use crate::quota::{Allowance, Kind};
 use crate::request::Request;
 use protocol::ErrorCode;
 
 /// The quota of one request.
-pub(super) struct Mutations {
+pub(super) struct MutationQuota {
     allowance: Option<Allowance>,
     /// The version knows the refusal. Older ones are served, and told to wait.
     is_strict: bool,
@@ -15,11 +15,11 @@ pub(super) struct Mutations {
     delay_ms: u64,
 }
 
-impl Mutations {
-    pub(super) fn of<C>(planning: &Planning<'_>, request: &Request<C>, strict_since: i16) -> Mutations {
+impl MutationQuota {
+    pub(super) fn of<C>(planning: &Planning<'_>, request: &Request<C>, strict_since: i16) -> MutationQuota {
         let (id, now_ms) = (request.header.client_id.as_deref(), planning.now.mono_ms);
         let allowance = Allowance::of_client(planning.controller.newest(), Kind::Mutation, &request.client, id, now_ms);
-        Mutations { allowance, is_strict: request.header.version >= strict_since, now_ms, delay_ms: 0 }
+        MutationQuota { allowance, is_strict: request.header.version >= strict_since, now_ms, delay_ms: 0 }
     }
 
     /// Fails while more is used than there was.

@@ -10,7 +10,7 @@ use std::ops::Range;
 impl<S: Store> Broker<S> {
     /// Sets the clock by which requests are timed, once a turn.
     pub fn time_requests(&mut self, mono_us: u64) {
-        self.clock_us = mono_us;
+        self.request_clock_us = mono_us;
     }
 
     /// Records the latencies of consecutive requests whose responses leave now.
@@ -27,7 +27,7 @@ impl<S: Store> Broker<S> {
             while seq < seqs.end && asked.pop_front_if(|next| *next == (seq, key, since_us)).is_some() {
                 seq += 1;
             }
-            let took_us = self.clock_us.saturating_sub(since_us);
+            let took_us = self.request_clock_us.saturating_sub(since_us);
             self.counters.answered(key, took_us, seq - first);
             if key == ApiKey::Fetch && (conn.is_follower || conn.client.is_at_controller) {
                 self.replication_counters.follower_fetches.record(took_us, seq - first);
@@ -45,7 +45,7 @@ impl<S: Store> Broker<S> {
     /// A copy of all counts.
     pub fn counters(&self) -> Counters {
         let mut counters = self.counters.clone();
-        self.sessions.fetch_counts().for_each(|(topic, count)| counters.add_fetches(topic, count));
+        self.fetch_sessions.fetch_counts().for_each(|(topic, count)| counters.add_fetches(topic, count));
         Counters {
             appended: self.partitions.appended_ever,
             denials: self.audit.denials(),

@@ -3,7 +3,7 @@
 //! `durability` has the value in force on this broker, which flush settings can strengthen; other brokers' files are unknown here. It is
 //! shown only where it is set or is requested by name, because tools copy every key they are told to Kafka clusters.
 
-use super::in_force;
+use super::effective_configs;
 use crate::config::broker::{self, BrokerKey, HOST_DEFAULT_PREFIX, Scope};
 use crate::config::client_metrics::{self, ClientMetricsKey};
 use crate::config::group::{self, GroupKey};
@@ -71,7 +71,7 @@ impl Describe<'_> {
         let said = self.image.layers().said(names.iter().copied());
         let mut synonyms: Vec<Synonym> =
             said.map(|(name, value, source)| synonym(name, &shown(kind, value), source)).collect();
-        let defaults = names.iter().filter_map(|name| Some((*name, in_force::default(self.image, name)?)));
+        let defaults = names.iter().filter_map(|name| Some((*name, effective_configs::default(self.image, name)?)));
         let defaults: Vec<(&str, String)> = defaults.collect();
         let first = names.first().copied().unwrap_or_default();
         if synonyms.iter().any(|known| known.name == first) || defaults.iter().any(|(name, _)| *name == first) {
@@ -149,10 +149,10 @@ impl Describe<'_> {
                 (Some(DurabilityClass::word_of(TopicSettings::default_durability(layers)).to_owned()), source)
             }
             (_, None | Some((_, Source::Default))) => {
-                (in_force::default(self.image, key.name).map(|value| shown(key.kind, &value)), Source::Default)
+                (effective_configs::default(self.image, key.name).map(|value| shown(key.kind, &value)), Source::Default)
             }
             (_, Some((value, source))) => {
-                (in_force::capped(self.image, key.name).or_else(|| Some(shown(key.kind, &value))), source)
+                (effective_configs::capped(self.image, key.name).or_else(|| Some(shown(key.kind, &value))), source)
             }
         };
         let secret = key.kind == Kind::Password;

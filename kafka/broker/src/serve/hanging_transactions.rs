@@ -8,7 +8,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::Partitions;
 use crate::partition::ask::{Ask, MarkAsk};
 use crate::partition::transactions::Open;
-use crate::txn::ask::{Filter, Told, TxnAnswer, TxnQuestion};
+use crate::txn::ask::{Filter, TxnOutcome, TxnQuery, TxnResult};
 use crate::txn::state::{State, Transaction};
 use crate::{Broker, Now, PartitionKey, Store};
 use protocol::ErrorCode;
@@ -23,13 +23,13 @@ pub(super) type Suspects = Vec<(PartitionKey, i64, Open)>;
 
 /// The transactions that were open at the start, until a coordinator is known to end them.
 #[derive(Debug, Default)]
-pub(super) struct Hanging {
+pub(super) struct HangingTransactions {
     suspects: Suspects,
     /// When the coordinators are asked next, in monotonic milliseconds.
     due_ms: u64,
 }
 
-impl Hanging {
+impl HangingTransactions {
     /// A partition was opened.
     pub(super) fn suspect(&mut self, partitions: &Partitions<impl Store>, topic: &TopicImage, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
@@ -43,13 +43,13 @@ impl Hanging {
     }
 
     /// The suspects and the query about them for all coordinators, if that is due.
-    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnQuestion)> {
+    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnQuery)> {
         if self.next_deadline()? > now.mono_ms {
             return None;
         }
         let producer_ids = self.suspects.iter().map(|(_, producer_id, _)| *producer_id).collect();
         let filter = Filter { producer_ids, metadata_version: image.version(), ..Filter::default() };
-        Some((std::mem::take(&mut self.suspects), TxnQuestion::List(Arc::new(filter))))
+        Some((std::mem::take(&mut self.suspects), TxnQuery::List(Arc::new(filter))))
     }
 
     /// Returns the suspects to abort.
@@ -59,7 +59,7 @@ impl Hanging {
         partitions: &Partitions<impl Store>,
         image: &MetadataImage,
         mut suspects: Suspects,
-        answers: &[TxnAnswer],
+        answers: &[TxnResult],
     ) -> Suspects {
         if partitions.has_peers || answers.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
             return Vec::new();
@@ -70,7 +70,7 @@ impl Hanging {
             let listed = answers
                 .iter()
                 .flatten()
-                .flat_map(|told| if let Told::Transactions(all) = told { &all[..] } else { &[] });
+                .flat_map(|told| if let TxnOutcome::Transactions(all) = told { &all[..] } else { &[] });
             let known: Vec<&Transaction> = listed.map(|(_, transaction)| transaction).collect();
             suspects.retain(|suspect| !known.iter().any(|transaction| is_claimed(image, suspect, transaction)));
         }
@@ -99,8 +99,8 @@ impl<S: Store> Broker<S> {
     pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, Open)) {
         let marker = Marker { is_commit: false, coordinator_epoch: 0 };
         let ask = MarkAsk { producer_id, epoch: open.epoch.max(0), marker, bumps_epoch: false, may_be_stale: false };
-        let gather = self.gathers.next_id();
-        self.asked(self.me, gather, [(0, key, Ask::Mark(ask))]);
+        let gather = self.pending_requests.next_id();
+        self.handle_partition_requests(self.shard, gather, [(0, key, Ask::Mark(ask))]);
         if let Some(topic) =
             self.image.topic_by_id(key.topic).filter(|_| self.partitions.open_transaction(&key, producer_id).is_none())
         {

@@ -3,7 +3,7 @@
 //! Any broker serves the catalog. A request for a status or with a report names no other resource, and is forwarded to the active
 //! controller. All need DESCRIBE_CONFIGS on the cluster; a status and the salts also need DESCRIBE, and the others CLUSTER_ACTION.
 
-use super::description::Entry;
+use super::config_entries::Entry;
 use crate::controller::plan::Rejection;
 use crate::region::{catalog, clients};
 use crate::request::{Disconnect, Request};

@@ -23,11 +23,11 @@ use std::sync::Arc;
 
 /// Most requests have one topic and one partition. These lie in the gather itself: by the time a disk has answered, each allocation
 /// of their own is a miss of the cache.
-pub(crate) type MostlyOne<T> = SmallVec<[T; 1]>;
+pub(crate) type InlineVec<T> = SmallVec<[T; 1]>;
 
 /// One topic of a request, as the request named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AskedTopic {
+pub(crate) struct RequestedTopic {
     /// Its name, empty where the request has ids.
     pub(crate) name: Arc<str>,
     /// Its id, zero where the request has names.
@@ -38,20 +38,20 @@ pub(crate) struct AskedTopic {
 
 /// What kind of request waits, and what its answer needs besides the parts.
 #[derive(Debug)]
-pub(crate) enum GatherKind {
+pub(crate) enum RequestKind {
     Fetch(api::k01_fetch::DelayedFetch),
     ListOffsets,
     DeleteRecords(Box<Requester>),
-    EpochEnd,
-    Producers,
-    Moves,
+    OffsetForLeaderEpoch,
+    DescribeProducers,
+    AlterReplicaLogDirs,
     /// The producer id of each marker, and the number of its topics.
-    Markers(Vec<(i64, usize)>),
+    WriteTxnMarkers(Vec<(i64, usize)>),
 }
 
 /// One request that waits for parts.
 #[derive(Debug)]
-pub(crate) struct Gather<C> {
+pub(crate) struct PendingRequest<C> {
     /// Whose request it is.
     pub(crate) origin: Origin,
     /// Its header.
@@ -59,15 +59,15 @@ pub(crate) struct Gather<C> {
     /// When waiting ends, monotonic milliseconds.
     pub(crate) deadline_ms: Option<u64>,
     /// Topics and partitions in the request's order.
-    pub(crate) topics: MostlyOne<AskedTopic>,
+    pub(crate) topics: InlineVec<RequestedTopic>,
     /// The answers so far: one slot for each partition of `topics`, in order.
-    pub(crate) slots: MostlyOne<Option<Tell<C>>>,
+    pub(crate) slots: InlineVec<Option<Tell<C>>>,
     /// Number of empty slots.
     pub(crate) open: usize,
-    pub(crate) kind: GatherKind,
+    pub(crate) kind: RequestKind,
 }
 
-impl<C> Gather<C> {
+impl<C> PendingRequest<C> {
     /// The name of each topic, with what `encode` makes of the index and slot of each of its partitions.
     pub(crate) fn results<T>(
         &self,
@@ -83,9 +83,9 @@ impl<C> Gather<C> {
 
 /// The requests of one shard that wait for parts.
 #[derive(Debug)]
-pub(crate) struct Gathers<C> {
+pub(crate) struct PendingRequests<C> {
     /// By a number that is never reused.
-    by_id: FxHashMap<u64, Box<Gather<C>>>,
+    by_id: FxHashMap<u64, Box<PendingRequest<C>>>,
     /// When each gives up waiting.
     deadlines: Deadlines,
     next: u64,
@@ -93,9 +93,14 @@ pub(crate) struct Gathers<C> {
     ready: BTreeSet<u64>,
 }
 
-impl<C: Chunk> Gathers<C> {
+impl<C: Chunk> PendingRequests<C> {
     pub(crate) fn new() -> Self {
-        Gathers { by_id: FxHashMap::default(), deadlines: Deadlines::default(), next: 0, ready: BTreeSet::new() }
+        PendingRequests {
+            by_id: FxHashMap::default(),
+            deadlines: Deadlines::default(),
+            next: 0,
+            ready: BTreeSet::new(),
+        }
     }
 
     /// A number for tickets that no others have.
@@ -104,12 +109,12 @@ impl<C: Chunk> Gathers<C> {
         self.next - 1
     }
 
-    pub(super) fn get(&self, id: u64) -> Option<&Gather<C>> {
+    pub(super) fn get(&self, id: u64) -> Option<&PendingRequest<C>> {
         self.by_id.get(&id).map(|gather| &**gather)
     }
 
     /// Keeps a gather until its last part or its deadline.
-    fn open(&mut self, gather: Gather<C>) -> u64 {
+    fn open(&mut self, gather: PendingRequest<C>) -> u64 {
         let id = self.next_id();
         self.by_id.insert(id, Box::new(gather));
         id
@@ -123,7 +128,7 @@ impl<C: Chunk> Gathers<C> {
     }
 
     /// Takes a gather out: it is complete, late or no longer wanted.
-    fn close(&mut self, id: u64) -> Option<Box<Gather<C>>> {
+    fn close(&mut self, id: u64) -> Option<Box<PendingRequest<C>>> {
         let gather = self.by_id.remove(&id)?;
         if let Some(deadline_ms) = gather.deadline_ms {
             self.deadlines.remove(deadline_ms, id);
@@ -137,7 +142,7 @@ impl<C: Chunk> Gathers<C> {
     }
 
     /// The first gather whose deadline has come.
-    pub(super) fn late(&self, mono_ms: u64) -> Option<u64> {
+    pub(super) fn first_expired(&self, mono_ms: u64) -> Option<u64> {
         self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= mono_ms).map(|(_, id)| id)
     }
 
@@ -156,10 +161,10 @@ impl<C: Chunk> Gathers<C> {
         gather.open == 0 && self.is_complete(ticket.gather)
     }
 
-    /// All parts are there. Returns whether to respond now: a fetch may wait for more, and a follower's for [`Gathers::pop_ready`].
+    /// All parts are there. Returns whether to respond now: a fetch may wait for more, and a follower's for [`PendingRequests::pop_ready`].
     fn is_complete(&mut self, id: u64) -> bool {
         let Some(gather) = self.by_id.get(&id) else { return false };
-        let GatherKind::Fetch(wait) = &gather.kind else { return true };
+        let RequestKind::Fetch(wait) = &gather.kind else { return true };
         if self.ready.contains(&id) || !wait.can_complete(&gather.slots) {
             return false;
         }
@@ -179,7 +184,7 @@ impl<C: Chunk> Gathers<C> {
         let Some(gather) = self.by_id.get_mut(&id) else { return false };
         match &mut gather.kind {
             // Batches are on their way from a disk or another shard: not a wait for data.
-            GatherKind::Fetch(wait) if gather.open > 0 => {
+            RequestKind::Fetch(wait) if gather.open > 0 => {
                 wait.is_expired = true;
                 if let Some(deadline_ms) = gather.deadline_ms.take() {
                     self.deadlines.remove(deadline_ms, id);
@@ -193,7 +198,7 @@ impl<C: Chunk> Gathers<C> {
     /// The waiting fetches of a connection, oldest first.
     fn fetches_of(&self, conn: ConnId) -> Vec<u64> {
         let of_conn = self.by_id.iter().filter(|(_, gather)| gather.origin.conn == conn);
-        let fetches = of_conn.filter(|(_, gather)| matches!(gather.kind, GatherKind::Fetch(_)));
+        let fetches = of_conn.filter(|(_, gather)| matches!(gather.kind, RequestKind::Fetch(_)));
         let mut ids: Vec<u64> = fetches.map(|(id, _)| *id).collect();
         ids.sort_unstable();
         ids
@@ -208,11 +213,11 @@ impl<C: Chunk> Gathers<C> {
         owner: Option<ShardId>,
     ) {
         let Some(gather) = self.by_id.get_mut(&id) else { return };
-        let GatherKind::Fetch(wait) = &mut gather.kind else { return };
+        let RequestKind::Fetch(wait) = &mut gather.kind else { return };
         let (name, id) = place.0.name_and_id();
         match gather.topics.last_mut().filter(|last| last.id == id && last.name == name) {
             Some(last) => last.partitions.push(place.1),
-            None => gather.topics.push(AskedTopic { name, id, partitions: smallvec::smallvec![place.1] }),
+            None => gather.topics.push(RequestedTopic { name, id, partitions: smallvec::smallvec![place.1] }),
         }
 
         let Told { high_watermark, last_stable_offset, log_start } = told;
@@ -227,20 +232,20 @@ impl<C: Chunk> Gathers<C> {
 
 /// The parts of a request in the making.
 #[derive(Debug)]
-pub(crate) struct Parts<C> {
-    pub(crate) topics: MostlyOne<AskedTopic>,
-    pub(crate) slots: MostlyOne<Option<Tell<C>>>,
-    asks: MostlyOne<(ShardId, u32, PartitionKey, Ask<C>)>,
+pub(crate) struct SplitRequest<C> {
+    pub(crate) topics: InlineVec<RequestedTopic>,
+    pub(crate) slots: InlineVec<Option<Tell<C>>>,
+    asks: InlineVec<(ShardId, u32, PartitionKey, Ask<C>)>,
 }
 
-impl<C> Parts<C> {
+impl<C> SplitRequest<C> {
     pub(crate) fn new() -> Self {
         Parts { topics: SmallVec::new(), slots: SmallVec::new(), asks: SmallVec::new() }
     }
 
     /// Begins the next topic.
-    pub(crate) fn topic(&mut self, name: Arc<str>, id: Uuid) {
-        self.topics.push(AskedTopic { name, id, partitions: SmallVec::new() });
+    pub(crate) fn add_topic(&mut self, name: Arc<str>, id: Uuid) {
+        self.topics.push(RequestedTopic { name, id, partitions: SmallVec::new() });
     }
 
     fn slot(&mut self, index: i32, tell: Option<Tell<C>>) -> u32 {
@@ -251,12 +256,12 @@ impl<C> Parts<C> {
     }
 
     /// Adds a partition whose answer is known already.
-    pub(crate) fn told(&mut self, index: i32, tell: Tell<C>) {
+    pub(crate) fn add_result(&mut self, index: i32, tell: Tell<C>) {
         self.slot(index, Some(tell));
     }
 
     /// Adds a partition whose owner is asked.
-    pub(crate) fn ask(&mut self, owner: ShardId, key: PartitionKey, ask: Ask<C>) {
+    pub(crate) fn add_request(&mut self, owner: ShardId, key: PartitionKey, ask: Ask<C>) {
         let slot = self.slot(key.index, None);
         self.asks.push((owner, slot, key, ask));
     }
@@ -274,11 +279,11 @@ impl<S: Store> Broker<S> {
     /// Where a partition of `topic` lives.
     pub(crate) fn locate(&self, topic: &TopicImage, index: i32) -> Result<(ShardId, PartitionKey), ErrorCode> {
         topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        Ok((self.image.owner(topic.id, index, self.shards), PartitionKey { topic: topic.id, index }))
+        Ok((self.image.owner(topic.id, index, self.shard_count), PartitionKey { topic: topic.id, index }))
     }
 
     /// The endpoint and epoch of a partition's leader for a client of ours, if that is another broker.
-    pub(crate) fn other_leader(&self, conn: ConnId, key: PartitionKey) -> Option<(Endpoint, i32)> {
+    pub(crate) fn leader_hint(&self, conn: ConnId, key: PartitionKey) -> Option<(Endpoint, i32)> {
         let topic = self.image.topic_by_id(key.topic)?;
         let state = topic.partition(key.index).filter(|state| state.leader != self.settings.node_id)?;
         let listener = self.settings.listener_at(self.connections.by_id.get(&conn)?.client.local);
@@ -286,16 +291,16 @@ impl<S: Store> Broker<S> {
     }
 
     /// Sends the parts of a request to their owners and answers it once all, or the deadline, have come.
-    pub(crate) fn gather(
+    pub(crate) fn fan_out(
         &mut self,
         origin: Origin,
         header: &Header,
         deadline_ms: Option<u64>,
-        parts: Parts<S::Chunk>,
-        kind: GatherKind,
+        parts: SplitRequest<S::Chunk>,
+        kind: RequestKind,
     ) -> u64 {
         let open = parts.asks.len();
-        let gather = Gather {
+        let gather = PendingRequest {
             origin,
             header: header.clone(),
             deadline_ms,
@@ -304,51 +309,60 @@ impl<S: Store> Broker<S> {
             open,
             kind,
         };
-        let id = self.gathers.open(gather);
-        self.ask_owners(id, parts.asks);
-        if open == 0 && self.gathers.is_complete(id) {
-            self.finish(id);
+        let id = self.pending_requests.open(gather);
+        self.send_to_owners(id, parts.asks);
+        if open == 0 && self.pending_requests.is_complete(id) {
+            self.complete_request(id);
         }
-        self.gathers.schedule(id);
+        self.pending_requests.schedule(id);
         id
     }
 
-    pub(super) fn ask_owners(&mut self, gather: u64, asks: MostlyOne<(ShardId, u32, PartitionKey, Ask<S::Chunk>)>) {
+    pub(super) fn send_to_owners(&mut self, gather: u64, asks: InlineVec<(ShardId, u32, PartitionKey, Ask<S::Chunk>)>) {
         // On one shard, and in most requests on several, all parts are ours: nothing to sort.
-        if asks.iter().all(|(owner, ..)| *owner == self.me) {
-            return self.asked(self.me, gather, asks.into_iter().map(|(_, slot, key, ask)| (slot, key, ask)));
+        if asks.iter().all(|(owner, ..)| *owner == self.shard) {
+            return self.handle_partition_requests(
+                self.shard,
+                gather,
+                asks.into_iter().map(|(_, slot, key, ask)| (slot, key, ask)),
+            );
         }
         let mut by_owner: BTreeMap<ShardId, Vec<AskPart<S::Chunk>>> = BTreeMap::new();
         for (owner, slot, key, ask) in asks {
             by_owner.entry(owner).or_default().push((slot, key, ask));
         }
         // Ours last: with them the request may be complete.
-        let ours = by_owner.remove(&self.me);
+        let ours = by_owner.remove(&self.shard);
         for (to, parts) in by_owner {
             self.effects.push_back(Effect::Send { to, msg: Message::Ask { gather, parts } });
         }
         if let Some(parts) = ours {
-            self.asked(self.me, gather, parts);
+            self.handle_partition_requests(self.shard, gather, parts);
         }
     }
 
     /// Does what another shard, or this one, asks of partitions here.
-    pub(crate) fn asked(&mut self, shard: ShardId, gather: u64, parts: impl IntoIterator<Item = AskPart<S::Chunk>>) {
+    pub(crate) fn handle_partition_requests(
+        &mut self,
+        shard: ShardId,
+        gather: u64,
+        parts: impl IntoIterator<Item = AskPart<S::Chunk>>,
+    ) {
         self.partitions.ask(self.now, shard, gather, parts);
         self.drain_partitions();
     }
 
     /// Hands an answer to whoever gathers.
-    pub(crate) fn tell(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
-        if ticket.shard == self.me {
-            self.told(self.me, ticket, tell);
+    pub(crate) fn send_partition_response(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
+        if ticket.shard == self.shard {
+            self.handle_partition_response(self.shard, ticket, tell);
         } else {
-            self.outbox.entry(ticket.shard).or_default().push((ticket, tell));
+            self.outgoing_responses.entry(ticket.shard).or_default().push((ticket, tell));
         }
     }
 
     /// An answer arrived. It may be late, or come again for a fetch that waits.
-    pub(crate) fn told(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
+    pub(crate) fn handle_partition_response(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
         if let Tell::Produced(result) = tell {
             return api::k00_produce::resolve(
                 self,
@@ -360,7 +374,7 @@ impl<S: Store> Broker<S> {
             return self.share_log_read(ticket, tell);
         }
         if let Tell::Listed(end) = tell
-            && self.share_descriptions.contains_key(&ticket.gather)
+            && self.share_offset_requests.contains_key(&ticket.gather)
         {
             return api::k90_describe_share_group_offsets::local_end_read(self, ticket, end);
         }
@@ -370,36 +384,36 @@ impl<S: Store> Broker<S> {
             return;
         }
         if let Tell::Fetched(fetched) = &tell
-            && let Some(gather) = self.gathers.get(ticket.gather)
+            && let Some(gather) = self.pending_requests.get(ticket.gather)
         {
             self.note_traffic(gather.origin, from, fetched.size_bytes());
         }
-        if self.gathers.fill(ticket, tell) {
-            self.finish(ticket.gather);
+        if self.pending_requests.fill(ticket, tell) {
+            self.complete_request(ticket.gather);
         }
     }
 
     /// Responds with the parts that are there.
-    pub(super) fn finish(&mut self, id: u64) {
-        let Some(gather) = self.gathers.close(id) else { return };
+    pub(super) fn complete_request(&mut self, id: u64) {
+        let Some(gather) = self.pending_requests.close(id) else { return };
         match &gather.kind {
-            GatherKind::Fetch(wait) => {
+            RequestKind::Fetch(wait) => {
                 self.end_watches(id, wait);
                 api::k01_fetch::finish(self, &gather, wait);
             }
-            GatherKind::ListOffsets => api::k02_list_offsets::finish(self, &gather),
-            GatherKind::DeleteRecords(_) => api::k21_delete_records::finish(self, &gather),
-            GatherKind::EpochEnd => api::k23_offset_for_leader_epoch::finish(self, &gather),
-            GatherKind::Producers => api::k61_describe_producers::finish(self, &gather),
-            GatherKind::Markers(markers) => api::k27_write_txn_markers::finish(self, &gather, markers),
-            GatherKind::Moves => api::k34_alter_replica_log_dirs::finish(self, &gather),
+            RequestKind::ListOffsets => api::k02_list_offsets::finish(self, &gather),
+            RequestKind::DeleteRecords(_) => api::k21_delete_records::finish(self, &gather),
+            RequestKind::OffsetForLeaderEpoch => api::k23_offset_for_leader_epoch::finish(self, &gather),
+            RequestKind::DescribeProducers => api::k61_describe_producers::finish(self, &gather),
+            RequestKind::WriteTxnMarkers(markers) => api::k27_write_txn_markers::finish(self, &gather, markers),
+            RequestKind::AlterReplicaLogDirs => api::k34_alter_replica_log_dirs::finish(self, &gather),
         }
     }
 
     fn end_watches(&mut self, id: u64, wait: &api::k01_fetch::DelayedFetch) {
         for &owner in &wait.watching_shards {
-            if owner == self.me {
-                self.partitions.unwatch(self.me, id);
+            if owner == self.shard {
+                self.partitions.unwatch(self.shard, id);
             } else {
                 self.effects.push_back(Effect::Send { to: owner, msg: Message::Unwatch { gather: id } });
             }
@@ -407,10 +421,10 @@ impl<S: Store> Broker<S> {
     }
 
     /// A connection is gone: its long polls wait for nothing any more.
-    pub(crate) fn drop_polls(&mut self, conn: ConnId) {
-        for id in self.gathers.fetches_of(conn) {
-            if let Some(gather) = self.gathers.close(id)
-                && let GatherKind::Fetch(wait) = &gather.kind
+    pub(crate) fn cancel_fetches(&mut self, conn: ConnId) {
+        for id in self.pending_requests.fetches_of(conn) {
+            if let Some(gather) = self.pending_requests.close(id)
+                && let RequestKind::Fetch(wait) = &gather.kind
             {
                 self.end_watches(id, wait);
             }

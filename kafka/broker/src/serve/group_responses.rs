@@ -7,16 +7,16 @@ use crate::api::{
     k89_streams_group_describe, k90_describe_share_group_offsets, k91_alter_share_group_offsets,
     k92_delete_share_group_offsets,
 };
-use crate::group::ask::GroupAnswer;
+use crate::group::ask::GroupResult;
 use crate::group::effects::Reply;
 use crate::io::Origin;
 use crate::request::Header;
-use crate::serve::group_gather::GroupGather;
+use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::messages::keys::ApiKey;
 
 /// Encodes an answer that had to wait.
-pub(crate) fn answered<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: Reply) {
+pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: Reply) {
     broker.respond(origin, header, |writer, version| match reply {
         Reply::Heartbeat(error) => k12_heartbeat::response(error).encode(writer, version),
         Reply::Join(reply) => k11_join_group::response(&reply, version).encode(writer, version),
@@ -41,16 +41,20 @@ pub(crate) fn answered<S: Store>(broker: &mut Broker<S>, origin: Origin, header:
 }
 
 /// Encodes the answer to a request about several groups; `tells` are in the order of its questions.
-pub(crate) fn gathered<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: Vec<GroupAnswer>) {
+pub(crate) fn respond_to_queries<S: Store>(
+    broker: &mut Broker<S>,
+    gather: &PendingGroupRequest,
+    tells: Vec<GroupResult>,
+) {
     match gather.header.key {
-        ApiKey::OffsetFetch => k09_offset_fetch::answer(broker, gather, &tells),
-        ApiKey::DescribeGroups => k15_describe_groups::answer(broker, gather, &tells),
-        ApiKey::ListGroups => k16_list_groups::answer(broker, gather, &tells),
-        ApiKey::DeleteGroups => k42_delete_groups::answer(broker, gather, &tells),
-        ApiKey::ShareGroupDescribe => k77_share_group_describe::answer(broker, gather, &tells),
+        ApiKey::OffsetFetch => k09_offset_fetch::respond(broker, gather, &tells),
+        ApiKey::DescribeGroups => k15_describe_groups::respond(broker, gather, &tells),
+        ApiKey::ListGroups => k16_list_groups::respond(broker, gather, &tells),
+        ApiKey::DeleteGroups => k42_delete_groups::respond(broker, gather, &tells),
+        ApiKey::ShareGroupDescribe => k77_share_group_describe::respond(broker, gather, &tells),
         ApiKey::DescribeShareGroupOffsets => k90_describe_share_group_offsets::read_offsets(broker, gather, tells),
-        ApiKey::ConsumerGroupDescribe => k69_consumer_group_describe::answer(broker, gather, &tells),
-        ApiKey::StreamsGroupDescribe => k89_streams_group_describe::answer(broker, gather, &tells),
+        ApiKey::ConsumerGroupDescribe => k69_consumer_group_describe::respond(broker, gather, &tells),
+        ApiKey::StreamsGroupDescribe => k89_streams_group_describe::respond(broker, gather, &tells),
         other => unreachable!("{other:?} gathers no groups"),
     }
 }

@@ -43,7 +43,7 @@ impl<S: Store> Broker<S> {
 
     /// Makes `image` current on this shard: makes, configures and deletes its partitions.
     pub fn apply_image(&mut self, image: Arc<MetadataImage>) {
-        let changes = diff_of_shard(&self.image, &image, self.me, self.shards);
+        let changes = diff_of_shard(&self.image, &image, self.shard, self.shard_count);
         let old = std::mem::replace(&mut self.image, image);
         let is_replicated =
             |it: &PartitionChange| it.topic.partition(it.partition).is_some_and(|it| it.replicas.len() > 1);
@@ -51,13 +51,13 @@ impl<S: Store> Broker<S> {
         if self.image.has_peers() || is_linked || changes.iter().any(is_replicated) {
             self.partitions.note_peers();
         }
-        self.coordinators_follow_image(&old);
-        self.sessions.follow_image(&old, &self.image);
+        self.apply_image_to_coordinators(&old);
+        self.fetch_sessions.follow_image(&old, &self.image);
         self.connections.follow_brokers(&old, &self.image, self.now.mono_ms);
         self.partitions.settle_strays(&self.image);
         if !self.image.has_same_broker_configs(&old) {
             self.partitions.follow_broker_configs(&old, &self.image);
-            if self.me == CONTROLLER {
+            if self.shard == CONTROLLER {
                 self.effects.push_back(Effect::Reconfigured);
             }
         }
@@ -92,7 +92,7 @@ impl<S: Store> Broker<S> {
                 self.cluster.fetchers.reassign(key);
             }
             if topic.internal && led != self.partitions.leads(&key) {
-                self.coordinate(&topic.name, key);
+                self.load_or_unload_coordinator(&topic.name, key);
             }
             self.drain_partitions();
         }
@@ -103,10 +103,10 @@ impl<S: Store> Broker<S> {
                 }
             }
         }
-        self.cluster_follows_image(&old);
+        self.apply_image_to_cluster(&old);
         if !std::mem::replace(&mut self.has_image, true) {
             self.partitions.store_mut().forget_absent_logs();
-            if self.me == CONTROLLER {
+            if self.shard == CONTROLLER {
                 warn_of_disabled_retention(&self.image);
             }
             // Without peers no election or ISR waits for a review, so the periodic one will do.
@@ -136,14 +136,14 @@ impl<S: Store> Broker<S> {
     pub(super) fn apply_first_image(&mut self, image: Arc<MetadataImage>) {
         self.apply_image(image);
         self.effects.push_back(Effect::Published);
-        self.cluster.shard_applied(self.me, self.image.version());
+        self.cluster.shard_applied(self.shard, self.image.version());
     }
 
     fn with_owners(&self, image: &Arc<MetadataImage>) -> Arc<MetadataImage> {
-        if !self.cluster.has_shard_map || self.shards == 1 {
+        if !self.cluster.has_shard_map || self.shard_count == 1 {
             return Arc::clone(image);
         }
-        Arc::new(image.with_owners_after(&self.image, self.shards))
+        Arc::new(image.with_owners_after(&self.image, self.shard_count))
     }
 
     fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, template: &mut Template) {
@@ -183,7 +183,7 @@ impl<S: Store> Broker<S> {
         self.partitions.open(key, Arc::clone(&topic.name), spec, template.rules, epoch);
         self.partitions.follow_topic(key, topic, template.compressed);
         self.partitions.note_elections(&self.image, key);
-        self.hanging.suspect(&self.partitions, topic, key);
+        self.hanging_transactions.suspect(&self.partitions, topic, key);
         // The review's passes would each load it from memory again. With peers, they have to see it once.
         if self.has_image && !self.partitions.has_peers {
             self.partitions.try_settle(key, &self.image, self.settings.cluster());
@@ -212,7 +212,7 @@ impl<S: Store> Broker<S> {
         if (may_be_hidden || is_blocked) && !self.partitions.is_adopted(&key) {
             return Home::Offline;
         }
-        let wish = self.dirs.take_wish(topic, key.index).or_else(|| self.planned_dir(key));
+        let wish = self.log_dirs.take_preferred_dir(topic, key.index).or_else(|| self.planned_dir(key));
         wish.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(Home::Any, Home::Dir)
     }
 

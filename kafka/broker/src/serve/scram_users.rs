@@ -9,23 +9,23 @@ use std::collections::BTreeMap;
 
 /// What a shard keeps from one login to the next.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct ScramState {
     /// No other shard, and no other nonce of this one, has the same.
     nonce: (u16, u64),
     /// Of the tokens that were shown here. The first login with each costs the shard about a millisecond.
     tokens: BTreeMap<(String, Hash), Credential>,
 }
 
-impl Kept {
-    pub(super) fn new(shard: u16) -> Kept {
-        Kept { nonce: (shard, 0), tokens: BTreeMap::new() }
+impl ScramState {
+    pub(super) fn new(shard: u16) -> ScramState {
+        ScramState { nonce: (shard, 0), tokens: BTreeMap::new() }
     }
 }
 
 /// See the module.
 pub(super) struct KnownUsers<'a> {
     pub(super) image: &'a MetadataImage,
-    pub(super) kept: &'a mut Kept,
+    pub(super) kept: &'a mut ScramState,
     pub(super) is_at_controller: bool,
     pub(super) now: Now,
 }

@@ -7,7 +7,7 @@
 
 use super::connections::{Context, connection_context};
 use super::effects::{Control, Effect};
-use super::users::KnownUsers;
+use super::scram_users::KnownUsers;
 use crate::connections::auth::{Authentication, SaslState};
 use crate::connections::client::Identity;
 use crate::connections::{Conn, ConnTimer, Connections};
@@ -43,7 +43,7 @@ impl Connections {
             client.local = settings.listeners.first().map_or(client.local, |first| first.bind);
             self.add(conn, Conn::new(client));
             if identity.is_none() {
-                self.turn_away(cx, conn, 0, "this port is for the broker's own console".to_owned(), None);
+                self.reject(cx, conn, 0, "this port is for the broker's own console".to_owned(), None);
             }
             return;
         }
@@ -85,7 +85,7 @@ impl Connections {
         let quorum_epoch = quorum_epoch.filter(|_| client.is_at_controller);
         self.add(conn, Conn { auth: login, quorum_epoch, ..Conn::new(client) });
         match refusal {
-            Some(reason) => self.turn_away(cx, conn, 0, reason, None),
+            Some(reason) => self.reject(cx, conn, 0, reason, None),
             None => self.limit_connection_rate(cx, conn, is_of_nodes),
         }
     }
@@ -126,7 +126,7 @@ impl Connections {
                     Mechanism::Bearer => "the OAUTHBEARER provider's JWKS has not been loaded yet",
                     _ => "its credential was loaded or replaced during authentication, so it has to try again",
                 };
-                self.turn_away(cx, conn, 0, why.to_owned(), None);
+                self.reject(cx, conn, 0, why.to_owned(), None);
                 return None;
             }
             Step::Challenge(message, exchange) => {
@@ -171,7 +171,7 @@ impl Connections {
     }
 
     /// Answer and end both wait, which slows down who guesses passwords.
-    fn fail_login(
+    fn fail_authentication(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
         conn: ConnId,
@@ -179,18 +179,18 @@ impl Connections {
         answer: Option<(u64, Vec<u8>)>,
     ) {
         cx.counters.failed_logins += 1;
-        self.turn_away(cx, conn, delay_ms, format!("authentication failed: {why}"), answer);
+        self.reject(cx, conn, delay_ms, format!("authentication failed: {why}"), answer);
     }
 }
 
 impl<S: Store> Broker<S> {
     /// Takes a frame of a connection whose login does not hold.
-    pub(super) fn frame_without_login(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
+    pub(super) fn receive_unauthenticated_frame(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
         let Some(login) = self.connections.login_of(origin.conn) else { return };
         let is_first = login.deadline_ms.is_some();
         let why = match login.state {
             SaslState::Failed => return,
-            SaslState::Authenticate { is_raw: true, .. } => return self.take_message(origin, None, &frame),
+            SaslState::Authenticate { is_raw: true, .. } => return self.handle_sasl_message(origin, None, &frame),
             SaslState::Authenticate { ref exchange, .. } => {
                 exchange.failure().unwrap_or("it did not complete authentication").to_owned()
             }
@@ -220,7 +220,7 @@ impl<S: Store> Broker<S> {
                         ApiVersionsResponse { error_code: ErrorCode::IllegalSaslState.code(), ..Default::default() };
                     let refusal =
                         Some((format!("ApiVersions is refused: {why}"), self.settings.security.refusal_delay_ms));
-                    return self.answer_login(origin, &request.header, refusal, |w| {
+                    return self.respond_to_sasl(origin, &request.header, refusal, |w| {
                         response.encode(w, request.header.version)
                     });
                 }
@@ -229,19 +229,21 @@ impl<S: Store> Broker<S> {
             Err(refusal) => format!("{refusal}; {why}"),
         };
         // In this request's turn: records that were appended before it are acknowledged, or the client would send them again.
-        self.connections.refuse_further(connection_context!(self), origin.conn);
+        self.connections.stop_serving(connection_context!(self), origin.conn);
         self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
     }
 
     /// Responds to one message of the mechanism; a bare one has no `header`.
-    pub(super) fn take_message(&mut self, origin: Origin, header: Option<&Header>, message: &[u8]) {
+    pub(super) fn handle_sasl_message(&mut self, origin: Origin, header: Option<&Header>, message: &[u8]) {
         let step = self.connections.authenticate(connection_context!(self), origin.conn, message);
         let Some((response, failure)) = step else { return };
         match (header, failure) {
             (Some(header), failure) => {
-                self.answer_login(origin, header, failure, |w| response.encode(w, header.version))
+                self.respond_to_sasl(origin, header, failure, |w| response.encode(w, header.version))
             }
-            (None, Some(failure)) => self.connections.fail_login(connection_context!(self), origin.conn, failure, None),
+            (None, Some(failure)) => {
+                self.connections.fail_authentication(connection_context!(self), origin.conn, failure, None)
+            }
             (None, None) => {
                 let frame = [&(response.auth_bytes.len() as u32).to_be_bytes()[..], &response.auth_bytes].concat();
                 self.deliver_response(origin, vec![ReplyPart::Bytes(frame)]);
@@ -249,7 +251,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    pub(super) fn answer_login(
+    pub(super) fn respond_to_sasl(
         &mut self,
         origin: Origin,
         header: &Header,
@@ -261,7 +263,7 @@ impl<S: Store> Broker<S> {
             Some(failure) => {
                 let frame = super::respond::frame(header, encode).ok().and_then(|writer| writer.into_bytes().ok());
                 let answer = frame.map(|frame| (origin.seq, frame));
-                self.connections.fail_login(connection_context!(self), origin.conn, failure, answer);
+                self.connections.fail_authentication(connection_context!(self), origin.conn, failure, answer);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! What AlterConfigs (33) and IncrementalAlterConfigs (44) have in common: which resources a request names, and what becomes of
 //! each of them. What an alteration comes to is planned by the [controller](crate::controller::plan).
 
-use super::answer::{Planning, invalid};
+use super::controller_request::{Planning, invalid};
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::{How, Plan, Rejection, Target};
@@ -94,7 +94,7 @@ fn alters_region(image: &MetadataImage, resource: &Resource<'_>, mode: Mode) -> 
 fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Resource<'_>) -> Result<Loggers, Rejection> {
     let How::Steps(steps) = how(resource, Mode::Incremental)? else { unreachable!("it was asked for steps") };
     let unexpected = |own, got| format!("Unexpected node id. Expected {own}, but received {got}");
-    own_number(settings, "Node", &resource.resource_name, unexpected)?;
+    check_own_node_id(settings, "Node", &resource.resource_name, unexpected)?;
     steps.iter().try_fold(loggers.clone(), |loggers, step| {
         let done = match step.operation {
             Operation::Set => loggers.with(&step.key, &step.value),
@@ -162,7 +162,7 @@ fn target(plan: &Plan, resource: &Resource<'_>) -> Result<Target, Rejection> {
         }
         Some(ResourceType::Broker) => {
             let unexpected = |own, got| format!("Unexpected broker id, expected {own}, but received {got}");
-            own_number(settings, "Node", name, unexpected).map(|()| Target::Broker(settings.node_id))
+            check_own_node_id(settings, "Node", name, unexpected).map(|()| Target::Broker(settings.node_id))
         }
         Some(ResourceType::Group) => Ok(Target::Group(name.to_owned())),
         Some(ResourceType::ClientMetrics) => Ok(Target::ClientMetrics(name.to_owned())),
@@ -171,7 +171,7 @@ fn target(plan: &Plan, resource: &Resource<'_>) -> Result<Target, Rejection> {
 }
 
 /// Brokers are named by their number, and describe and change only themselves. `noun` is what the API's errors call a broker.
-pub(super) fn own_number(
+pub(super) fn check_own_node_id(
     settings: &BrokerSettings,
     noun: &str,
     name: &str,

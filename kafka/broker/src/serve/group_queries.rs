@@ -1,7 +1,7 @@
 //! Requests about several groups: each group is asked on the shard that owns it, and the answers are put together on the
 //! shard of the connection. Requests about one group are forwarded whole instead; see `groups`.
 
-use crate::group::ask::{GroupAnswer, GroupAsk, GroupQuestion, GroupTell};
+use crate::group::ask::{GroupAsk, GroupQuery, GroupResult, GroupTell};
 use crate::io::{Origin, ShardId};
 use crate::partition::ask::PartTicket;
 use crate::request::{Header, Request};
@@ -10,7 +10,7 @@ use crate::{Broker, Message};
 
 /// One request that waits for answers about groups.
 #[derive(Debug)]
-pub(crate) struct GroupGather {
+pub(crate) struct PendingGroupRequest {
     /// Whose it is.
     pub(crate) origin: Origin,
     /// Its header, which tells how the answer is put together.
@@ -21,27 +21,31 @@ pub(crate) struct GroupGather {
 impl<S: Store> Broker<S> {
     /// Asks the owner of every group that the client has the right to, and answers the request once all have told. A list
     /// comes from every shard or, where each core is a broker, from this one.
-    pub(crate) fn gather_groups(&mut self, request: &Request<S::Chunk>, questions: Vec<GroupQuestion>) {
-        let shards = if self.settings.has_core_endpoints() { self.me.0..self.me.0 + 1 } else { 0..self.shards };
+    pub(crate) fn query_groups(&mut self, request: &Request<S::Chunk>, questions: Vec<GroupQuery>) {
+        let shards =
+            if self.settings.has_core_endpoints() { self.shard.0..self.shard.0 + 1 } else { 0..self.shard_count };
         let mut asks = Vec::with_capacity(questions.len());
         for question in questions {
             match question.group() {
-                Some(group) => asks.push((self.ask_about_group(group.as_str()), question)),
+                Some(group) => asks.push((self.group_owner(group.as_str()), question)),
                 None => asks.extend(shards.clone().map(|shard| (ShardId(shard), question.clone()))),
             }
         }
 
-        let gather = self.gathers.next_id();
-        let waiting =
-            GroupGather { origin: request.origin, header: request.header.clone(), client: request.client.clone() };
+        let gather = self.pending_requests.next_id();
+        let waiting = PendingGroupRequest {
+            origin: request.origin,
+            header: request.header.clone(),
+            client: request.client.clone(),
+        };
         if asks.is_empty() {
-            return super::group_answers::gathered(self, &waiting, Vec::new());
+            return super::group_responses::respond_to_queries(self, &waiting, Vec::new());
         }
         self.group_queries.open(gather, waiting, asks.len());
         for (slot, (owner, ask)) in (0u32..).zip(asks) {
-            let ticket = PartTicket { shard: self.me, gather, slot };
+            let ticket = PartTicket { shard: self.shard, gather, slot };
             if let Some(Err(code)) = ask.group().map(|group| self.access(request).group(group.as_str())) {
-                self.tell_group(ticket, ask.refused(code));
+                self.send_group_result(ticket, ask.refused(code));
             } else {
                 self.send(owner, Message::GroupAsk { ticket, ask: GroupAsk(ask) });
             }
@@ -49,7 +53,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Hands an answer to the shard that gathers.
-    pub(crate) fn tell_group(&mut self, ticket: PartTicket, tell: GroupAnswer) {
+    pub(crate) fn send_group_result(&mut self, ticket: PartTicket, tell: GroupResult) {
         self.send(ticket.shard, Message::GroupTell { ticket, tell: GroupTell(tell) });
     }
 }

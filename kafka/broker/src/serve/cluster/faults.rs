@@ -10,7 +10,7 @@ use protocol::sickness::Sickness;
 
 /// The causes that one shard finds, and announces to the others.
 #[derive(Debug, Default)]
-pub(in crate::serve) struct Ailments {
+pub(in crate::serve) struct Faults {
     /// The shards of this node that have a replica awaiting repair.
     damaged_shards: Vec<ShardId>,
     /// This shard has a corrupt or missing log, and no peer to repair it from.
@@ -19,7 +19,7 @@ pub(in crate::serve) struct Ailments {
     pub(in crate::serve) has_lost_vote: bool,
 }
 
-impl Ailments {
+impl Faults {
     /// Whether this cause holds for the node.
     pub(in crate::serve) fn suffers(&self, image: &MetadataImage, cause: Sickness) -> bool {
         match cause {

@@ -28,14 +28,14 @@ pub(crate) struct Planning<'a> {
 pub(crate) struct Change {
     /// `None` where the request only asks.
     pub(crate) plan: Option<Plan>,
-    pub(crate) answer: Answer,
+    pub(crate) answer: ControllerResponse,
     /// How long the answer waits for this change and those before it; `None` sends it at once.
     pub(crate) timeout_ms: Option<i32>,
 }
 
 impl Change {
     /// Of a request without a timeout of its own.
-    pub(crate) fn of(plan: Plan, answer: impl Into<Answer>) -> Change {
+    pub(crate) fn of(plan: Plan, answer: impl Into<ControllerResponse>) -> Change {
         Change { timeout_ms: Some(plan.image().settings().request_timeout_ms), plan: Some(plan), answer: answer.into() }
     }
 
@@ -49,17 +49,17 @@ macro_rules! answers {
     ($($key:ident $response:ty,)*) => {
         /// The answer as it will be if the change succeeds.
         #[derive(Clone, Debug, PartialEq)]
-        pub(crate) enum Answer {
+        pub(crate) enum ControllerResponse {
             $($key($response),)*
         }
 
-        $(impl From<$response> for Answer {
+        $(impl From<$response> for ControllerResponse {
             fn from(response: $response) -> Self {
                 Self::$key(response)
             }
         })*
 
-        impl Answer {
+        impl ControllerResponse {
             pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
                 match self {
                     $(Self::$key(answer) => answer.encode(writer, version),)*
@@ -97,7 +97,7 @@ answers! {
     AssignReplicasToDirs AssignReplicasToDirsResponse,
 }
 
-impl Answer {
+impl ControllerResponse {
     /// The change failed: everything that would have succeeded did not, and without a controller or the right nothing else is told either.
     pub(crate) fn fail(&mut self, why: &Rejection) {
         let error_code = why.code.code();
@@ -174,7 +174,10 @@ pub(crate) fn invalid(message: impl Into<String>) -> Rejection {
 }
 
 /// Each topic of a request once, at its first mention, with an error if it is named again.
-pub(super) fn once_each<T>(topics: &[T], name: fn(&T) -> &str) -> impl Iterator<Item = (&T, Result<(), Rejection>)> {
+pub(super) fn unique_topics<T>(
+    topics: &[T],
+    name: fn(&T) -> &str,
+) -> impl Iterator<Item = (&T, Result<(), Rejection>)> {
     let mut times: HashMap<&str, usize> = HashMap::new();
     topics.iter().for_each(|topic| *times.entry(name(topic)).or_default() += 1);
     topics.iter().filter_map(move |topic| match times.remove(name(topic))? {

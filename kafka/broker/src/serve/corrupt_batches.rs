@@ -3,7 +3,7 @@
 //! Listing needs DESCRIBE on the cluster, and the rest ALTER. A skip also needs DELETE on the topic, and is logged.
 
 use super::admin_log::Requester;
-use super::api::region::respond_private;
+use super::api::private_resources::respond_private;
 use crate::controller::plan::Rejection;
 use crate::io::{PartitionKey, ShardId};
 use crate::metadata::Coordinated;
@@ -17,13 +17,13 @@ impl<S: Store> Broker<S> {
     /// `line` is the request's first key.
     pub(super) fn serve_damage(&mut self, request: &Request<S::Chunk>, line: Option<&str>) {
         let result = match line.and_then(damage::Request::decode) {
-            Some(damage::Request::List(shard)) if shard < self.shards && ShardId(shard) != self.me => {
+            Some(damage::Request::List(shard)) if shard < self.shard_count && ShardId(shard) != self.shard => {
                 return self.forward(ShardId(shard), request);
             }
             Some(damage::Request::List(_)) => self.list_damaged(request),
             Some(damage::Request::Replica { topic, partition, step }) => {
                 match self.locate_for_rescue(request, &topic, partition, &step) {
-                    Ok((owner, _)) if owner != self.me => return self.forward(owner, request),
+                    Ok((owner, _)) if owner != self.shard => return self.forward(owner, request),
                     Ok((_, key)) => self.step_rescue(request, &topic, key, step),
                     Err(code) => Err(code),
                 }
@@ -42,7 +42,7 @@ impl<S: Store> Broker<S> {
             return Err(ErrorCode::ClusterAuthorizationFailed);
         }
         let mut listing = Listing::default();
-        listing.shards = self.shards;
+        listing.shards = self.shard_count;
         listing.replicas =
             self.partitions.damaged().iter().map(|key| (self.image.topic_name(key.topic), key.index)).collect();
         Ok(listing.encode())
@@ -87,7 +87,7 @@ impl<S: Store> Broker<S> {
             && self.partitions.needs_reload(key)
         {
             self.coordinators.of(kind).unload(self.now, key.index);
-            self.coordinate(topic, key);
+            self.load_or_unload_coordinator(topic, key);
             self.drain_partitions();
         }
         Ok(damage.encode())

@@ -37,16 +37,18 @@ pub(super) fn to_try(
 }
 
 impl<S: Store> Broker<S> {
-    pub(super) fn stores_tried(&mut self, ticket: u64, result: Result<(), String>) {
+    pub(super) fn handle_keystores_validated(&mut self, ticket: u64, result: Result<(), String>) {
         let Some((request, planner)) = self.controller_host.trials.remove(&ticket) else { return };
         let served = match result {
-            Ok(()) => self.change_now(&request, planner),
-            Err(why) => {
-                self.answer_without_controller(&request, planner, Some(&Rejection::new(ErrorCode::InvalidRequest, why)))
-            }
+            Ok(()) => self.plan_change(&request, planner),
+            Err(why) => self.respond_without_controller(
+                &request,
+                planner,
+                Some(&Rejection::new(ErrorCode::InvalidRequest, why)),
+            ),
         };
         if let Err(refusal) = served {
-            self.close(request.origin, &refusal);
+            self.close_connection(request.origin, &refusal);
         }
     }
 }

@@ -279,7 +279,7 @@ impl<S: Store> Partitions<S> {
         assert!(offsets.start <= offsets.durable && offsets.durable <= offsets.end, "{key:?}: {offsets:?}");
         self.store.retain_from(partition.log, partition.retained_from());
         match &mut partition.role {
-            Role::Leader(leader) => leader.handle_truncation(offsets.end),
+            Role::Leader(leader) => leader.handle_truncation(Offset(offsets.end)),
             Role::Follower(follower) => follower.committed = follower.committed.min(offsets.end),
         }
         if let Some(observer) = &mut partition.observer {

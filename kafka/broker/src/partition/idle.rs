@@ -8,7 +8,7 @@ use super::read::peek;
 use super::state::{Partition, Role};
 use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
-use crate::io::ShardId;
+use crate::io::{Offset, ShardId};
 use crate::settings::ClusterSettings;
 use crate::store::Store;
 use std::collections::BTreeMap;
@@ -213,7 +213,7 @@ impl IdleWatch {
         let IdleFetch { ask, told, partition_epoch } = &self.fetch;
         let is_known = match &ask.fetcher {
             Fetcher::Replica(fetch) => {
-                partition.leader().is_ok_and(|it| it.is_idle_fetch(fetch, partition.offsets.end))
+                partition.leader().is_ok_and(|it| it.is_idle_fetch(fetch, Offset(partition.offsets.end)))
             }
             Fetcher::OfLeader | Fetcher::OfAnyReplica { .. } => true,
         };

@@ -5,7 +5,7 @@ use super::ask::{FetchAsk, Fetcher, ReplicaFetch, Tell};
 use super::read::diverging;
 use super::state::Role;
 use super::{PartitionKey, Partitions};
-use crate::io::PartitionEpoch;
+use crate::io::{Offset, PartitionEpoch};
 use crate::limits::REVIEW_MS;
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::settings::ClusterSettings;
@@ -20,11 +20,11 @@ impl<S: Store> Partitions<S> {
         let committed = match &partition.role {
             Role::Leader(leader) => {
                 let previous = self.store.previous_start(partition.log).unwrap_or(i64::MAX);
-                let start = leader.low_watermark(partition.intended_start().min(previous));
+                let start = leader.low_watermark(Offset(partition.intended_start().min(previous))).0;
                 let deleted = partition.deleting.extract_if(.., |(_, offset)| *offset <= start);
                 self.outputs
                     .extend(deleted.map(|(ticket, _)| super::PartitionOutput::Tell(ticket, Tell::Deleted(Ok(start)))));
-                leader.committed_offset(partition.offsets.durable, self.now_ms)
+                leader.committed_offset(Offset(partition.offsets.durable), self.now_ms).map(|offset| offset.0)
             }
             Role::Follower(follower) => Some(follower.committed.min(partition.offsets.durable)),
         };
@@ -59,8 +59,8 @@ impl<S: Store> Partitions<S> {
             && diverging(&self.store, partition, ask).is_none()
             && let Role::Leader(leader) = &mut partition.role
         {
-            leader.record_fetch(fetch, ask.offset, offsets.end, self.now_ms)?;
-            self.wants_review |= leader.can_expand_isr(partition.high_watermark, self.now_ms);
+            leader.record_fetch(fetch, Offset(ask.offset), Offset(offsets.end), self.now_ms)?;
+            self.wants_review |= leader.can_expand_isr(Offset(partition.high_watermark), self.now_ms);
             self.commit(key);
         }
         Ok(())
@@ -95,16 +95,19 @@ impl<S: Store> Partitions<S> {
             let silence_ms_max = (cluster.replica_lag_time_max_ms / 5).max(cluster.unheard_ms() + 2 * REVIEW_MS);
             leader
                 .mark_unreachable_followers(if partition.has_reports { silence_ms_max } else { u64::MAX }, self.now_ms);
-            let Some(followers) =
-                leader.propose_isr(partition.high_watermark, partition.offsets.end, lag_ms_max, self.now_ms)
-            else {
+            let Some(followers) = leader.propose_isr(
+                Offset(partition.high_watermark),
+                Offset(partition.offsets.end),
+                lag_ms_max,
+                self.now_ms,
+            ) else {
                 continue;
             };
             assert!(followers.iter().all(|it| it.broker_id != me.broker_id), "{key:?}: the leader is its own follower");
             let proposal = PartitionData {
                 partition_index: key.index,
                 leader_epoch: partition.leader_epoch,
-                partition_epoch: leader.partition_epoch.0,
+                partition_epoch: leader.partition_epoch().0,
                 new_isr_with_epochs: std::iter::once(me.clone()).chain(followers).collect(),
                 ..PartitionData::default()
             };
@@ -124,7 +127,7 @@ impl<S: Store> Partitions<S> {
     /// The controller has refused for good what was proposed on top of that epoch.
     pub(crate) fn proposal_refused(&mut self, key: PartitionKey, partition_epoch: PartitionEpoch) {
         if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role)
-            && leader.partition_epoch == partition_epoch
+            && leader.partition_epoch() == partition_epoch
         {
             leader.withdraw_proposal(self.now_ms + REVIEW_MS);
             self.commit(key);

@@ -6,7 +6,7 @@ use super::follow::Follower;
 use super::producers::Producers;
 use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions, snapshot};
-use crate::io::Now;
+use crate::io::{Now, Offset};
 use crate::replication::report::Condition;
 use crate::store::{CompactionTerms, Durability, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
 use protocol::Uuid;
@@ -147,9 +147,9 @@ impl<S: Store> Partitions<S> {
             partition.is_offline = spec.home == Home::Offline;
         }
 
-        partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key);
+        partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key).map(|epoch| epoch.0);
         partition.is_partial_copy = self.checkpointed.take_partial_copy(key);
-        let (checkpointed, was_suspect) = self.checkpointed.take(key);
+        let (Offset(checkpointed), was_suspect) = self.checkpointed.take(key);
         let checkpointed = if marks::planted!("follower: take its whole log for committed at a start") {
             i64::MAX
         } else {

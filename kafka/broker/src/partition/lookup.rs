@@ -6,7 +6,7 @@ use super::read::{end_of_epoch, fault_code};
 use super::replay::joined;
 use super::state::{Partition, Role, Waiter, wait};
 use super::{PartitionKey, Partitions};
-use crate::io::ReadFault;
+use crate::io::{Offset, ReadFault};
 use crate::limits::LOOKUP_BYTES;
 use crate::metadata::shadow::is_shadow_name;
 use crate::store::{Chunk, LogOffsets, ReadRange, Store, StoreRead};
@@ -186,11 +186,14 @@ impl<S: Store> Partitions<S> {
 fn check_listing<C>(partition: &Partition<C>, ask: &ListAsk) -> Result<(), ErrorCode> {
     if ask.timestamp == FROZEN_END {
         let (leader, end) = (partition.check_leader(ask.current_epoch)?, partition.offsets.end);
-        let is_level =
-            partition.high_watermark == end && leader.committed_offset(end, u64::MAX).is_none_or(|it| it == end);
+        let is_level = partition.high_watermark == end
+            && leader.committed_offset(Offset(end), u64::MAX).is_none_or(|it| it.0 == end);
         // Nothing is revoked in a partition without transactions, so its high watermark will do.
         let is_plain = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
-        return match (partition.is_frozen(), is_level || (is_plain && partition.high_watermark >= leader.epoch_start)) {
+        return match (
+            partition.is_frozen(),
+            is_level || (is_plain && partition.high_watermark >= leader.epoch_start_offset().0),
+        ) {
             (false, _) => Err(ErrorCode::OffsetNotAvailable),
             (true, false) => Err(ErrorCode::NotEnoughReplicas),
             (true, true) => Ok(()),
@@ -198,7 +201,7 @@ fn check_listing<C>(partition: &Partition<C>, ask: &ListAsk) -> Result<(), Error
     } else if ask.replica_id == DEBUGGING_REPLICA {
         return partition.check_epoch(ask.current_epoch);
     }
-    let is_behind = partition.high_watermark < partition.check_leader(ask.current_epoch)?.epoch_start;
+    let is_behind = partition.high_watermark < partition.check_leader(ask.current_epoch)?.epoch_start_offset().0;
     if is_behind && ask.replica_id < 0 && !matches!(ask.timestamp, EARLIEST | EARLIEST_LOCAL) {
         Err(ErrorCode::OffsetNotAvailable)
     } else {

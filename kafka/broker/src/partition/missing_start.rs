@@ -41,7 +41,7 @@ impl<C> Partition<C> {
     /// not a follower, whose higher log start offset would delete them everywhere once it leads.
     pub(super) fn awaits_start(&self) -> bool {
         self.missing_start.is_some()
-            && self.repair.as_ref().is_some_and(|repair| match repair.status {
+            && self.repair.as_ref().is_some_and(|repair| match repair.status() {
                 Status::Active | Status::Stalled | Status::Blocked => true,
                 // Kafka and older releases do not say what they have.
                 Status::Failed => self.has_reports,

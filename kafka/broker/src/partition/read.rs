@@ -4,7 +4,7 @@ use super::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell, Told, is_trouble}
 use super::disk::DiskWait;
 use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
-use crate::io::{ReadFault, ShardId};
+use crate::io::{Offset, ReadFault, ShardId};
 use crate::metadata::region::generation_of;
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
@@ -240,7 +240,7 @@ fn find<S: Store>(
         return Err(ErrorCode::OffsetOutOfRange);
     }
     if let (Fetcher::OfAnyReplica { nearest: Some(id) }, Role::Leader(leader)) = (ask.fetcher, &partition.role)
-        && leader.follower_has_offset(id, ask.offset)
+        && leader.follower_has_offset(id, Offset(ask.offset))
     {
         return Ok(Found::Now(Fetched { preferred_replica: Some(id), is_urgent: true, ..fetched }));
     }

@@ -9,7 +9,7 @@
 use super::lifecycle::{RecoveredLog, recover_producers};
 use super::state::{Health, Partition, Role, Waiter};
 use super::{PartitionKey, Partitions};
-use crate::io::{Now, Timer};
+use crate::io::{Now, Offset, Timer};
 use crate::limits::REPAIRS_AT_ONCE;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::replication::repair::{MissingRange, PeerFailure, Repair, Status};
@@ -88,15 +88,16 @@ impl<S: Store> Partitions<S> {
         }
 
         let repairs = self.repairing.iter().filter_map(|key| self.by_key.get(key)?.repair.as_ref());
-        let (mut running, mut fetches) = (repairs.filter(|repair| repair.due_ms.is_none()).count(), Vec::new());
+        let (mut running, mut fetches) = (repairs.filter(|repair| repair.due_ms().is_none()).count(), Vec::new());
         let me = self.settings.node_id;
         for &key in &self.repairing {
             let Some(state) = image.partition(key) else { continue };
             if self.by_key.get(&key).is_some_and(Partition::awaits_salvage_epoch) {
                 continue;
             }
-            let is_next =
-                |it: &&Partition<_>| it.gives_up_batches() && it.repair.as_ref().is_some_and(|it| it.due_ms.is_some());
+            let is_next = |it: &&Partition<_>| {
+                it.gives_up_batches() && it.repair.as_ref().is_some_and(|it| it.due_ms().is_some())
+            };
             let salvage = self.by_key.get(&key).filter(is_next).map(Partition::known_transactions);
             let skip = self.by_key.get(&key).and_then(Partition::due_skip);
             let Some(Partition { repair: Some(repair), log, .. }) = self.by_key.get_mut(&key) else { continue };
@@ -104,14 +105,12 @@ impl<S: Store> Partitions<S> {
             let alive = state.replicas.iter().filter(|id| image.is_alive(**id));
             let version =
                 (state.partition_epoch, alive.fold(0, |sum: i64, id| sum.wrapping_add(image.broker_epoch(*id))));
-            if std::mem::replace(&mut repair.peers_version, version) != version {
-                repair.retry_now();
-            }
+            repair.update_peers(version);
             let is_skipped = marks::planted!("follower: copy a damaged replica again instead of repairing it");
-            if running < REPAIRS_AT_ONCE && !is_skipped && repair.due_ms.is_some_and(|ms| timer.is_due(ms)) {
+            if running < REPAIRS_AT_ONCE && !is_skipped && repair.due_ms().is_some_and(|ms| timer.is_due(ms)) {
                 // Logs that Kafka or an older release has compacted may not be safe to mix, so a new copy comes first.
                 let may_copy = isr_can_spare(state, me) && !self.replaced.contains(&key);
-                let is_last_resort = repair.status == Status::Failed && !may_copy;
+                let is_last_resort = repair.status() == Status::Failed && !may_copy;
                 match (salvage, skip) {
                     (Some(known), _) => {
                         self.store.label_strays(*log, Label { cause: Cause::Salvaged, offset: 0 });
@@ -216,7 +215,7 @@ impl<S: Store> Partitions<S> {
         self.progressed.insert(key);
 
         // A replica that is out of service does not wait for records that its leader does without.
-        let before = repair.status;
+        let before = repair.status();
         repair.end(result, leader.filter(|_| partition.health == Health::Fenced), self.now_ms);
         if is_salvage {
             repair.retry_by(self.now_ms + SALVAGE_RETRY_MS_MAX);
@@ -226,8 +225,8 @@ impl<S: Store> Partitions<S> {
         if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
             **repair = Repair::new();
             self.raise_missing_start(key, oldest);
-        } else if let Some(error) = result.as_ref().err().filter(|_| repair.status != before) {
-            let advice = if repair.status == Status::Blocked {
+        } else if let Some(error) = result.as_ref().err().filter(|_| repair.status() != before) {
+            let advice = if repair.status() == Status::Blocked {
                 "If the disk is full, free the space of two segments"
             } else {
                 "Start any of its replicas that are down. Otherwise `ringlog skip-corrupt` gives up only the corrupt batches; \
@@ -279,7 +278,7 @@ impl<S: Store> Partitions<S> {
         // The same fault may have hit the end of the log, where it looks like a torn write.
         partition.condition = Condition::Suspect;
         if let Role::Leader(leader) = &mut partition.role {
-            leader.handle_truncation(offsets.end);
+            leader.handle_truncation(Offset(offsets.end));
         }
         if !self.store.is_fenced(log) {
             partition.health = Health::Damaged;
@@ -294,17 +293,17 @@ impl<S: Store> Partitions<S> {
 impl<C> Partition<C> {
     /// Whether a repair is expected to end soon.
     pub(super) fn is_repairing(&self) -> bool {
-        self.is_replicated && self.repair.as_ref().is_some_and(|repair| repair.status == Status::Active)
+        self.is_replicated && self.repair.as_ref().is_some_and(|repair| repair.status() == Status::Active)
     }
 
     /// Whether another replica can probably serve the records that this one cannot.
     pub(super) fn cannot_repair_itself(&self) -> bool {
-        self.repair.as_ref().is_some_and(|repair| matches!(repair.status, Status::Blocked | Status::Failed))
+        self.repair.as_ref().is_some_and(|repair| matches!(repair.status(), Status::Blocked | Status::Failed))
     }
 
     /// Whether a repair may still succeed.
     pub(super) fn awaits_repair(&self) -> bool {
-        self.repair.as_ref().is_some_and(|repair| !matches!(repair.status, Status::Failed | Status::Lost))
+        self.repair.as_ref().is_some_and(|repair| !matches!(repair.status(), Status::Failed | Status::Lost))
             && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
     }
 }

@@ -103,7 +103,7 @@ impl<S: Store> Partitions<S> {
         let Some(rescue) = &mut partition.rescue else { return };
         rescue.stage = match &mut partition.repair {
             Some(repair) => {
-                rescue.is_pass_stale = repair.due_ms.is_none();
+                rescue.is_pass_stale = repair.due_ms().is_none();
                 repair.retry_now();
                 Stage::Repairing
             }
@@ -148,7 +148,7 @@ impl<C> Partition<C> {
     /// The arguments of [`Store::skip_damage`], if its next repair pass is a skip.
     pub(super) fn due_skip(&self) -> Option<(KnownTransactions, Vec<Range<i64>>)> {
         let accepted =
-            self.accepted_offsets().filter(|_| self.repair.as_ref().is_some_and(|it| it.due_ms.is_some()))?;
+            self.accepted_offsets().filter(|_| self.repair.as_ref().is_some_and(|it| it.due_ms().is_some()))?;
         let mut known = self.known_transactions();
         // A log in service has seen all of its markers while they were intact.
         if self.health < Health::Fenced {

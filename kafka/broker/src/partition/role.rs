@@ -8,6 +8,7 @@ use super::repair::isr_can_spare;
 use super::state::{Health, Role, Waiter};
 use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
+use crate::io::{LeaderEpoch, Offset};
 use crate::metadata::image::{LOST_DIRECTORY, directory_of, was_in_sync};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::replication::checkpoint::HighWatermarks;
@@ -96,8 +97,8 @@ impl<S: Store> Partitions<S> {
         let wants_successor = matches!(&partition.role, Role::Leader(leader) if leader.wants_successor);
         let mut leader = match &mut partition.role {
             Role::Leader(leader) if !is_new_epoch => std::mem::take(leader),
-            _ if marks::planted!("leader: forget where its epoch began") => Leader::new(0),
-            _ => Leader::new(partition.offsets.end),
+            _ if marks::planted!("leader: forget where its epoch began") => Leader::new(Offset(0)),
+            _ => Leader::new(Offset(partition.offsets.end)),
         };
         leader.wants_successor = wants_successor;
         leader.update_assignment(state, topic.min_isr_to_commit(state), self.now_ms);
@@ -224,13 +225,13 @@ impl<S: Store> Partitions<S> {
             checkpoint.carry_over(&self.checkpointed, key);
         }
         let Some(partition) = self.by_key.get(&key).filter(|it| it.is_replicated) else { return };
-        checkpoint.0.insert(key, (partition.leader_epoch, partition.high_watermark));
+        checkpoint.insert(key, LeaderEpoch(partition.leader_epoch), Offset(partition.high_watermark));
         if partition.condition == Condition::Suspect {
             checkpoint.mark_suspect(key);
         }
         if partition.is_partial_copy {
             checkpoint.mark_partial_copy(key);
         }
-        partition.salvage_epoch.into_iter().for_each(|epoch| checkpoint.mark_salvaged(key, epoch));
+        partition.salvage_epoch.into_iter().for_each(|epoch| checkpoint.mark_salvaged(key, LeaderEpoch(epoch)));
     }
 }

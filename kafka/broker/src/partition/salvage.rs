@@ -29,7 +29,7 @@ impl<S: Store> Partitions<S> {
             };
 
             // The election has made a pass due at once, which comes first.
-            let Some(repair) = partition.repair.as_mut().filter(|it| it.due_ms > Some(self.now_ms)) else { continue };
+            let Some(repair) = partition.repair.as_mut().filter(|it| it.due_ms() > Some(self.now_ms)) else { continue };
             tracing::warn!(
                 "{}-{} won an unclean election with a damaged log, and discards those of its {lost} unreadable \
                  offset(s) that no running replica can supply",
@@ -50,7 +50,7 @@ impl<S: Store> Partitions<S> {
         }
         for key in &self.repairing {
             let Some(partition) = self.by_key.get_mut(key) else { continue };
-            partition.stored_salvage_epoch = stored.take_salvage_epoch(*key);
+            partition.stored_salvage_epoch = stored.take_salvage_epoch(*key).map(|epoch| epoch.0);
         }
     }
 
@@ -61,7 +61,7 @@ impl<S: Store> Partitions<S> {
         image: &MetadataImage,
         state: &PartitionImage,
     ) -> bool {
-        let is_busy = || partition.is_repairing() || partition.repair.as_ref().is_some_and(|it| it.due_ms.is_none());
+        let is_busy = || partition.is_repairing() || partition.repair.as_ref().is_some_and(|it| it.due_ms().is_none());
         partition.health == Health::Fenced
             && is_elected_uncleanly(image, state, self.settings.node_id)
             && (is_busy() || partition.gives_up_batches() || unreadable_offsets(&self.store, partition).is_some())
@@ -109,7 +109,7 @@ impl<C> Partition<C> {
 
 /// How many offsets the replica would give up in order to lead, if it can lead only so.
 pub(super) fn unreadable_offsets<S: Store>(store: &S, partition: &Partition<S::Chunk>) -> Option<i64> {
-    let is_stuck = matches!(partition.repair.as_ref()?.status, Status::Stalled | Status::Failed | Status::Lost);
+    let is_stuck = matches!(partition.repair.as_ref()?.status(), Status::Stalled | Status::Failed | Status::Lost);
     let may_salvage = is_stuck && partition.health == Health::Fenced && partition.failed_salvages < FAILED_SALVAGES_MAX;
     may_salvage.then(|| store.unreadable_offsets(partition.log)).flatten()
 }

@@ -1,323 +1,390 @@
-//! What the leader of a partition knows of its followers in one epoch, and what follows from that.
+//! A partition leader's view of its followers in one leader epoch: how far each has replicated, how far the high watermark may
+//! advance, and which ISR to propose to the controller with AlterPartition. `partition` applies the results to the log.
 //!
-//! The ISR is taken from the metadata alone, never from the controller's answer: so the leader always sees it together with the
+//! The ISR is taken only from the metadata, never from an AlterPartition response. That way the leader always sees it together with the
 //! `min.insync.replicas` that the controller saw.
 
-use crate::io::PartitionEpoch;
+use crate::io::{Offset, PartitionEpoch};
 use crate::limits::{JOINING_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::PartitionImage;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, directory_of};
-
 use protocol::ErrorCode;
 use protocol::messages::alter_partition::BrokerState;
 
-/// What a follower's fetch says of it.
+/// The state of a follower as one of its fetches reports it, and what the metadata says about that follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaFetch {
-    /// Its broker.
+    /// The follower's broker id.
     pub id: i32,
-    /// The epoch of that broker's registration, or -1.
+    /// The follower's broker epoch, or -1.
     pub broker_epoch: i64,
-    /// The partition epoch that it knew, or -1. In a later one its log may have been replaced by an empty one.
+    /// The partition epoch that the follower knew, or -1. In a later epoch its log may have been replaced by an empty one.
     pub partition_epoch: i32,
-    /// What it acknowledges.
+    /// The offset up to which the follower has flushed its log. This is its acknowledgement.
     pub flushed: i64,
-    /// Where its log starts.
+    /// The follower's log start offset.
     pub log_start: i64,
-    /// It is answered at once if the high watermark is above this.
+    /// The high watermark that the follower knows. The fetch completes at once if the leader's is higher.
     pub high_watermark: i64,
-    /// The metadata allows it into the ISR.
+    /// The metadata allows the follower to join the ISR.
     pub may_join: bool,
-    /// What it gets counts against `leader.replication.throttled.rate`.
+    /// The records sent to the follower count against `leader.replication.throttled.rate`.
     pub is_throttled: bool,
 }
 
-/// One follower.
+/// The replication progress of one follower. Times are monotonic milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
-struct Progress {
+struct FollowerProgress {
     id: i32,
     is_in_isr: bool,
-    /// Whether it is in the ISR that is proposed. It may be in the controller's already, and so counts as a member.
+    /// The follower is in the proposed ISR. The controller may have accepted that already, so it counts as a member (Kafka's
+    /// maximal ISR).
     is_proposed: bool,
-    /// Its last fetch, with the most that its process has acknowledged.
-    fetch: Option<ReplicaFetch>,
-    /// When the leader's log last ended where the follower has flushed by now.
-    caught_up_ms: u64,
-    /// An end of the leader's log that it has yet to reach, and when that was the end.
-    goal: Option<(i64, u64)>,
-    /// Outside the ISR: until when the high watermark waits for it.
+    /// The follower's last fetch, with the highest flushed offset that its process has reported.
+    last_fetch: Option<ReplicaFetch>,
+    /// When the follower last fetched, became a follower, or joined the ISR.
+    last_fetch_ms: u64,
+    /// The last time at which the leader's log end offset was no higher than what the follower has flushed by now. Lag is measured
+    /// from this time.
+    last_caught_up_ms: u64,
+    catch_up_target: Option<CatchUpTarget>,
+    /// The follower has stopped fetching, although other followers still fetch.
+    is_unreachable: bool,
+    /// Outside the ISR: until when the high watermark waits for the follower, so that it can join under constant load.
     joining_until_ms: u64,
-    /// Outside the ISR: until when its last fetch is fresh enough to propose it by.
-    heard_until_ms: u64,
-    /// When it last fetched, or became a follower or a member of the ISR.
-    fetched_ms: u64,
-    /// It has stopped fetching while the others go on.
-    is_cut_off: bool,
-    /// Outside the ISR: since when it is eligible to lead, and its broker runs.
+    /// Outside the ISR: until when its last fetch is recent enough to propose it for the ISR.
+    proposable_until_ms: u64,
+    /// Outside the ISR: since when it has been an eligible leader replica (KIP-966) on a running broker.
     eligible_since_ms: Option<u64>,
+}
+
+/// The leader's log end offset at the time of a fetch. A follower that has flushed up to it counts as caught up as of that time.
+#[derive(Clone, Copy, Debug)]
+struct CatchUpTarget {
+    log_end: Offset,
+    at_ms: u64,
 }
 
 /// The leader's state. The default is that of a partition with one replica.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leader {
-    /// Where the log ended when the epoch began. An earlier leader may have committed all of that.
-    pub(crate) epoch_start: i64,
-    pub(crate) partition_epoch: PartitionEpoch,
-    /// Its coordinator could not read the log.
+    /// The log end offset when this leader epoch began. An earlier leader may have committed everything below it.
+    epoch_start_offset: Offset,
+    partition_epoch: PartitionEpoch,
+    /// The coordinator of this internal partition could not load the log, so another replica should lead.
     pub(crate) wants_successor: bool,
     min_isr: usize,
+    /// The leader recovery state is RECOVERING, after an unclean election (KIP-704).
     is_recovering: bool,
-    followers: Vec<Progress>,
-    /// The followers that are proposed for the ISR on top of `partition_epoch`.
+    followers: Vec<FollowerProgress>,
+    /// The followers of the pending AlterPartition request, which is based on `partition_epoch`.
     proposal: Option<Vec<BrokerState>>,
-    /// Not before this is a proposal sent, or sent again.
-    propose_ms: u64,
+    /// The earliest time at which a proposal is sent or resent.
+    next_proposal_ms: u64,
 }
 
-impl Progress {
-    fn flushed(&self) -> i64 {
-        self.fetch.map_or(-1, |fetch| fetch.flushed)
+impl FollowerProgress {
+    /// The offset that the follower has acknowledged; -1 before its first fetch.
+    fn flushed_offset(&self) -> Offset {
+        Offset(self.last_fetch.map_or(-1, |fetch| fetch.flushed))
     }
 
-    fn may_join(&self, committed: i64, partition_epoch: PartitionEpoch, now_ms: u64) -> bool {
-        let is_stale = self.fetch.is_some_and(|fetch| (0..partition_epoch.0).contains(&fetch.partition_epoch));
+    /// Whether the follower may be proposed for the ISR. It must have flushed up to `required`.
+    fn may_join(&self, required: Offset, partition_epoch: PartitionEpoch, now_ms: u64) -> bool {
+        // A fetch from an earlier partition epoch may describe a log that has been replaced since.
+        let is_stale = self.last_fetch.is_some_and(|fetch| (0..partition_epoch.0).contains(&fetch.partition_epoch));
         (!is_stale || marks::planted!("leader: propose a follower by what its earlier log had"))
-            && now_ms < self.heard_until_ms
-            && (self.flushed() >= committed || marks::planted!("leader: propose a follower that is behind"))
+            && now_ms < self.proposable_until_ms
+            && (self.flushed_offset() >= required || marks::planted!("leader: propose a follower that is behind"))
+    }
+
+    fn is_lagging(&self, lag_ms_max: u64, now_ms: u64) -> bool {
+        now_ms > self.last_caught_up_ms.saturating_add(lag_ms_max)
     }
 }
 
 impl Leader {
-    /// At the beginning of an epoch, without followers yet.
-    pub(crate) fn new(epoch_start: i64) -> Leader {
-        Leader { epoch_start, ..Leader::default() }
+    /// The state at the start of a leader epoch. [`Leader::update_assignment`] adds the followers.
+    pub(crate) fn new(epoch_start_offset: Offset) -> Leader {
+        Leader { epoch_start_offset, ..Leader::default() }
     }
 
-    /// Takes replicas and ISR as the metadata has them.
+    pub(crate) fn epoch_start_offset(&self) -> Offset {
+        self.epoch_start_offset
+    }
+
+    pub(crate) fn partition_epoch(&self) -> PartitionEpoch {
+        self.partition_epoch
+    }
+
+    /// Applies the partition's replicas and ISR from the metadata.
     pub(crate) fn update_assignment(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
+        // The controller has either accepted the pending proposal, or will reject it for its partition epoch.
         let partition_epoch = PartitionEpoch(state.partition_epoch);
         if partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a proposal for ever") {
             self.withdraw_proposal(0);
         }
-        let follower = |id: &i32| {
-            let new = Progress { id: *id, caught_up_ms: now_ms, fetched_ms: now_ms, ..Progress::default() };
-            let known = self.followers.iter().copied().find(|known| known.id == *id).unwrap_or(new);
-            let is_in_isr = state.isr.contains(id);
+
+        let progress_of = |&id: &i32| {
+            let new = FollowerProgress { id, last_caught_up_ms: now_ms, last_fetch_ms: now_ms, ..Default::default() };
+            let known = self.followers.iter().copied().find(|known| known.id == id).unwrap_or(new);
+            let is_in_isr = state.isr.contains(&id);
             match (known.is_in_isr, is_in_isr) {
-                // It has to show again what it has.
+                // A follower that has left the ISR, or lost its log directory, must report its progress again.
                 (true, false) => new,
-                (_, false) if directory_of(state, *id) == LOST_DIRECTORY => new,
-                (false, true) => Progress { is_in_isr, caught_up_ms: now_ms, fetched_ms: now_ms, ..known },
+                (_, false) if directory_of(state, id) == LOST_DIRECTORY => new,
+                (false, true) => {
+                    FollowerProgress { is_in_isr, last_caught_up_ms: now_ms, last_fetch_ms: now_ms, ..known }
+                }
                 _ => known,
             }
         };
-        self.followers = state.replicas.iter().filter(|id| **id != state.leader).map(follower).collect();
-        (self.partition_epoch, self.min_isr) = (partition_epoch, min_isr);
+        self.followers = state.replicas.iter().filter(|id| **id != state.leader).map(progress_of).collect();
+
+        self.partition_epoch = partition_epoch;
+        self.min_isr = min_isr;
         self.is_recovering = state.leader_recovery_state == RECOVERING;
     }
 
-    /// The log has been cut at `end`, so what the followers have acknowledged counts no more.
-    pub(crate) fn handle_truncation(&mut self, end: i64) {
-        self.epoch_start = end;
-        self.followers.iter_mut().for_each(|it| (it.fetch, it.goal) = (None, None));
+    /// The leader's log was truncated to `log_end`, so the followers' acknowledgements are void.
+    pub(crate) fn handle_truncation(&mut self, log_end: Offset) {
+        self.epoch_start_offset = log_end;
+        for follower in &mut self.followers {
+            (follower.last_fetch, follower.catch_up_target) = (None, None);
+        }
     }
 
-    /// Whether the ISR is large enough for records to be committed.
+    /// Whether the ISR is large enough to commit records.
     pub(crate) fn has_min_isr(&self) -> bool {
         self.isr_count() >= self.min_isr
     }
 
-    /// Why it is not, for a producer.
+    /// The error message for a producer while the partition is under min ISR.
     pub(crate) fn min_isr_error_message(&self) -> String {
         format!("{} replica(s) are in sync, and min.insync.replicas is {}", self.isr_count(), self.min_isr)
     }
 
-    fn isr_count(&self) -> usize {
-        1 + self.followers.iter().filter(|it| it.is_in_isr).count()
-    }
-
-    /// Up to where all replicas that count have flushed; `None` while the high watermark stands still.
-    pub(crate) fn committed_offset(&self, own_flushed: i64, now_ms: u64) -> Option<i64> {
-        let own_flushed = if marks::planted!("leader: commit before its own flush") { i64::MAX } else { own_flushed };
-        let counts = |it: &&Progress| {
-            it.is_in_isr
-                || ((it.is_proposed || now_ms < it.joining_until_ms)
+    /// The offset to which the high watermark may advance: the lowest flushed offset among the leader, the ISR, and the followers that
+    /// are joining it. `None` under min ISR, where the high watermark does not advance.
+    pub(crate) fn committed_offset(&self, leader_flushed: Offset, now_ms: u64) -> Option<Offset> {
+        let leader_flushed =
+            if marks::planted!("leader: commit before its own flush") { Offset(i64::MAX) } else { leader_flushed };
+        let is_awaited = |follower: &&FollowerProgress| {
+            follower.is_in_isr
+                || ((follower.is_proposed || now_ms < follower.joining_until_ms)
                     && !marks::planted!("leader: commit without a follower that is joining"))
         };
-        (self.has_min_isr() || marks::planted!("leader: commit with too few in sync"))
-            .then(|| self.followers.iter().filter(counts).map(Progress::flushed).fold(own_flushed, i64::min))
+
+        (self.has_min_isr() || marks::planted!("leader: commit with too few in sync")).then(|| {
+            let flushed = self.followers.iter().filter(is_awaited).map(FollowerProgress::flushed_offset);
+            flushed.fold(leader_flushed, Offset::min)
+        })
     }
 
-    /// The lowest start of the logs in sync.
-    pub(crate) fn low_watermark(&self, own: i64) -> i64 {
-        self.followers
-            .iter()
-            .filter(|it| it.is_in_isr)
-            .map(|it| it.fetch.map_or(-1, |fetch| fetch.log_start))
-            .fold(own, i64::min)
+    /// The lowest log start offset in the ISR, for which DeleteRecords waits. It is -1 until each follower in the ISR has fetched.
+    pub(crate) fn low_watermark(&self, leader_log_start: Offset) -> Offset {
+        let starts = self.in_sync().map(|follower| Offset(follower.last_fetch.map_or(-1, |fetch| fetch.log_start)));
+        starts.fold(leader_log_start, Offset::min)
     }
 
-    /// Whether there are followers in the ISR, and none of them has fetched for so many milliseconds.
-    pub(crate) fn is_isr_silent(&self, for_ms: u64, now_ms: u64) -> bool {
-        let last_ms = self.followers.iter().filter(|it| it.is_in_isr).map(|it| it.fetched_ms).max();
-        last_ms.is_some_and(|ms| now_ms >= ms + for_ms)
+    /// Whether follower `id` is in the ISR and has `offset`, so that it can be a consumer's preferred read replica.
+    pub(crate) fn follower_has_offset(&self, id: i32, offset: Offset) -> bool {
+        self.last_in_sync_fetch(id).is_some_and(|fetch| (fetch.log_start..=fetch.flushed).contains(&offset.0))
     }
 
-    /// Notes which followers could lead although they are outside the ISR.
-    pub(crate) fn update_eligible(&mut self, is_eligible: impl Fn(i32) -> bool, now_ms: u64) {
-        for it in &mut self.followers {
-            it.eligible_since_ms = is_eligible(it.id).then(|| it.eligible_since_ms.unwrap_or(now_ms));
-        }
-    }
-
-    /// Whether it is alone in the ISR, and for so many milliseconds no follower has fetched although an eligible one was running.
-    pub(crate) fn is_isolated(&self, for_ms: u64, now_ms: u64) -> bool {
-        self.followers.iter().all(|it| !it.is_in_isr && now_ms >= it.fetched_ms + for_ms)
-            && self.followers.iter().any(|it| it.eligible_since_ms.is_some_and(|ms| now_ms >= ms + for_ms))
-    }
-
-    /// Whether a follower in the ISR has fetched in this epoch.
-    pub(crate) fn has_isr_fetched(&self) -> bool {
-        self.followers.iter().any(|it| it.is_in_isr && it.fetch.is_some())
-    }
-
-    /// Lets [`Leader::propose_isr`] remove the followers that have not fetched for so many milliseconds, if others have and min ISR holds.
-    /// The controller does not fence a broker that reaches it but not this leader.
-    pub(crate) fn mark_unreachable_followers(&mut self, for_ms: u64, now_ms: u64) {
-        let is_heard = |it: &Progress, within_ms: u64| now_ms < it.fetched_ms.saturating_add(within_ms);
-        // When the leader is the one that is cut off, its followers fall silent one shortly after the other.
-        let heard = self.followers.iter().filter(|it| it.is_in_isr && is_heard(it, for_ms / 2)).count();
-        let can_spare = heard > 0 && 1 + heard >= self.min_isr;
-        self.followers.iter_mut().for_each(|it| it.is_cut_off = can_spare && !is_heard(it, for_ms));
-    }
-
-    /// Whether removing the followers that lag by so many milliseconds would leave the leader alone and under min ISR.
-    pub(crate) fn would_shrink_to_leader(&self, lag_ms_max: u64, now_ms: u64) -> bool {
-        let mut in_sync = self.followers.iter().filter(|it| it.is_in_isr);
-        self.min_isr > 1 && in_sync.all(|it| now_ms > it.caught_up_ms.saturating_add(lag_ms_max))
-    }
-
-    /// Whether a consumer finds `offset` at this follower.
-    pub(crate) fn follower_has_offset(&self, id: i32, offset: i64) -> bool {
-        let fetch = self.followers.iter().find(|it| it.id == id && it.is_in_isr).and_then(|it| it.fetch);
-        fetch.is_some_and(|fetch| (fetch.log_start..=fetch.flushed).contains(&offset))
-    }
-
-    /// A follower whose log agrees with ours up to `offset` fetches. Ours ends at `end`.
+    /// Updates a follower's progress from its fetch. The caller has checked that the follower's log matches the leader's up to
+    /// `fetch_offset`.
     pub(crate) fn record_fetch(
         &mut self,
         mut fetch: ReplicaFetch,
-        offset: i64,
-        end: i64,
+        fetch_offset: Offset,
+        log_end: Offset,
         now_ms: u64,
     ) -> Result<(), ErrorCode> {
         let follower = self.followers.iter_mut().find(|it| it.id == fetch.id).ok_or(ErrorCode::UnknownLeaderEpoch)?;
-        follower.fetched_ms = now_ms;
+        follower.last_fetch_ms = now_ms;
         fetch.flushed = if marks::planted!("leader: take what is fetched for flushed") {
-            offset
+            fetch_offset.0
         } else {
-            fetch.flushed.min(offset)
+            fetch.flushed.min(fetch_offset.0)
         };
-        match follower.fetch {
+
+        match follower.last_fetch {
+            // The fetch is from an earlier process of that broker.
             Some(last) if fetch.broker_epoch != -1 && fetch.broker_epoch < last.broker_epoch => {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
-            // A follower has several connections, so a fetch may be older than the last one. Outside the ISR it may have begun anew.
+            // A follower has several connections, so its fetches can arrive out of order, and an older one must not set its progress
+            // back. Outside the ISR, though, it may really have restarted its log.
             Some(last) if fetch.broker_epoch == last.broker_epoch => {
                 if (0..last.partition_epoch).contains(&fetch.partition_epoch) {
                     return Ok(());
                 }
-                if follower.is_in_isr || (offset >= last.flushed && fetch.partition_epoch == last.partition_epoch) {
-                    (fetch.flushed, fetch.log_start) =
-                        (fetch.flushed.max(last.flushed), fetch.log_start.max(last.log_start));
+                let is_same_log = fetch_offset.0 >= last.flushed && fetch.partition_epoch == last.partition_epoch;
+                if follower.is_in_isr || is_same_log {
+                    fetch.flushed = fetch.flushed.max(last.flushed);
+                    fetch.log_start = fetch.log_start.max(last.log_start);
                 }
             }
             _ => {}
         }
-        follower.fetch = Some(fetch);
-        let reached_ms = follower.goal.take_if(|(goal, _)| *goal <= fetch.flushed).map(|(_, ms)| ms);
-        if let Some(ms) = if fetch.flushed >= end { Some(now_ms) } else { reached_ms } {
-            (follower.caught_up_ms, follower.joining_until_ms) = (ms, ms + JOINING_MS);
+        follower.last_fetch = Some(fetch);
+
+        // Under constant load a follower is never at the log end, so reaching an earlier log end counts as well.
+        let flushed = Offset(fetch.flushed);
+        let reached = follower.catch_up_target.take_if(|target| target.log_end <= flushed);
+        let caught_up_ms = if flushed >= log_end { Some(now_ms) } else { reached.map(|target| target.at_ms) };
+        if let Some(caught_up_ms) = caught_up_ms {
+            follower.last_caught_up_ms = caught_up_ms;
+            follower.joining_until_ms = caught_up_ms + JOINING_MS;
         }
-        follower.goal.get_or_insert((end, now_ms));
-        follower.heard_until_ms = now_ms + JOINING_MS;
+        follower.catch_up_target.get_or_insert(CatchUpTarget { log_end, at_ms: now_ms });
+
+        follower.proposable_until_ms = now_ms + JOINING_MS;
         if !fetch.may_join {
-            (follower.joining_until_ms, follower.heard_until_ms) = (0, 0);
+            (follower.joining_until_ms, follower.proposable_until_ms) = (0, 0);
         }
         Ok(())
     }
 
-    /// Whether the fetch shows only that a follower in the ISR is still at `end`.
-    pub(crate) fn is_idle_fetch(&self, fetch: &ReplicaFetch, end: i64) -> bool {
-        let last = self.followers.iter().find(|it| it.id == fetch.id && it.is_in_isr).and_then(|it| it.fetch);
-        last.is_some_and(|last| {
+    /// Whether the fetch shows only that a follower in the ISR is still at `log_end`. Its fetch session may then skip the partition,
+    /// and report further fetches with [`Leader::record_idle_fetch`].
+    pub(crate) fn is_idle_fetch(&self, fetch: &ReplicaFetch, log_end: Offset) -> bool {
+        self.last_in_sync_fetch(fetch.id).is_some_and(|last| {
             (last.broker_epoch, last.partition_epoch) == (fetch.broker_epoch, fetch.partition_epoch)
-                && last.flushed.min(fetch.flushed) >= end
+                && last.flushed.min(fetch.flushed) >= log_end.0
                 && last.log_start >= fetch.log_start
         })
     }
 
-    /// The follower sent such a fetch at `at_ms`. Records may have been appended since.
+    /// Follower `id` sent an idle fetch at `at_ms`, so it was caught up then. Records may have been appended since.
     pub(crate) fn record_idle_fetch(&mut self, id: i32, at_ms: u64) {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id == id && it.is_in_isr) else { return };
-        follower.fetched_ms = follower.fetched_ms.max(at_ms);
-        follower.caught_up_ms = follower.caught_up_ms.max(at_ms);
-        // Reaching an older goal would set `caught_up_ms` back.
-        follower.goal.take_if(|(_, ms)| *ms < at_ms);
+        follower.last_fetch_ms = follower.last_fetch_ms.max(at_ms);
+        follower.last_caught_up_ms = follower.last_caught_up_ms.max(at_ms);
+        // Reaching an older target would set `last_caught_up_ms` back.
+        follower.catch_up_target.take_if(|target| target.at_ms < at_ms);
     }
 
-    /// Whether no ISR change or handover can become due while the idle followers repeat their fetches and nothing else happens.
+    /// Whether a follower in the ISR has fetched in this leader epoch.
+    pub(crate) fn has_isr_fetched(&self) -> bool {
+        self.in_sync().any(|follower| follower.last_fetch.is_some())
+    }
+
+    /// Whether the ISR has followers, and none of them has fetched for `for_ms`.
+    pub(crate) fn is_isr_silent(&self, for_ms: u64, now_ms: u64) -> bool {
+        let last_fetch_ms = self.in_sync().map(|follower| follower.last_fetch_ms).max();
+        last_fetch_ms.is_some_and(|ms| now_ms >= ms + for_ms)
+    }
+
+    /// Records which followers could be elected although they are outside the ISR.
+    pub(crate) fn update_eligible(&mut self, is_eligible: impl Fn(i32) -> bool, now_ms: u64) {
+        for follower in &mut self.followers {
+            follower.eligible_since_ms = is_eligible(follower.id).then(|| follower.eligible_since_ms.unwrap_or(now_ms));
+        }
+    }
+
+    /// Whether the leader is alone in the ISR, and no follower has fetched for `for_ms` although an eligible one was running. The
+    /// leader is then probably the one that cannot be reached.
+    pub(crate) fn is_isolated(&self, for_ms: u64, now_ms: u64) -> bool {
+        self.followers.iter().all(|it| !it.is_in_isr && now_ms >= it.last_fetch_ms + for_ms)
+            && self.followers.iter().any(|it| it.eligible_since_ms.is_some_and(|ms| now_ms >= ms + for_ms))
+    }
+
+    /// Lets [`Leader::propose_isr`] remove the followers that have not fetched for `for_ms`, provided that others have, and that min ISR
+    /// still holds. The controller does not fence a broker that reaches it but not this leader.
+    pub(crate) fn mark_unreachable_followers(&mut self, for_ms: u64, now_ms: u64) {
+        let has_fetched = |it: &FollowerProgress, within_ms: u64| now_ms < it.last_fetch_ms.saturating_add(within_ms);
+
+        // If the leader is the one that is partitioned away, its followers fall silent in quick succession. The shorter interval keeps
+        // the last of them from counting as active.
+        let active_count = self.in_sync().filter(|follower| has_fetched(follower, for_ms / 2)).count();
+        let can_shrink = active_count > 0 && 1 + active_count >= self.min_isr;
+        for follower in &mut self.followers {
+            follower.is_unreachable = can_shrink && !has_fetched(follower, for_ms);
+        }
+    }
+
+    /// Whether removing the followers that lag by more than `lag_ms_max` would leave the leader alone in the ISR, and under min ISR.
+    pub(crate) fn would_shrink_to_leader(&self, lag_ms_max: u64, now_ms: u64) -> bool {
+        self.min_isr > 1 && self.in_sync().all(|follower| follower.is_lagging(lag_ms_max, now_ms))
+    }
+
+    /// Whether no ISR change or leader handover can become due for as long as the followers only repeat their idle fetches. The
+    /// periodic ISR check may then skip the partition.
     pub(crate) fn is_quiescent(&self, is_idle: impl Fn(i32) -> bool, now_ms: u64) -> bool {
-        let is_at_rest = |it: &Progress| match it.is_in_isr {
-            true => is_idle(it.id),
-            false => now_ms >= it.heard_until_ms && it.eligible_since_ms.is_none(),
+        let is_stable = |follower: &FollowerProgress| match follower.is_in_isr {
+            true => is_idle(follower.id),
+            false => now_ms >= follower.proposable_until_ms && follower.eligible_since_ms.is_none(),
         };
-        self.proposal.is_none() && !self.is_recovering && !self.wants_successor && self.followers.iter().all(is_at_rest)
+        self.proposal.is_none() && !self.is_recovering && !self.wants_successor && self.followers.iter().all(is_stable)
     }
 
     /// Whether [`Leader::propose_isr`] would add a follower now.
-    pub(crate) fn can_expand_isr(&self, high_watermark: i64, now_ms: u64) -> bool {
-        let may_join = |it: &Progress| {
-            !it.is_in_isr && it.may_join(high_watermark.max(self.epoch_start), self.partition_epoch, now_ms)
+    pub(crate) fn can_expand_isr(&self, high_watermark: Offset, now_ms: u64) -> bool {
+        let may_join = |follower: &FollowerProgress| {
+            !follower.is_in_isr && follower.may_join(self.offset_to_join(high_watermark), self.partition_epoch, now_ms)
         };
-        self.proposal.is_none() && now_ms >= self.propose_ms && self.followers.iter().any(may_join)
+        self.proposal.is_none() && now_ms >= self.next_proposal_ms && self.followers.iter().any(may_join)
     }
 
-    /// The followers that should be in the ISR, if the controller has to be told so now.
+    /// Returns the followers of the new ISR if an AlterPartition request is due. A pending proposal is resent unchanged.
     pub(crate) fn propose_isr(
         &mut self,
-        high_watermark: i64,
-        end: i64,
+        high_watermark: Offset,
+        log_end: Offset,
         lag_ms_max: u64,
         now_ms: u64,
     ) -> Option<Vec<BrokerState>> {
-        if now_ms < self.propose_ms {
+        if now_ms < self.next_proposal_ms {
             return None;
         }
+
         if self.proposal.is_none() {
-            let (committed, is_recovering) = (high_watermark.max(self.epoch_start), self.is_recovering);
-            let belongs = |it: &Progress| match it.is_in_isr {
-                true => it.flushed() >= end || (!it.is_cut_off && now_ms <= it.caught_up_ms.saturating_add(lag_ms_max)),
-                false => !is_recovering && it.may_join(committed, self.partition_epoch, now_ms),
+            let (required, is_recovering) = (self.offset_to_join(high_watermark), self.is_recovering);
+            let belongs_in_isr = |it: &FollowerProgress| match it.is_in_isr {
+                true => it.flushed_offset() >= log_end || !(it.is_unreachable || it.is_lagging(lag_ms_max, now_ms)),
+                false => !is_recovering && it.may_join(required, self.partition_epoch, now_ms),
             };
-            if !is_recovering && self.followers.iter().all(|it| it.is_in_isr == belongs(it)) {
+            // A recovering leader proposes even an unchanged ISR, because the request also reports it as recovered.
+            if !is_recovering && self.followers.iter().all(|it| it.is_in_isr == belongs_in_isr(it)) {
                 return None;
             }
-            self.followers.iter_mut().for_each(|it| it.is_proposed = belongs(it));
-            let state = |it: &Progress| BrokerState {
-                broker_id: it.id,
-                broker_epoch: it.fetch.map_or(-1, |fetch| fetch.broker_epoch),
+
+            self.followers.iter_mut().for_each(|it| it.is_proposed = belongs_in_isr(it));
+            let broker_state = |follower: &FollowerProgress| BrokerState {
+                broker_id: follower.id,
+                broker_epoch: follower.last_fetch.map_or(-1, |fetch| fetch.broker_epoch),
             };
-            self.proposal = Some(self.followers.iter().filter(|it| it.is_proposed).map(state).collect());
+            self.proposal = Some(self.followers.iter().filter(|it| it.is_proposed).map(broker_state).collect());
         }
-        self.propose_ms = now_ms + PROPOSAL_RETRY_MS;
+
+        self.next_proposal_ms = now_ms + PROPOSAL_RETRY_MS;
         self.proposal.clone()
     }
 
-    /// The proposal will not be taken any more; the next one is not made before `next_ms`.
+    /// Drops the pending proposal, which the controller can no longer accept. The next one is not made before `next_ms`.
     pub(crate) fn withdraw_proposal(&mut self, next_ms: u64) {
-        (self.proposal, self.propose_ms) = (None, next_ms);
-        self.followers.iter_mut().for_each(|it| it.is_proposed = false);
+        (self.proposal, self.next_proposal_ms) = (None, next_ms);
+        self.followers.iter_mut().for_each(|follower| follower.is_proposed = false);
+    }
+
+    /// The offset that a follower must have flushed to join the ISR. A new leader's high watermark may be behind its predecessor's.
+    fn offset_to_join(&self, high_watermark: Offset) -> Offset {
+        high_watermark.max(self.epoch_start_offset)
+    }
+
+    /// The followers in the ISR.
+    fn in_sync(&self) -> impl Iterator<Item = &FollowerProgress> {
+        self.followers.iter().filter(|follower| follower.is_in_isr)
+    }
+
+    fn isr_count(&self) -> usize {
+        1 + self.in_sync().count()
+    }
+
+    fn last_in_sync_fetch(&self, id: i32) -> Option<ReplicaFetch> {
+        self.in_sync().find(|follower| follower.id == id)?.last_fetch
     }
 }
 
@@ -342,37 +409,43 @@ mod tests {
             may_join: true,
             is_throttled: false,
         };
-        leader.record_fetch(fetch, flushed, 100, 0).unwrap();
+        leader.record_fetch(fetch, Offset(flushed), Offset(100), 0).unwrap();
     }
 
     #[test]
-    fn a_late_fetch_of_a_log_that_was_replaced_counts_for_nothing() {
-        let leader = &mut Leader::new(0);
+    fn a_delayed_fetch_from_an_earlier_partition_epoch_is_ignored() {
+        let leader = &mut Leader::new(Offset(0));
         assign(leader, 5, &[1]);
         fetch(leader, 4, 100);
-        assert_eq!(leader.propose_isr(50, 100, 1_000, 0), None);
+        assert_eq!(leader.propose_isr(Offset(50), Offset(100), 1_000, 0), None);
         fetch(leader, 5, 60);
-        assert_eq!(leader.propose_isr(50, 100, 1_000, 0), Some(vec![BrokerState { broker_id: 2, broker_epoch: 9 }]));
+        assert_eq!(
+            leader.propose_isr(Offset(50), Offset(100), 1_000, 0),
+            Some(vec![BrokerState { broker_id: 2, broker_epoch: 9 }])
+        );
         assign(leader, 6, &[1, 2]);
         fetch(leader, 4, 100);
-        assert_eq!(leader.committed_offset(100, 0), Some(60));
+        assert_eq!(leader.committed_offset(Offset(100), 0), Some(Offset(60)));
     }
 
     #[test]
-    fn a_silent_follower_leaves_early_only_if_the_others_suffice() {
-        for (min_isr, heard_ms, expected) in [(2, 5_000, Some(1)), (3, 5_000, None), (1, 500, None)] {
-            let leader = &mut Leader::new(0);
+    fn an_unreachable_follower_is_removed_early_only_if_min_isr_still_holds() {
+        for (min_isr, other_fetch_ms, expected) in [(2, 5_000, Some(1)), (3, 5_000, None), (1, 500, None)] {
+            let leader = &mut Leader::new(Offset(0));
             let state = PartitionImage { leader: 1, replicas: vec![1, 2, 3], isr: vec![1, 2, 3], ..Default::default() };
             leader.update_assignment(&state, min_isr, 0);
-            leader.followers[0].fetched_ms = heard_ms;
+            leader.followers[0].last_fetch_ms = other_fetch_ms;
             leader.mark_unreachable_followers(5_000, 5_000);
-            assert_eq!(leader.propose_isr(0, 100, 30_000, 5_000).map(|followers| followers.len()), expected);
+            assert_eq!(
+                leader.propose_isr(Offset(0), Offset(100), 30_000, 5_000).map(|followers| followers.len()),
+                expected
+            );
         }
     }
 
     #[test]
-    fn only_a_follower_in_sync_shows_that_the_leader_can_be_reached() {
-        let leader = &mut Leader::new(0);
+    fn only_a_fetch_from_the_isr_shows_that_the_leader_is_reachable() {
+        let leader = &mut Leader::new(Offset(0));
         assign(leader, 5, &[1]);
         fetch(leader, 5, 60);
         assert!(!leader.has_isr_fetched());
@@ -381,17 +454,17 @@ mod tests {
     }
 
     #[test]
-    fn a_kafka_joins_without_an_epoch_unless_its_replica_is_lost() {
-        let leader = &mut Leader::new(0);
+    fn a_kafka_follower_joins_without_a_partition_epoch_unless_its_directory_is_lost() {
+        let leader = &mut Leader::new(Offset(0));
         assign(leader, 5, &[1]);
         fetch(leader, -1, 100);
-        assert!(leader.can_expand_isr(50, 0));
+        assert!(leader.can_expand_isr(Offset(50), 0));
         let directories = vec![LOST_DIRECTORY; 2];
         leader.update_assignment(
             &PartitionImage { leader: 1, replicas: vec![1, 2], isr: vec![1], directories, ..Default::default() },
             1,
             0,
         );
-        assert!(!leader.can_expand_isr(50, 0));
+        assert!(!leader.can_expand_isr(Offset(50), 0));
     }
 }

@@ -7,9 +7,9 @@
 #![cfg(shuttle)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-#[path = "../../node/src/stages.rs"]
+#[path = "../../node/src/lifecycle.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the node uses all of it, and shows it to others")]
-mod stages;
+mod lifecycle;
 
 #[path = "shards/driver.rs"]
 mod driver;
@@ -19,10 +19,10 @@ use engine::io::{Driver, Op, ShardId, Waker};
 use engine::mailbox::{Endpoint, mesh_with_slots};
 use engine::shard::{Class, Io};
 use engine::time::Mono;
+use lifecycle::Lifecycle;
 use loom_tests::Bell;
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
-use stages::Stages;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -62,7 +62,7 @@ struct Shard {
     me: usize,
     io: Io,
     mail: Endpoint<Message>,
-    stages: Arc<Stages>,
+    lifecycle: Arc<Lifecycle>,
     work: Class,
     /// Answers of tasks.
     answers: Rc<RefCell<VecDeque<(usize, u64)>>>,
@@ -78,7 +78,7 @@ impl Shard {
     fn new(
         shards: usize,
         mail: Endpoint<Message>,
-        stages: Arc<Stages>,
+        lifecycle: Arc<Lifecycle>,
         driver: HelperDriver,
         missing: Missing,
     ) -> Shard {
@@ -89,7 +89,7 @@ impl Shard {
             work: Class::new(&io, 2),
             io,
             mail,
-            stages,
+            lifecycle,
             answers: Rc::default(),
             sent: zeros(),
             received: zeros(),
@@ -133,7 +133,7 @@ impl Shard {
 
     fn ask(&mut self) {
         for to in 0..self.asked.len() {
-            let may = to != self.me && self.asked[to] < QUESTIONS && !self.stages.is_stop_requested();
+            let may = to != self.me && self.asked[to] < QUESTIONS && !self.lifecycle.is_stop_requested();
             if may && self.mail.pending_total() < 2 && thread_rng().gen_bool(0.7) {
                 let n = self.asked[to];
                 self.asked[to] += 1;
@@ -145,7 +145,7 @@ impl Shard {
 
     /// True when there is nothing left to ask or to hear.
     fn has_finished(&self) -> bool {
-        let stopped = self.stages.is_stop_requested();
+        let stopped = self.lifecycle.is_stop_requested();
         let all_asked = (0..self.asked.len()).all(|to| to == self.me || self.asked[to] == QUESTIONS);
         (stopped || all_asked) && self.unanswered.iter().all(BTreeSet::is_empty)
     }
@@ -166,14 +166,14 @@ impl Shard {
         });
         if !self.drained && self.has_finished() {
             self.drained = true;
-            self.stages.note_drained();
+            self.lifecycle.mark_drained();
         }
     }
 
     /// True when every shard has heard everything and nothing of ours is under way; as in the node, others may need
     /// answers until then.
     fn has_ended(&self) -> bool {
-        self.stages.is_drained() && self.io.tasks_running() == 0 && self.mail.pending_total() == 0
+        self.lifecycle.is_drained() && self.io.tasks_running() == 0 && self.mail.pending_total() == 0
     }
 
     /// True when the next turn has something to do already.
@@ -208,24 +208,24 @@ impl Shard {
 fn talk(shards: usize, missing: Missing) {
     let bells: Vec<_> = (0..shards).map(|_| Arc::new(Bell::new())).collect();
     let wakers: Vec<_> = bells.iter().map(|bell| Arc::clone(bell) as Arc<dyn Waker>).collect();
-    let stages = Arc::new(Stages::new(wakers.clone()));
+    let lifecycle = Arc::new(Lifecycle::new(wakers.clone()));
     let order = if missing == Missing::DriversOrder { ReapOrder::RepliesFirst } else { ReapOrder::BellFirst };
     let threads: Vec<_> = mesh_with_slots(shards, 1)
         .into_iter()
         .zip(bells)
         .map(|(mail, bell)| {
-            let (stages, wakers) = (Arc::clone(&stages), wakers.clone());
+            let (lifecycle, wakers) = (Arc::clone(&lifecycle), wakers.clone());
             thread::spawn(move || {
                 let mut driver = HelperDriver::new(bell, order);
                 driver.set_peers(wakers);
-                Shard::new(shards, mail, stages, driver, missing).run()
+                Shard::new(shards, mail, lifecycle, driver, missing).run()
             })
         })
         .collect();
     for _ in 0..thread_rng().gen_range(0..40) {
         thread::yield_now();
     }
-    stages.request_stop();
+    lifecycle.request_stop();
     threads.into_iter().for_each(|shard| assert!(shard.join().unwrap() <= QUESTIONS * (shards as u64 - 1)));
 }
 

@@ -1,27 +1,31 @@
 //! From a command line to serving shards, and back. Each step checks before the next one touches anything: settings, data
 //! folders, ports, identity, driver, then threads.
 
+#[doc(hidden)]
+pub use crate::compat::in_boot::*;
+
 use crate::args::StartArgs;
+use crate::banner::Banner;
 use crate::budget::{CleanerShare, ConnectionBudget, ShardBudget, TaskLimit};
 use crate::cluster::{join, standalone};
 use crate::config::listeners::Listener;
 use crate::config::{Config, ConfigError, Environment, notice};
+use crate::credential_reload::CredentialReloader;
 use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
-use crate::endpoints::{self, Bound, EndpointError};
-use crate::first_users;
+use crate::endpoints::{self, BoundListener, EndpointError};
 use crate::identity::{self, Identity, IdentityError};
-use crate::live::Live;
+use crate::initial_users;
 use crate::log_dirs::{LogDirsError, Places};
 use crate::logging;
 use crate::machine::Machine;
 use crate::metadata_log;
 use crate::output;
-use crate::renewal::Renewal;
-use crate::report::Report;
-use crate::service::{self, State};
+use crate::reconfig::Reconfigurer;
+use crate::request_kinds;
 use crate::shards::{ShardSettings, Shards, ShardsError};
 use crate::sys::{self, Signals};
+use crate::systemd::{self, State};
 use crate::transports::{self, PrepareError, Prepared};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
@@ -33,7 +37,6 @@ use broker::settings::ListenerSettings;
 use broker::store::Durability;
 use engine::log::LogLimits;
 use node_storage::member::{check_never_shared, is_member};
-use protocol::ApiKey;
 use protocol::Uuid;
 use std::io;
 use std::net::SocketAddr;
@@ -116,8 +119,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     if is_controller_optional {
         config = standalone::open(config, args, unlocked_log.as_ref());
     }
-    notice::tell(&config.notices);
-    let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
+    notice::log_all(&config.notices);
+    let renewal = CredentialReloader::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;
     let past = if is_controller_optional && join::Past::of(&config.data_dirs) != join::Past::Joined {
         // Its file names only its own port, and the node does without that if another has it.
@@ -125,7 +128,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     } else if join::is_first_node(&config, args) {
         let listener = config.controller().filter(|_| args.controller.is_some());
         join::check_no_quorum(&config)
-            .and_then(|()| listener.map_or(Ok(()), |own| join::callers::check_none(own.bind)))
+            .and_then(|()| listener.map_or(Ok(()), |own| join::quorum_probe::check_none(own.bind)))
             .map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
         join::Past::Alone
     } else {
@@ -254,7 +257,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     }
     let mut settings = settings(shards, &config, &machine, &identity, &choice, &places, &sockets)?;
     let environment = Environment::of_start(args);
-    Arc::make_mut(&mut settings.broker).security.first_users.extend(environment.first_users(&config));
+    Arc::make_mut(&mut settings.broker).security.first_users.extend(environment.initial_users(&config));
     // Each transport has its part, so that a flood over one leaves the clients of the others alone.
     settings.limits.budget_bytes /= transports::count(&config) + plugins.len();
     settings.running = dirs.iter().map(|dir| Arc::clone(&dir.running)).collect();
@@ -263,8 +266,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     settings.pushes.clone_from(&observed.pushes);
     let durability = durability_line(&config);
     let prepared = Prepared::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
-    settings.live.renewal.iter().for_each(|renewal| renewal.add(&prepared.renewables));
-    endpoints::tell_limits(&sockets);
+    settings.live.renewal.iter().for_each(|renewal| renewal.attach_quic(&prepared.renewables));
+    endpoints::log_udp_limits(&sockets);
     let bindings = transports::bindings(&settings, &sockets, controller_socket, additional_sockets, &prepared, plugins)
         .map_err(system("listen"))?;
     let spawned = Shards::spawn(&settings, bindings, signals)?;
@@ -274,10 +277,10 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     places.remember()?;
     adoptions.0.clear();
     let mut shards = spawned.open_logs(checked_log)?;
-    let of = |bound: &Bound| bound.addresses().map(|at| (bound.name.clone(), at)).collect::<Vec<_>>();
+    let of = |bound: &BoundListener| bound.addresses().map(|at| (bound.name.clone(), at)).collect::<Vec<_>>();
     let addresses: Vec<(String, SocketAddr)> = sockets.iter().flat_map(of).collect();
     let notes = shards.caps.notes.clone();
-    let report = Report {
+    let banner = Banner {
         listeners: &addresses,
         controller,
         zookeeper: zookeeper.as_ref().map(|started| started.address.as_str()),
@@ -295,23 +298,23 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         memory_bytes: machine.memory_bytes,
         durability: &durability,
     };
-    print(&report.text());
+    print(&banner.text());
     match shards.serve() {
         Ok(contents) => {
             if config.shares_metadata_log() && !is_controller_optional {
                 standalone::unmark(&paths[0]);
             }
-            if let Some((probes, stages)) = shards.observed.take() {
-                observed.attach_with(&config, &settings, probes, shards.supplements.clone(), stages);
+            if let Some((probes, lifecycle)) = shards.observed.take() {
+                observed.attach_with(&config, &settings, probes, shards.supplements.clone(), lifecycle);
             }
-            crate::first_topics::create(&environment.first_topics, observed.own_client())
+            crate::initial_topics::create(&environment.initial_topics, observed.own_client())
                 .map_err(system("start a thread"))?;
             if config.is_in_kafkas_place {
-                print(&format!("{}\n", report.in_kafkas_words()));
+                print(&format!("{}\n", banner.kafka_ready_line()));
             }
-            report.advertising(&advertised(&config, &sockets)).into_iter().for_each(|line| print(&format!("{line}\n")));
-            print(&format!("{}\n", report.ready(contents)));
-            service::tell(State::Ready);
+            banner.advertising(&advertised(&config, &sockets)).into_iter().for_each(|line| print(&format!("{line}\n")));
+            print(&format!("{}\n", banner.ready(contents)));
+            systemd::notify(State::Ready);
             sys::release_free_memory();
             data_dir::keep_reserves(settings.data_dirs.clone()).map_err(system("start a thread"))?;
         }
@@ -324,8 +327,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
 }
 
 /// What clients are told of each listener. One that advertises nothing is named by where it listens.
-fn advertised(config: &Config, sockets: &[Bound]) -> Vec<String> {
-    let of = |(listener, bound): (&Listener, &Bound)| match listener.advertised {
+fn advertised(config: &Config, sockets: &[BoundListener]) -> Vec<String> {
+    let of = |(listener, bound): (&Listener, &BoundListener)| match listener.advertised {
         Some(_) => vec![listener.reached_at(bound.address())],
         None => bound.addresses().map(|address| address.to_string()).collect(),
     };
@@ -352,7 +355,7 @@ fn directory_ids(places: &Places, identity: &Identity) -> Result<Vec<Uuid>, Iden
 /// Refuses a start for the dynamic TLS settings in the local metadata log, before anything is written.
 ///
 /// A node that has been in its cluster before checks only once it has caught up: they may have been corrected while it was down.
-fn check_stored_trust(renewal: &Renewal, config: &Config) -> Result<(), String> {
+fn check_stored_trust(renewal: &CredentialReloader, config: &Config) -> Result<(), String> {
     let home = &config.data_dirs[0];
     let image = match join::Past::of(&config.data_dirs) {
         join::Past::Unused => crate::stopped::metadata_of_member(home),
@@ -363,7 +366,11 @@ fn check_stored_trust(renewal: &Renewal, config: &Config) -> Result<(), String> 
 
     let none = Values::new();
     let of = |name: &str| image.configs(ResourceType::Broker, name).unwrap_or(&none);
-    renewal.follow(Layers { broker: of(&identity.node_id.to_string()), cluster: of(""), statics: &config.statics });
+    renewal.apply_config(Layers {
+        broker: of(&identity.node_id.to_string()),
+        cluster: of(""),
+        statics: &config.statics,
+    });
     renewal.check_trust()
 }
 
@@ -379,7 +386,7 @@ fn settings(
     identity: &Identity,
     choice: &Choice,
     places: &Places,
-    sockets: &[Bound],
+    sockets: &[BoundListener],
 ) -> Result<ShardSettings, StartError> {
     let budget = ShardBudget::share(machine.memory_bytes, shards);
     let cleaner = CleanerShare::whole(shards, budget.tail_bytes);
@@ -396,7 +403,7 @@ fn settings(
     statics.insert("log.dir".to_owned(), shown.join(","));
     let mut broker = BrokerSettings::new(identity.node_id, listeners.collect(), statics);
     if config.core_endpoints {
-        broker.core_ports = sockets.iter().map(Bound::ports).collect();
+        broker.core_ports = sockets.iter().map(BoundListener::ports).collect();
     }
     broker.legacy_bytes_max = budget.legacy_bytes;
     broker.log_dirs = places.log_dirs();
@@ -409,12 +416,12 @@ fn settings(
         }
     }
     config.security.fill(&mut broker.security);
-    broker.security.region_login = crate::config::protection::Security::region_login(&broker.statics)
+    broker.security.region_login = crate::config::listener_security::Security::region_login(&broker.statics)
         .map_err(|error| std::io::Error::other(error.why))
         .map_err(system("read region.sasl.jaas.config"))?;
     broker.security.first_users =
-        first_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;
-    broker.security.kafkas_first_users = first_users::of_kafka(&config.data_dirs, !config.shares_metadata_log());
+        initial_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;
+    broker.security.kafkas_first_users = initial_users::of_kafka(&config.data_dirs, !config.shares_metadata_log());
     broker.security.secret = security::Secret(security::random::<32>().into());
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());
@@ -449,9 +456,9 @@ fn settings(
             frame_bytes_max: config.request_bytes_max,
             idle_ms: config.idle_ms,
             budget_bytes: budget.network_bytes,
-            is_large_ask,
-            may_overtake,
-            is_brief,
+            is_large_ask: request_kinds::is_serialized,
+            may_overtake: request_kinds::may_overtake,
+            is_brief: request_kinds::is_produce,
             ..Limits::default()
         },
         live,
@@ -463,7 +470,7 @@ fn settings(
 }
 
 /// The defaults that depend on this host, for DescribeConfigs.
-fn host_defaults(config: &Config, live: &Live, log_dirs: String) -> impl Iterator<Item = (String, String)> {
+fn host_defaults(config: &Config, live: &Reconfigurer, log_dirs: String) -> impl Iterator<Item = (String, String)> {
     let connections = ConnectionBudget::share(live.descriptors, usize::MAX, None).max.min(i32::MAX as usize);
     let mut defaults = vec![("log.dirs", log_dirs), ("max.connections", connections.to_string())];
 
@@ -474,55 +481,13 @@ fn host_defaults(config: &Config, live: &Live, log_dirs: String) -> impl Iterato
     defaults.into_iter().map(|(key, value)| (format!("{HOST_DEFAULT_PREFIX}{key}"), value))
 }
 
-/// The requests that a connection serves one at a time. Fetch is one because its response can be very large, and so are those that
-/// copy state from other shards.
-///
-/// ListOffsets must wait for an earlier Fetch. Otherwise its response, which arrives later, could carry an older high
-/// watermark. The Java consumer then computes a negative lag, and Kafka Streams can stall the task.
-pub fn is_large_ask(frame: &[u8]) -> bool {
-    use ApiKey::*;
-    const KEYS: u128 = {
-        let keys = [
-            Fetch,
-            ListOffsets,
-            OffsetFetch,
-            ListGroups,
-            DescribeGroups,
-            ConsumerGroupDescribe,
-            ShareGroupDescribe,
-            StreamsGroupDescribe,
-            DescribeShareGroupOffsets,
-            ListTransactions,
-            DescribeTransactions,
-            DescribeProducers,
-        ];
-        let (mut mask, mut index) = (0, 0);
-        while index < keys.len() {
-            mask |= 1 << keys[index] as u32;
-            index += 1;
-        }
-        mask
-    };
-    matches!(frame, [0, key @ 0..128, ..] if KEYS & (1 << key) != 0)
-}
-
-/// ApiVersions depends on no request before it. With it a follower ends the wait of its fetches.
-pub fn may_overtake(frame: &[u8]) -> bool {
-    frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
-}
-
-/// Record sets are appended in the turn that they come in; what else a request holds may have to wait.
-pub fn is_brief(frame: &[u8]) -> bool {
-    frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
-}
-
 /// How many connections there may be.
-fn live(config: &Config) -> Result<Live, StartError> {
+fn live(config: &Config) -> Result<Reconfigurer, StartError> {
     let descriptors = sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
     let share = ConnectionBudget::share(descriptors, config.connections_max, config.connections_per_ip_max);
     tracing::debug!(descriptors, connections = share.max, per_address = share.per_ip_max, "connections are limited");
     let admission = Admission::new(share.max, share.per_ip_max, config.connections_per_ip_overrides.clone());
-    Ok(Live {
+    Ok(Reconfigurer {
         admission: Arc::new(admission),
         descriptors,
         zookeeper: None,
@@ -531,7 +496,7 @@ fn live(config: &Config) -> Result<Live, StartError> {
     })
 }
 
-/// The durability of topics without overrides, for the banner. The metadata is not loaded yet: [`Live`] warns if it changes this.
+/// The durability of topics without overrides, for the banner. The metadata is not loaded yet: [`Reconfigurer`] warns if it changes this.
 fn durability_line(config: &Config) -> String {
     let none = Values::new();
     let durability =
@@ -552,6 +517,6 @@ fn durability_line(config: &Config) -> String {
 /// Start lines are for people. They stand behind what was logged before them, and before what is logged after.
 fn print(text: &str) {
     output::err().flush();
-    output::out().say(text.as_bytes());
+    output::out().print(text.as_bytes());
     output::out().flush();
 }

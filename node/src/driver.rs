@@ -93,20 +93,20 @@ fn advice(refused: &UringRefused) -> String {
 }
 
 /// Tries what is wished for, for so many shards. An explicit wish that cannot be met is an error, `auto` falls back.
-pub fn choose(wish: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Choice, OpenError> {
+pub fn choose(requested: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Choice, OpenError> {
     let choice = |kind, why: String, warning| Choice { kind, why, warning, rings: Rings::default() };
-    let danger = data_dirs.iter().find(|path| sys::is_fuse(path).unwrap_or(false)).map(|path| on_fuse(path));
-    match (wish, danger) {
+    let fuse_warning = data_dirs.iter().find(|path| sys::is_fuse(path).unwrap_or(false)).map(|path| on_fuse(path));
+    match (requested, fuse_warning) {
         (IoChoice::Posix, _) => Ok(choice(Kind::Posix, "asked for with --io".to_owned(), None)),
-        (IoChoice::Uring, danger) => {
+        (IoChoice::Uring, fuse_warning) => {
             let rings = Ring::reserve(shards)?;
-            let warning = danger.or_else(|| shrunk(&rings));
+            let warning = fuse_warning.or_else(|| shrunk(&rings));
             Ok(Choice { rings: Rings::new(rings), ..choice(Kind::Uring, "asked for with --io".to_owned(), warning) })
         }
-        (IoChoice::TokioUring, danger) => asked_for(Kind::TokioUring, danger),
-        (IoChoice::Glommio, danger) => asked_for(Kind::Glommio, danger),
-        (IoChoice::Auto, Some(danger)) => {
-            let warning = Some(format!("{danger}. The slower posix driver is used instead"));
+        (IoChoice::TokioUring, fuse_warning) => choose_requested(Kind::TokioUring, fuse_warning),
+        (IoChoice::Glommio, fuse_warning) => choose_requested(Kind::Glommio, fuse_warning),
+        (IoChoice::Auto, Some(fuse_warning)) => {
+            let warning = Some(format!("{fuse_warning}. The slower posix driver is used instead"));
             Ok(choice(Kind::Posix, "the data is on a file system in user space".to_owned(), warning))
         }
         (IoChoice::Auto, None) => Ok(match Ring::reserve(shards) {
@@ -124,9 +124,9 @@ pub fn choose(wish: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Ch
 }
 
 /// A driver over io_uring that was asked for by name, with what is dangerous about it here.
-fn asked_for(kind: Kind, danger: Option<String>) -> Result<Choice, OpenError> {
+fn choose_requested(kind: Kind, fuse_warning: Option<String>) -> Result<Choice, OpenError> {
     let rings = Rings::default();
-    open(kind, &rings).map(|_| Choice { kind, why: "asked for with --io".to_owned(), warning: danger, rings })
+    open(kind, &rings).map(|_| Choice { kind, why: "asked for with --io".to_owned(), warning: fuse_warning, rings })
 }
 
 /// What the operator should know of rings that are smaller than usual.

@@ -4,47 +4,51 @@
 //! [`shard`] is the loop that then runs. What requests mean is the `broker` crate's; how bytes get to disk is the engine's.
 
 pub mod args;
+mod banner;
 pub mod boot;
 pub mod budget;
 pub mod cluster;
-pub mod cold;
 pub mod commands;
 pub mod config;
-pub mod counts;
+mod counters;
+mod credential_reload;
+mod disk_reads;
 pub mod driver;
 mod ensemble;
-mod first_topics;
-pub mod first_users;
 mod help;
+mod initial_topics;
+mod initial_users;
 mod journal_dirs;
 mod kafka_bootstrap;
-pub mod links;
-pub mod live;
+mod lifecycle;
+mod log_throttle;
 pub mod logging;
 pub mod machine;
+mod mailboxes;
 pub mod metrics;
 pub mod output;
-pub mod peer_log;
-pub mod place;
+mod reconfig;
 pub mod recover;
-pub mod renewal;
-pub mod report;
-pub mod safekeeping;
+mod request_kinds;
 pub mod scripts;
-pub mod service;
+mod security_checks;
 pub mod shard;
 pub mod shards;
-pub mod stages;
 pub mod store;
 pub mod sys;
+mod systemd;
 mod transports;
 pub mod version;
+mod zero_copy;
 pub mod zookeeper;
 
 pub use ::dump::{self, verify};
 pub use migrate::hand_back;
 pub use node_storage::{data_dir, identity, kafka_folder, log_dirs, metadata_log, stopped};
 pub use transports::{endpoints, listen, quic};
+
+#[doc(hidden)]
+pub mod internal;
 
 #[doc(hidden)]
 mod compat;

@@ -20,14 +20,14 @@ use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 const DEFAULT: &str = "info";
 
 /// The filter of the process, and what it started with.
-static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, Started)> = OnceLock::new();
+static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, InitialFilter)> = OnceLock::new();
 
 /// What they were last set to.
 static CHANGED: Mutex<Option<Loggers>> = Mutex::new(None);
 
 /// What RUST_LOG said.
 #[derive(Debug, Default)]
-struct Started {
+struct InitialFilter {
     loggers: Loggers,
     /// Directives about others than our loggers, or about more than a level: they stay whatever is changed.
     others: Vec<String>,
@@ -55,7 +55,7 @@ impl Write for Escaping<'_> {
 
 /// Sends events to standard error, filtered by RUST_LOG.
 pub fn init() {
-    let (filter, said, error) = match std::env::var("RUST_LOG") {
+    let (filter, rust_log, error) = match std::env::var("RUST_LOG") {
         Ok(text) => match EnvFilter::try_new(&text) {
             Ok(filter) => (filter, text, None),
             Err(error) => {
@@ -69,7 +69,7 @@ pub fn init() {
     let shown = fmt::layer().with_writer(output::err).with_ansi(std::io::stderr().is_terminal()).with_target(false);
     tracing_subscriber::registry().with(filter).with(shown.fmt_fields(EscapedFields)).init();
     // Whoever calls twice keeps the first filter, as `init` does.
-    let _ = FILTER.set((handle, started(&said)));
+    let _ = FILTER.set((handle, initial_filter(&rust_log)));
     if let Some(error) = error {
         tracing::warn!("{error}");
     }
@@ -77,7 +77,7 @@ pub fn init() {
 
 /// The levels that the process started with.
 pub fn loggers() -> Loggers {
-    FILTER.get().map(|(_, started)| started.loggers.clone()).unwrap_or_default()
+    FILTER.get().map(|(_, initial_filter)| initial_filter.loggers.clone()).unwrap_or_default()
 }
 
 /// Those of now.
@@ -87,9 +87,9 @@ pub fn current() -> Loggers {
 
 /// Gives the loggers these levels. Without [`init`], nothing is shown, whatever the levels.
 pub fn set(loggers: &Loggers) {
-    let Some((handle, started)) = FILTER.get() else { return };
+    let Some((handle, initial_filter)) = FILTER.get() else { return };
     *CHANGED.lock().unwrap_or_else(PoisonError::into_inner) = Some(loggers.clone());
-    let text = directives(&started.others, loggers);
+    let text = directives(&initial_filter.others, loggers);
     match EnvFilter::try_new(&text) {
         Ok(filter) => match handle.reload(filter) {
             Ok(()) => tracing::warn!("log levels were changed by a client: {text}"),
@@ -100,9 +100,9 @@ pub fn set(loggers: &Loggers) {
 }
 
 /// Reads the directives of RUST_LOG that name a level for one of our loggers or for all.
-fn started(said: &str) -> Started {
+fn initial_filter(rust_log: &str) -> InitialFilter {
     let (mut root, mut set, mut others) = (None, BTreeMap::new(), Vec::new());
-    for directive in said.split(',').map(str::trim).filter(|directive| !directive.is_empty()) {
+    for directive in rust_log.split(',').map(str::trim).filter(|directive| !directive.is_empty()) {
         let (name, level) = directive.split_once('=').unwrap_or((ROOT, directive));
         let level = Level::of(&level.to_ascii_uppercase()).or((level == "off").then_some(Level::Fatal));
         match level {
@@ -114,17 +114,17 @@ fn started(said: &str) -> Started {
         }
     }
     // A filter that names some loggers only shows errors of the others.
-    Started { loggers: Loggers::new(root.unwrap_or(Level::Error), set), others }
+    InitialFilter { loggers: Loggers::new(root.unwrap_or(Level::Error), set), others }
 }
 
 fn directives(others: &[String], loggers: &Loggers) -> String {
-    let own = loggers.set().iter().map(|(name, level)| format!("{name}={}", word(*level)));
-    let all = std::iter::once(word(loggers.root()).to_owned()).chain(others.iter().cloned()).chain(own);
+    let own = loggers.set().iter().map(|(name, level)| format!("{name}={}", level_name(*level)));
+    let all = std::iter::once(level_name(loggers.root()).to_owned()).chain(others.iter().cloned()).chain(own);
     all.collect::<Vec<_>>().join(",")
 }
 
 /// A level as the filter writes it.
-fn word(level: Level) -> &'static str {
+fn level_name(level: Level) -> &'static str {
     match level {
         Level::Trace => "trace",
         Level::Debug => "debug",
@@ -141,17 +141,17 @@ mod tests {
 
     #[test]
     fn what_the_process_started_with_is_known_and_kept() {
-        for (said, changed, expect) in [
+        for (rust_log, changed, expect) in [
             ("info", ("engine", "DEBUG"), "info,engine=debug"),
             ("warn,engine=trace", ("root", "ERROR"), "error,engine=trace"),
             ("engine::log=debug", ("engine::log", "FATAL"), "error,engine::log=off"),
             ("info,h2=off,node[span]=debug", ("broker", "WARN"), "info,h2=off,node[span]=debug,broker=warn"),
             ("off", ("broker", "INFO"), "off,broker=info"),
         ] {
-            let Started { loggers, others } = started(said);
+            let InitialFilter { loggers, others } = initial_filter(rust_log);
             let loggers = loggers.with(changed.0, changed.1).expect("it exists");
             let text = directives(&others, &loggers);
-            assert_eq!(text, expect, "{said}");
+            assert_eq!(text, expect, "{rust_log}");
             assert!(EnvFilter::try_new(&text).is_ok(), "{text}");
         }
     }

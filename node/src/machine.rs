@@ -42,7 +42,7 @@ pub(crate) fn tasks_max() -> usize {
 /// Other processes in a group use up its limit too. Without one, `pids.max` says `max`.
 fn tasks(read: &impl Fn(&Path) -> Option<String>) -> usize {
     let left = groups(read, "pids").into_iter().filter_map(|group| {
-        let number = |file: &str| read(&group.folder.join(file))?.trim().parse::<usize>().ok();
+        let number = |file: &str| read(&group.dir.join(file))?.trim().parse::<usize>().ok();
         Some(number("pids.max")?.saturating_sub(number("pids.current").unwrap_or(0)))
     });
     left.min().unwrap_or(usize::MAX)
@@ -53,7 +53,7 @@ fn memory_bytes(read: &impl Fn(&Path) -> Option<String>) -> u64 {
     let installed = read(Path::new("/proc/meminfo")).and_then(|text| installed_bytes(&text));
     let limits = groups(read, "memory").into_iter().filter_map(|group| {
         let file = if group.is_v1 { "memory.limit_in_bytes" } else { "memory.max" };
-        read(&group.folder.join(file))?.trim().parse::<u64>().ok()
+        read(&group.dir.join(file))?.trim().parse::<u64>().ok()
     });
     limits.chain(installed).min().unwrap_or(MEMORY_UNKNOWN)
 }
@@ -61,7 +61,7 @@ fn memory_bytes(read: &impl Fn(&Path) -> Option<String>) -> u64 {
 /// The tightest quota of processor time, in whole cores. Without one, version 2 says `max` and version 1 says -1.
 fn quota(read: &impl Fn(&Path) -> Option<String>) -> Option<usize> {
     let quotas = groups(read, "cpu").into_iter().filter_map(|group| {
-        let of = |file: &str| read(&group.folder.join(file));
+        let of = |file: &str| read(&group.dir.join(file));
         let text = if group.is_v1 {
             format!("{} {}", of("cpu.cfs_quota_us")?.trim(), of("cpu.cfs_period_us")?)
         } else {
@@ -83,7 +83,7 @@ fn installed_bytes(meminfo: &str) -> Option<u64> {
 
 /// A control group that limits this process.
 struct Group {
-    folder: PathBuf,
+    dir: PathBuf,
     is_v1: bool,
 }
 
@@ -101,7 +101,7 @@ fn groups(read: &impl Fn(&Path) -> Option<String>, controller: &str) -> Vec<Grou
         }
         let root = Path::new("/sys/fs/cgroup").join(if is_v1 { controller } else { "" });
         let below = Path::new(path.trim_start_matches('/')).ancestors();
-        groups.extend(below.map(|ancestor| Group { folder: root.join(ancestor), is_v1 }));
+        groups.extend(below.map(|ancestor| Group { dir: root.join(ancestor), is_v1 }));
     }
     groups
 }

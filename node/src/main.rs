@@ -16,19 +16,19 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     node::version::init();
-    end_on_panic();
+    abort_on_panic();
     node::sys::exit_on_stop_signals_as_init();
     let _gateways = gateway::lend_to_commands();
     let args: Vec<OsString> = std::env::args_os().collect();
-    if let Some(ended) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {
-        return ended;
+    if let Some(exit_code) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {
+        return exit_code;
     }
     if let Some(parsed) = RescueCommand::of_line(&args) {
         let command = parsed.unwrap_or_else(|error| cli::usage::explain(error, &args).exit());
         logging::init();
-        let ended = command.run();
+        let exit_code = command.run();
         output::flush();
-        return ended;
+        return exit_code;
     }
     let parsed = Cli::command_of(args.clone());
     // A misspelled command parses as a properties file, or not at all. The search builds all definitions a second time.
@@ -53,7 +53,7 @@ fn main() -> ExitCode {
         node::sys::reserve_descriptors();
     }
     logging::init();
-    let ended = match command {
+    let exit_code = match command {
         Command::Start(args) => serve(&args),
         Command::Format(args) => cli::io::on_process(|io| args.run(io)),
         Command::DumpLog { files } => ExitCode::from(dump::print_all(&files).exit_code()),
@@ -71,21 +71,21 @@ fn main() -> ExitCode {
         Command::Client(command) => command.main(Cli::command()),
         Command::Script(script) => match script.run() {
             Todo::Start(args) => serve(&args),
-            Todo::Ended(ended) => ended,
+            Todo::Ended(exit_code) => exit_code,
         },
     };
     output::flush();
-    ended
+    exit_code
 }
 
 fn serve(args: &StartArgs) -> ExitCode {
     match boot::start(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            output::err().say(format!("ringlog: {reason}\n").as_bytes());
+            output::err().print(format!("ringlog: {reason}\n").as_bytes());
             // Most steps of a start write something, and many keep only the text of their error.
             if reason.to_string().contains(&std::io::Error::from_raw_os_error(libc::ENOSPC).to_string()) {
-                output::err().say(
+                output::err().print(
                     b"ringlog: the file system has no free space (df) or no free inodes (df -i). Enlarge it, or delete other \
                       programs' files on it, and start again. Do not delete files in a log directory\n",
                 );
@@ -97,14 +97,14 @@ fn serve(args: &StartArgs) -> ExitCode {
 
 /// A broken invariant of one shard ends the process: nothing it holds can be believed any more, and its partitions would be
 /// silent.
-fn end_on_panic() {
+fn abort_on_panic() {
     /// A report that nobody reads keeps no process.
-    const READER: Duration = Duration::from_secs(1);
+    const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         output::flush();
         let _ = std::thread::Builder::new().spawn(|| {
-            std::thread::sleep(READER);
+            std::thread::sleep(REPORT_TIMEOUT);
             std::process::abort();
         });
         report(panic);

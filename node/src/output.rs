@@ -19,13 +19,13 @@ const WAITING_MAX: usize = 1 << 20;
 const RECENT_MAX: usize = 128 << 10;
 
 /// Longest that anybody waits for a reader, at the end of the process and where one stream is to come before the other.
-const READER: Duration = Duration::from_millis(500);
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Pause before a descriptor is tried again that somebody else made non-blocking.
-const AGAIN: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 
 /// A pipe takes this many bytes in one piece, whoever else writes to it (`PIPE_BUF`).
-const PIECE: usize = 4096;
+const ATOMIC_WRITE_BYTES: usize = 4096;
 
 static OUT: OnceLock<Output> = OnceLock::new();
 static ERR: OnceLock<Output> = OnceLock::new();
@@ -81,13 +81,13 @@ impl Output {
         let shared = Arc::new(Shared::default());
         if let Ok(sink) = sink {
             let theirs = Arc::clone(&shared);
-            let _ = sys::spawn_undisturbed(name, move || theirs.write_to(sink));
+            let _ = sys::spawn_without_signals(name, move || theirs.write_to(sink));
         }
         Output(shared)
     }
 
     /// Says whole lines, without waiting.
-    pub fn say(&self, lines: &[u8]) {
+    pub fn print(&self, lines: &[u8]) {
         self.enqueue(lines);
         if let Some(copy) = COPY.get() {
             copy.enqueue(for_file(&String::from_utf8_lossy(lines)).as_bytes());
@@ -117,7 +117,7 @@ impl Output {
 
     /// Waits until everything was written, or nobody has read for a moment.
     pub fn flush(&self) {
-        let end = Instant::now() + READER;
+        let end = Instant::now() + FLUSH_TIMEOUT;
         let mut waiting = self.0.lock();
         while (waiting.is_writing || !waiting.text.is_empty()) && !waiting.is_unread {
             let left = end.saturating_duration_since(Instant::now());
@@ -130,7 +130,7 @@ impl Output {
 /// For the subscriber, which writes a line at a time.
 impl Write for &Output {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        self.say(lines);
+        self.print(lines);
         Ok(lines.len())
     }
 
@@ -201,19 +201,19 @@ fn write_gap(sink: &mut impl Write, lines: usize) -> io::Result<()> {
     let mut text = String::new();
     // Without a time the line is still true.
     let _ = SystemTime.format_time(&mut format::Writer::new(&mut text));
-    let said = format!("{text}  WARN {lines} lines are missing here: the log output was blocked or full\n");
-    write_lines(sink, &mut said.as_bytes())
+    let line = format!("{text}  WARN {lines} lines are missing here: the log output was blocked or full\n");
+    write_lines(sink, &mut line.as_bytes())
 }
 
 /// Writes whole lines in pieces that nobody else's output can divide. What could not be written stays in `text`.
 fn write_lines(sink: &mut impl Write, text: &mut &[u8]) -> io::Result<()> {
     while !text.is_empty() {
-        let near = &text[..text.len().min(PIECE)];
+        let near = &text[..text.len().min(ATOMIC_WRITE_BYTES)];
         let length = near.iter().rposition(|byte| *byte == b'\n').map_or(near.len(), |at| at + 1);
         match sink.write(&text[..length]) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(written) => *text = &text[written..],
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => std::thread::sleep(AGAIN),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => std::thread::sleep(RETRY_BACKOFF),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
@@ -255,19 +255,19 @@ mod tests {
     #[test]
     fn who_speaks_never_waits_and_what_was_dropped_is_counted() {
         let (output, let_it, pieces) = output();
-        output.say(b"first\n");
+        output.print(b"first\n");
         // Only once the first line is on its way, all others share the room behind it.
         while !output.0.lock().is_writing {
             std::thread::yield_now();
         }
         let line = [b'x'; 1023].into_iter().chain([b'\n']).collect::<Vec<u8>>();
         for _ in 0..WAITING_MAX / line.len() + 7 {
-            output.say(&line);
+            output.print(&line);
         }
-        output.say(b"small, but behind the gap\n");
+        output.print(b"small, but behind the gap\n");
         drop(let_it);
         output.flush();
-        output.say(b"last\n");
+        output.print(b"last\n");
         output.flush();
         let text: String = pieces.try_iter().collect();
         let lines: Vec<&str> = text.lines().collect();
@@ -280,12 +280,12 @@ mod tests {
     fn what_a_full_disk_refused_is_counted_once_it_has_room() {
         let (output, let_it, pieces) = output();
         for (line, taken) in [(&b"a\n"[..], true), (b"b\nc\n", false), (b"d\n", false)] {
-            output.say(line);
+            output.print(line);
             let_it.send(taken).expect("the thread writes");
             output.flush();
         }
         drop(let_it);
-        output.say(b"e\n");
+        output.print(b"e\n");
         output.flush();
         let text: String = pieces.try_iter().collect();
         let lines: Vec<&str> = text.lines().collect();

@@ -1,8 +1,11 @@
 //! What a shard does before it serves: find the logs in the data folders, open its share of them, hand them to its broker.
 
+#[doc(hidden)]
+pub use crate::compat::in_recover::*;
+
 use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
-use crate::cluster::{owners, standalone};
+use crate::cluster::{shard_map, standalone};
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
@@ -29,20 +32,20 @@ const TAKE_OVER: &str = ".ringlog/take-over";
 const TEXT_BYTES_MAX: u64 = 64 << 20;
 
 /// Logs that are opened side by side: a disk answers many small reads in the time of one.
-const OPENING_AT_ONCE: usize = 32;
+const OPEN_CONCURRENCY: usize = 32;
 
 /// Partitions of one topic that are believed from folder names: numbers beyond are no topic's.
 const PARTITIONS_MAX: usize = 100_000;
 
 /// What the data folders hold.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct ScanResult {
     /// All folders that logs may lie in.
     dirs: Vec<ShardDir>,
     /// Those of partitions.
     logs: Vec<FoundLog>,
     /// The metadata log began with this start, and with all that is taken over.
-    is_begun_now: bool,
+    is_metadata_log_new: bool,
     /// No log shows a clean shutdown, or one shows a crash.
     may_have_crashed: bool,
     /// Logs that were being moved, by topic id and partition, and the folder that they were on their way to.
@@ -50,7 +53,7 @@ pub struct Found {
     /// What checkpoints promise of logs without a folder: most are of deleted topics.
     promised: Vec<Promised>,
     /// Folders that do not say whose logs they hold, and whether they cannot be read.
-    nameless: BTreeMap<PathBuf, bool>,
+    unidentified: BTreeMap<PathBuf, bool>,
     /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints require.
     shard_map: Option<Arc<ShardMap>>,
     /// The shared metadata log, if it was read. Shard 0 reads it again when it opens it, but need not decode it again.
@@ -63,16 +66,16 @@ pub struct Found {
     pub kafka: Kafka,
 }
 
-impl Found {
-    fn of(dirs: Vec<log::DataDir>, kafka: Kafka) -> Found {
-        let mut found = Found {
+impl ScanResult {
+    fn of(dirs: Vec<log::DataDir>, kafka: Kafka) -> ScanResult {
+        let mut found = ScanResult {
             dirs: Vec::new(),
             logs: Vec::new(),
-            is_begun_now: false,
+            is_metadata_log_new: false,
             may_have_crashed: false,
             moves: Vec::new(),
-            promised: not_found(&dirs),
-            nameless: BTreeMap::new(),
+            promised: missing_logs(&dirs),
+            unidentified: BTreeMap::new(),
             shard_map: None,
             metadata: None,
             devices: None,
@@ -84,8 +87,8 @@ impl Found {
             found.dirs.push(ShardDir { path: dir.path.clone(), incarnation: dir.incarnation });
             let (known, foreign): (Vec<_>, Vec<_>) =
                 dir.logs.into_iter().filter(|log| log.topic != metadata_log::TOPIC).partition(|log| log.uid.is_some());
-            foreign.iter().for_each(note_foreign);
-            found.nameless.extend(foreign.into_iter().map(|log| (log.name.dir, log.unreadable.is_some())));
+            foreign.iter().for_each(report_unidentified);
+            found.unidentified.extend(foreign.into_iter().map(|log| (log.name.dir, log.unreadable.is_some())));
             found.logs.extend(known);
         }
         found.may_have_crashed =
@@ -94,19 +97,19 @@ impl Found {
     }
 
     /// Replaces the default thresholds of the write path, for `shards` shards.
-    pub fn with_commit_policy(self, shards: usize, policy: CommitPolicy) -> Found {
-        Found { devices: Some(Devices::new(shards, policy)), ..self }
+    pub fn with_commit_policy(self, shards: usize, policy: CommitPolicy) -> ScanResult {
+        ScanResult { devices: Some(Devices::new(shards, policy)), ..self }
     }
 
     /// What the controller is to take over.
     pub fn take_over(&self) -> TakeOver {
         let Kafka { ref image, was_told, .. } = self.kafka;
-        TakeOver { topics: self.topics.clone(), kafka: image.clone(), was_told: was_told || self.is_begun_now }
+        TakeOver { topics: self.topics.clone(), kafka: image.clone(), was_told: was_told || self.is_metadata_log_new }
     }
 
     /// What each shard opens. The number of shards may change at any start: nothing on disk names one.
-    pub fn shares(&self, shards: usize) -> Vec<Found> {
-        let none = Found { logs: Vec::new(), promised: Vec::new(), ..self.clone() };
+    pub fn split_by_shard(&self, shards: usize) -> Vec<ScanResult> {
+        let none = ScanResult { logs: Vec::new(), promised: Vec::new(), ..self.clone() };
         let (mut shares, map) = (vec![none; shards], self.shard_map.clone().unwrap_or_default());
         for log in &self.logs {
             shares[owner(&map, log.uid, log.partition, shards)].logs.push(log.clone());
@@ -125,7 +128,7 @@ fn owner(map: &ShardMap, uid: Option<[u8; 16]>, partition: i32, shards: usize) -
 
 /// What was promised of logs that lie in none of the folders. Of several promises the highest counts: a log that was moved left one
 /// behind.
-fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
+fn missing_logs(dirs: &[log::DataDir]) -> Vec<Promised> {
     let found: HashSet<_> = dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.uid, log.partition)).collect();
     let mut missing: BTreeMap<([u8; 16], i32), &Promised> = BTreeMap::new();
     for lost in
@@ -140,7 +143,7 @@ fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
 }
 
 /// Lists the data folders. Takes their clean marks: a crash from here on is one.
-pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverError> {
+pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<ScanResult, RecoverError> {
     scan_with(io, settings, None).await
 }
 
@@ -149,7 +152,7 @@ pub(crate) async fn scan_with(
     io: &Io,
     settings: &ShardSettings,
     metadata: Option<Arc<Inspected>>,
-) -> Result<Found, RecoverError> {
+) -> Result<ScanResult, RecoverError> {
     Ok(scan_dirs(io, settings, metadata).await?.with_commit_policy(settings.shards, CommitPolicy::default()))
 }
 
@@ -157,12 +160,12 @@ async fn scan_dirs(
     io: &Io,
     settings: &ShardSettings,
     mut metadata: Option<Arc<Inspected>>,
-) -> Result<Found, RecoverError> {
+) -> Result<ScanResult, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
     let data = &data_dirs[0];
     let stage = share::Stage::of(io, data).await?;
     let stays_private = !settings.broker.cluster().has_quorum_address() && !stage.is_shared();
-    make_home(io, data, &data.join(if stays_private { released::HOME } else { ".ringlog" })).await?;
+    create_private_dirs(io, data, &data.join(if stays_private { released::HOME } else { ".ringlog" })).await?;
     // No shard has a tail yet, so the replay can use their memory.
     let window_bytes = settings.log_limits.tail_cache_bytes.saturating_mul(settings.shards);
     let (mut dirs, node) = (Vec::new(), journal::Owner { home: data, node_id: Some(settings.broker.node_id) });
@@ -181,7 +184,7 @@ async fn scan_dirs(
         })
     };
     let (found, image) = if is_private && !stays_private && is_empty && share::begin_new(io, data, &first()).await? {
-        (Found::of(dirs, Kafka::default()), Some(MetadataImage::default()))
+        (ScanResult::of(dirs, Kafka::default()), Some(MetadataImage::default()))
     } else if is_private {
         let (found, ours) = scan_private(io, settings, dirs).await?;
         if stays_private {
@@ -203,7 +206,7 @@ async fn scan_dirs(
         share::finish(io, data).await?;
     }
     if !settings.broker.core_ports.is_empty() {
-        return Ok(Found { metadata, ..found });
+        return Ok(ScanResult { metadata, ..found });
     }
 
     let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
@@ -213,8 +216,8 @@ async fn scan_dirs(
         on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
     }
     let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
-    let shard_map = Some(Arc::new(owners::choose(io, settings, image.as_ref(), on_disk).await?));
-    Ok(Found { shard_map, metadata, ..found })
+    let shard_map = Some(Arc::new(shard_map::choose(io, settings, image.as_ref(), on_disk).await?));
+    Ok(ScanResult { shard_map, metadata, ..found })
 }
 
 /// In a cluster, the controllers say which logs count. A single node with an optional listener takes over another broker's topics.
@@ -224,7 +227,7 @@ async fn scan_shared(
     settings: &ShardSettings,
     mut dirs: Vec<log::DataDir>,
     log: &mut Option<Arc<Inspected>>,
-) -> Result<(Found, Option<MetadataImage>), RecoverError> {
+) -> Result<(ScanResult, Option<MetadataImage>), RecoverError> {
     let data = &settings.data_dirs[0];
     let is_foreign = |log: &FoundLog| log.topic != metadata_log::TOPIC && log.hints.recovery_point.is_none();
     let pending = pending_take_over(io, data).await;
@@ -237,13 +240,13 @@ async fn scan_shared(
     }
     let image = log.as_ref().filter(|_| needs_image).and_then(|log| log.image(MetadataImage::default()));
     if !may_take_over || image.as_ref().is_none_or(|it| !it.is_cluster_of(settings.broker.node_id)) {
-        return Ok((Found::of(dirs, Kafka::default()), image));
+        return Ok((ScanResult::of(dirs, Kafka::default()), image));
     }
 
     kafka_folder::give_ids(io, &mut dirs, None).await?;
-    let mut found = Found::of(dirs, Kafka::default());
+    let mut found = ScanResult::of(dirs, Kafka::default());
     found.topics = never_served(io, &found.logs, &pending).await;
-    note_take_over(io, data, &found.topics).await?;
+    write_take_over(io, data, &found.topics).await?;
     Ok((found, image))
 }
 
@@ -256,7 +259,7 @@ async fn scan_private(
     io: &Io,
     settings: &ShardSettings,
     mut dirs: Vec<log::DataDir>,
-) -> Result<(Found, MetadataLog), RecoverError> {
+) -> Result<(ScanResult, MetadataLog), RecoverError> {
     let (data_dirs, data) = (&settings.data_dirs, &settings.data_dirs[0]);
     let metadata_dir = settings.broker.statics.get("metadata.log.dir").map(Path::new);
     let ours = MetadataLog::find(io, data).await?;
@@ -270,19 +273,19 @@ async fn scan_private(
     if let Some(image) = kafka.image.as_deref().filter(|_| is_first) {
         kafka_folder::refuse_missing(io, &dirs, image, settings.broker.node_id).await?;
     }
-    let mut found = Found::of(dirs, kafka);
+    let mut found = ScanResult::of(dirs, kafka);
     let pending = pending_take_over(io, data).await;
     found.topics = never_served(io, &found.logs, &pending).await;
     let offline = settings.broker.log_dirs.iter().find(|dir| dir.is_offline);
     if let Some(dir) = offline.filter(|_| is_first && !found.topics.is_empty()) {
         return Err(RecoverError::Partial { path: dir.path.clone() });
     }
-    note_take_over(io, data, &found.topics).await?;
+    write_take_over(io, data, &found.topics).await?;
     let ours = match ours {
         Some(ours) => ours,
         None => {
             let image = first_image(known, &found.take_over(), &mut || kafka_folder::random_id(io));
-            found.is_begun_now = true;
+            found.is_metadata_log_new = true;
             begin::begin(io, data_dirs, &image).await?
         }
     };
@@ -301,7 +304,7 @@ async fn text(io: &Io, path: &Path) -> String {
 }
 
 /// Writes down, durably, whose topics are to be taken over, before a checkpoint makes their logs look like ours.
-async fn note_take_over(io: &Io, data_dir: &Path, topics: &[FoundTopic]) -> Result<(), RecoverError> {
+async fn write_take_over(io: &Io, data_dir: &Path, topics: &[FoundTopic]) -> Result<(), RecoverError> {
     if topics.is_empty() {
         return Ok(());
     }
@@ -311,13 +314,13 @@ async fn note_take_over(io: &Io, data_dir: &Path, topics: &[FoundTopic]) -> Resu
 }
 
 /// The metadata has all of them.
-pub async fn taken_over(io: &Io, data_dir: &Path, kafka: &Kafka) {
+pub async fn finish_take_over(io: &Io, data_dir: &Path, kafka: &Kafka) {
     kafka_folder::told(io, data_dir, kafka).await;
     // One that stays names topics that are known already, which does no harm.
     let _ = log::unlink(io, &data_dir.join(TAKE_OVER)).await;
 }
 
-async fn make_home(io: &Io, data_dir: &Path, home: &Path) -> Result<(), RecoverError> {
+async fn create_private_dirs(io: &Io, data_dir: &Path, home: &Path) -> Result<(), RecoverError> {
     let paths = home.ancestors().take_while(|path| *path != data_dir).map(Path::to_owned);
     for path in Vec::from_iter(paths).into_iter().rev() {
         let made = io.call(Op::MakeDir { path: path.clone() }).await.result;
@@ -335,7 +338,7 @@ async fn never_served(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundTop
     let is_foreign = |log: &FoundLog| log.hints.recovery_point.is_none() || is_pending(log);
     let foreign: Vec<_> = logs.iter().filter(|log| is_foreign(log)).collect();
     let epochs = foreign.iter().map(|log| next_leader_epoch(io, &log.name.dir));
-    let next_epochs = side_by_side(OPENING_AT_ONCE, epochs).await;
+    let next_epochs = side_by_side(OPEN_CONCURRENCY, epochs).await;
     for (log, next_epoch) in foreign.into_iter().zip(next_epochs) {
         let (Some(uid), Ok(index)) = (log.uid, usize::try_from(log.partition)) else { continue };
         if index >= PARTITIONS_MAX {
@@ -364,7 +367,7 @@ async fn next_leader_epoch(io: &Io, dir: &Path) -> i32 {
     last.map_or(0, |epoch| epoch.saturating_add(1))
 }
 
-fn note_foreign(log: &FoundLog) {
+fn report_unidentified(log: &FoundLog) {
     let folder = log.name.dir.display();
     if let Some(reason) = &log.unreadable {
         tracing::error!(
@@ -380,14 +383,14 @@ pub async fn open(
     io: &Io,
     me: ShardId,
     settings: &ShardSettings,
-    found: Found,
+    found: ScanResult,
 ) -> Result<Broker<EngineStore>, RecoverError> {
     let limits = settings.log_limits.clone();
     let Some(devices) = &found.devices else { unreachable!("a scan ends with the devices") };
     let logs = LogSet::sharing(devices, io.clone(), limits, me.0, found.dirs);
     let share = CleanerShare::whole(settings.shards, settings.log_limits.tail_cache_bytes);
     let mut store = EngineStore::new(logs, me.0, folders(settings), share);
-    store.miss(found.promised, found.nameless);
+    store.miss(found.promised, found.unidentified);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
     if let Some(map) = &found.shard_map {
@@ -434,7 +437,7 @@ fn folders(settings: &ShardSettings) -> Vec<Folder> {
 type Opened = (FoundLog, Result<log::RecoveredLog, log::RecoverError>);
 
 async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
-    let recovered = log::recover_each(io, OPENING_AT_ONCE, &logs).await;
+    let recovered = log::recover_each(io, OPEN_CONCURRENCY, &logs).await;
     logs.into_iter().zip(recovered).collect()
 }
 

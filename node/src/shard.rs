@@ -10,27 +10,27 @@
 //! Everything of a turn is batched: one reap, one send a connection, one wake-up a peer, one submit. Meaning is the
 //! broker's, bytes are the engine's; here is only the order of things.
 
+mod broker_reserve;
 mod cluster;
-mod disks;
-mod peers;
+mod connections;
+mod log_dirs;
 mod probes;
 mod reads;
-mod reserve;
-mod stop;
-mod strays;
+mod shutdown;
+mod stray_dirs;
 
 pub use crate::transports::ControllerQuic;
 
 use crate::cluster::dial::Dialer;
-use crate::cold::{ColdRead, ColdReads, LOOK_AGAIN_MS, WAIT_MS, Wait};
-use crate::counts::Counts;
-use crate::links::{Arrival, Links, Mail, Parcel};
-use crate::live::Outside;
-use crate::peer_log::PeerLog;
-use crate::place;
-use crate::shards::Contents;
-use crate::stages::Stages;
+use crate::counters::ShardCounters;
+use crate::disk_reads::{DiskRead, DiskReadQueue, MAX_WAIT_MS, MEMORY_POLL_MS, WaitLimit};
+use crate::lifecycle::Lifecycle;
+use crate::log_throttle::LogThrottle;
+use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection, ShardMessage};
+use crate::reconfig::MainThreadTask;
+use crate::shards::MetadataCounts;
 use crate::store::{self, EngineStore, Mem};
+use crate::zero_copy;
 use broker::controller::plan::TakeOver;
 use broker::io::ReplyPart;
 use broker::store::LogId;
@@ -42,13 +42,13 @@ use engine::mem::Slice;
 use engine::shard::Io;
 use engine::time::{LatencyHistogram, Mono};
 use protocol::Uuid;
+use shutdown::Phase;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
-use stop::Phase;
 use transport::replies::Answer;
 use transport::{Binding, Event, ListenContext, Namespace, Transport, TransportSet};
 
@@ -59,7 +59,7 @@ pub enum Turn {
     Again,
     /// Nothing to do before this time, unless something completes.
     Park(Option<Mono>),
-    /// The shard has ended; [`Shard::ended`] says how.
+    /// The shard has ended; [`Shard::take_result`] says how.
     Finished,
 }
 
@@ -71,40 +71,40 @@ pub struct Shard {
     pub(crate) controller: TransportSet,
     dialer: Dialer,
     broker: Broker<EngineStore>,
-    links: Links,
-    stages: Arc<Stages>,
+    mailboxes: Mailboxes,
+    lifecycle: Arc<Lifecycle>,
     phase: Phase,
     /// What tasks found, for the broker.
-    found: Rc<RefCell<VecDeque<Input<Mem>>>>,
+    inbox: Rc<RefCell<VecDeque<Input<Mem>>>>,
     /// Reads that wait for memory.
-    cold: Rc<RefCell<ColdReads>>,
+    disk_reads: Rc<RefCell<DiskReadQueue>>,
     /// Searches by time that met a segment which left service meanwhile: ticket, log, timestamp.
-    searches: Rc<RefCell<Vec<(u64, LogId, i64)>>>,
+    timestamp_retries: Rc<RefCell<Vec<(u64, LogId, i64)>>>,
     /// What this shard last said that it waits for, in bytes.
-    wanted_bytes: usize,
-    peer_log: PeerLog,
-    unidentified: reserve::Unidentified,
+    read_demand_bytes: usize,
+    log_throttle: LogThrottle,
+    unidentified: broker_reserve::Unidentified,
     /// On shard 0 of a cluster's node.
     addresses: Option<crate::cluster::addresses::NodeAddresses>,
     /// Of records, in answers.
-    fetched: Fetched,
+    fetched: FetchCounters,
     /// Connections that came before the metadata was known here, or before their transport was open.
-    early: Vec<Arrival>,
+    pending_connections: Vec<MigratedConnection>,
     /// How often somebody had asked for the counts when they were last logged.
-    counts_told: usize,
+    counter_requests: usize,
     /// How long its turns took.
     turn_times: LatencyHistogram,
     /// `log.journal.dirs` waits for its feature level, which was logged.
-    external_journals: disks::ExternalJournals,
-    probed_dirs: disks::ProbedDirs,
-    stray_result: strays::StrayResult,
-    dones: Vec<Done>,
+    external_journals: log_dirs::ExternalJournals,
+    probed_dirs: log_dirs::ProbedDirs,
+    stray_result: stray_dirs::StrayResult,
+    completions: Vec<Done>,
     /// Empty between turns; kept for its capacity.
     events: VecDeque<Event>,
     /// Takes what is to be done outside the shards.
-    outside: Box<dyn FnMut(Outside)>,
+    to_main_thread: Box<dyn FnMut(MainThreadTask)>,
     /// Why a log did not take what the start had to write.
-    start_trouble: Option<String>,
+    startup_failure: Option<String>,
     /// Where operators look.
     probes: Option<Receiver<crate::metrics::Probe>>,
     pub(crate) supplement: crate::metrics::SupplementSlot,
@@ -115,7 +115,7 @@ pub struct Shard {
 
 /// Record bytes in answers, and those of them that had to be copied.
 #[derive(Clone, Copy, Debug, Default)]
-struct Fetched {
+struct FetchCounters {
     bytes: u64,
     copied_bytes: u64,
 }
@@ -126,39 +126,41 @@ impl Shard {
         io: Io,
         transports: TransportSet,
         broker: Broker<EngineStore>,
-        links: Links,
-        stages: Arc<Stages>,
-        cold: ColdReads,
+        mailboxes: Mailboxes,
+        lifecycle: Arc<Lifecycle>,
+        disk_reads: DiskReadQueue,
     ) -> Shard {
-        let (phase, found, cold, dones) = (Phase::Serving, Rc::default(), Rc::new(RefCell::new(cold)), Vec::new());
-        let (wanted_bytes, peer_log, fetched, counts_told) = (0, PeerLog::default(), Fetched::default(), 0);
+        let (phase, inbox, disk_reads, completions) =
+            (Phase::Serving, Rc::default(), Rc::new(RefCell::new(disk_reads)), Vec::new());
+        let (read_demand_bytes, log_throttle, fetched, counter_requests) =
+            (0, LogThrottle::default(), FetchCounters::default(), 0);
         let mut shard = Shard {
-            dialer: Dialer::new(io.clone(), Rc::clone(&found)),
+            dialer: Dialer::new(io.clone(), Rc::clone(&inbox)),
             io,
             transports,
             controller: TransportSet::default(),
             broker,
-            links,
-            stages,
+            mailboxes,
+            lifecycle,
             phase,
-            found,
-            cold,
-            searches: Rc::default(),
-            wanted_bytes,
-            peer_log,
-            unidentified: reserve::Unidentified::default(),
+            inbox,
+            disk_reads,
+            timestamp_retries: Rc::default(),
+            read_demand_bytes,
+            log_throttle,
+            unidentified: broker_reserve::Unidentified::default(),
             addresses: None,
             fetched,
-            early: Vec::new(),
-            counts_told,
+            pending_connections: Vec::new(),
+            counter_requests,
             turn_times: LatencyHistogram::default(),
-            external_journals: disks::ExternalJournals::default(),
-            probed_dirs: disks::ProbedDirs::default(),
+            external_journals: log_dirs::ExternalJournals::default(),
+            probed_dirs: log_dirs::ProbedDirs::default(),
             stray_result: Rc::default(),
-            dones,
+            completions,
             events: VecDeque::new(),
-            outside: Box::new(drop),
-            start_trouble: None,
+            to_main_thread: Box::new(drop),
+            startup_failure: None,
             probes: None,
             supplement: Arc::default(),
             transport_budget_bytes: usize::MAX,
@@ -170,15 +172,15 @@ impl Shard {
     }
 
     /// Lets connections be dealt out among the shards that say so, and move between them, where the driver can do that.
-    pub fn share_connections(&mut self) {
+    pub fn enable_connection_migration(&mut self) {
         if self.io.with_driver(|driver| driver.hands_over()) {
-            self.transports.iter_mut().for_each(|transport| transport.share(usize::from(self.links.me().0)));
+            self.transports.iter_mut().for_each(|transport| transport.share(usize::from(self.mailboxes.shard_id().0)));
         }
     }
 
     /// Gives what is to be done outside the shards to `outside`, instead of dropping it.
-    pub fn tell_outside(&mut self, outside: impl FnMut(Outside) + 'static) {
-        self.outside = Box::new(outside);
+    pub fn set_main_thread_sender(&mut self, to_main_thread: impl FnMut(MainThreadTask) + 'static) {
+        self.to_main_thread = Box::new(to_main_thread);
     }
 
     /// Opens the broker's listeners, unless the shard is draining already.
@@ -187,15 +189,15 @@ impl Shard {
         bindings: &mut [Box<dyn Binding>],
         context: &ListenContext,
     ) -> io::Result<()> {
-        if !matches!(self.phase, Phase::Serving | Phase::Leaving) {
+        if !matches!(self.phase, Phase::Serving | Phase::ControlledShutdown) {
             return Ok(());
         }
         bindings.iter_mut().try_for_each(|binding| binding.listen(context, &mut self.transports))
     }
 
     /// Which one it is.
-    pub fn number(&self) -> usize {
-        usize::from(self.links.me().0)
+    pub fn index(&self) -> usize {
+        usize::from(self.mailboxes.shard_id().0)
     }
 
     /// Whether no stop has begun.
@@ -209,29 +211,29 @@ impl Shard {
     }
 
     /// How much the metadata lists.
-    pub fn contents(&self) -> Contents {
+    pub fn metadata_counts(&self) -> MetadataCounts {
         let image = self.broker.image();
-        Contents { topics: image.topic_count(), partitions: image.partition_count() }
+        MetadataCounts { topics: image.topic_count(), partitions: image.partition_count() }
     }
 
     /// Why this shard cannot serve.
     pub fn failure(&self) -> Option<&str> {
-        self.broker.start_failure().or_else(|| self.start_trouble().filter(|_| !self.broker.is_ready()))
+        self.broker.start_failure().or_else(|| self.startup_failure().filter(|_| !self.broker.is_ready()))
     }
 
     /// Why a log did not take what was written before clients came: only a start does that, and it would wait for ever.
-    pub fn start_trouble(&self) -> Option<&str> {
-        self.start_trouble.as_deref().or(self.broker.metadata_log_failure())
+    pub fn startup_failure(&self) -> Option<&str> {
+        self.startup_failure.as_deref().or(self.broker.metadata_log_failure())
     }
 
-    /// Makes topics of the logs that the metadata does not know; they exist once [`Shard::knows`] their ids. For shard 0.
+    /// Makes topics of the logs that the metadata does not know; they exist once [`Shard::has_topics`] their ids. For shard 0.
     /// `producer_id` is the highest in the logs of any shard.
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
         self.broker.take_over(found, producer_id)
     }
 
     /// True once the metadata here lists all of `topics`.
-    pub fn knows(&self, topics: &[Uuid]) -> bool {
+    pub fn has_topics(&self, topics: &[Uuid]) -> bool {
         topics.iter().all(|id| self.broker.image().topic_by_id(*id).is_some())
     }
 
@@ -243,7 +245,7 @@ impl Shard {
                 _ if enough(self) => return true,
                 Turn::Again => {}
                 Turn::Park(until) => {
-                    if let Some(_asleep) = self.fall_asleep() {
+                    if let Some(_asleep) = self.prepare_park() {
                         self.io.park(until);
                     }
                 }
@@ -254,17 +256,17 @@ impl Shard {
     /// Turns and parks until the shard has ended.
     pub fn run(mut self) -> Result<(), ShutdownError> {
         while self.run_until(|_| false) {}
-        self.ended().unwrap_or(Ok(()))
+        self.take_result().unwrap_or(Ok(()))
     }
 
     /// Announces that this shard sleeps until something completes or its time comes; senders of mail wake it while the
     /// guard lives. `None` when there is mail already: take the next turn.
-    pub fn fall_asleep(&mut self) -> Option<Parking> {
-        self.links.park()
+    pub fn prepare_park(&mut self) -> Option<Parking> {
+        self.mailboxes.park()
     }
 
     /// How the shard ended; to be asked once, after [`Turn::Finished`].
-    pub fn ended(&mut self) -> Option<Result<(), ShutdownError>> {
+    pub fn take_result(&mut self) -> Option<Result<(), ShutdownError>> {
         match &mut self.phase {
             Phase::Ended(result) => result.take(),
             _ => None,
@@ -273,54 +275,54 @@ impl Shard {
 
     /// One turn.
     pub fn turn(&mut self) -> Turn {
-        let (mut dones, began) = (std::mem::take(&mut self.dones), self.io.now());
-        self.io.turn(&mut dones);
+        let (mut completions, began) = (std::mem::take(&mut self.completions), self.io.now());
+        self.io.turn(&mut completions);
         let now = self.io.now();
-        for done in dones.drain(..) {
+        for done in completions.drain(..) {
             match done.token.owner() {
-                Owner::Log => self.log_done(done),
+                Owner::Log => self.complete_log_op(done),
                 Owner::Net => match Namespace::of_op(done.token) {
                     Namespace::DIALER => self.dialer.transport.handle(done, now),
                     namespace => self.transports.owner(namespace).handle(done, now),
                 },
-                Owner::Node => self.controller_done(done, now),
+                Owner::Node => self.complete_controller_op(done, now),
                 Owner::Task => unreachable!("tasks get theirs from Io"),
             }
         }
-        self.dones = dones;
+        self.completions = completions;
         if matches!(self.phase, Phase::Closing(_) | Phase::Ended(_)) {
             return self.turn_closing(now);
         }
         self.transports.iter_mut().for_each(|transport| transport.tick(now));
-        self.advance_stop(now);
+        self.advance_shutdown(now);
         if matches!(self.phase, Phase::Closing(_)) {
             return Turn::Again;
         }
         self.broker.time_requests(now.0 / 1_000);
         let overdrafts = self.transports.iter().map(|it| it.spent_bytes().saturating_sub(self.transport_budget_bytes));
         self.broker.note_network_overdraft(|| overdrafts.sum());
-        self.answer_probes();
-        self.inputs(now);
-        self.drive_strays();
-        self.settle(now);
-        self.begin_reads();
+        self.serve_probes();
+        self.process_inputs(now);
+        self.drive_stray_task();
+        self.process_effects(now);
+        self.start_reads();
         for transport in self.transports.iter_mut() {
-            place::large_frames(transport, &mut self.broker);
-            transport.set_read_pressure(self.links.is_congested());
+            zero_copy::lease_buffers(transport, &mut self.broker);
+            transport.set_read_pressure(self.mailboxes.is_congested());
             while let Some((token, op)) = transport.poll_op() {
                 self.io.submit(token, op);
             }
         }
         self.submit_cluster_ops();
         self.send_connections();
-        self.send_strays();
-        self.links.flush(&self.io);
-        self.tell_counts();
+        self.forward_datagrams();
+        self.mailboxes.flush(&self.io);
+        self.log_counters_if_requested();
         self.turn_times.record(self.io.now().since(began));
-        self.next(now)
+        self.next_turn(now)
     }
 
-    fn log_done(&mut self, done: Done) {
+    fn complete_log_op(&mut self, done: Done) {
         match &mut self.phase {
             Phase::Closing(closing) => closing.logs.handle(done),
             _ => self.broker.store_mut().logs.handle(done),
@@ -328,9 +330,9 @@ impl Shard {
     }
 
     /// What was done so far.
-    pub fn counts(&self) -> Counts {
+    pub fn counters(&self) -> ShardCounters {
         let store = self.broker.store();
-        Counts {
+        ShardCounters {
             net: self.transports.iter().map(Transport::tally).sum(),
             connections: self.transports.connection_count(),
             driver_bytes: self.io.with_driver(|driver| driver.copied_bytes()),
@@ -339,66 +341,68 @@ impl Shard {
             edge_bytes: store.logs.partial_block_bytes(),
             fetched_bytes: self.fetched.bytes,
             fetch_copied_bytes: self.fetched.copied_bytes,
-            mail: self.links.sent(),
-            strays: self.links.strays(),
+            mail: self.mailboxes.sent(),
+            strays: self.mailboxes.forwarded_datagrams(),
         }
     }
 
-    fn tell_counts(&mut self) {
-        let asks = self.stages.count_asks();
-        if std::mem::replace(&mut self.counts_told, asks) != asks {
-            tracing::info!("counters of shard {}: {}", self.links.me().0, self.counts());
+    fn log_counters_if_requested(&mut self) {
+        let requests = self.lifecycle.counter_requests();
+        if std::mem::replace(&mut self.counter_requests, requests) != requests {
+            tracing::info!("counters of shard {}: {}", self.mailboxes.shard_id().0, self.counters());
         }
     }
 
     /// Everything that happened outside, to the broker.
-    fn inputs(&mut self, mono: Mono) {
+    fn process_inputs(&mut self, mono: Mono) {
         let now = self.clock(mono);
-        while let Some((from, parcel)) = self.links.receive_parcel() {
-            match parcel {
-                Parcel::Bundle(bundle) => self.broker.handle_bundle(from, bundle, now),
-                Parcel::Mail(Mail::Message(msg)) => self.broker.handle(Input::Peer { from, msg }, now),
-                Parcel::Mail(Mail::Connection(arrival)) => self.early.push(*arrival),
-                Parcel::Mail(Mail::Datagrams(stray)) => self.take_stray(*stray, mono),
+        while let Some((from, item)) = self.mailboxes.receive_item() {
+            match item {
+                MailboxItem::Bundle(bundle) => self.broker.handle_bundle(from, bundle, now),
+                MailboxItem::Single(ShardMessage::Message(msg)) => self.broker.handle(Input::Peer { from, msg }, now),
+                MailboxItem::Single(ShardMessage::Connection(migrated)) => self.pending_connections.push(*migrated),
+                MailboxItem::Single(ShardMessage::Datagrams(stray)) => self.receive_datagrams(*stray, mono),
             }
         }
         if self.is_loaded() {
-            std::mem::take(&mut self.early).into_iter().for_each(|arrival| self.arrive(arrival, mono, now));
+            std::mem::take(&mut self.pending_connections)
+                .into_iter()
+                .for_each(|migrated| self.adopt_connection(migrated, mono, now));
         }
-        self.controller_events(mono, now);
+        self.poll_controller_events(mono, now);
         self.dialer.tick(mono);
         while self.transports.iter_mut().any(|transport| transport.poll_events(&mut self.events)) {
             while let Some(event) = self.events.pop_front() {
-                self.transport_event(event, now);
+                self.handle_transport_event(event, now);
             }
         }
         self.expire_unidentified(mono);
         loop {
-            let Some(input) = self.found.borrow_mut().pop_front() else { break };
+            let Some(input) = self.inbox.borrow_mut().pop_front() else { break };
             self.broker.handle(input, now);
         }
         if self.broker.next_deadline().is_some_and(|at| at <= now.mono_ms) {
-            self.note_flushes();
+            self.report_disk_progress();
             self.broker.handle(Input::Tick, now);
         }
     }
 
     /// Effects to where they belong, and what the logs have to say to them, until both are quiet.
-    fn settle(&mut self, mono: Mono) {
+    fn process_effects(&mut self, mono: Mono) {
         let now = self.clock(mono);
         loop {
             self.send_responses();
             while let Some(effect) = self.broker.poll_effect() {
-                self.act(effect);
+                self.apply_effect(effect);
                 self.send_responses();
             }
             let wall = engine::time::Wall(self.broker.image().time(now).wall_ms);
             self.broker.store_mut().logs.pump(mono, wall);
             let mut quiet = true;
             while let Some(event) = self.broker.store_mut().logs.poll_event() {
-                note(&event);
-                if !self.stages.is_open() {
-                    self.start_trouble = self.start_trouble.take().or_else(|| refusal(&event));
+                log_storage_event(&event);
+                if !self.lifecycle.is_open() {
+                    self.startup_failure = self.startup_failure.take().or_else(|| write_failure(&event));
                 }
                 if let LogEvent::Relocated { from, to, .. } = &event {
                     self.broker.store_mut().recount(from, to);
@@ -420,13 +424,15 @@ impl Shard {
 
     fn send_responses(&mut self) {
         while let Some(Responses { conn, seqs, frames }) = self.broker.poll_responses() {
-            let (transport, conn) = cluster::wire(&mut self.transports, &mut self.controller, conn);
+            let (transport, conn) = cluster::transport_of(&mut self.transports, &mut self.controller, conn);
             transport.reply_copied(conn, seqs, frames);
         }
     }
 
-    fn next(&self, now: Mono) -> Turn {
-        if !self.found.borrow().is_empty() || (matches!(self.phase, Phase::Leaving) && self.broker.may_stop()) {
+    fn next_turn(&self, now: Mono) -> Turn {
+        if !self.inbox.borrow().is_empty()
+            || (matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop())
+        {
             return Turn::Again;
         }
         let broker = self.broker.next_deadline().map(|at| Mono(at.saturating_mul(1_000_000)));
@@ -435,12 +441,13 @@ impl Shard {
             _ => None,
         };
         let logs = self.broker.store().logs.next_deadline();
-        let cold = (self.wanted_bytes > 0).then(|| now.plus_millis(LOOK_AGAIN_MS));
-        let wires = self.transports.iter().filter_map(Transport::next_deadline).min();
-        let until = [wires, self.cluster_deadline(), self.unidentified.deadline(), broker, logs, drain, cold]
-            .into_iter()
-            .flatten()
-            .min();
+        let disk_reads = (self.read_demand_bytes > 0).then(|| now.plus_millis(MEMORY_POLL_MS));
+        let transports = self.transports.iter().filter_map(Transport::next_deadline).min();
+        let until =
+            [transports, self.cluster_deadline(), self.unidentified.deadline(), broker, logs, drain, disk_reads]
+                .into_iter()
+                .flatten()
+                .min();
         if until.is_some_and(|at| at <= now) { Turn::Again } else { Turn::Park(until) }
     }
 
@@ -449,40 +456,44 @@ impl Shard {
         Now { mono_ms: mono.0 / 1_000_000, wall_ms: self.io.wall().0 }
     }
 
-    fn act(&mut self, effect: Effect<Mem>) {
+    fn apply_effect(&mut self, effect: Effect<Mem>) {
         match effect {
             Effect::Reply { conn, seq, parts } => {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
-                self.answer(conn, seq, Answer::Send(parts));
+                self.respond(conn, seq, Answer::Send(parts));
             }
-            Effect::NoReply { conn, seq } => self.answer(conn, seq, Answer::Silence),
-            Effect::Close { conn, seq, reason } => self.answer(conn, seq, Answer::Close(reason)),
+            Effect::NoReply { conn, seq } => self.respond(conn, seq, Answer::Silence),
+            Effect::Close { conn, seq, reason } => self.respond(conn, seq, Answer::Close(reason)),
             Effect::Control { conn, control } => self.control(conn, control),
             Effect::Move { conn, to } => self.move_connection(conn, to),
-            Effect::Send { to, msg } => self.links.send_bundled(to, msg),
+            Effect::Send { to, msg } => self.mailboxes.send_bundled(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => {
-                let wait = if may_be_empty { Wait::Until(self.io.now().plus_millis(WAIT_MS)) } else { Wait::Endless };
-                self.queue_read(ColdRead { ticket, log, range, wait, cost_bytes: 0 });
+                let wait = if may_be_empty {
+                    WaitLimit::Until(self.io.now().plus_millis(MAX_WAIT_MS))
+                } else {
+                    WaitLimit::Endless
+                };
+                self.queue_read(DiskRead { ticket, log, range, wait, cost_bytes: 0 });
             }
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
             Effect::TryStores { ticket, values, named } => self.try_stores(ticket, values, named),
             Effect::FindTime { ticket, log, timestamp } => self.find_time(ticket, log, timestamp),
-            Effect::Reconfigured => (self.outside)(Outside::Configs(Arc::clone(self.broker.image()))),
+            Effect::Reconfigured => (self.to_main_thread)(MainThreadTask::Configs(Arc::clone(self.broker.image()))),
             Effect::Published => {
-                self.place_journals();
+                self.apply_journal_dirs();
                 let image = self.broker.image();
                 self.dialer.prefetch(image);
                 self.addresses.iter_mut().for_each(|addresses| addresses.follow(image));
                 if image.settings().statics.contains_key("zookeeper.listener") {
-                    (self.outside)(Outside::Image(Arc::clone(image)));
+                    (self.to_main_thread)(MainThreadTask::Image(Arc::clone(image)));
                 }
                 if !image.settings().security.first_users.is_empty() && !image.clients().credentials.is_empty() {
-                    (self.outside)(Outside::Users);
+                    (self.to_main_thread)(MainThreadTask::Users);
                 }
             }
             Effect::Telemetry(pushed) => drop(self.pushes.as_ref().map(|pushes| pushes.try_send(pushed))),
-            Effect::Cluster(effect) => self.act_in_cluster(effect),
-            Effect::Loggers(loggers) => (self.outside)(Outside::Loggers(loggers)),
+            Effect::Cluster(effect) => self.apply_cluster_effect(effect),
+            Effect::Loggers(loggers) => (self.to_main_thread)(MainThreadTask::Loggers(loggers)),
         }
     }
 
@@ -498,7 +509,7 @@ impl Shard {
 }
 
 /// Why a log takes no records, if `event` says so.
-fn refusal(event: &LogEvent) -> Option<String> {
+fn write_failure(event: &LogEvent) -> Option<String> {
     match event {
         LogEvent::Fenced { error, .. } => Some(error.clone()),
         LogEvent::Rejected { shortage, .. } => Some(shortage.to_string()),
@@ -507,7 +518,7 @@ fn refusal(event: &LogEvent) -> Option<String> {
 }
 
 /// Storage trouble goes to the operator's log here; clients hear of it from the broker.
-fn note(event: &LogEvent) {
+fn log_storage_event(event: &LogEvent) {
     match event {
         LogEvent::Fenced { error, .. } => {
             marks::reached!("node: a log was fenced");

@@ -6,18 +6,21 @@
 //!  shard:   driver ─► Up          ► scan (shard 0) ─► Scanned     ► recover ─► Adopted  ► Serving ─► Finished
 //! ```
 
-use crate::cold::ColdReads;
+#[doc(hidden)]
+pub use crate::compat::in_shards::*;
+
+use crate::disk_reads::DiskReadQueue;
 use crate::driver::{self, Kind, OpenError, Rings};
-use crate::endpoints::{Bound, ControllerSockets};
-use crate::links::{self, Links};
-use crate::live::{Live, Outside};
+use crate::endpoints::{BoundListener, ControllerSockets};
+use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
+use crate::mailboxes::{self, Mailboxes};
 use crate::metrics::{Probe, SupplementSlot};
 use crate::output;
-use crate::recover::{self, Found, RecoverError};
-use crate::service::{self, State};
+use crate::reconfig::{MainThreadTask, Reconfigurer};
+use crate::recover::{self, RecoverError, ScanResult};
 use crate::shard::Shard;
-use crate::stages::{DRAIN_MS, STUCK_MS, Stages};
 use crate::sys::{self, Signal, Signals};
+use crate::systemd::{self, State};
 use crate::transports::{self, Bindings, Prepared};
 use broker::{BrokerSettings, ShardId};
 use engine::io::{Caps, Waker};
@@ -57,11 +60,11 @@ pub struct ShardSettings {
     /// Bounds of each transport.
     pub limits: Limits,
     /// What follows configuration at run time: connections of all, among others.
-    pub live: Live,
+    pub live: Reconfigurer,
     /// Connections go to the shard with fewest, and may move; else each stays where its client put it.
     pub share_connections: bool,
     /// TLS of listeners and links.
-    pub security: crate::config::protection::Security,
+    pub security: crate::config::listener_security::Security,
     /// Takes the metrics that clients push.
     pub pushes: Option<std::sync::mpsc::SyncSender<Box<broker::api::telemetry::Pushed>>>,
     /// The broker's settings.
@@ -95,7 +98,7 @@ pub enum ShardsError {
     #[error("not stopped cleanly, the next start verifies the logs: {0}")]
     Close(#[from] ShutdownError),
     /// Nothing got flushed any more.
-    #[error("not stopped cleanly, the next start verifies the logs: disk I/O made no progress for {} s", STUCK_MS / 1000)]
+    #[error("not stopped cleanly, the next start verifies the logs: disk I/O made no progress for {} s", STALL_TIMEOUT_MS / 1000)]
     StuckStop,
     /// A shard's thread is gone without a word.
     #[error("a shard ended unexpectedly")]
@@ -112,49 +115,49 @@ enum Report {
         waker: Arc<dyn Waker>,
         caps: Caps,
     },
-    Scanned(Box<Found>),
+    Scanned(Box<ScanResult>),
     /// With the highest producer id in the logs of that shard.
     Adopted(Option<i64>),
-    Serving(Contents),
+    Serving(MetadataCounts),
     Finished,
     Failed(ShardsError),
-    StopSignal(Arc<Stages>),
+    StopSignal(Arc<Lifecycle>),
     /// Something to be done here, because it is nobody else's.
-    Outside(Outside),
+    MainThreadTask(MainThreadTask),
 }
 
 /// From the main thread to one shard.
-enum Order {
+enum Command {
     Begin {
         wakers: Vec<Arc<dyn Waker>>,
-        stages: Arc<Stages>,
+        lifecycle: Arc<Lifecycle>,
         scan: bool,
         metadata: Option<Arc<Inspected>>,
     },
-    Adopt(Box<Found>),
+    Adopt(Box<ScanResult>),
     /// With the highest producer id in the logs of all shards.
     Serve(Option<i64>),
 }
 
 /// The running shards.
 pub struct Shards {
-    orders: Vec<Sender<Order>>,
+    commands: Vec<Sender<Command>>,
     reports: Receiver<Report>,
     /// Set by the signal.
-    ending: Option<Ending>,
+    shutdown: Option<ShutdownWatch>,
     /// The highest producer id in any log.
     producer_id: Option<i64>,
-    live: Live,
+    live: Reconfigurer,
     pub(crate) supplements: Vec<SupplementSlot>,
     /// How each is asked for its counts, and how far all are; once they are up.
-    pub observed: Option<(Vec<crate::metrics::Way>, Arc<Stages>)>,
+    pub observed: Option<(Vec<crate::metrics::ProbeSender>, Arc<Lifecycle>)>,
     /// What the driver said of itself.
     pub caps: Caps,
 }
 
 /// How much is served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Contents {
+pub struct MetadataCounts {
     /// Topics.
     pub topics: usize,
     /// Partitions of all of them.
@@ -165,22 +168,22 @@ pub struct Contents {
 pub(crate) struct Spawned {
     shards: Shards,
     wakers: Vec<Arc<dyn Waker>>,
-    stages: Arc<Stages>,
+    lifecycle: Arc<Lifecycle>,
 }
 
 impl Spawned {
     /// Recovers and opens all logs. For `metadata`, see [`recover::scan_with`].
     pub(crate) fn open_logs(self, mut metadata: Option<Arc<Inspected>>) -> Result<Shards, ShardsError> {
-        let Spawned { mut shards, wakers, stages } = self;
-        for (shard, inbox) in shards.orders.iter().enumerate() {
-            let (wakers, stages) = (wakers.clone(), Arc::clone(&stages));
-            shards.send(inbox, Order::Begin { wakers, stages, scan: shard == 0, metadata: metadata.take() })?;
+        let Spawned { mut shards, wakers, lifecycle } = self;
+        for (shard, inbox) in shards.commands.iter().enumerate() {
+            let (wakers, lifecycle) = (wakers.clone(), Arc::clone(&lifecycle));
+            shards.send(inbox, Command::Begin { wakers, lifecycle, scan: shard == 0, metadata: metadata.take() })?;
         }
         // The threads that will print the banner start while this one has nothing to do.
         let _ = (output::out(), output::err());
         let Report::Scanned(found) = shards.next()? else { return Err(ShardsError::Gone) };
-        for (inbox, share) in shards.orders.iter().zip(found.shares(wakers.len())) {
-            shards.send(inbox, Order::Adopt(Box::new(share)))?;
+        for (inbox, share) in shards.commands.iter().zip(found.split_by_shard(wakers.len())) {
+            shards.send(inbox, Command::Adopt(Box::new(share)))?;
         }
         for _ in 0..wakers.len() {
             if let Report::Adopted(highest) = shards.next()? {
@@ -195,7 +198,7 @@ impl Shards {
     /// Starts the threads and opens all logs.
     pub fn assemble(
         settings: &ShardSettings,
-        sockets: &[Bound],
+        sockets: &[BoundListener],
         controller: Option<ControllerSockets>,
         prepared: &Prepared,
         signals: Signals,
@@ -230,9 +233,9 @@ impl Shards {
     ) -> Result<Spawned, ShardsError> {
         let (to_main, reports) = channel();
         let mut shards = Shards {
-            orders: Vec::new(),
+            commands: Vec::new(),
             reports,
-            ending: None,
+            shutdown: None,
             producer_id: None,
             live: settings.live.clone(),
             supplements: Vec::new(),
@@ -240,25 +243,25 @@ impl Shards {
             caps: Caps::default(),
         };
         let mut probes = Vec::new();
-        for (shard, (links, bindings)) in links::mesh(settings.shards).into_iter().zip(bindings).enumerate() {
+        for (shard, (mailboxes, bindings)) in mailboxes::mesh(settings.shards).into_iter().zip(bindings).enumerate() {
             let (to_shard, inbox) = channel();
             let (probe, probed) = channel();
             probes.push(probe);
             let supplement = SupplementSlot::default();
             shards.supplements.push(Arc::clone(&supplement));
-            let member = Member {
+            let shard_thread = ShardThread {
                 probed,
                 supplement,
                 shard,
                 settings: settings.clone(),
-                links,
+                mailboxes,
                 bindings,
                 inbox,
                 to_main: to_main.clone(),
             };
-            let thread = thread::Builder::new().name(format!("shard-{shard}")).spawn(move || member.live());
+            let thread = thread::Builder::new().name(format!("shard-{shard}")).spawn(move || shard_thread.run());
             threads.push(thread.map_err(system("start a thread"))?);
-            shards.orders.push(to_shard);
+            shards.commands.push(to_shard);
         }
 
         let mut wakers: Vec<Option<Arc<dyn Waker>>> = vec![None; settings.shards];
@@ -269,19 +272,19 @@ impl Shards {
             }
         }
         let wakers: Vec<_> = wakers.into_iter().flatten().collect();
-        let stages = Arc::new(Stages::new(wakers.clone()));
-        shards.observed = Some((probes.into_iter().zip(wakers.clone()).collect(), Arc::clone(&stages)));
-        watch_signals(signals, Arc::clone(&stages), to_main)?;
-        Ok(Spawned { shards, wakers, stages })
+        let lifecycle = Arc::new(Lifecycle::new(wakers.clone()));
+        shards.observed = Some((probes.into_iter().zip(wakers.clone()).collect(), Arc::clone(&lifecycle)));
+        watch_signals(signals, Arc::clone(&lifecycle), to_main)?;
+        Ok(Spawned { shards, wakers, lifecycle })
     }
 
     /// Lets clients in, and returns once every shard serves.
-    pub fn serve(&mut self) -> Result<Contents, ShardsError> {
-        for inbox in &self.orders {
-            self.send(inbox, Order::Serve(self.producer_id))?;
+    pub fn serve(&mut self) -> Result<MetadataCounts, ShardsError> {
+        for inbox in &self.commands {
+            self.send(inbox, Command::Serve(self.producer_id))?;
         }
-        let mut contents = Contents::default();
-        for _ in 0..self.orders.len() {
+        let mut contents = MetadataCounts::default();
+        for _ in 0..self.commands.len() {
             if let Report::Serving(seen) = self.next()? {
                 contents = seen;
             }
@@ -291,7 +294,7 @@ impl Shards {
 
     /// Waits for a signal, if none came yet, and for the shards to end.
     pub fn wait(mut self) -> Result<(), ShardsError> {
-        let mut running = self.orders.len();
+        let mut running = self.commands.len();
         while running > 0 {
             match self.receive()? {
                 Report::Finished => running -= 1,
@@ -301,7 +304,7 @@ impl Shards {
                 | Report::Adopted(_)
                 | Report::Serving(_)
                 | Report::StopSignal(_)
-                | Report::Outside(_) => {}
+                | Report::MainThreadTask(_) => {}
             }
         }
         tracing::info!("stopped cleanly");
@@ -321,7 +324,7 @@ impl Shards {
     fn receive(&mut self) -> Result<Report, ShardsError> {
         loop {
             match self.receive_one()? {
-                Report::Outside(change) => self.live.apply(&change),
+                Report::MainThreadTask(change) => self.live.apply(&change),
                 report => return Ok(report),
             }
         }
@@ -329,22 +332,22 @@ impl Shards {
 
     fn receive_one(&mut self) -> Result<Report, ShardsError> {
         let report = loop {
-            let Some(ending) = &mut self.ending else { break self.reports.recv().map_err(|_| ShardsError::Gone)? };
-            match self.reports.recv_timeout(Ending::LOOK) {
+            let Some(shutdown) = &mut self.shutdown else { break self.reports.recv().map_err(|_| ShardsError::Gone)? };
+            match self.reports.recv_timeout(ShutdownWatch::POLL_INTERVAL) {
                 Ok(report) => break report,
-                Err(RecvTimeoutError::Timeout) => ending.look(Instant::now())?,
+                Err(RecvTimeoutError::Timeout) => shutdown.check(Instant::now())?,
                 Err(RecvTimeoutError::Disconnected) => return Err(ShardsError::Gone),
             }
         };
-        if let Report::StopSignal(stages) = &report {
-            self.ending = Some(Ending::new(Arc::clone(stages), Instant::now()));
+        if let Report::StopSignal(lifecycle) = &report {
+            self.shutdown = Some(ShutdownWatch::new(Arc::clone(lifecycle), Instant::now()));
         }
         Ok(report)
     }
 
-    fn send(&self, inbox: &Sender<Order>, order: Order) -> Result<(), ShardsError> {
+    fn send(&self, inbox: &Sender<Command>, command: Command) -> Result<(), ShardsError> {
         // A shard that is gone has said why.
-        inbox.send(order).map_err(|_| match self.reports.try_recv() {
+        inbox.send(command).map_err(|_| match self.reports.try_recv() {
             Ok(Report::Failed(error)) => error,
             _ => ShardsError::Gone,
         })
@@ -356,43 +359,43 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> ShardsError {
 }
 
 /// A stop as the main thread watches it: it goes on for as long as the shards get something done.
-struct Ending {
-    stages: Arc<Stages>,
+struct ShutdownWatch {
+    lifecycle: Arc<Lifecycle>,
     /// Steps that were done when it was last looked.
     steps: usize,
     /// A shard whose thread does not come back is given up then; the others give up by themselves.
     stuck_at: Instant,
     /// When the operator is told next what the stop waits for.
-    tell_at: Instant,
+    log_at: Instant,
 }
 
-impl Ending {
+impl ShutdownWatch {
     /// Time between two looks.
-    const LOOK: Duration = Duration::from_millis(250);
+    const POLL_INTERVAL: Duration = Duration::from_millis(250);
     /// An ordinary stop ends before it has to explain itself.
-    const EXPLAIN: Duration = Duration::from_secs(2);
-    const EXPLAIN_AGAIN: Duration = Duration::from_secs(10);
+    const FIRST_LOG_AFTER: Duration = Duration::from_secs(2);
+    const LOG_INTERVAL: Duration = Duration::from_secs(10);
     /// What a shard takes from the signal to its first flush, and from giving up to saying so.
-    const MARGIN: Duration = Duration::from_millis(2 * DRAIN_MS);
+    const MARGIN: Duration = Duration::from_millis(2 * DRAIN_TIMEOUT_MS);
 
-    fn new(stages: Arc<Stages>, now: Instant) -> Ending {
-        Ending { stages, steps: 0, stuck_at: now + Self::stuck_after(), tell_at: now + Self::EXPLAIN }
+    fn new(lifecycle: Arc<Lifecycle>, now: Instant) -> ShutdownWatch {
+        ShutdownWatch { lifecycle, steps: 0, stuck_at: now + Self::stuck_after(), log_at: now + Self::FIRST_LOG_AFTER }
     }
 
     fn stuck_after() -> Duration {
-        Duration::from_millis(STUCK_MS) + Self::MARGIN
+        Duration::from_millis(STALL_TIMEOUT_MS) + Self::MARGIN
     }
 
-    fn look(&mut self, now: Instant) -> Result<(), ShardsError> {
-        let (steps, unclosed) = self.stages.closing();
+    fn check(&mut self, now: Instant) -> Result<(), ShardsError> {
+        let (steps, unclosed) = self.lifecycle.close_progress();
         if steps != self.steps {
             (self.steps, self.stuck_at) = (steps, now + Self::stuck_after());
         }
         if now >= self.stuck_at {
             return Err(ShardsError::StuckStop);
         }
-        if now >= self.tell_at {
-            self.tell_at = now + Self::EXPLAIN_AGAIN;
+        if now >= self.log_at {
+            self.log_at = now + Self::LOG_INTERVAL;
             let work = match unclosed {
                 0 => "waiting for pending requests and disk I/O".to_owned(),
                 _ => format!("{unclosed} logs remain to be flushed and closed"),
@@ -404,27 +407,27 @@ impl Ending {
 }
 
 /// A signal that comes again so soon is the same one: wrappers signal a process and its group within microseconds.
-const DOUBLED: Duration = Duration::from_secs(1);
+const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 
 /// The first signal stops the shards, a second one ends the process at once.
-fn watch_signals(signals: Signals, stages: Arc<Stages>, to_main: Sender<Report>) -> Result<(), ShardsError> {
-    let stop = move |stages: &Stages| loop {
+fn watch_signals(signals: Signals, lifecycle: Arc<Lifecycle>, to_main: Sender<Report>) -> Result<(), ShardsError> {
+    let stop = move |lifecycle: &Lifecycle| loop {
         match signals.wait() {
             Signal::Stop(name) => return name,
-            Signal::Counts => stages.ask_counts(),
+            Signal::Counts => lifecycle.request_counters(),
         }
     };
     let watch = move || {
-        let name = stop(&stages);
+        let name = stop(&lifecycle);
         let begin = Instant::now();
         tracing::info!("{name}: finishing requests, flushing, then exiting");
-        service::tell(State::Stopping);
-        let _ = to_main.send(Report::StopSignal(Arc::clone(&stages)));
-        stages.request_stop();
+        systemd::notify(State::Stopping);
+        let _ = to_main.send(Report::StopSignal(Arc::clone(&lifecycle)));
+        lifecycle.request_stop();
         let name = loop {
-            let name = stop(&stages);
+            let name = stop(&lifecycle);
             // A terminal that is closed while the stop goes on does not ask for anything else.
-            if begin.elapsed() >= DOUBLED && name != sys::HANGUP {
+            if begin.elapsed() >= DUPLICATE_SIGNAL_WINDOW && name != sys::HANGUP {
                 break name;
             }
         };
@@ -440,29 +443,29 @@ fn watch_signals(signals: Signals, stages: Arc<Stages>, to_main: Sender<Report>)
 const RELEASE_AFTER_MS: u64 = 50;
 
 /// One shard's thread.
-struct Member {
+struct ShardThread {
     shard: usize,
     settings: ShardSettings,
-    links: Links,
+    mailboxes: Mailboxes,
     bindings: Bindings,
-    inbox: Receiver<Order>,
+    inbox: Receiver<Command>,
     probed: Receiver<Probe>,
     supplement: SupplementSlot,
     to_main: Sender<Report>,
 }
 
-impl Member {
-    fn live(self) {
+impl ShardThread {
+    fn run(self) {
         let to_main = self.to_main.clone();
-        let end = match self.work() {
+        let end = match self.start_and_serve() {
             Ok(()) => Report::Finished,
             Err(error) => Report::Failed(error),
         };
         let _ = to_main.send(end);
     }
 
-    fn work(self) -> Result<(), ShardsError> {
-        let Member { shard, settings, links, mut bindings, inbox, probed, supplement, to_main } = self;
+    fn start_and_serve(self) -> Result<(), ShardsError> {
+        let ShardThread { shard, settings, mailboxes, mut bindings, inbox, probed, supplement, to_main } = self;
         if let Some(cores) = &settings.cores
             && let Err(error) = sys::pin_to(cores[shard])
         {
@@ -472,7 +475,9 @@ impl Member {
         driver.hold(&settings.running).map_err(system("register the log directories' locks"))?;
         let report = |report| to_main.send(report).map_err(|_| ShardsError::Gone);
         report(Report::Up { shard, waker: driver.waker(), caps: driver.caps().clone() })?;
-        let Ok(Order::Begin { wakers, stages, scan, metadata }) = inbox.recv() else { return Err(ShardsError::Gone) };
+        let Ok(Command::Begin { wakers, lifecycle, scan, metadata }) = inbox.recv() else {
+            return Err(ShardsError::Gone);
+        };
         driver.set_peers(wakers);
         let io = Io::new(driver);
         if scan {
@@ -480,28 +485,34 @@ impl Member {
             let scan = async move { recover::scan_with(&task_io, &task_settings, metadata).await };
             report(Report::Scanned(io.block_on(scan, |_| {})?.into()))?;
         }
-        let Ok(Order::Adopt(found)) = inbox.recv() else { return Err(ShardsError::Gone) };
+        let Ok(Command::Adopt(found)) = inbox.recv() else { return Err(ShardsError::Gone) };
         let me = ShardId(u16::try_from(shard).unwrap_or_else(|_| unreachable!("the command line allows 1024")));
         let (take_over, kafka) = (found.take_over(), found.kafka.clone());
         let (task_io, task_settings) = (io.clone(), settings.clone());
         let broker = io.block_on(async move { recover::open(&task_io, me, &task_settings, *found).await }, |_| {})?;
         report(Report::Adopted(broker.highest_producer_id()))?;
-        let Ok(Order::Serve(producer_id)) = inbox.recv() else { return Err(ShardsError::Gone) };
+        let Ok(Command::Serve(producer_id)) = inbox.recv() else { return Err(ShardsError::Gone) };
         let (limits, admission) = (settings.limits.clone(), Arc::clone(&settings.live.admission));
         let context = ListenContext { io: io.clone(), role: Role::Broker, limits, admission };
-        let cold = ColdReads::new(settings.cold_bytes);
-        let mut shard =
-            Shard::with_transports(io.clone(), transports::initial(&context), broker, links, Arc::clone(&stages), cold);
+        let disk_reads = DiskReadQueue::new(settings.cold_bytes);
+        let mut shard = Shard::with_transports(
+            io.clone(),
+            transports::initial(&context),
+            broker,
+            mailboxes,
+            Arc::clone(&lifecycle),
+            disk_reads,
+        );
         let outside = to_main.clone();
         // Main is gone only when the process is.
-        shard.tell_outside(move |change| drop(outside.send(Report::Outside(change))));
+        shard.set_main_thread_sender(move |change| drop(outside.send(Report::MainThreadTask(change))));
         shard.supplement = supplement;
         shard.transport_budget_bytes = settings.limits.budget_bytes;
-        shard.observe(probed, settings.pushes.clone());
+        shard.set_probes(probed, settings.pushes.clone());
         if settings.share_connections {
-            shard.share_connections();
+            shard.enable_connection_migration();
         }
-        link_up(&mut shard, &io, &settings, &mut bindings).map_err(system("listen for other nodes"))?;
+        connect_to_cluster(&mut shard, &io, &settings, &mut bindings).map_err(system("listen for other nodes"))?;
         let has_quorum = settings.broker.cluster().has_quorum_address();
         let failed = if has_quorum { ShardsError::Cluster } else { ShardsError::Metadata };
         let check = |shard: &Shard| shard.failure().map_or(Ok(()), |reason| Err(failed(reason.to_owned())));
@@ -510,32 +521,32 @@ impl Member {
         check(&shard)?;
         if loaded && scan {
             let taken = shard.take_over(&take_over, producer_id);
-            let is_settled = shard.run_until(|shard| shard.knows(&taken) || shard.start_trouble().is_some());
-            if let Some(reason) = shard.start_trouble().filter(|_| !shard.knows(&taken)) {
+            let is_settled = shard.run_until(|shard| shard.has_topics(&taken) || shard.startup_failure().is_some());
+            if let Some(reason) = shard.startup_failure().filter(|_| !shard.has_topics(&taken)) {
                 return Err(ShardsError::Metadata(reason.to_owned()));
             }
             if is_settled {
                 let (task_io, dir) = (io.clone(), settings.data_dirs[0].clone());
-                io.spawn(async move { recover::taken_over(&task_io, &dir, &kafka).await });
+                io.spawn(async move { recover::finish_take_over(&task_io, &dir, &kafka).await });
                 // The first client is shown the certificate that was set at run time.
                 if let Some(renewal) = &settings.live.renewal {
-                    renewal.follow(shard.broker().image().layers());
+                    renewal.apply_config(shard.broker().image().layers());
                     renewal
                         .check_trust()
                         .map_err(io::Error::other)
                         .map_err(system("apply the dynamic TLS settings"))?;
                 }
-                crate::safekeeping::begin(shard.broker().image(), &settings.data_dirs);
-                stages.open();
+                crate::security_checks::run(shard.broker().image(), &settings.data_dirs);
+                lifecycle.open();
             }
         }
-        if shard.run_until(|_| stages.is_open()) {
+        if shard.run_until(|_| lifecycle.is_open()) {
             shard.open_listeners(&mut bindings, &context).map_err(system("listen"))?;
             // Again, for the transports that were just added.
             if settings.share_connections {
-                shard.share_connections();
+                shard.enable_connection_migration();
             }
-            report(Report::Serving(shard.contents()))?;
+            report(Report::Serving(shard.metadata_counts()))?;
             let task_io = io.clone();
             io.spawn(async move {
                 task_io.sleep_until(task_io.now().plus_millis(RELEASE_AFTER_MS)).await;
@@ -549,14 +560,14 @@ impl Member {
 }
 
 /// Gives a shard its ways to and from other nodes.
-fn link_up(shard: &mut Shard, io: &Io, settings: &ShardSettings, bindings: &mut Bindings) -> io::Result<()> {
-    if shard.number() == 0 && settings.broker.cluster().controller.is_some() {
+fn connect_to_cluster(shard: &mut Shard, io: &Io, settings: &ShardSettings, bindings: &mut Bindings) -> io::Result<()> {
+    if shard.index() == 0 && settings.broker.cluster().controller.is_some() {
         shard.open_controller(bindings)?;
     }
     shard.reserve_for_brokers(settings)?;
     if let Some(dialer) = transports::dialer(bindings, io)? {
-        shard.dial_with(dialer);
+        shard.set_dialer(dialer);
     }
-    shard.link_with([&settings.security.to_brokers, &settings.security.to_controllers].map(|it| it.tls.clone()));
+    shard.set_link_tls([&settings.security.to_brokers, &settings.security.to_controllers].map(|it| it.tls.clone()));
     Ok(())
 }

@@ -1,6 +1,9 @@
 //! The few system calls that boot needs and std has no name for: affinity, descriptors, backlogs, record locks, signals, what a
 //! file system is. Shards never come here; their calls are the drivers'.
 
+#[doc(hidden)]
+pub use crate::compat::in_sys::*;
+
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::sys::prctl;
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
@@ -48,7 +51,7 @@ pub fn reserve_descriptors() {
 }
 
 /// The number behind `key` in a file of /proc/self.
-pub(crate) fn of_proc(file: &str, key: &str) -> Option<u64> {
+pub(crate) fn read_proc_number(file: &str, key: &str) -> Option<u64> {
     std::fs::read_to_string(format!("/proc/self/{file}"))
         .ok()?
         .lines()
@@ -64,13 +67,13 @@ pub(crate) fn release_free_memory() {
     unsafe extern "C" {
         safe fn mi_collect(force: bool);
     }
-    if of_proc("status", "VmRSS:").is_none_or(|kib| kib >= RESIDENT_KIB_MIN) {
+    if read_proc_number("status", "VmRSS:").is_none_or(|kib| kib >= RESIDENT_KIB_MIN) {
         mi_collect(true);
     }
 }
 
 /// Lowers the priority of the calling thread, and of those that it starts, by so much niceness.
-pub fn give_way(niceness: i32) {
+pub fn lower_priority(niceness: i32) {
     // SAFETY: a call without pointers. On Linux it concerns the one thread, and a refusal changes nothing.
     unsafe { libc::nice(niceness) };
 }
@@ -156,7 +159,7 @@ fn is_ignored(signal: libc::c_int) -> io::Result<bool> {
 }
 
 /// Starts a thread that gets no signals: others wait for them, or are ended by them.
-pub fn spawn_undisturbed(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+pub fn spawn_without_signals(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
     before.thread_set_mask()?;

@@ -66,6 +66,13 @@ pub(crate) mod in_root {
     }
 }
 
+pub(crate) mod in_client {
+    #[deprecated(note = "use `broker::client::loopback`")]
+    pub mod door {
+        pub use crate::client::loopback::{Held, LoopbackListener as Door, LoopbackUser as Guest};
+    }
+}
+
 pub(crate) mod in_api {
     use protocol::messages::keys::{ApiKey, VERSIONS};
 

@@ -38,7 +38,7 @@ impl Dialer {
     }
 
     /// Sets the TLS configuration for brokers, and for controllers.
-    pub fn speak(&mut self, tls: [Option<Connector>; 2]) {
+    pub fn set_tls(&mut self, tls: [Option<Connector>; 2]) {
         self.tls = tls;
     }
 

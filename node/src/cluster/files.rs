@@ -50,7 +50,7 @@ pub struct ClusterFiles {
     /// `None` while a pass runs, or if scrubbing is off.
     scrub: Cell<Option<Scrub>>,
     /// The files that the last pass suspects, for the next task.
-    seem_corrupt: Cell<Vec<String>>,
+    suspect_files: Cell<Vec<String>>,
     /// The node serves clients. Until then a full disk fails the start instead of delaying it.
     pub(crate) is_serving: Rc<Cell<bool>>,
     is_log_busy: Cell<bool>,
@@ -113,7 +113,7 @@ impl ClusterFiles {
             work: RefCell::default(),
             is_suspect: Cell::default(),
             scrub: Cell::default(),
-            seem_corrupt: Cell::default(),
+            suspect_files: Cell::default(),
             is_serving: Rc::default(),
             is_log_busy: Cell::default(),
             membership: Cell::default(),
@@ -153,7 +153,7 @@ impl ClusterFiles {
             if suspects.is_empty() {
                 return;
             }
-            self.seem_corrupt.set(suspects);
+            self.suspect_files.set(suspects);
         }
         self.is_suspect.set(true);
         self.resume(inbox);
@@ -169,19 +169,19 @@ impl ClusterFiles {
 
         self.is_log_busy.set(true);
         self.io.clone().spawn(async move {
-            let (next, tell) =
+            let (next, report) =
                 (|| self.work.borrow_mut().pop_front(), |input| inbox.borrow_mut().push_back(Input::Cluster(input)));
             loop {
-                for name in self.seem_corrupt.take() {
+                for name in self.suspect_files.take() {
                     log.confirm_corruption(name).await;
                 }
                 if self.is_suspect.take()
                     && let Err(error) = log.leave_lost_files().await
                 {
-                    return tell(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
+                    return report(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
                 }
                 if log.take_loss() {
-                    tell(ClusterInput::MetadataFilesLost);
+                    report(ClusterInput::MetadataFilesLost);
                 }
 
                 let Some(work) = next() else { break };
@@ -210,10 +210,10 @@ impl ClusterFiles {
                     }
                 };
                 match done {
-                    Ok(input) => tell(input),
+                    Ok(input) => report(input),
                     Err(error) => {
                         self.is_log_busy.set(false);
-                        return tell(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
+                        return report(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
                     }
                 }
             }

@@ -1,11 +1,14 @@
 //! `ringlog format`, and `kafka-storage format` for the file of a cluster's node: the operator's word that a cluster begins.
 
+#[doc(hidden)]
+pub use crate::compat::in_format::*;
+
 use super::join::{self, Past};
 use crate::args::StartArgs;
 use crate::commands::failed;
 use crate::config::{self, Config};
-use crate::first_users;
 use crate::identity::{self, Identity};
+use crate::initial_users;
 use crate::metadata_log::FOLDER;
 use broker::metadata::batches::NO_TIMESTAMP;
 use broker::metadata::snapshot::SnapshotId;
@@ -25,12 +28,12 @@ pub struct FormatArgs {
     #[arg(value_name = "server.properties")]
     file: PathBuf,
     #[command(flatten)]
-    founding: Founding,
+    founding: BootstrapArgs,
 }
 
 /// Which cluster, and who votes first.
 #[derive(Clone, Debug, Args)]
-pub struct Founding {
+pub struct BootstrapArgs {
     /// Cluster id; random if omitted.
     #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
     pub cluster_id: Option<String>,
@@ -56,10 +59,10 @@ impl FormatArgs {
     }
 }
 
-impl Founding {
+impl BootstrapArgs {
     /// Those of `--add-scram`.
-    pub fn users(&self) -> Result<Vec<first_users::User>, Failure> {
-        let users: Result<_, String> = self.add_scram.iter().map(|text| first_users::parse(text)).collect();
+    pub fn users(&self) -> Result<Vec<initial_users::User>, Failure> {
+        let users: Result<_, String> = self.add_scram.iter().map(|text| initial_users::parse(text)).collect();
         users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))
     }
 
@@ -73,7 +76,7 @@ impl Founding {
         };
         let users = self.users()?;
         if let Some(stored) = join::stored(&config.data_dirs).map_err(failed)? {
-            first_users::write(data, &users).map_err(|error| failed(format!("{shown}: {error}")))?;
+            initial_users::write(data, &users).map_err(|error| failed(format!("{shown}: {error}")))?;
             io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
             return Ok(());
         }
@@ -97,7 +100,7 @@ impl Founding {
         let write = || {
             // Without static voters the operator has said who votes, and adds further ones.
             past.filter(|_| rejoins || !cluster.voters.is_empty()).unwrap_or(Past::Member).mark(data)?;
-            first_users::write(data, &users)?;
+            initial_users::write(data, &users)?;
             let Some(voters) = &voters else { return Ok(()) };
             let name = SnapshotId { end_offset: 0, epoch: 0 }.file_name();
             fs::create_dir_all(data.join(FOLDER))?;

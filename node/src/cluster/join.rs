@@ -1,7 +1,7 @@
 //! How data folders without a cluster come to one at a start: the node asks the controllers that its file names, or waits until the
 //! operator has formatted. It never draws an id by itself, because nodes that cannot reach each other would each draw their own.
 
-pub(crate) mod callers;
+pub(crate) mod quorum_probe;
 pub(crate) mod waiting;
 
 use crate::args::StartArgs;
@@ -22,8 +22,8 @@ use std::{fmt, thread};
 
 /// What Kafka's container image formats with where `CLUSTER_ID` is not set.
 const IMAGES_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
-const PATIENCE: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Whether the node starts from a private metadata log: it has one, was formatted with `--standalone`, or `--controller` is all that it
 /// knows of a quorum.
@@ -83,7 +83,7 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
     // Kafka's images format by themselves. Beside a mounted file, `CLUSTER_ID` asks for that.
     let is_as_in_images = if file.is_some() { config.cluster_id.is_some() } else { config.is_in_kafkas_place };
     cluster.founds_unanimously = is_as_in_images && !cluster.voters.is_empty() && !has_lost_metadata;
-    let mut is_told = false;
+    let mut has_warned = false;
     while has_lost_metadata || stored(&config.data_dirs)?.is_none() {
         if let Some((id, past)) = ask_controllers(cluster, &config.security.to_controllers) {
             cluster.voters_are_in_log = past == Past::Joined;
@@ -100,12 +100,12 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
             config.cluster_id.get_or_insert_with(|| IMAGES_CLUSTER_ID.to_owned());
             break;
         }
-        if has_lost_metadata && !std::mem::replace(&mut is_told, true) {
+        if has_lost_metadata && !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(
                 "{} has no metadata log, and no controller responds: this node waits to copy theirs. Is its disk mounted?",
                 config.data_dirs[0].display()
             );
-        } else if !std::mem::replace(&mut is_told, true) {
+        } else if !std::mem::replace(&mut has_warned, true) {
             let own = file.filter(|_| cluster.controller.is_some());
             tracing::warn!(
                 "{} belongs to no cluster yet, and no controller responds: this node waits, and joins when one does ({}). \
@@ -118,7 +118,7 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
                 own.unwrap_or(Path::new("FILE")).display()
             );
         }
-        thread::sleep(PAUSE);
+        thread::sleep(RETRY_BACKOFF);
     }
     Ok(Past::Member)
 }
@@ -156,7 +156,7 @@ pub fn stored(dirs: &[PathBuf]) -> Result<Option<Identity>, IdentityError> {
 /// The cluster's id, if a controller says it, and what a folder is that joins now.
 pub fn ask_controllers(cluster: &ClusterSettings, protection: &Protection) -> Option<(String, Past)> {
     addresses(cluster)
-        .filter_map(|(host, address)| ask(address, host, protection))
+        .filter_map(|(host, address)| describe_cluster(address, host, protection))
         .max_by_key(|(_, past)| *past == Past::Joined)
 }
 
@@ -186,12 +186,12 @@ fn addresses(cluster: &ClusterSettings) -> impl Iterator<Item = (&str, SocketAdd
 }
 
 fn warn_once(address: SocketAddr, why: &dyn fmt::Display) {
-    static TOLD: Once = Once::new();
-    TOLD.call_once(|| tracing::warn!("cannot query the controller at {address}: {why}"));
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| tracing::warn!("cannot query the controller at {address}: {why}"));
 }
 
 fn connect(address: SocketAddr, host: &str, protection: &Protection) -> Option<Stream> {
-    let socket = crate::transports::connect_blocking(address, PATIENCE).ok()?;
+    let socket = crate::transports::connect_blocking(address, REQUEST_TIMEOUT).ok()?;
     protection.open(socket, host).inspect_err(|error| warn_once(address, error)).ok()
 }
 
@@ -203,7 +203,7 @@ fn api_versions(stream: &mut Stream) -> Option<Answer<ApiVersionsRequest<'static
     call(stream, &hello, 3)
 }
 
-fn ask(address: SocketAddr, host: &str, protection: &Protection) -> Option<(String, Past)> {
+fn describe_cluster(address: SocketAddr, host: &str, protection: &Protection) -> Option<(String, Past)> {
     let mut stream = connect(address, host, protection)?;
     let versions = api_versions(&mut stream)?;
     let names_voters =

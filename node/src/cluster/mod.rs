@@ -9,7 +9,7 @@ pub(crate) mod disk_probe;
 pub mod files;
 pub mod format;
 pub mod join;
-pub(crate) mod owners;
+pub(crate) mod shard_map;
 pub(crate) mod standalone;
 
 pub use crate::transports::refusals;

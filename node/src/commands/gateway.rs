@@ -73,8 +73,8 @@ pub fn lend_to_commands() -> Option<cli::client::quic::Gateways> {
 mod with_quic {
     use super::GatewayArgs;
     use crate::quic::Policy;
-    use crate::service::{self, State};
     use crate::sys::{self, Signal, Signals};
+    use crate::systemd::{self, State};
     use cli::client::{Address, quic};
     use cli::exit::Exit;
     use cli::failure::{Failure, Outcome};
@@ -125,14 +125,14 @@ mod with_quic {
         writeln!(io.out, "ringlog {}\n  {:<11} {}", crate::version::text(), "brokers", brokers.join(", "))?;
         writeln!(io.out, "ready: Kafka clients can connect to {}", gateway.address())?;
         io.out.flush()?;
-        service::tell(State::Ready);
+        systemd::notify(State::Ready);
         let name = loop {
             if let Signal::Stop(name) = signals.wait() {
                 break name;
             }
         };
         tracing::info!("{name}: stopping");
-        service::tell(State::Stopping);
+        systemd::notify(State::Stopping);
         gateway.stop();
         tracing::info!("stopped cleanly");
         Ok(())

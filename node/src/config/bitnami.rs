@@ -1,8 +1,8 @@
 //! The variables of Bitnami's image that are not settings: users, certificates and initial controllers. They only fill in settings
 //! that are not set otherwise. Bitnami's default password is deliberately absent.
 
-use super::{ConfigError, Gathered, Level, Notice, Place, cluster, listeners, node_id};
-use crate::first_users::User;
+use super::{ConfigError, Level, Notice, Origin, RawConfig, cluster, listeners, node_id};
+use crate::initial_users::User;
 use broker::config::Values;
 use broker::config::value::words_of;
 use security::sasl::Mechanism;
@@ -86,15 +86,15 @@ impl Bitnami {
     /// Adds the settings that the variables stand for. A `jaas_file` replaces the JAAS settings among them.
     pub(super) fn apply(
         &self,
-        from: &mut Gathered,
+        raw: &mut RawConfig,
         jaas_file: Option<&Path>,
         notices: &mut Vec<Notice>,
     ) -> Result<(), ConfigError> {
         for (name, path, error) in self.unreadable.iter().cloned() {
             let why = format!("cannot read {path}: {error}");
-            if !listeners::are_plaintext(from) {
+            if !listeners::are_plaintext(raw) {
                 return Err(ConfigError::Refused {
-                    place: Place::Variable(name),
+                    place: Origin::Variable(name),
                     key: "file".to_owned(),
                     value: path,
                     why,
@@ -103,10 +103,10 @@ impl Bitnami {
             notices.push(warning(&name, &why));
         }
 
-        let protocols = listeners::protocols(from);
-        self.add_voters(from)?;
+        let protocols = listeners::protocols(raw);
+        self.add_voters(raw)?;
         if protocols.iter().any(|(_, protocol)| protocol.has_tls()) {
-            self.add_certificates(from, &protocols)?;
+            self.add_certificates(raw, &protocols)?;
         }
 
         let mut credentials = [CLIENTS, BROKER, CONTROLLER].into_iter().flat_map(|it| [it.user, it.password]);
@@ -118,9 +118,9 @@ impl Bitnami {
         }
 
         self.check_logins()?;
-        fill(from, MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", variable);
+        fill(raw, MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", variable);
         for (listener, _) in with_sasl.into_iter().filter(|_| jaas_file.is_none()) {
-            self.add_jaas(from, listener, variable);
+            self.add_jaas(raw, listener, variable);
         }
         Ok(())
     }
@@ -187,16 +187,16 @@ impl Bitnami {
         Ok(())
     }
 
-    fn add_jaas(&self, from: &mut Gathered, listener: &str, variable: &str) {
+    fn add_jaas(&self, raw: &mut RawConfig, listener: &str, variable: &str) {
         let prefix = format!("listener.name.{}", listener.to_ascii_lowercase());
         let own_mechanisms = format!("{prefix}.{MECHANISMS}");
-        let is_named_by = |key| from.words(key).iter().any(|it| it.eq_ignore_ascii_case(listener));
+        let is_named_by = |key| raw.list(key).iter().any(|it| it.eq_ignore_ascii_case(listener));
 
         let (node, clients) = if is_named_by("controller.listener.names") {
             let Some(login) = self.login(&CONTROLLER) else { return };
             // Otherwise the clients' SCRAM credentials would open a listener that is meant to take only PLAIN.
-            if let Some(mechanism) = from.value(CONTROLLER_MECHANISM).map(str::to_owned) {
-                fill(from, &own_mechanisms, &mechanism, CONTROLLER.password);
+            if let Some(mechanism) = raw.value(CONTROLLER_MECHANISM).map(str::to_owned) {
+                fill(raw, &own_mechanisms, &mechanism, CONTROLLER.password);
             }
             (Some(login), Vec::new())
         } else {
@@ -205,7 +205,7 @@ impl Bitnami {
             (self.login(&BROKER).filter(|_| is_internal), self.clients())
         };
 
-        let enabled = from.value(&own_mechanisms).or(from.value(MECHANISMS)).unwrap_or_default().to_owned();
+        let enabled = raw.value(&own_mechanisms).or(raw.value(MECHANISMS)).unwrap_or_default().to_owned();
         for mechanism in words_of(&enabled).filter_map(Mechanism::named).filter(|it| *it != Mechanism::Bearer) {
             let own =
                 node.iter().map(|(user, password)| format!(" username={} password={}", quoted(user), quoted(password)));
@@ -217,13 +217,13 @@ impl Bitnami {
             let options = String::from_iter(own.chain(accepted));
             let module =
                 if mechanism == Mechanism::Plain { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
-            fill(from, &key, &format!("org.apache.kafka.common.security.{module} required{options};"), variable);
+            fill(raw, &key, &format!("org.apache.kafka.common.security.{module} required{options};"), variable);
         }
     }
 
     /// The initial controllers found the quorum as static voters do. Their directory ids are dropped: a node that got the same id
     /// again after losing its disk would vote as if it still had its log.
-    fn add_voters(&self, from: &mut Gathered) -> Result<(), ConfigError> {
+    fn add_voters(&self, raw: &mut RawConfig) -> Result<(), ConfigError> {
         let Some(list) = self.value(INITIAL_CONTROLLERS) else { return Ok(()) };
         let voters = words_of(list).map(|entry| {
             let (voter, _directory) = entry.rsplit_once(':')?;
@@ -233,19 +233,19 @@ impl Bitnami {
             .collect::<Option<_>>()
             .ok_or_else(|| invalid(INITIAL_CONTROLLERS, "controllers", list, "a list of ID@HOST:PORT:DIRECTORY"))?;
 
-        if node_id(from)?.is_some_and(|id| ids.contains(&id)) {
-            fill(from, VOTERS, &voters.join(","), INITIAL_CONTROLLERS);
+        if node_id(raw)?.is_some_and(|id| ids.contains(&id)) {
+            fill(raw, VOTERS, &voters.join(","), INITIAL_CONTROLLERS);
         }
         Ok(())
     }
 
     /// Finds the stores under Bitnami's file names, unless a keystore is configured.
-    fn add_certificates(&self, from: &mut Gathered, protocols: &[(String, Protocol)]) -> Result<(), ConfigError> {
-        if from.settings.keys().any(|key| key.ends_with("ssl.keystore.location") || key.ends_with("ssl.keystore.key")) {
+    fn add_certificates(&self, raw: &mut RawConfig, protocols: &[(String, Protocol)]) -> Result<(), ConfigError> {
+        if raw.settings.keys().any(|key| key.ends_with("ssl.keystore.location") || key.ends_with("ssl.keystore.key")) {
             return Ok(());
         }
 
-        let is_pem = from.value("ssl.keystore.type").is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
+        let is_pem = raw.value("ssl.keystore.type").is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
         let dirs = [self.value(MOUNTED_CONF_DIR).unwrap_or("/bitnami/kafka/config"), "/opt/bitnami/kafka/config"];
         let find = |store: &str| {
             let name = format!("certs/kafka.{store}.{}", if is_pem { "pem" } else { "jks" });
@@ -258,26 +258,26 @@ impl Bitnami {
                 let hint = "KAFKA_TLS_TYPE=PEM needs kafka.keystore.pem and kafka.keystore.key".to_owned();
                 client::input::read(&path).map_err(|error| ConfigError::Read { path, error, hint })
             };
-            fill(from, "ssl.keystore.key", &read(keystore.with_extension("key"))?, MOUNTED_CONF_DIR);
-            fill(from, "ssl.keystore.certificate.chain", &read(keystore)?, MOUNTED_CONF_DIR);
+            fill(raw, "ssl.keystore.key", &read(keystore.with_extension("key"))?, MOUNTED_CONF_DIR);
+            fill(raw, "ssl.keystore.certificate.chain", &read(keystore)?, MOUNTED_CONF_DIR);
         } else {
-            fill(from, "ssl.keystore.location", &keystore.to_string_lossy(), MOUNTED_CONF_DIR);
+            fill(raw, "ssl.keystore.location", &keystore.to_string_lossy(), MOUNTED_CONF_DIR);
         }
-        if let Some(truststore) = find("truststore").filter(|_| !from.is_set("ssl.truststore.certificates")) {
-            fill(from, "ssl.truststore.location", &truststore.to_string_lossy(), MOUNTED_CONF_DIR);
+        if let Some(truststore) = find("truststore").filter(|_| !raw.is_set("ssl.truststore.certificates")) {
+            fill(raw, "ssl.truststore.location", &truststore.to_string_lossy(), MOUNTED_CONF_DIR);
         }
 
         // A deployment with this layout may rely on Bitnami's default.
         if protocols.iter().any(|(_, protocol)| *protocol == Protocol::Ssl) {
-            fill(from, "ssl.client.auth", "required", "KAFKA_TLS_CLIENT_AUTH");
+            fill(raw, "ssl.client.auth", "required", "KAFKA_TLS_CLIENT_AUTH");
         }
         Ok(())
     }
 }
 
 /// Whether this is the first start of an initial controller. Even a single one expects other nodes.
-pub(super) fn founds_cluster(from: &Gathered, log_dirs: &[PathBuf]) -> bool {
-    matches!(from.place(VOTERS), Place::Variable(name) if name == INITIAL_CONTROLLERS)
+pub(super) fn bootstraps_cluster(raw: &RawConfig, log_dirs: &[PathBuf]) -> bool {
+    matches!(raw.origin(VOTERS), Origin::Variable(name) if name == INITIAL_CONTROLLERS)
         && matches!(crate::cluster::join::stored(log_dirs), Ok(None))
 }
 
@@ -298,9 +298,9 @@ pub(super) fn tls_keys(name: &str) -> Vec<String> {
     keys.iter().map(|key| (*key).to_owned()).collect()
 }
 
-fn fill(from: &mut Gathered, key: &str, value: &str, variable: &str) {
-    if !from.is_set(key) {
-        from.set(key, value, Place::Variable(variable.to_owned()));
+fn fill(raw: &mut RawConfig, key: &str, value: &str, variable: &str) {
+    if !raw.is_set(key) {
+        raw.set(key, value, Origin::Variable(variable.to_owned()));
     }
 }
 
@@ -314,10 +314,10 @@ fn quoted(text: &str) -> String {
 }
 
 fn warning(variable: &str, text: &str) -> Notice {
-    Notice { level: Level::Warning, place: Place::Default, key: variable.to_owned(), text: text.to_owned() }
+    Notice { level: Level::Warning, place: Origin::Default, key: variable.to_owned(), text: text.to_owned() }
 }
 
 fn invalid(variable: &str, what: &str, value: &str, expected: &str) -> ConfigError {
-    let place = Place::Variable(variable.to_owned());
+    let place = Origin::Variable(variable.to_owned());
     ConfigError::Value { place, key: what.to_owned(), value: value.to_owned(), expected: expected.to_owned() }
 }

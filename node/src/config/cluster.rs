@@ -9,7 +9,7 @@
 //! A log directory with an [optional](crate::cluster::standalone) controller listener counts as private here.
 
 use super::listeners::{self, Listener};
-use super::{ConfigError, Gathered, Notice, Place, folders, node_id};
+use super::{ConfigError, Notice, Origin, RawConfig, log_dirs, node_id};
 use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
 use crate::{identity, listen, stopped, sys};
@@ -31,36 +31,36 @@ const ZOOKEEPER: &str = "zookeeper.connect";
 
 /// The settings of a cluster's node, without what `meta.properties` says; `None` for one that accepts no peers.
 pub(super) fn plan(
-    from: &Gathered,
+    raw: &RawConfig,
     past: Past,
     notices: &mut Vec<Notice>,
 ) -> Result<Option<ClusterSettings>, ConfigError> {
-    match (past, key_with_others(from)) {
+    match (past, key_naming_peers(raw)) {
         (Past::Newer, _) => {
-            return Err(from.unfit(
+            return Err(raw.unusable(
                 "log.dirs",
                 "the first directory was written by a newer version of Ringlog; start that one. If none has run here, \
                  .ringlog/member is corrupt: change its first line to version=1",
             ));
         }
-        (Past::Member | Past::Joined, _) | (Past::Unused, Some(_)) => return settings(from, past).map(Some),
+        (Past::Member | Past::Joined, _) | (Past::Unused, Some(_)) => return settings(raw, past).map(Some),
         (Past::Alone, Some(key)) => {
             let text = "it names other controllers, but the log directory belongs to a single-node cluster, and this \
                         node remains one. To let new nodes join it, start it with --join. To join an existing cluster, start \
                         it with an empty directory in log.dirs";
-            notices.push(from.warning(key, text));
+            notices.push(raw.warning(key, text));
         }
         (Past::Alone | Past::Unused, None) => {}
     }
-    warn_alone(from, notices);
+    warn_single_node(raw, notices);
     Ok(None)
 }
 
 /// Translates `--node-id`, `--controller` and `--join HOST:PORT` into Kafka's settings.
-pub(super) fn add_flags(from: &mut Gathered, args: &StartArgs, dirs: &[PathBuf]) -> Result<(), ConfigError> {
+pub(super) fn add_flags(raw: &mut RawConfig, args: &StartArgs, dirs: &[PathBuf]) -> Result<(), ConfigError> {
     if let Some(id) = args.node_id {
-        from.settings.remove("broker.id");
-        from.set("node.id", id.to_string(), Place::Flag);
+        raw.settings.remove("broker.id");
+        raw.set("node.id", id.to_string(), Origin::Flag);
     }
 
     let (own, other) = (args.controller.as_deref(), args.join_address());
@@ -70,38 +70,38 @@ pub(super) fn add_flags(from: &mut Gathered, args: &StartArgs, dirs: &[PathBuf])
     if let Some(word) = own.into_iter().chain(other.into_iter().flat_map(words_of)).find(|word| !is_reachable(word)) {
         return Err(ConfigError::PeerAddress(word.to_owned()));
     }
-    if other.is_some() || !(from.is_set(VOTERS) || from.is_set(BOOTSTRAP)) {
-        from.settings.remove(VOTERS);
-        from.set(BOOTSTRAP, bootstrap, Place::Flag);
+    if other.is_some() || !(raw.is_set(VOTERS) || raw.is_set(BOOTSTRAP)) {
+        raw.settings.remove(VOTERS);
+        raw.set(BOOTSTRAP, bootstrap, Origin::Flag);
     }
 
     // A new node has no default id, since the first node probably uses that one.
     let stored = join::stored(dirs).ok().flatten().map(|identity| identity.node_id);
-    if let (None, Some(id)) = (node_id(from)?, stored.or(other.is_none().then_some(identity::NODE_ID_DEFAULT))) {
-        from.set("node.id", id.to_string(), Place::Flag);
+    if let (None, Some(id)) = (node_id(raw)?, stored.or(other.is_none().then_some(identity::NODE_ID_DEFAULT))) {
+        raw.set("node.id", id.to_string(), Origin::Flag);
     }
 
-    if !from.is_set(NAMES) {
-        from.set(NAMES, "CONTROLLER", Place::Flag);
+    if !raw.is_set(NAMES) {
+        raw.set(NAMES, "CONTROLLER", Origin::Flag);
     }
     if let Some(own) = own {
-        if listeners::of_controller(from)?.is_some() {
+        if listeners::of_controller(raw)?.is_some() {
             return Err(
-                from.unfit("listeners", "it has a controller listener already: use --join instead of --controller")
+                raw.unusable("listeners", "it has a controller listener already: use --join instead of --controller")
             );
         }
-        let name = from.words(NAMES).first().copied().unwrap_or_default();
-        let all = format!("{},{name}://{own}", listeners::text(from)?);
-        from.set("listeners", all, Place::Flag);
-        check_protection(from)?;
-    } else if !from.is_set(ROLES) && listeners::of_controller(from)?.is_none() {
+        let name = raw.list(NAMES).first().copied().unwrap_or_default();
+        let all = format!("{},{name}://{own}", listeners::text(raw)?);
+        raw.set("listeners", all, Origin::Flag);
+        check_protection(raw)?;
+    } else if !raw.is_set(ROLES) && listeners::of_controller(raw)?.is_none() {
         // A voter without its listener still fetches and looks healthy, but no candidate can reach it.
         if dirs.iter().any(|dir| is_voter(dir)) {
             let why = "it belongs to a voter, which needs --controller at every start. If the voter has been removed from \
                        the quorum, start with --override process.roles=broker";
-            return Err(from.unfit("log.dirs", why));
+            return Err(raw.unusable("log.dirs", why));
         }
-        from.set(ROLES, "broker", Place::Flag);
+        raw.set(ROLES, "broker", Origin::Flag);
     }
     Ok(())
 }
@@ -112,42 +112,39 @@ fn is_voter(dir: &Path) -> bool {
 }
 
 /// The controller listener gives full access, so a secured node does not get a plaintext one by default.
-fn check_protection(from: &Gathered) -> Result<(), ConfigError> {
+fn check_protection(raw: &RawConfig) -> Result<(), ConfigError> {
     const MAP: &str = "listener.security.protocol.map";
     let is_mapped = |name: &str| {
-        from.words(MAP)
-            .iter()
-            .filter_map(|pair| pair.split_once(':'))
-            .any(|(it, _)| it.trim().eq_ignore_ascii_case(name))
+        raw.list(MAP).iter().filter_map(|pair| pair.split_once(':')).any(|(it, _)| it.trim().eq_ignore_ascii_case(name))
     };
-    let Some(name) = from.words(NAMES).into_iter().find(|name| !is_mapped(name)) else { return Ok(()) };
-    if listeners::are_plaintext(from) && from.words("authorizer.class.name").iter().all(|it| it.is_empty()) {
+    let Some(name) = raw.list(NAMES).into_iter().find(|name| !is_mapped(name)) else { return Ok(()) };
+    if listeners::are_plaintext(raw) && raw.list("authorizer.class.name").iter().all(|it| it.is_empty()) {
         return Ok(());
     }
-    Err(from.unfit(
+    Err(raw.unusable(
         "listeners",
         format!("this node is secured, and {name} would be open to anyone: give it a protocol in {MAP}"),
     ))
 }
 
 /// A node with a private metadata log can only become the first node of a cluster.
-pub(super) fn check_growth(from: &Gathered, args: &StartArgs) -> Result<(), ConfigError> {
-    if args.join_address().is_none() && from.words(ROLES).len() != 1 {
-        return check_protection(from).and_then(|()| check_own_access(from));
+pub(super) fn check_can_accept_peers(raw: &RawConfig, args: &StartArgs) -> Result<(), ConfigError> {
+    if args.join_address().is_none() && raw.list(ROLES).len() != 1 {
+        return check_protection(raw).and_then(|()| check_own_access(raw));
     }
     let why = "it has the metadata of a single-node cluster, so this node stays broker and controller of that cluster, and others \
                can join it after a start without an address in --join. To join another cluster, use an empty directory";
-    Err(from.unfit("log.dirs", why))
+    Err(raw.unusable("log.dirs", why))
 }
 
 /// Sharing the metadata log cannot be undone, so a broker that its own controller would refuse must not get that far.
-fn check_own_access(from: &Gathered) -> Result<(), ConfigError> {
-    let Some(name) = from.words(NAMES).first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
-    let value = |key| from.value(key).unwrap_or_default().trim();
+fn check_own_access(raw: &RawConfig) -> Result<(), ConfigError> {
+    let Some(name) = raw.list(NAMES).first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
+    let value = |key| raw.value(key).unwrap_or_default().trim();
     let is_allowed = value("authorizer.class.name").is_empty()
         || value("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true")
         || value("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS");
-    if is_allowed || listeners::protocol(from, &name)? != Protocol::Plaintext {
+    if is_allowed || listeners::protocol(raw, &name)? != Protocol::Plaintext {
         return Ok(());
     }
 
@@ -155,19 +152,18 @@ fn check_own_access(from: &Gathered) -> Result<(), ConfigError> {
         "{name} is plaintext, so nodes would reach the controller as User:ANONYMOUS and be refused. Give it SASL or mTLS in \
          listener.security.protocol.map, and add the nodes' principal to super.users"
     );
-    Err(from.unfit("authorizer.class.name", why))
+    Err(raw.unusable("authorizer.class.name", why))
 }
 
 /// The key by which there are nodes besides this one.
-pub(super) fn key_with_others(from: &Gathered) -> Option<&'static str> {
-    let key = [VOTERS, BOOTSTRAP].into_iter().find(|key| from.is_set(key))?;
-    let is_elsewhere =
-        |at: &Address| listeners::of_controller(from).ok().flatten().is_some_and(|own| !is_own(at, &own));
-    let has_others = match from.words(key)[..] {
-        _ if from.words(ROLES).len() == 1 => true,
+pub(super) fn key_naming_peers(raw: &RawConfig) -> Option<&'static str> {
+    let key = [VOTERS, BOOTSTRAP].into_iter().find(|key| raw.is_set(key))?;
+    let is_elsewhere = |at: &Address| listeners::of_controller(raw).ok().flatten().is_some_and(|own| !is_own(at, &own));
+    let has_others = match raw.list(key)[..] {
+        _ if raw.list(ROLES).len() == 1 => true,
         [only] if key == VOTERS => voter(only)
-            .zip(node_id(from).ok().flatten())
-            .is_some_and(|((id, at), own)| id != own && (!from.is_set(ROLES) || is_elsewhere(&at))),
+            .zip(node_id(raw).ok().flatten())
+            .is_some_and(|((id, at), own)| id != own && (!raw.is_set(ROLES) || is_elsewhere(&at))),
         [only] => address(only).is_some_and(|at| is_elsewhere(&at)),
         _ => true,
     };
@@ -185,34 +181,34 @@ pub(crate) fn is_bound_to(bind: SocketAddr, at: &Address) -> bool {
     bind.port() == at.port && listen::addresses_of(&at.host).unwrap_or_default().into_iter().any(is_here)
 }
 
-fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError> {
-    if !from.is_set(VOTERS) && !from.is_set(BOOTSTRAP) {
+fn settings(raw: &RawConfig, past: Past) -> Result<ClusterSettings, ConfigError> {
+    if !raw.is_set(VOTERS) && !raw.is_set(BOOTSTRAP) {
         return Err(ConfigError::Missing { key: VOTERS, example: "1@HOST1:9093,2@HOST2:9093,3@HOST3:9093" });
     }
-    let id = node_id(from)?.ok_or(ConfigError::Missing { key: "node.id", example: "1" })?;
-    let name = from.words(NAMES).first().map(|name| name.to_ascii_uppercase());
+    let id = node_id(raw)?.ok_or(ConfigError::Missing { key: "node.id", example: "1" })?;
+    let name = raw.list(NAMES).first().map(|name| name.to_ascii_uppercase());
     let name = name.ok_or(ConfigError::Missing { key: NAMES, example: "CONTROLLER" })?;
-    if !from.transports.tcp {
+    if !raw.transports.tcp {
         return Err(
-            from.unfit(NAMES, "the nodes of a cluster find each other over TCP: start with --transport tcp,quic")
+            raw.unusable(NAMES, "the nodes of a cluster find each other over TCP: start with --transport tcp,quic")
         );
     }
-    if super::core_endpoints(from)? {
-        return Err(from.unfit("core.endpoints", "core endpoints need a single-node cluster; remove the setting"));
+    if super::core_endpoints(raw)? {
+        return Err(raw.unusable("core.endpoints", "core endpoints need a single-node cluster; remove the setting"));
     }
-    let voters: Option<BTreeMap<i32, Address>> = from.words(VOTERS).into_iter().map(voter).collect();
-    let voters = voters.filter(|all| all.len() == from.words(VOTERS).len());
-    let voters = voters.ok_or_else(|| from.unexpected(VOTERS, "a list of ID@HOST:PORT, each id once"))?;
-    let bootstrap: Option<Vec<Address>> = from.words(BOOTSTRAP).into_iter().map(address).collect();
-    let has_role = |role| !from.is_set(ROLES) || from.words(ROLES).contains(&role);
+    let voters: Option<BTreeMap<i32, Address>> = raw.list(VOTERS).into_iter().map(voter).collect();
+    let voters = voters.filter(|all| all.len() == raw.list(VOTERS).len());
+    let voters = voters.ok_or_else(|| raw.unexpected(VOTERS, "a list of ID@HOST:PORT, each id once"))?;
+    let bootstrap: Option<Vec<Address>> = raw.list(BOOTSTRAP).into_iter().map(address).collect();
+    let has_role = |role| !raw.is_set(ROLES) || raw.list(ROLES).contains(&role);
     if !voters.is_empty() && voters.contains_key(&id) != has_role("controller") {
         let roles = if has_role("controller") { "broker" } else { "broker,controller" };
-        return Err(from.unfit(
+        return Err(raw.unusable(
             VOTERS,
             format!("it has to name exactly the controllers, and this is node {id}: change it, or set {ROLES}={roles}"),
         ));
     }
-    let controller = match listeners::of_controller(from)? {
+    let controller = match listeners::of_controller(raw)? {
         _ if !has_role("controller") => None,
         Some(own) if own.bind.port() != 0 => {
             let (host, port) = reachable(&own);
@@ -222,21 +218,21 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
             })
         }
         _ => {
-            return Err(from.unfit(
+            return Err(raw.unusable(
                 "listeners",
                 format!("a controller needs a listener with a port of its own: add {name}://:9093"),
             ));
         }
     };
-    let base = ClusterSettings::new(&from.values());
+    let base = ClusterSettings::new(&raw.values());
     let is_meant_to_vote = past == Past::Joined || voters.contains_key(&id);
     Ok(ClusterSettings {
         is_broker: has_role("broker"),
         controller,
         controller_listener_name: name,
         voters_are_in_log: past == Past::Joined,
-        bootstrap_servers: bootstrap.ok_or_else(|| from.unexpected(BOOTSTRAP, "a list of HOST:PORT"))?,
-        auto_join: base.auto_join || (is_meant_to_vote && !from.is_set("controller.quorum.auto.join.enable")),
+        bootstrap_servers: bootstrap.ok_or_else(|| raw.unexpected(BOOTSTRAP, "a list of HOST:PORT"))?,
+        auto_join: base.auto_join || (is_meant_to_vote && !raw.is_set("controller.quorum.auto.join.enable")),
         voters,
         ..base
     })
@@ -244,7 +240,7 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
 
 /// A controller's listeners after the first, by name. Links over QUIC have only one.
 pub(super) fn additional_listeners(
-    from: &Gathered,
+    raw: &RawConfig,
     cluster: Option<&ClusterSettings>,
 ) -> Result<BTreeMap<String, ControllerListener>, ConfigError> {
     let mut additional = BTreeMap::new();
@@ -253,10 +249,10 @@ pub(super) fn additional_listeners(
         return Ok(additional);
     };
 
-    for name in listeners::controller_names(from).into_iter().filter(|name| name != first_name) {
-        let Some(listener) = listeners::named(from, &name)? else { continue };
+    for name in listeners::controller_names(raw).into_iter().filter(|name| name != first_name) {
+        let Some(listener) = listeners::named(raw, &name)? else { continue };
         if listener.bind.port() == 0 {
-            return Err(from.unfit("listeners", format!("the controller listener {name} needs a fixed port")));
+            return Err(raw.unusable("listeners", format!("the controller listener {name} needs a fixed port")));
         }
 
         // Other nodes are known to reach the first listener's host, which the machine's name need not be.
@@ -268,7 +264,7 @@ pub(super) fn additional_listeners(
                 "{first_name} and {name} would both be advertised as {advertised}. Nodes connect to the first of these \
                  names, so {VOTERS} must list the addresses of {first_name}"
             );
-            return Err(from.unfit(NAMES, why));
+            return Err(raw.unusable(NAMES, why));
         }
         additional.insert(name, ControllerListener { bind: listener.bind, advertised });
     }
@@ -276,27 +272,27 @@ pub(super) fn additional_listeners(
 }
 
 /// What the folders have been. That of `metadata.log.dir` counts only if it was a member's.
-pub(super) fn past(from: &Gathered, log_dirs: &[PathBuf]) -> Past {
-    match (Past::of(log_dirs), Past::of(folders::metadata_dir(from).as_slice())) {
+pub(super) fn past(raw: &RawConfig, log_dirs: &[PathBuf]) -> Past {
+    match (Past::of(log_dirs), Past::of(log_dirs::metadata_dir(raw).as_slice())) {
         (Past::Unused, apart) if apart != Past::Alone => apart,
         (past, _) => past,
     }
 }
 
 /// Puts the folder of `metadata.log.dir` first among `dirs`, which is where a member begins its metadata log.
-pub(super) fn place_metadata(
-    from: &Gathered,
+pub(super) fn order_metadata_dir(
+    raw: &RawConfig,
     cluster: &mut ClusterSettings,
     dirs: &mut Vec<PathBuf>,
     notices: &mut Vec<Notice>,
 ) {
-    let Some(wanted) = folders::metadata_dir(from) else { return };
+    let Some(wanted) = log_dirs::metadata_dir(raw) else { return };
     let real = |dir: &Path| dir.canonicalize().or_else(|_| std::path::absolute(dir)).ok();
     let listed = dirs.iter().position(|dir| real(dir) == real(&wanted));
     match (dirs.iter().position(|dir| Past::of(std::slice::from_ref(dir)) != Past::Unused), listed) {
         (Some(home), _) if Some(home) != listed => {
             let text = format!("the metadata log stays in {}, where it was created", dirs[home].display());
-            notices.push(from.warning("metadata.log.dir", text));
+            notices.push(raw.warning("metadata.log.dir", text));
         }
         (_, Some(at)) => dirs[..=at].rotate_right(1),
         _ if !cluster.is_broker => *dirs = vec![wanted],
@@ -308,31 +304,31 @@ pub(super) fn place_metadata(
 }
 
 /// The listeners for clients and other brokers; none on a node that is only a controller.
-pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Result<Vec<Listener>, ConfigError> {
-    if let Some(name) = from.words(INTER_BROKER).first().or(from.words(INTER_BROKER_PROTOCOL).first()) {
+pub(super) fn listeners(raw: &RawConfig, cluster: &mut ClusterSettings) -> Result<Vec<Listener>, ConfigError> {
+    if let Some(name) = raw.list(INTER_BROKER).first().or(raw.list(INTER_BROKER_PROTOCOL).first()) {
         cluster.inter_broker_listener_name = name.to_ascii_uppercase();
     }
     if !cluster.is_broker {
         return Ok(Vec::new());
     }
-    let mut all = listeners::plan(from)?;
+    let mut all = listeners::plan(raw)?;
     all.iter_mut().for_each(|listener| listener.advertised = Some(reachable(listener)));
     if all.iter().all(|listener| listener.name != cluster.inter_broker_listener_name) {
         let why = format!(
             "brokers reach each other at {}, which is not among them: set {INTER_BROKER}={}",
             cluster.inter_broker_listener_name, all[0].name
         );
-        return Err(from.unfit("listeners", why));
+        return Err(raw.unusable("listeners", why));
     }
-    check_inter_broker_protocol(from, cluster)?;
+    check_inter_broker_protocol(raw, cluster)?;
     Ok(all)
 }
 
 /// Refuses an inter-broker listener that lacks the requested TLS or SASL. Kafka refuses any file that sets both keys.
-fn check_inter_broker_protocol(from: &Gathered, cluster: &ClusterSettings) -> Result<(), ConfigError> {
-    let Some(requested) = from.value(INTER_BROKER_PROTOCOL).and_then(Protocol::named) else { return Ok(()) };
+fn check_inter_broker_protocol(raw: &RawConfig, cluster: &ClusterSettings) -> Result<(), ConfigError> {
+    let Some(requested) = raw.value(INTER_BROKER_PROTOCOL).and_then(Protocol::named) else { return Ok(()) };
     let name = &cluster.inter_broker_listener_name;
-    let actual = listeners::protocol(from, name)?;
+    let actual = listeners::protocol(raw, name)?;
     let lacks_tls = requested.has_tls() && !actual.has_tls() && !cluster.has_quic_links;
     if lacks_tls || (requested.has_sasl() && !actual.has_sasl()) {
         let why = format!(
@@ -340,7 +336,7 @@ fn check_inter_broker_protocol(from: &Gathered, cluster: &ClusterSettings) -> Re
              listener.security.protocol.map, or remove this setting",
             actual.name()
         );
-        return Err(from.refused(INTER_BROKER_PROTOCOL, why));
+        return Err(raw.refused(INTER_BROKER_PROTOCOL, why));
     }
     Ok(())
 }
@@ -370,9 +366,9 @@ fn address(word: &str) -> Option<Address> {
 }
 
 /// Warns of settings that take several nodes for granted.
-fn warn_alone(from: &Gathered, notices: &mut Vec<Notice>) {
-    let number = |key: &str| from.optional::<i32>(key).unwrap_or(1);
-    let zookeepers = from.words(ZOOKEEPER);
+fn warn_single_node(raw: &RawConfig, notices: &mut Vec<Notice>) {
+    let number = |key: &str| raw.optional::<i32>(key).unwrap_or(1);
+    let zookeepers = raw.list(ZOOKEEPER);
     let has_siblings = ["broker.id", "default.replication.factor", "offsets.topic.replication.factor"]
         .into_iter()
         .any(|key| number(key) > 1);
@@ -381,21 +377,21 @@ fn warn_alone(from: &Gathered, notices: &mut Vec<Notice>) {
             "there is no ZooKeeper here, so this node is a single-node cluster. To form a multi-node cluster, empty \
              their log directories and write these lines in its place, with the broker.id and host of each of three \
              brokers:\n{VOTERS}=1@HOST1:9093,2@HOST2:9093,3@HOST3:9093\n{NAMES}=CONTROLLER\nlisteners={},CONTROLLER://:9093",
-            from.value("listeners")
-                .map_or_else(|| format!("PLAINTEXT://:{}", from.value("port").unwrap_or("9092")), str::to_owned)
+            raw.value("listeners")
+                .map_or_else(|| format!("PLAINTEXT://:{}", raw.value("port").unwrap_or("9092")), str::to_owned)
         );
-        notices.push(from.warning(ZOOKEEPER, text));
-    } else if from.words(ROLES) == ["broker"] && !from.is_set(VOTERS) && !from.is_set(BOOTSTRAP) {
+        notices.push(raw.warning(ZOOKEEPER, text));
+    } else if raw.list(ROLES) == ["broker"] && !raw.is_set(VOTERS) && !raw.is_set(BOOTSTRAP) {
         let text = format!("no controller is named in {BOOTSTRAP}, so this node is a single-node cluster");
-        notices.push(from.warning(ROLES, text));
+        notices.push(raw.warning(ROLES, text));
     }
     if number("default.replication.factor") > 1 {
         let text =
             "there is one broker, so topics that use the default replication factor cannot be created; set it to 1";
-        notices.push(from.warning("default.replication.factor", text));
+        notices.push(raw.warning("default.replication.factor", text));
     }
     if number("min.insync.replicas") > 1 {
         let text = "there is one broker, and acknowledged records are not replicated";
-        notices.push(from.warning("min.insync.replicas", text));
+        notices.push(raw.warning("min.insync.replicas", text));
     }
 }

@@ -1,8 +1,8 @@
 //! `metrics.listener`, `admin.listener`, `admin.token` and the `burrow.*` keys.
 
+use super::listener_security::{ListenerTls, Security};
 use super::listeners::Listener;
-use super::protection::{Certified, Security};
-use super::{ConfigError, Environment, Gathered, Notice};
+use super::{ConfigError, Environment, Notice, RawConfig};
 use crate::listen;
 use broker::config::broker as table;
 use cli::client::{Settings, read_file};
@@ -47,20 +47,20 @@ pub struct Port {
 }
 
 /// Whether either speaks TLS.
-pub(super) fn has_tls(from: &Gathered) -> bool {
-    ["metrics.listener", ADMIN].iter().any(|key| from.value(key).is_some_and(|it| it.trim().starts_with("https://")))
+pub(super) fn has_tls(raw: &RawConfig) -> bool {
+    ["metrics.listener", ADMIN].iter().any(|key| raw.value(key).is_some_and(|it| it.trim().starts_with("https://")))
 }
 
 pub(super) fn plan(
-    from: &Gathered,
+    raw: &RawConfig,
     listeners: &[Listener],
     environment: &Environment,
     security: &mut Security,
     notices: &mut Vec<Notice>,
 ) -> Result<Plan, ConfigError> {
     let (mut metrics, mut admin) =
-        (port(from, "metrics.listener", NAMES[0], security)?, port(from, ADMIN, NAMES[1], security)?);
-    let has_token = has_token(from, listeners, security, notices)?;
+        (port(raw, "metrics.listener", NAMES[0], security)?, port(raw, ADMIN, NAMES[1], security)?);
+    let has_token = has_token(raw, listeners, security, notices)?;
 
     // Neither a probe nor a published port reaches a container's loopback.
     if environment.is_container() {
@@ -70,46 +70,46 @@ pub(super) fn plan(
         if metrics.as_ref().is_some_and(|it| it.is_default) && security.listeners.values().any(|it| it.has_login()) {
             let text = "not set, so the container serves topic names, group names and offsets on port 9404 without \
                         authentication; set it to 127.0.0.1:9404 to close the port, or to :9404 to accept this";
-            notices.push(from.warning("metrics.listener", text));
+            notices.push(raw.warning("metrics.listener", text));
         }
     }
 
     match admin.as_ref().filter(|it| !it.bind.ip().is_loopback()) {
-        Some(open) if !has_token => check_remote_logins(from, open, listeners, security)?,
+        Some(open) if !has_token => check_remote_logins(raw, open, listeners, security)?,
         Some(Port { tls: None, .. }) => {
             let text = "the console has no TLS, so the token is exposed to eavesdropping; outside a trusted network, \
                         set admin.listener=https://HOST:PORT";
-            notices.push(from.warning(TOKEN, text));
+            notices.push(raw.warning(TOKEN, text));
         }
         _ => {}
     }
 
-    let text = |key: &str| from.value(key).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
+    let text = |key: &str| raw.value(key).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
     let cluster_name = text("burrow.cluster.name").unwrap_or_else(|| table::default("burrow.cluster.name"));
     let mut others: Vec<(String, Settings)> = Vec::new();
-    for pair in from.words(CLUSTERS) {
-        let (name, file) = pair.split_once('=').ok_or_else(|| from.unexpected(CLUSTERS, "NAME=FILE,NAME=FILE"))?;
+    for pair in raw.list(CLUSTERS) {
+        let (name, file) = pair.split_once('=').ok_or_else(|| raw.unexpected(CLUSTERS, "NAME=FILE,NAME=FILE"))?;
         if name == cluster_name || others.iter().any(|(known, _)| known == name) {
-            return Err(from.unfit(CLUSTERS, format!("two clusters are called {name}")));
+            return Err(raw.unusable(CLUSTERS, format!("two clusters are called {name}")));
         }
         let mut settings = Settings { bootstrap: Vec::new(), ..Settings::default() };
         let read = read_file(file.as_ref()).and_then(|entries| settings.apply(entries, &[]));
-        read.map_err(|error| from.unfit(CLUSTERS, error.to_string()))?;
+        read.map_err(|error| raw.unusable(CLUSTERS, error.to_string()))?;
         if settings.bootstrap.is_empty() {
-            return Err(from.unfit(CLUSTERS, format!("{file} has no line bootstrap.servers=HOST:PORT")));
+            return Err(raw.unusable(CLUSTERS, format!("{file} has no line bootstrap.servers=HOST:PORT")));
         }
         others.push((name.to_owned(), settings));
     }
     if text(WEBHOOK).is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
-        return Err(from.unexpected(WEBHOOK, "https://… or http://…"));
+        return Err(raw.unexpected(WEBHOOK, "https://… or http://…"));
     }
     let judging = ::console::Judging {
-        intervals: from.number("burrow.intervals"),
-        min_distance_ms: from.number("burrow.min.distance.ms"),
-        allowed_lag: from.number("burrow.allowed.lag"),
+        intervals: raw.number("burrow.intervals"),
+        min_distance_ms: raw.number("burrow.min.distance.ms"),
+        allowed_lag: raw.number("burrow.allowed.lag"),
     };
     if judging.intervals > 1_000 {
-        return Err(from.unexpected("burrow.intervals", "1 to 1000"));
+        return Err(raw.unexpected("burrow.intervals", "1 to 1000"));
     }
     Ok(Plan {
         metrics,
@@ -120,28 +120,27 @@ pub(super) fn plan(
 
 /// Whether `admin.token` protects the console.
 fn has_token(
-    from: &Gathered,
+    raw: &RawConfig,
     listeners: &[Listener],
     security: &Security,
     notices: &mut Vec<Notice>,
 ) -> Result<bool, ConfigError> {
-    let Some(token) = from.value(TOKEN).map(str::trim).filter(|it| !it.is_empty()) else { return Ok(false) };
+    let Some(token) = raw.value(TOKEN).map(str::trim).filter(|it| !it.is_empty()) else { return Ok(false) };
     if token.contains("${") {
-        return Err(from.unfit(TOKEN, "it has a placeholder that no provider in config.providers resolves"));
+        return Err(raw.unusable(TOKEN, "it has a placeholder that no provider in config.providers resolves"));
     } else if token.len() < TOKEN_LENGTH_MIN || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         let expected =
             format!("at least {TOKEN_LENGTH_MIN} ASCII characters without spaces, as from `openssl rand -hex 16`");
-        return Err(from.unexpected(TOKEN, expected));
+        return Err(raw.unexpected(TOKEN, expected));
     }
 
     let mut served = listeners.iter().filter_map(|it| security.listeners.get(&it.name));
     let has_logins =
-        from.transports.tcp && served.any(|it| takes_passwords(it) && it.certificates != Certificates::Required);
+        raw.transports.tcp && served.any(|it| takes_passwords(it) && it.certificates != Certificates::Required);
     if has_logins {
-        notices.push(from.warning(TOKEN, "no effect: the console's users log in with SCRAM or PLAIN"));
+        notices.push(raw.warning(TOKEN, "no effect: the console's users log in with SCRAM or PLAIN"));
     } else if need_logins(listeners, security) {
-        notices
-            .push(from.warning(TOKEN, "it is not a login: the console's users need a certificate or an OAuth token"));
+        notices.push(raw.warning(TOKEN, "it is not a login: the console's users need a certificate or an OAuth token"));
     }
     Ok(!has_logins)
 }
@@ -157,7 +156,7 @@ fn need_logins(listeners: &[Listener], security: &Security) -> bool {
 }
 
 fn check_remote_logins(
-    from: &Gathered,
+    raw: &RawConfig,
     admin: &Port,
     listeners: &[Listener],
     security: &Security,
@@ -170,27 +169,27 @@ fn check_remote_logins(
     } else {
         return Ok(());
     };
-    Err(from.refused(ADMIN, why))
+    Err(raw.refused(ADMIN, why))
 }
 
-fn port(from: &Gathered, key: &'static str, name: &str, security: &mut Security) -> Result<Option<Port>, ConfigError> {
-    let text = from.value(key).map_or_else(|| table::default(key), |it| it.trim().to_owned());
+fn port(raw: &RawConfig, key: &'static str, name: &str, security: &mut Security) -> Result<Option<Port>, ConfigError> {
+    let text = raw.value(key).map_or_else(|| table::default(key), |it| it.trim().to_owned());
     if text.is_empty() {
         return Ok(None);
     }
     let secure = text.strip_prefix("https://");
     let address = secure.or(text.strip_prefix("http://")).unwrap_or(&text).trim_end_matches('/');
-    let expected = || from.unexpected(key, "one HOST:PORT or https://HOST:PORT, or nothing");
+    let expected = || raw.unexpected(key, "one HOST:PORT or https://HOST:PORT, or nothing");
     let bind = match super::zookeeper::host_and_port(address).ok_or_else(expected)? {
         ("", port) => listen::everywhere(port),
-        (host, port) => listen::resolve(host, port).map_err(|error| from.unfit(key, error.to_string()))?,
+        (host, port) => listen::resolve(host, port).map_err(|error| raw.unusable(key, error.to_string()))?,
     };
-    let values = from.values();
+    let values = raw.values();
     let keys = Keys::of_listener(&values, name);
     let own_auth = keys.own("ssl.client.auth");
-    if secure.is_none() && from.value(&own_auth).is_some_and(|word| word.trim().eq_ignore_ascii_case("required")) {
+    if secure.is_none() && raw.value(&own_auth).is_some_and(|word| word.trim().eq_ignore_ascii_case("required")) {
         return Err(
-            from.refused(&own_auth, format!("{key} has no TLS, so any client could connect; write https:// before it"))
+            raw.refused(&own_auth, format!("{key} has no TLS, so any client could connect; write https:// before it"))
         );
     }
     let certify = |_| -> Result<Acceptor, SettingError> {
@@ -198,7 +197,7 @@ fn port(from: &Gathered, key: &'static str, name: &str, security: &mut Security)
         let stores = Stores::of(keys)?;
         let acceptor = Acceptor::read(keys, &stores, certificates, &mut Vec::new())?;
         let (name, own) = (name.to_owned(), Some(acceptor.clone()));
-        security.certified.push(Certified {
+        security.certified.push(ListenerTls {
             name,
             stores,
             certificates,
@@ -208,6 +207,6 @@ fn port(from: &Gathered, key: &'static str, name: &str, security: &mut Security)
         });
         Ok(acceptor)
     };
-    let tls = secure.map(certify).transpose().map_err(|SettingError { key, why }| from.unfit(&key, why))?;
-    Ok(Some(Port { key, bind, is_default: from.value(key).is_none(), tls }))
+    let tls = secure.map(certify).transpose().map_err(|SettingError { key, why }| raw.unusable(&key, why))?;
+    Ok(Some(Port { key, bind, is_default: raw.value(key).is_none(), tls }))
 }

@@ -6,10 +6,10 @@
 //! elsewhere, as for Kafka's scripts. One notice names the variables that are not read.
 
 use super::bitnami::{self, Bitnami};
-use super::protection::Security;
-use super::{Config, ConfigError, Gathered, Level, Notice, Place, WITHOUT_A_FILE, listeners, shown};
+use super::listener_security::Security;
+use super::{Config, ConfigError, DEFAULTS_WITHOUT_FILE, Level, Notice, Origin, RawConfig, listeners, shown};
 use crate::args::StartArgs;
-use crate::{first_topics, first_users};
+use crate::{initial_topics, initial_users};
 use broker::config::Values;
 use broker::config::broker::{self as table, Standing};
 use protocol::Uuid;
@@ -22,7 +22,7 @@ const PREFIX: &str = "KAFKA_";
 const PREFIX_CFG: &str = "KAFKA_CFG_";
 /// Where both are there, Bitnami's image takes these without `CFG` (`kafka_create_alias_environment_variables`); of all others it
 /// reads the variable with `CFG` only.
-const PLAIN_COUNTS: &[&str] = &[
+const PLAIN_TAKES_PRECEDENCE: &[&str] = &[
     "ADVERTISED_LISTENERS",
     "AUTO_CREATE_TOPICS_ENABLE",
     "BROKER_ID",
@@ -131,7 +131,7 @@ pub struct Environment {
     unread: Vec<(&'static str, &'static str)>,
     pub(super) bitnami: Bitnami,
     /// The entries of `KAFKA_CREATE_TOPICS`.
-    pub(crate) first_topics: Vec<String>,
+    pub(crate) initial_topics: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,11 +162,11 @@ impl Environment {
         // The images write them to a properties file, whose values are trimmed.
         let mut variables = variables.into_iter().map(|(name, value)| (name, value.trim().to_owned())).collect_map();
         let bitnami = Bitnami::extract(&mut variables);
-        let first_topics = first_topics::extract(&mut variables);
+        let initial_topics = initial_topics::extract(&mut variables);
 
         let mut set = Vec::from_iter(variables);
         // Compose files make empty variables of what is missing elsewhere, so another spelling with a value wins.
-        set.sort_by_key(|(name, value)| (!value.is_empty(), strength(name), name.clone()));
+        set.sort_by_key(|(name, value)| (!value.is_empty(), precedence(name), name.clone()));
         let named = |id: &'static str| {
             set.iter().find(|(name, value)| name == id && !value.is_empty()).map(|(_, value)| (id, value.clone()))
         };
@@ -192,11 +192,11 @@ impl Environment {
             settings.extend(keys.map(|key| Variable { name: name.clone(), key, value: value.clone() }));
         }
         settings.extend(set.into_iter().filter(|(name, _)| bitnami::tls_keys(name).is_empty()).filter_map(setting));
-        Self { settings, cluster_id, system_properties, is_container, overrides_file, unread, bitnami, first_topics }
+        Self { settings, cluster_id, system_properties, is_container, overrides_file, unread, bitnami, initial_topics }
     }
 
     /// The SCRAM users to create in a cluster that has none.
-    pub(crate) fn first_users(&self, config: &Config) -> Vec<first_users::User> {
+    pub(crate) fn initial_users(&self, config: &Config) -> Vec<initial_users::User> {
         let has_sasl = config.security.listeners.values().any(|it| it.protocol.has_sasl());
         if has_sasl { self.bitnami.scram_users(&config.statics) } else { Vec::new() }
     }
@@ -205,7 +205,7 @@ impl Environment {
     pub(super) fn overrides_file(&self) -> Result<bool, ConfigError> {
         let Some(value) = &self.overrides_file else { return Ok(self.is_container) };
         value.to_ascii_lowercase().parse().map_err(|_| ConfigError::Value {
-            place: Place::Variable(OVERRIDE.to_owned()),
+            place: Origin::Variable(OVERRIDE.to_owned()),
             key: "value".to_owned(),
             value: value.clone(),
             expected: "true or false".to_owned(),
@@ -227,7 +227,7 @@ impl Environment {
     }
 
     /// Whether the variables describe a broker as a file does: what they leave out has Kafka's meaning.
-    pub(super) fn is_a_brokers(&self) -> bool {
+    pub(super) fn describes_broker(&self) -> bool {
         self.settings.iter().any(|variable| OF_LISTENERS.contains(&variable.key.as_str()) && !variable.value.is_empty())
     }
 
@@ -238,25 +238,25 @@ impl Environment {
         if id.is_none() {
             let text =
                 format!("{text} is not a valid cluster id (see kafka-storage random-uuid); a new cluster gets another");
-            notices.push(Notice { level: Level::Warning, place: Place::Default, key: (*name).to_owned(), text });
+            notices.push(Notice { level: Level::Warning, place: Origin::Default, key: (*name).to_owned(), text });
         }
         id
     }
 
     /// The warning that a compose file for Bitnami's image may rely on that image's default for mTLS.
-    pub(super) fn bitnami_default(&self, from: &Gathered, security: &Security) -> Option<Notice> {
+    pub(super) fn bitnami_default(&self, raw: &RawConfig, security: &Security) -> Option<Notice> {
         let is_bitnami = self.settings.iter().any(|variable| variable.name.starts_with(PREFIX_CFG));
-        let is_unset = |name: &str| !from.is_set(&from.key_of(name, "ssl.client.auth"));
+        let is_unset = |name: &str| !raw.is_set(&raw.listener_key(name, "ssl.client.auth"));
         let (name, _) = security.listeners.iter().find(|(name, it)| it.protocol == Protocol::Ssl && is_unset(name))?;
         let text = format!(
             "not set, so {name} accepts clients without a certificate. Bitnami's image defaults to required; set \
              KAFKA_TLS_CLIENT_AUTH to required or none"
         );
-        is_bitnami.then(|| from.warning("ssl.client.auth", text))
+        is_bitnami.then(|| raw.warning("ssl.client.auth", text))
     }
 
     /// The notice that these variables do not count, because there is a file.
-    pub(super) fn passed_over(&self, file: &Path) -> Option<Notice> {
+    pub(super) fn ignored_notice(&self, file: &Path) -> Option<Notice> {
         let is_known = |variable: &&Variable| !matches!(table::judge(&variable.key, ""), Ok(Standing::Unknown));
         let mut names: Vec<&str> =
             self.settings.iter().filter(is_known).map(|variable| variable.name.as_str()).collect();
@@ -264,22 +264,22 @@ impl Environment {
         names.extend(self.bitnami.names());
         names.extend(self.cluster_id.iter().map(|(name, _)| *name));
         names.extend(self.unread.iter().map(|(name, _)| *name));
-        names.extend((!self.first_topics.is_empty()).then_some(first_topics::VARIABLE));
+        names.extend((!self.initial_topics.is_empty()).then_some(initial_topics::VARIABLE));
 
         let text = format!(
             "set and not read, because {} is named; set {OVERRIDE}=true to let variables override it",
             file.display()
         );
-        let notice = Notice { level: Level::Warning, place: Place::Default, key: names.join(", "), text };
+        let notice = Notice { level: Level::Warning, place: Origin::Default, key: names.join(", "), text };
         (!names.is_empty()).then_some(notice)
     }
 }
 
-impl Gathered {
+impl RawConfig {
     /// Takes the variables in the place of a file.
     pub(super) fn add_environment(&mut self, environment: &Environment, notices: &mut Vec<Notice>) {
-        if !environment.is_a_brokers() {
-            WITHOUT_A_FILE.iter().for_each(|&(key, value)| self.set(key, value, Place::Default));
+        if !environment.describes_broker() {
+            DEFAULTS_WITHOUT_FILE.iter().for_each(|&(key, value)| self.set(key, value, Origin::Default));
         }
         self.add_variables(environment, notices);
     }
@@ -288,10 +288,10 @@ impl Gathered {
     pub(super) fn add_variables(&mut self, environment: &Environment, notices: &mut Vec<Notice>) {
         for (name, why) in &environment.unread {
             let (key, text) = ((*name).to_owned(), format!("accepted, without effect: {why}"));
-            notices.push(Notice { level: Level::WithoutEffect, place: Place::Default, key, text });
+            notices.push(Notice { level: Level::WithoutEffect, place: Origin::Default, key, text });
         }
         for Variable { name, key, value } in &environment.settings {
-            let place = Place::Variable(name.clone());
+            let place = Origin::Variable(name.clone());
             if value.is_empty() && !may_be_empty(key) {
                 let text = "ignored: the variable is empty, and this setting needs a value".to_owned();
                 notices.push(Notice { level: Level::Warning, place, key: key.clone(), text });
@@ -299,8 +299,8 @@ impl Gathered {
             }
             let former = self.settings.insert(key.clone(), (value.clone(), place));
             let text = match former.filter(|(other, _)| other != value) {
-                Some((other, Place::Variable(weaker))) => format!("{weaker} is {}", shown(key, &other)),
-                Some((other, file @ Place::File { .. })) => format!("{file} has {}", shown(key, &other)),
+                Some((other, Origin::Variable(weaker))) => format!("{weaker} is {}", redacted(key, &other)),
+                Some((other, file @ Origin::File { .. })) => format!("{file} has {}", redacted(key, &other)),
                 _ => continue,
             };
             notices.push(self.warning(key, format!("{text}; this value overrides it")));
@@ -310,10 +310,12 @@ impl Gathered {
         // delete records that Kafka keeps.
         for keys in table::UNITS.into_iter().chain([&["log.dirs", "log.dir"][..]]) {
             let mut set = keys.iter().filter(|key| self.is_set(key));
-            let Some(first) = set.next().filter(|key| matches!(self.place(key), Place::File { .. })) else { continue };
-            for key in set.filter(|key| matches!(self.place(key), Place::Variable(_))) {
+            let Some(first) = set.next().filter(|key| matches!(self.origin(key), Origin::File { .. })) else {
+                continue;
+            };
+            for key in set.filter(|key| matches!(self.origin(key), Origin::Variable(_))) {
                 notices
-                    .push(self.warning(key, format!("no effect: {first} in {} takes precedence", self.place(first))));
+                    .push(self.warning(key, format!("no effect: {first} in {} takes precedence", self.origin(first))));
             }
         }
         listeners::derive(self);
@@ -327,9 +329,9 @@ fn may_be_empty(key: &str) -> bool {
 }
 
 /// Of two variables with one key the one with more counts.
-fn strength(name: &str) -> u8 {
+fn precedence(name: &str) -> u8 {
     match name.strip_prefix(PREFIX_CFG) {
-        Some(setting) if PLAIN_COUNTS.contains(&setting) => 0,
+        Some(setting) if PLAIN_TAKES_PRECEDENCE.contains(&setting) => 0,
         Some(_) => 2,
         None => 1,
     }

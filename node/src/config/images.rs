@@ -153,7 +153,7 @@ fn without_a_word_about_listeners_only_this_machine_is_served() {
 
 #[test]
 fn messages_name_the_variable() {
-    for (text, said) in [
+    for (text, expected) in [
         (
             "KAFKA_NUM_PARTITIONS=zero",
             "KAFKA_NUM_PARTITIONS: num.partitions: expected a whole number from 1 to 2147483647, got `zero`",
@@ -167,9 +167,9 @@ fn messages_name_the_variable() {
         ("KAFKA_LISTENERS=C://:1\nKAFKA_CONTROLLER_LISTENER_NAMES=C", "a dedicated controller"),
     ] {
         let error = start(text).expect_err(text).to_string();
-        assert!(error.contains(said), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
-    for (text, said) in [
+    for (text, expected) in [
         (
             "KAFKA_CFG_NUM_PARTITION=3",
             "KAFKA_CFG_NUM_PARTITION: num.partition: unknown and ignored; did you mean KAFKA_CFG_NUM_PARTITIONS?",
@@ -188,7 +188,7 @@ fn messages_name_the_variable() {
         ),
     ] {
         let config = start(text).expect(text);
-        assert_eq!(warnings(&config), [said], "{text}");
+        assert_eq!(warnings(&config), [expected], "{text}");
     }
 }
 
@@ -244,15 +244,15 @@ fn in_a_container_they_override_a_mounted_file() {
     let config = in_container(FILE, variables).expect("a start");
     assert_eq!([&config.statics["log.retention.hours"], &config.statics["num.partitions"]], ["-1", "2"]);
     assert_eq!((config.node_id, config.cluster_id.as_deref()), (Some(7), Some("MkU3OEVBNTcwNTJENDM2Qg")));
-    let said = "KAFKA_LOG_RETENTION_HOURS: log.retention.hours: server.properties:2 has 1; this value overrides it";
-    assert_eq!(warnings(&config), [said]);
+    let expected = "KAFKA_LOG_RETENTION_HOURS: log.retention.hours: server.properties:2 has 1; this value overrides it";
+    assert_eq!(warnings(&config), [expected]);
     assert!(matches!(in_container(FILE, "KAFKA_AUTHORIZER_CLASS_NAME=a.B"), Err(ConfigError::Refused { .. })));
 
     let config =
         in_container(&format!("{FILE}\nlog.retention.ms=-1"), "KAFKA_LOG_RETENTION_MINUTES=1").expect("a start");
     assert_eq!(config.statics["log.retention.ms"], "-1");
-    let said = "KAFKA_LOG_RETENTION_MINUTES: log.retention.minutes: no effect: log.retention.ms in server.properties:4 takes precedence";
-    assert_eq!(warnings(&config), [said]);
+    let expected = "KAFKA_LOG_RETENTION_MINUTES: log.retention.minutes: no effect: log.retention.ms in server.properties:4 takes precedence";
+    assert_eq!(warnings(&config), [expected]);
 
     let config = in_container("advertised.listeners=PLAINTEXT://kafka:7", "").expect("a start");
     assert_eq!(served(&config), ["PLAINTEXT [::]:9092 as kafka:7"], "only a variable implies listeners");
@@ -345,7 +345,7 @@ fn bitnamis_users_fill_in_what_is_not_configured() {
         let check = &config.security.listeners["SASL_PLAINTEXT"].offers[0].check;
         let security::sasl::server::Check::Plain(plain) = check else { panic!("{check:?}") };
         let plain = Vec::from_iter(plain.0.iter().map(|(name, password)| format!("{name}:{password}")));
-        (plain.join(" "), environment(&variables).first_users(&config).len())
+        (plain.join(" "), environment(&variables).initial_users(&config).len())
     };
     assert_eq!(users(""), ("a:x b@c:y\"\\z".to_owned(), 4));
     let explicit = "KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN\nKAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG=\

@@ -1,9 +1,9 @@
 //! Reports settings whose key has an effect in general, but not with this value, under this prefix or on this node. Keys that never
 //! have one are listed in the `broker` crate's table.
 
+use super::listener_security::{AUTHORIZER, REGION_JAAS, REGION_MECHANISM, Security};
 use super::listeners::{self, Listener};
-use super::protection::{AUTHORIZER, REGION_JAAS, REGION_MECHANISM, Security};
-use super::{Gathered, Level, Notice, console};
+use super::{Level, Notice, RawConfig, console};
 use broker::config::broker::{self as table, Standing};
 use broker::config::topic;
 use broker::config::value::words_of;
@@ -95,7 +95,7 @@ const UNSIGNED: &[&str] = &[
 
 /// What the settings have come to.
 pub(super) struct Node<'a> {
-    pub(super) from: &'a Gathered,
+    pub(super) raw: &'a RawConfig,
     pub(super) cluster: Option<&'a ClusterSettings>,
     pub(super) listeners: &'a [Listener],
     pub(super) security: &'a Security,
@@ -106,26 +106,26 @@ impl Node<'_> {
     /// Adds a notice for each such setting.
     pub(super) fn report(&self, notices: &mut Vec<Notice>) {
         notices.extend(self.unprotected(notices));
-        for (key, (value, _)) in &self.from.settings {
+        for (key, (value, _)) in &self.raw.settings {
             let is_reported = notices.iter().any(|it| it.key == *key && it.level == Level::WithoutEffect);
             if value.is_empty() || is_reported || table::judge(key, value) != Ok(Standing::Used) {
                 continue;
             }
 
             if let Some(why) = self.harmless(key, value) {
-                let notice = self.from.warning(key, format!("accepted, without effect: {why}"));
+                let notice = self.raw.warning(key, format!("accepted, without effect: {why}"));
                 notices.push(Notice { level: Level::WithoutEffect, ..notice });
             } else if broker::config::balancer::STATE_KEYS.contains(&key.as_str()) {
-                notices.push(self.from.warning(key, "no effect: it is read only as a cluster-wide dynamic config"));
+                notices.push(self.raw.warning(key, "no effect: it is read only as a cluster-wide dynamic config"));
             } else if let Some(why) = self.by_prefix(key).or_else(|| self.ignored(key, value)) {
-                notices.push(self.from.warning(key, format!("no effect: {why}")));
+                notices.push(self.raw.warning(key, format!("no effect: {why}")));
             } else if ["${dir:", "${env:", "${file:"].iter().any(|start| value.contains(start)) {
-                notices.push(self.from.warning(
+                notices.push(self.raw.warning(
                     key,
                     "the placeholder is taken literally, because config.providers is not set".to_owned(),
                 ));
             } else if let Some(text) = self.partly_ignored(key, value) {
-                notices.push(self.from.warning(key, text));
+                notices.push(self.raw.warning(key, text));
             }
         }
     }
@@ -134,12 +134,12 @@ impl Node<'_> {
     fn unprotected(&self, notices: &[Notice]) -> Option<Notice> {
         let is_protecting = |key: &&str| {
             table::base(key).is_some_and(|base| PROTECTING.contains(&base.name))
-                && self.from.value(key).is_some_and(|value| !value.is_empty() && value != "none")
+                && self.raw.value(key).is_some_and(|value| !value.is_empty() && value != "none")
         };
         let ignored = notices.iter().filter(|it| it.level == Level::WithoutEffect).map(|it| it.key.as_str());
         let keys = Vec::from_iter(ignored.filter(is_protecting)).join(", ");
         let text = format!("every listener is plaintext, despite {keys}");
-        (!keys.is_empty() && listeners::are_plaintext(self.from)).then(|| self.from.warning("listeners", text))
+        (!keys.is_empty() && listeners::are_plaintext(self.raw)).then(|| self.raw.warning("listeners", text))
     }
 
     /// Why a setting has no effect, where the operator need not act.
@@ -226,16 +226,16 @@ impl Node<'_> {
         let is_default = table::find(key)?.default == Some(value);
         match key {
             jaas::KEY => Some(JAAS.to_owned()),
-            "super.users" | "allow.everyone.if.no.acl.found" if !self.from.is_set(AUTHORIZER) => {
+            "super.users" | "allow.everyone.if.no.acl.found" if !self.raw.is_set(AUTHORIZER) => {
                 Some(format!("without {AUTHORIZER}, every client has full access"))
             }
             _ if is_default => None,
             REGION_JAAS | REGION_MECHANISM => {
-                (!self.from.is_set(REGION_JAAS)).then(|| format!("{REGION_JAAS} is not set"))
+                (!self.raw.is_set(REGION_JAAS)).then(|| format!("{REGION_JAAS} is not set"))
             }
             region::REPLICATE | region::LOCAL_PRINCIPALS => None,
             _ if key.starts_with(region::PREFIX) => Some("`ringlog region` sets it for the whole cluster".to_owned()),
-            "ssl.principal.mapping.rules" if !self.from.has_quic_links() => listeners
+            "ssl.principal.mapping.rules" if !self.raw.has_quic_links() => listeners
                 .all(|(_, it)| it.certificates == Certificates::None)
                 .then(|| format!("no listener requests client certificates; see {CLIENT_AUTH}")),
             _ if listeners.clone().all(|(_, it)| lacks_validator(it, key)) => {
@@ -243,7 +243,7 @@ impl Node<'_> {
             }
             _ if key.starts_with("ssl.") => {
                 let has_tls = listeners.any(|(name, it)| it.protocol.has_tls() || self.has_quic(name, key));
-                (!has_tls && !console::has_tls(self.from)).then(|| "no listener has TLS".to_owned())
+                (!has_tls && !console::has_tls(self.raw)).then(|| "no listener has TLS".to_owned())
             }
             _ if UNSIGNED.contains(&key) && value.starts_with('-') => {
                 Some("it is negative, so the default applies".to_owned())
@@ -261,7 +261,7 @@ impl Node<'_> {
     fn partly_ignored(&self, key: &str, value: &str) -> Option<String> {
         let base = table::base(key)?.name;
         let lists = |word: &str| words_of(value).any(|it| it == word);
-        let applies_to = |name: &str| self.from.key_of(name, base) == key;
+        let applies_to = |name: &str| self.raw.listener_key(name, base) == key;
         let over_quic = || self.security.listeners.keys().filter(|name| applies_to(name) && self.has_quic(name, base));
         match base {
             "ssl.cipher.suites" if !QUIC_SUITES.into_iter().any(lists) => over_quic()
@@ -273,7 +273,7 @@ impl Node<'_> {
             "controller.listener.names" if self.cluster.is_some_and(|it| it.controller.is_some()) => {
                 let name =
                     words_of(value).find(|it| !self.security.listeners.contains_key(&it.to_ascii_uppercase()))?;
-                Some(if self.from.has_quic_links() {
+                Some(if self.raw.has_quic_links() {
                     format!("with inter.broker.transport=quic only the first listener is opened, and {name} is not")
                 } else {
                     format!("{name} is not in listeners, so it is not opened")
@@ -310,8 +310,8 @@ impl Node<'_> {
 
     /// Whether the listener has QUIC connections that the `ssl.*` key is about. Links always use mTLS, and leave the TCP port open.
     fn has_quic(&self, name: &str, key: &str) -> bool {
-        let for_clients = self.from.transports.quic && self.listeners.iter().any(|it| it.name == name);
-        for_clients || (self.from.has_quic_links() && self.is_link(name) && key != CLIENT_AUTH)
+        let for_clients = self.raw.transports.quic && self.listeners.iter().any(|it| it.name == name);
+        for_clients || (self.raw.has_quic_links() && self.is_link(name) && key != CLIENT_AUTH)
     }
 }
 

@@ -1,8 +1,8 @@
 //! What `listeners` and its relatives come to: the addresses to open, and what clients are told. They mean what they mean in
 //! Kafka (`SocketServer`, `KafkaConfig`), and so do the keys that files from before Kafka 3.0 have in their place.
 
-use super::protection::Security;
-use super::{ConfigError, Gathered, Notice, Place};
+use super::listener_security::Security;
+use super::{ConfigError, Notice, Origin, RawConfig};
 use crate::listen;
 use broker::config::value::words_of;
 use protocol::btree::CollectBTree;
@@ -43,7 +43,7 @@ const PORT: u16 = 9092;
 const PROTOCOLS: [&str; 4] = Protocol::NAMES;
 
 /// The keys of former times, with the one that counts in their place where it is set.
-const FORMER: [(&str, &str); 4] = [
+const LEGACY_KEYS: [(&str, &str); 4] = [
     ("host.name", LISTENERS),
     ("port", LISTENERS),
     ("advertised.host.name", ADVERTISED),
@@ -51,39 +51,39 @@ const FORMER: [(&str, &str); 4] = [
 ];
 
 /// Whether a key of former times says where to serve, or what clients are told: nothing newer does.
-pub(super) fn is_followed(from: &Gathered, key: &str) -> bool {
-    FORMER.iter().any(|(former, newer)| *former == key && !from.is_set(newer))
+pub(super) fn is_legacy_key_in_use(raw: &RawConfig, key: &str) -> bool {
+    LEGACY_KEYS.iter().any(|(former, newer)| *former == key && !raw.is_set(newer))
 }
 
 /// The default protocol map plus the controller listener's configured entry, if it has one. `--listen` must not downgrade it.
-pub(super) fn map_for_controllers(from: &Gathered) -> Result<Option<String>, ConfigError> {
-    let name = words_of(from.value(CONTROLLERS).unwrap_or("CONTROLLER")).next().map(str::to_ascii_uppercase);
-    let configured = protocol_map(from)?;
+pub(super) fn map_for_controllers(raw: &RawConfig) -> Result<Option<String>, ConfigError> {
+    let name = words_of(raw.value(CONTROLLERS).unwrap_or("CONTROLLER")).next().map(str::to_ascii_uppercase);
+    let configured = protocol_map(raw)?;
     let defaults = PROTOCOLS.map(|name| format!("{name}:{name}")).join(",");
     Ok(name.and_then(|name| Some(format!("{defaults},{name}:{}", configured.get(&name)?))))
 }
 
 /// Removes everything that a listener on the command line replaces.
-pub(super) fn forget(from: &mut Gathered) {
-    let names = FORMER.iter().map(|(former, _)| *former);
+pub(super) fn remove_replaced(raw: &mut RawConfig) {
+    let names = LEGACY_KEYS.iter().map(|(former, _)| *former);
     for key in names.chain([ADVERTISED, "listener.security.protocol.map"]) {
-        from.settings.remove(key);
+        raw.settings.remove(key);
     }
 }
 
 /// Where variables say what clients are told and not where to serve, those ports are served, on all addresses. So it is in the
 /// images; in a file a listener that is told and not served is an error.
-pub(super) fn derive(from: &mut Gathered) {
-    let place = from.place(ADVERTISED);
-    if from.is_set(LISTENERS) || !from.is_set(ADVERTISED) || !matches!(place, Place::Variable(_)) {
+pub(super) fn derive(raw: &mut RawConfig) {
+    let place = raw.origin(ADVERTISED);
+    if raw.is_set(LISTENERS) || !raw.is_set(ADVERTISED) || !matches!(place, Origin::Variable(_)) {
         return;
     }
     let everywhere = |word: &str| match (word.split_once("://"), word.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{name}://:{port}"),
         _ => word.to_owned(),
     };
-    let listeners: Vec<String> = from.value(ADVERTISED).unwrap_or_default().split(',').map(everywhere).collect();
-    from.set(LISTENERS, listeners.join(","), place);
+    let listeners: Vec<String> = raw.value(ADVERTISED).unwrap_or_default().split(',').map(everywhere).collect();
+    raw.set(LISTENERS, listeners.join(","), place);
 }
 
 /// The listener that `--listen` asks for, as `listeners` has it. Its name may be there or not.
@@ -94,29 +94,29 @@ pub(super) fn from_flag(address: &str) -> Option<String> {
 }
 
 /// Whether nobody can come through TLS or SASL.
-pub(super) fn are_plaintext(from: &Gathered) -> bool {
-    let controllers = controller_names(from);
-    let Ok((_, served)) = served(from) else { return false };
+pub(super) fn are_plaintext(raw: &RawConfig) -> bool {
+    let controllers = controller_names(raw);
+    let Ok((_, served)) = served(raw) else { return false };
     let mut names = served.iter().map(|endpoint| &endpoint.name).chain(&controllers);
-    names.all(|name| matches!(protocol(from, name), Ok(Protocol::Plaintext)))
+    names.all(|name| matches!(protocol(raw, name), Ok(Protocol::Plaintext)))
 }
 
 /// The name and protocol of each valid listener, including the controllers'.
-pub(super) fn protocols(from: &Gathered) -> Vec<(String, Protocol)> {
-    let controllers = controller_names(from);
-    let served = served(from).into_iter().flat_map(|(_, endpoints)| endpoints).map(|endpoint| endpoint.name);
+pub(super) fn protocols(raw: &RawConfig) -> Vec<(String, Protocol)> {
+    let controllers = controller_names(raw);
+    let served = served(raw).into_iter().flat_map(|(_, endpoints)| endpoints).map(|endpoint| endpoint.name);
     let names = served.chain(controllers).collect_set();
-    names.into_iter().filter_map(|name| protocol(from, &name).ok().map(|protocol| (name, protocol))).collect()
+    names.into_iter().filter_map(|name| protocol(raw, &name).ok().map(|protocol| (name, protocol))).collect()
 }
 
 /// What the listener of that name speaks. One of the controllers that the map leaves out is plaintext.
-pub(crate) fn protocol(from: &Gathered, name: &str) -> Result<Protocol, ConfigError> {
-    let is_of_controllers = controller_names(from).iter().any(|it| it == name);
-    let known = protocol_map(from)?
+pub(crate) fn protocol(raw: &RawConfig, name: &str) -> Result<Protocol, ConfigError> {
+    let is_of_controllers = controller_names(raw).iter().any(|it| it == name);
+    let known = protocol_map(raw)?
         .get(name)
         .and_then(|it| Protocol::named(it))
         .or(is_of_controllers.then_some(Protocol::Plaintext));
-    known.ok_or_else(|| from.unfit(LISTENERS, format!("{name} has no protocol in listener.security.protocol.map")))
+    known.ok_or_else(|| raw.unusable(LISTENERS, format!("{name} has no protocol in listener.security.protocol.map")))
 }
 
 /// `NAME://HOST:PORT`, taken apart.
@@ -128,110 +128,110 @@ struct Endpoint {
 }
 
 /// Decides which listeners to open.
-pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
-    protocol_map(from)?;
-    let controllers = controller_names(from);
-    let (key, endpoints) = served(from)?;
-    let advertised = advertised(from, &endpoints)?;
+pub(super) fn plan(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
+    protocol_map(raw)?;
+    let controllers = controller_names(raw);
+    let (key, endpoints) = served(raw)?;
+    let advertised = advertised(raw, &endpoints)?;
     let mut listeners: Vec<Listener> = Vec::new();
     // No client may come to the listener that controllers have for each other.
     for endpoint in endpoints.iter().filter(|endpoint| !controllers.contains(&endpoint.name)) {
-        protocol(from, &endpoint.name)?;
-        let listener = opened(from, key, endpoint, &advertised)?;
+        protocol(raw, &endpoint.name)?;
+        let listener = opened(raw, key, endpoint, &advertised)?;
         if let Some(other) = listeners.iter().find(|other| overlap(other.bind, listener.bind)) {
             let why = format!("{} and {} need different ports", other.name, endpoint.name);
-            return Err(from.unfit(key, why));
+            return Err(raw.unusable(key, why));
         }
         listeners.push(listener);
     }
     if listeners.is_empty() {
         let why = "none is for clients: add one or, for a dedicated controller, set process.roles=controller and name the controllers";
-        return Err(from.unfit(key, why));
+        return Err(raw.unusable(key, why));
     }
     for other in &advertised {
         let known = listeners.iter().any(|listener| listener.name == other.name) || controllers.contains(&other.name);
         if !known {
             let why = format!("{} is not among the listeners; name one of them, or add it to listeners", other.name);
-            return Err(from.unfit(ADVERTISED, why));
+            return Err(raw.unusable(ADVERTISED, why));
         }
     }
     Ok(listeners)
 }
 
 /// The listener of the first of `controller.listener.names`, if there is one.
-pub(super) fn of_controller(from: &Gathered) -> Result<Option<Listener>, ConfigError> {
-    named(from, controller_names(from).first().map_or("", String::as_str))
+pub(super) fn of_controller(raw: &RawConfig) -> Result<Option<Listener>, ConfigError> {
+    named(raw, controller_names(raw).first().map_or("", String::as_str))
 }
 
 /// The entry of `listeners` with this name, which is in upper case.
-pub(super) fn named(from: &Gathered, name: &str) -> Result<Option<Listener>, ConfigError> {
-    let (key, endpoints) = served(from)?;
+pub(super) fn named(raw: &RawConfig, name: &str) -> Result<Option<Listener>, ConfigError> {
+    let (key, endpoints) = served(raw)?;
     let Some(endpoint) = endpoints.iter().find(|endpoint| endpoint.name == name) else { return Ok(None) };
-    opened(from, key, endpoint, &advertised(from, &endpoints)?).map(Some)
+    opened(raw, key, endpoint, &advertised(raw, &endpoints)?).map(Some)
 }
 
-fn opened(from: &Gathered, key: &str, endpoint: &Endpoint, advertised: &[Endpoint]) -> Result<Listener, ConfigError> {
-    let bind = bind_address(from, endpoint).map_err(|error| from.unfit(key, error))?;
-    let told = advertised.iter().find(|other| other.name == endpoint.name);
-    let advertised = told.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| own_name(endpoint));
+fn opened(raw: &RawConfig, key: &str, endpoint: &Endpoint, advertised: &[Endpoint]) -> Result<Listener, ConfigError> {
+    let bind = bind_address(raw, endpoint).map_err(|error| raw.unusable(key, error))?;
+    let configured = advertised.iter().find(|other| other.name == endpoint.name);
+    let advertised = configured.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| own_name(endpoint));
     Ok(Listener { name: endpoint.name.clone(), bind, advertised })
 }
 
 /// Of listeners that let more clients in than the operator may think, or fewer.
-pub(super) fn warn(from: &Gathered, listeners: &[Listener], security: &Security, notices: &mut Vec<Notice>) {
+pub(super) fn warn(raw: &RawConfig, listeners: &[Listener], security: &Security, notices: &mut Vec<Notice>) {
     let has_login = |at: usize| security.listeners.get(&listeners[at].name).is_some_and(|it| it.has_login());
     if let Some(at) = (0..listeners.len()).find(|at| !listeners[*at].bind.ip().is_loopback() && !has_login(*at)) {
-        warn_beyond_loopback(from, &listeners[at], notices);
+        warn_beyond_loopback(raw, &listeners[at], notices);
     }
-    warn_out_of_reach(from, listeners, notices);
+    warn_out_of_reach(raw, listeners, notices);
 }
 
 /// The value of `listeners`, or its default.
-pub(super) fn text(from: &Gathered) -> Result<String, ConfigError> {
+pub(super) fn text(raw: &RawConfig) -> Result<String, ConfigError> {
     let word = |Endpoint { name, host, port }: &Endpoint| {
         if host.contains(':') { format!("{name}://[{host}]:{port}") } else { format!("{name}://{host}:{port}") }
     };
-    Ok(served(from)?.1.iter().map(word).collect::<Vec<_>>().join(","))
+    Ok(served(raw)?.1.iter().map(word).collect::<Vec<_>>().join(","))
 }
 
 /// Where to serve, with the key that says so: all addresses where none does, as Kafka.
-fn served(from: &Gathered) -> Result<(&'static str, Vec<Endpoint>), ConfigError> {
-    if from.is_set(LISTENERS) {
-        return Ok((LISTENERS, endpoints(from, LISTENERS)?));
+fn served(raw: &RawConfig) -> Result<(&'static str, Vec<Endpoint>), ConfigError> {
+    if raw.is_set(LISTENERS) {
+        return Ok((LISTENERS, endpoints(raw, LISTENERS)?));
     }
-    let host = from.value("host.name").unwrap_or_default().to_owned();
-    let port = port(from, "port")?.unwrap_or(PORT);
+    let host = raw.value("host.name").unwrap_or_default().to_owned();
+    let port = port(raw, "port")?.unwrap_or(PORT);
     let key = if host.is_empty() { LISTENERS } else { "host.name" };
     Ok((key, vec![Endpoint { name: PROTOCOLS[0].to_owned(), host, port }]))
 }
 
 /// What clients are told, by listener; those that are left out are told by their own host.
-fn advertised(from: &Gathered, served: &[Endpoint]) -> Result<Vec<Endpoint>, ConfigError> {
-    let (key, told) = if from.is_set(ADVERTISED) {
-        (ADVERTISED, endpoints(from, ADVERTISED)?)
+fn advertised(raw: &RawConfig, served: &[Endpoint]) -> Result<Vec<Endpoint>, ConfigError> {
+    let (key, configured) = if raw.is_set(ADVERTISED) {
+        (ADVERTISED, endpoints(raw, ADVERTISED)?)
     } else {
-        let (host, port) = (from.value("advertised.host.name"), port(from, "advertised.port")?);
+        let (host, port) = (raw.value("advertised.host.name"), port(raw, "advertised.port")?);
         let plain = served.iter().find(|endpoint| endpoint.name == PROTOCOLS[0]);
         let (true, Some(plain)) = (host.is_some() || port.is_some(), plain) else { return Ok(Vec::new()) };
         let (host, port) = (host.unwrap_or(&plain.host).to_owned(), port.unwrap_or(plain.port));
         ("advertised.host.name", vec![Endpoint { name: plain.name.clone(), host, port }])
     };
-    match told.iter().find(|endpoint| endpoint.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())) {
+    match configured.iter().find(|endpoint| endpoint.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())) {
         Some(endpoint) => {
             let why =
                 format!("{} would advertise an unroutable address; use a host that clients can reach", endpoint.name);
-            Err(from.unfit(key, why))
+            Err(raw.unusable(key, why))
         }
-        None => Ok(told),
+        None => Ok(configured),
     }
 }
 
 /// Java opens IPv4 and IPv6 for either address that stands for all. On our own command line 0.0.0.0 is what it says.
-fn bind_address(from: &Gathered, endpoint: &Endpoint) -> Result<SocketAddr, String> {
+fn bind_address(raw: &RawConfig, endpoint: &Endpoint) -> Result<SocketAddr, String> {
     let all_v4 = IpAddr::from(Ipv4Addr::UNSPECIFIED);
     let is_all_v4 = endpoint.host.parse() == Ok(all_v4);
-    match from.place(LISTENERS) {
-        Place::Flag if is_all_v4 => Ok(SocketAddr::new(all_v4, endpoint.port)),
+    match raw.origin(LISTENERS) {
+        Origin::Flag if is_all_v4 => Ok(SocketAddr::new(all_v4, endpoint.port)),
         _ if is_all_v4 => Ok(listen::everywhere(endpoint.port)),
         _ => listen::resolve(&endpoint.host, endpoint.port).map_err(|error| error.to_string()),
     }
@@ -254,24 +254,24 @@ fn is_container() -> bool {
     std::env::var_os("RINGLOG_CONTAINER").is_some()
 }
 
-fn warn_beyond_loopback(from: &Gathered, open: &Listener, notices: &mut Vec<Notice>) {
+fn warn_beyond_loopback(raw: &RawConfig, open: &Listener, notices: &mut Vec<Notice>) {
     let port = open.bind.port();
     let everyone =
         if open.bind.ip().is_unspecified() { "all addresses are served" } else { "other machines can connect" };
-    let closed = match from.place(LISTENERS) {
+    let closed = match raw.origin(LISTENERS) {
         // Loopback of a container is nobody's but its own.
         _ if is_container() => format!("publishing the port as 127.0.0.1:{port}:{port}"),
-        Place::Flag => format!("--listen 127.0.0.1:{port}"),
+        Origin::Flag => format!("--listen 127.0.0.1:{port}"),
         place => format!("{}={}://127.0.0.1:{port}", place.spell(LISTENERS), open.name),
     };
-    let is_clear = from.transports.tcp && protocol(from, &open.name).is_ok_and(|it| !it.has_tls());
+    let is_clear = raw.transports.tcp && protocol(raw, &open.name).is_ok_and(|it| !it.has_tls());
     let lacking = if is_clear { "authentication or encryption" } else { "login" };
     let text = format!("{everyone}, without {lacking}; {closed} closes it to other machines");
-    notices.push(from.warning(LISTENERS, text));
+    notices.push(raw.warning(LISTENERS, text));
 }
 
 /// Clients are told a host that only other machines have, and only this one is served.
-fn warn_out_of_reach(from: &Gathered, listeners: &[Listener], notices: &mut Vec<Notice>) {
+fn warn_out_of_reach(raw: &RawConfig, listeners: &[Listener], notices: &mut Vec<Notice>) {
     for Listener { name, bind, advertised } in listeners {
         let Some((host, _)) = advertised else { continue };
         let is_here = host.is_empty()
@@ -280,18 +280,18 @@ fn warn_out_of_reach(from: &Gathered, listeners: &[Listener], notices: &mut Vec<
         if bind.ip().is_loopback() && !is_here {
             let text = format!(
                 "the advertised host is {host}, but {name} serves this machine only ({bind}); {}={name}://:{} lets others connect",
-                from.place(LISTENERS).spell(LISTENERS),
+                raw.origin(LISTENERS).spell(LISTENERS),
                 bind.port()
             );
-            notices.push(from.warning(ADVERTISED, text));
+            notices.push(raw.warning(ADVERTISED, text));
         }
     }
 }
 
-fn protocol_map(from: &Gathered) -> Result<BTreeMap<String, String>, ConfigError> {
+fn protocol_map(raw: &RawConfig) -> Result<BTreeMap<String, String>, ConfigError> {
     const KEY: &str = "listener.security.protocol.map";
     let default = || PROTOCOLS.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect_map();
-    let Some(text) = from.value(KEY) else { return Ok(default()) };
+    let Some(text) = raw.value(KEY) else { return Ok(default()) };
     let mut map = BTreeMap::new();
     for word in words_of(text) {
         let pair = word.split_once(':').map(|(name, protocol)| (name.trim(), protocol.trim().to_ascii_uppercase()));
@@ -299,16 +299,16 @@ fn protocol_map(from: &Gathered) -> Result<BTreeMap<String, String>, ConfigError
             Some((name, protocol)) if PROTOCOLS.contains(&protocol.as_str()) && !name.is_empty() => {
                 map.insert(name.to_ascii_uppercase(), protocol);
             }
-            _ => return Err(from.unexpected(KEY, format!("a list of NAME:PROTOCOL, with {}", PROTOCOLS.join(", ")))),
+            _ => return Err(raw.unexpected(KEY, format!("a list of NAME:PROTOCOL, with {}", PROTOCOLS.join(", ")))),
         }
     }
     Ok(map)
 }
 
-fn endpoints(from: &Gathered, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
-    let parsed: Option<Vec<Endpoint>> = from.words(key).into_iter().map(endpoint).collect();
+fn endpoints(raw: &RawConfig, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
+    let parsed: Option<Vec<Endpoint>> = raw.list(key).into_iter().map(endpoint).collect();
     let parsed =
-        parsed.ok_or_else(|| from.unexpected(key, "a list of NAME://HOST:PORT, e.g. PLAINTEXT://127.0.0.1:9092"))?;
+        parsed.ok_or_else(|| raw.unexpected(key, "a list of NAME://HOST:PORT, e.g. PLAINTEXT://127.0.0.1:9092"))?;
     let twice = parsed.iter().enumerate().find(|(at, endpoint)| parsed[..*at].iter().any(|o| o.name == endpoint.name));
     match twice {
         Some((_, endpoint)) => {
@@ -317,7 +317,7 @@ fn endpoints(from: &Gathered, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
                  protocol in listener.security.protocol.map",
                 endpoint.name
             );
-            Err(from.unfit(key, why))
+            Err(raw.unusable(key, why))
         }
         None => Ok(parsed),
     }
@@ -332,11 +332,11 @@ fn endpoint(word: &str) -> Option<Endpoint> {
     legal.then(|| Endpoint { name: name.to_ascii_uppercase(), host: bare.unwrap_or(host).to_owned(), port })
 }
 
-fn port(from: &Gathered, key: &str) -> Result<Option<u16>, ConfigError> {
-    let Some(text) = from.value(key) else { return Ok(None) };
-    text.parse().map(Some).map_err(|_| from.unexpected(key, "a port from 0 to 65535"))
+fn port(raw: &RawConfig, key: &str) -> Result<Option<u16>, ConfigError> {
+    let Some(text) = raw.value(key) else { return Ok(None) };
+    text.parse().map(Some).map_err(|_| raw.unexpected(key, "a port from 0 to 65535"))
 }
 
-pub(super) fn controller_names(from: &Gathered) -> Vec<String> {
-    from.words(CONTROLLERS).into_iter().map(str::to_ascii_uppercase).collect()
+pub(super) fn controller_names(raw: &RawConfig) -> Vec<String> {
+    raw.list(CONTROLLERS).into_iter().map(str::to_ascii_uppercase).collect()
 }

@@ -10,24 +10,27 @@ pub(crate) mod cluster;
 pub mod console;
 pub mod environment;
 mod expected;
-mod folders;
 mod ineffective;
+pub mod listener_security;
 pub mod listeners;
+mod log_dirs;
 pub mod notice;
-pub mod protection;
 pub(crate) mod providers;
 pub(crate) mod zookeeper;
 pub use crate::transports::quic_tls as tls;
 pub use cli::properties;
 pub use environment::Environment;
-pub use folders::read_by_kafka;
-pub(crate) use folders::shell_syntax;
-pub use notice::{Level, Notice, Place};
+pub use log_dirs::read_by_kafka;
+pub(crate) use log_dirs::shell_syntax;
+pub use notice::{Level, Notice, Origin};
 
 #[cfg(test)]
 mod images;
 #[cfg(test)]
 mod tests;
+
+#[doc(hidden)]
+pub use crate::compat::in_config::*;
 
 use crate::args::{StartArgs, Transport};
 use crate::cluster::join::Past;
@@ -48,7 +51,7 @@ use std::path::{Path, PathBuf};
 
 /// What holds where nobody wrote a file, and is not what it is in one that leaves the key out: whoever tries a broker out
 /// has one consumer and waits for it, who runs one has many that start together; and nobody else is to come in.
-const WITHOUT_A_FILE: &[(&str, &str)] =
+const DEFAULTS_WITHOUT_FILE: &[(&str, &str)] =
     &[("group.initial.rebalance.delay.ms", "0"), ("listeners", "PLAINTEXT://127.0.0.1:9092")];
 
 /// The one number that may have a fraction.
@@ -110,7 +113,7 @@ pub enum ConfigError {
     #[error("{place}: {key}: expected {expected}, got `{value}`")]
     Value {
         /// Where it was set.
-        place: Place,
+        place: Origin,
         /// The key.
         key: String,
         /// The value.
@@ -122,7 +125,7 @@ pub enum ConfigError {
     #[error("{place}: {key}={value}: {why}")]
     Unfit {
         /// Where it was set.
-        place: Place,
+        place: Origin,
         /// The key.
         key: String,
         /// The value.
@@ -142,7 +145,7 @@ pub enum ConfigError {
     #[error("{place}: {key}={value} is refused: {why}")]
     Refused {
         /// Where it was set.
-        place: Place,
+        place: Origin,
         /// The key.
         key: String,
         /// The value.
@@ -171,7 +174,7 @@ pub struct Config {
     /// Over what.
     pub transports: Transports,
     /// TLS over TCP, and logins.
-    pub security: protection::Security,
+    pub security: listener_security::Security,
     /// For each listener, where QUIC is served.
     pub tls: Vec<tls::Tls>,
     /// Where the links between nodes run over QUIC.
@@ -270,81 +273,81 @@ impl Config {
         let mut notices = Vec::new();
         let quic = args.transport.contains(&Transport::Quic);
         let transports = Transports { tcp: !quic || args.transport.contains(&Transport::Tcp), quic };
-        let mut from = Gathered { transports, ..Gathered::default() };
+        let mut raw = RawConfig { transports, ..RawConfig::default() };
         let has_variables = file.is_none() || environment.overrides_file()?;
         match file {
             Some((path, bytes)) if has_variables => {
-                from.add_file(path, bytes, &mut notices)?;
-                from.add_variables(environment, &mut notices);
+                raw.add_file(path, bytes, &mut notices)?;
+                raw.add_variables(environment, &mut notices);
             }
             Some((path, bytes)) => {
-                from.add_file(path, bytes, &mut notices)?;
-                notices.extend(environment.passed_over(path));
+                raw.add_file(path, bytes, &mut notices)?;
+                notices.extend(environment.ignored_notice(path));
             }
-            None => from.add_environment(environment, &mut notices),
+            None => raw.add_environment(environment, &mut notices),
         }
         let cluster_id = if has_variables { environment.cluster_id(&mut notices) } else { None };
-        let is_set_up = file.is_some() || environment.is_a_brokers();
+        let is_set_up = file.is_some() || environment.describes_broker();
         let is_retention_unknown = !is_set_up
-            && !from.settings.keys().any(|key| key.starts_with("log.retention."))
+            && !raw.settings.keys().any(|key| key.starts_with("log.retention."))
             && !args.overrides.iter().any(|word| word.starts_with("log.retention."));
-        from.add_overrides(&args.overrides)?;
-        providers::resolve(&mut from)?;
-        if has_variables && !listeners::are_plaintext(&from) {
-            providers::of_images(&mut from)?;
+        raw.add_overrides(&args.overrides)?;
+        providers::resolve(&mut raw)?;
+        if has_variables && !listeners::are_plaintext(&raw) {
+            providers::of_images(&mut raw)?;
         }
         if has_variables {
-            environment.bitnami.apply(&mut from, environment.jaas_file(), &mut notices)?;
+            environment.bitnami.apply(&mut raw, environment.jaas_file(), &mut notices)?;
         }
-        from.judge(&mut notices)?;
+        raw.validate(&mut notices)?;
 
-        if from.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
+        if raw.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
             let text = "compacted topics keep every record and grow without limit; only internal topics are compacted";
-            notices.push(from.warning("log.cleaner.enable", text));
+            notices.push(raw.warning("log.cleaner.enable", text));
         }
-        from.add_flags(args, &mut notices)?;
-        let mut data_dirs = folders::data_dirs(&from, &mut notices)?;
-        cluster::add_flags(&mut from, args, &data_dirs)?;
+        raw.add_flags(args, &mut notices)?;
+        let mut data_dirs = log_dirs::data_dirs(&raw, &mut notices)?;
+        cluster::add_flags(&mut raw, args, &data_dirs)?;
         let wants_peers = args.is_member || args.join.is_some() || args.controller.is_some();
-        zookeeper::add_membership(&mut from, &data_dirs, &mut notices)?;
+        zookeeper::add_membership(&mut raw, &data_dirs, &mut notices)?;
         // An unreadable log must not open the listener. Boot reads it again, with the directories locked.
         let is_controller_optional = !wants_peers
             && standalone::is_optional(&data_dirs, log) != Some(false)
-            && cluster::key_with_others(&from).is_none();
-        let past = match cluster::past(&from, &data_dirs) {
+            && cluster::key_naming_peers(&raw).is_none();
+        let past = match cluster::past(&raw, &data_dirs) {
             _ if is_controller_optional => Past::Alone,
-            Past::Unused if wants_peers || bitnami::founds_cluster(&from, &data_dirs) => Past::Member,
-            Past::Alone if wants_peers => cluster::check_growth(&from, args).map(|()| Past::Joined)?,
+            Past::Unused if wants_peers || bitnami::bootstraps_cluster(&raw, &data_dirs) => Past::Member,
+            Past::Alone if wants_peers => cluster::check_can_accept_peers(&raw, args).map(|()| Past::Joined)?,
             past => past,
         };
-        let mut cluster = cluster::plan(&from, past, &mut notices)?;
+        let mut cluster = cluster::plan(&raw, past, &mut notices)?;
         if let Some(cluster) = &mut cluster {
-            cluster::place_metadata(&from, cluster, &mut data_dirs, &mut notices);
+            cluster::order_metadata_dir(&raw, cluster, &mut data_dirs, &mut notices);
         }
         let listeners = match &mut cluster {
-            Some(cluster) => cluster::listeners(&from, cluster)?,
-            None => listeners::plan(&from)?,
+            Some(cluster) => cluster::listeners(&raw, cluster)?,
+            None => listeners::plan(&raw)?,
         };
-        let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
-        let mut security = protection::plan(&from, cluster.as_ref(), &listeners, environment, &mut notices)?;
-        listeners::warn(&from, &listeners, &security, &mut notices);
-        notices.extend(environment.bitnami_default(&from, &security).filter(|_| has_variables));
-        let console = console::plan(&from, &listeners, environment, &mut security, &mut notices)?;
+        let tls = if quic { tls::plan(&raw, &listeners, &mut notices)? } else { Vec::new() };
+        let mut security = listener_security::plan(&raw, cluster.as_ref(), &listeners, environment, &mut notices)?;
+        listeners::warn(&raw, &listeners, &security, &mut notices);
+        notices.extend(environment.bitnami_default(&raw, &security).filter(|_| has_variables));
+        let console = console::plan(&raw, &listeners, environment, &mut security, &mut notices)?;
         ineffective::Node {
-            from: &from,
+            raw: &raw,
             cluster: cluster.as_ref(),
             listeners: &listeners,
             security: &security,
             log_dirs: &data_dirs,
         }
         .report(&mut notices);
-        let mut statics = from.values();
+        let mut statics = raw.values();
         statics.retain(|key, _| !key.starts_with(ControllerListener::PREFIX));
-        let additional = cluster::additional_listeners(&from, cluster.as_ref())?;
+        let additional = cluster::additional_listeners(&raw, cluster.as_ref())?;
         statics.extend(additional.iter().map(|(name, listener)| listener.setting(name)));
         Ok(Self {
             console,
-            link_tls: tls::of_links(&from, cluster.as_ref(), &listeners, &mut notices)?,
+            link_tls: tls::of_links(&raw, cluster.as_ref(), &listeners, &mut notices)?,
             listeners,
             transports,
             security,
@@ -352,25 +355,25 @@ impl Config {
             data_dirs,
             cluster,
             is_set_up,
-            is_in_kafkas_place: environment.is_a_brokers(),
+            is_in_kafkas_place: environment.describes_broker(),
             cluster_id,
             is_retention_unknown,
-            node_id: node_id(&from)?,
-            request_bytes_max: from.number("socket.request.max.bytes"),
-            idle_ms: from.number::<i64>("connections.max.idle.ms").try_into().ok(),
-            connections_max: from.number("max.connections"),
-            connections_per_ip_max: from.optional("max.connections.per.ip"),
-            connections_per_ip_overrides: per_ip(&from, &mut notices)?,
-            listen_backlog: from.optional("socket.listen.backlog.size"),
-            core_endpoints: core_endpoints(&from)?,
-            zookeeper: zookeeper::plan(&from, &mut notices)?,
-            retention_check_ms: from.number("log.retention.check.interval.ms"),
-            scrub_interval_ms: from.number("log.scrub.interval.ms"),
-            scrub_bytes_per_s: from.number("log.scrub.bytes.per.second"),
-            relocate_bytes_per_s: from.number("replica.alter.log.dirs.io.max.bytes.per.second"),
-            clean_backoff_ms: from.number("log.cleaner.backoff.ms"),
-            clean_keys_bytes: from.number("log.cleaner.dedupe.buffer.size"),
-            clean_bytes_per_s: from
+            node_id: node_id(&raw)?,
+            request_bytes_max: raw.number("socket.request.max.bytes"),
+            idle_ms: raw.number::<i64>("connections.max.idle.ms").try_into().ok(),
+            connections_max: raw.number("max.connections"),
+            connections_per_ip_max: raw.optional("max.connections.per.ip"),
+            connections_per_ip_overrides: per_ip(&raw, &mut notices)?,
+            listen_backlog: raw.optional("socket.listen.backlog.size"),
+            core_endpoints: core_endpoints(&raw)?,
+            zookeeper: zookeeper::plan(&raw, &mut notices)?,
+            retention_check_ms: raw.number("log.retention.check.interval.ms"),
+            scrub_interval_ms: raw.number("log.scrub.interval.ms"),
+            scrub_bytes_per_s: raw.number("log.scrub.bytes.per.second"),
+            relocate_bytes_per_s: raw.number("replica.alter.log.dirs.io.max.bytes.per.second"),
+            clean_backoff_ms: raw.number("log.cleaner.backoff.ms"),
+            clean_keys_bytes: raw.number("log.cleaner.dedupe.buffer.size"),
+            clean_bytes_per_s: raw
                 .value(CLEAN_BYTES)
                 .and_then(decimal)
                 .unwrap_or_else(|| table::default::<f64>(CLEAN_BYTES)) as u64,
@@ -381,27 +384,27 @@ impl Config {
 }
 
 /// A value as messages have it: a log is read by many.
-fn shown<'a>(key: &str, value: &'a str) -> &'a str {
+fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
     if table::is_secret(key) { "(secret)" } else { value }
 }
 
 /// Whether a key says how listeners with TLS or SASL work, and nothing else: Kafka does not look at it without one.
-fn is_of_protected_listeners(key: &str) -> bool {
+fn is_tls_or_sasl_key(key: &str) -> bool {
     let bare = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(key, |(_, bare)| bare);
     bare.starts_with("ssl.") || bare.starts_with("sasl.") || bare.contains(".sasl.")
 }
 
 /// Names of one setting, the strongest first; beside these there are those in other units.
-const SAME: [&[&str]; 2] = [&["log.dirs", "log.dir"], &["node.id", "broker.id"]];
+const SYNONYMS: [&[&str]; 2] = [&["log.dirs", "log.dir"], &["node.id", "broker.id"]];
 
 /// Settings of all sources, the strongest for each key, with the place where it was made.
 #[derive(Debug, Default)]
-pub(crate) struct Gathered {
-    settings: BTreeMap<String, (String, Place)>,
+pub(crate) struct RawConfig {
+    settings: BTreeMap<String, (String, Origin)>,
     pub(crate) transports: Transports,
 }
 
-impl Gathered {
+impl RawConfig {
     fn add_file(&mut self, path: &Path, bytes: &[u8], notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         let entries = properties::parse(bytes).map_err(|error| ConfigError::Syntax {
             path: path.to_owned(),
@@ -414,9 +417,9 @@ impl Gathered {
             return Err(ConfigError::NotABrokers { path: path.to_owned(), keys: keys.join(", ") });
         }
         for entry in entries {
-            let place = Place::File { path: path.to_owned(), line: entry.line };
+            let place = Origin::File { path: path.to_owned(), line: entry.line };
             let former = self.settings.insert(entry.key.clone(), (entry.value, place.clone()));
-            if let Some((_, Place::File { line, .. })) = former {
+            if let Some((_, Origin::File { line, .. })) = former {
                 let text = format!("already set on line {line}; this value overrides it");
                 notices.push(Notice { level: Level::Warning, place, key: entry.key, text });
             }
@@ -424,7 +427,7 @@ impl Gathered {
         Ok(())
     }
 
-    fn set(&mut self, key: impl Into<String>, value: impl Into<String>, place: Place) {
+    fn set(&mut self, key: impl Into<String>, value: impl Into<String>, place: Origin) {
         self.settings.insert(key.into(), (value.into(), place));
     }
 
@@ -435,13 +438,13 @@ impl Gathered {
                 pair.filter(|(key, _)| !key.is_empty()).ok_or_else(|| ConfigError::Override(text.clone()))?;
             // Of keys that mean the same one is stronger than the others: not than what is asked for here.
             let others =
-                SAME.iter().chain(&table::UNITS).filter(|keys| keys.contains(&key)).flat_map(|keys| keys.iter());
+                SYNONYMS.iter().chain(&table::UNITS).filter(|keys| keys.contains(&key)).flat_map(|keys| keys.iter());
             for other in others.filter(|other| **other != key) {
-                if self.place(other) != Place::Override {
+                if self.origin(other) != Origin::Override {
                     self.settings.remove(*other);
                 }
             }
-            self.set(key, value, Place::Override);
+            self.set(key, value, Origin::Override);
         }
         Ok(())
     }
@@ -449,7 +452,7 @@ impl Gathered {
     /// Flags of their own are stronger than everything; `--listen` also replaces what clients were to be told.
     fn add_flags(&mut self, args: &StartArgs, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         if let Some(listen) = &args.listen {
-            if self.place("advertised.listeners") == Place::Override {
+            if self.origin("advertised.listeners") == Origin::Override {
                 let text = "--listen replaces it; use --override listeners=PLAINTEXT://HOST:PORT instead to keep both";
                 notices.push(self.warning("advertised.listeners", text));
             }
@@ -458,22 +461,22 @@ impl Gathered {
             } else {
                 None
             };
-            listeners::forget(self);
-            self.settings.extend(kept.map(|map| ("listener.security.protocol.map".to_owned(), (map, Place::Flag))));
+            listeners::remove_replaced(self);
+            self.settings.extend(kept.map(|map| ("listener.security.protocol.map".to_owned(), (map, Origin::Flag))));
             let listener = listeners::from_flag(listen).ok_or_else(|| ConfigError::Listen(listen.clone()))?;
-            self.set("listeners", listener, Place::Flag);
+            self.set("listeners", listener, Origin::Flag);
         }
         if let Some(dir) = &args.data_dir {
-            self.set("log.dirs", dir.display().to_string(), Place::Flag);
+            self.set("log.dirs", dir.display().to_string(), Origin::Flag);
         }
         Ok(())
     }
 
     /// Checks every setting. Those that nobody here knows stay: clients are shown that they were set.
-    fn judge(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
+    fn validate(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         let plaintext = listeners::are_plaintext(self) && !console::has_tls(self);
         for (key, (value, place)) in &self.settings {
-            let mut tell = |level, text: String| {
+            let mut notify = |level, text: String| {
                 notices.push(Notice { level, place: place.clone(), key: key.clone(), text });
             };
             let of_tls = table::base(key).filter(|known| known.name.starts_with("ssl."));
@@ -489,38 +492,38 @@ impl Gathered {
                     return Err(self.unexpected(key, expected));
                 }
                 Ok(Standing::Refused(_)) if plaintext && has_tls && of_tls.is_some() => {
-                    tell(
+                    notify(
                         Level::WithoutEffect,
                         "accepted, without effect: QUIC has TLS 1.3 with its own ciphers".to_owned(),
                     );
                 }
                 Ok(Standing::Used | Standing::Refused(_))
-                    if plaintext && is_of_protected_listeners(key) && !(has_tls && of_tls.is_some()) && !is_default =>
+                    if plaintext && is_tls_or_sasl_key(key) && !(has_tls && of_tls.is_some()) && !is_default =>
                 {
-                    tell(Level::WithoutEffect, "accepted, without effect: every listener is plaintext".to_owned());
+                    notify(Level::WithoutEffect, "accepted, without effect: every listener is plaintext".to_owned());
                 }
                 Ok(Standing::Refused(why)) if table::base(key).is_none() => {
                     return Err(self.refused(key, why.to_owned() + &hint()));
                 }
                 Ok(Standing::Refused(why)) => return Err(self.refused(key, why)),
                 Ok(Standing::Used) => {}
-                Ok(Standing::Notice(why)) => tell(Level::WithoutEffect, format!("accepted, without effect: {why}")),
-                Ok(Standing::Historic(_)) if listeners::is_followed(self, key) => {}
-                Ok(Standing::Historic(why)) => tell(Level::WithoutEffect, format!("ignored: {why}")),
+                Ok(Standing::Notice(why)) => notify(Level::WithoutEffect, format!("accepted, without effect: {why}")),
+                Ok(Standing::Historic(_)) if listeners::is_legacy_key_in_use(self, key) => {}
+                Ok(Standing::Historic(why)) => notify(Level::WithoutEffect, format!("ignored: {why}")),
                 // Bitnami's image reads the value of a variable that ends in `_FILE` from that file.
-                Ok(Standing::Unknown) if key.strip_suffix(".file") == Some(protection::AUTHORIZER) => {
+                Ok(Standing::Unknown) if key.strip_suffix(".file") == Some(listener_security::AUTHORIZER) => {
                     return Err(self.refused(
                         key,
                         "ignoring it would leave access unrestricted; give the value itself, without _FILE",
                     ));
                 }
-                Ok(Standing::Unknown) if !plaintext && nearest() == Some(protection::AUTHORIZER) => {
+                Ok(Standing::Unknown) if !plaintext && nearest() == Some(listener_security::AUTHORIZER) => {
                     return Err(self.refused(
                         key,
                         format!("it is unknown, and ignoring it would leave access unrestricted{}", hint()),
                     ));
                 }
-                Ok(Standing::Unknown) => tell(Level::Warning, format!("unknown and ignored{}", hint())),
+                Ok(Standing::Unknown) => notify(Level::Warning, format!("unknown and ignored{}", hint())),
             }
         }
         Ok(())
@@ -531,7 +534,7 @@ impl Gathered {
     }
 
     /// The items of a comma-separated list.
-    fn words(&self, key: &str) -> Vec<&str> {
+    fn list(&self, key: &str) -> Vec<&str> {
         words_of(self.value(key).unwrap_or_default()).collect()
     }
 
@@ -549,13 +552,13 @@ impl Gathered {
     }
 
     /// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
-    pub(crate) fn key_of(&self, listener: &str, key: &str) -> String {
+    pub(crate) fn listener_key(&self, listener: &str, key: &str) -> String {
         let own = format!("listener.name.{listener}.{key}");
         self.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
     }
 
-    fn place(&self, key: &str) -> Place {
-        self.settings.get(key).map_or(Place::Default, |(_, place)| place.clone())
+    fn origin(&self, key: &str) -> Origin {
+        self.settings.get(key).map_or(Origin::Default, |(_, place)| place.clone())
     }
 
     /// A number that was checked against its key's type; one that does not fit `T` counts as the default.
@@ -568,25 +571,25 @@ impl Gathered {
     }
 
     pub(crate) fn unexpected(&self, key: &str, expected: impl Into<String>) -> ConfigError {
-        let value = shown(key, self.value(key).unwrap_or_default()).to_owned();
-        ConfigError::Value { place: self.place(key), key: key.to_owned(), value, expected: expected.into() }
+        let value = redacted(key, self.value(key).unwrap_or_default()).to_owned();
+        ConfigError::Value { place: self.origin(key), key: key.to_owned(), value, expected: expected.into() }
     }
 
-    pub(crate) fn unfit(&self, key: &str, why: impl Into<String>) -> ConfigError {
-        if self.value(key).is_none() && is_of_protected_listeners(key) {
+    pub(crate) fn unusable(&self, key: &str, why: impl Into<String>) -> ConfigError {
+        if self.value(key).is_none() && is_tls_or_sasl_key(key) {
             return ConfigError::Unset { key: key.to_owned(), why: why.into() };
         }
-        let value = shown(key, self.value(key).unwrap_or_default()).to_owned();
-        ConfigError::Unfit { place: self.place(key), key: key.to_owned(), value, why: why.into() }
+        let value = redacted(key, self.value(key).unwrap_or_default()).to_owned();
+        ConfigError::Unfit { place: self.origin(key), key: key.to_owned(), value, why: why.into() }
     }
 
     pub(crate) fn refused(&self, key: &str, why: impl Into<String>) -> ConfigError {
-        let value = shown(key, self.value(key).unwrap_or_default()).to_owned();
-        ConfigError::Refused { place: self.place(key), key: key.to_owned(), value, why: why.into() }
+        let value = redacted(key, self.value(key).unwrap_or_default()).to_owned();
+        ConfigError::Refused { place: self.origin(key), key: key.to_owned(), value, why: why.into() }
     }
 
     pub(crate) fn warning(&self, key: &str, text: impl Into<String>) -> Notice {
-        Notice { level: Level::Warning, place: self.place(key), key: key.to_owned(), text: text.into() }
+        Notice { level: Level::Warning, place: self.origin(key), key: key.to_owned(), text: text.into() }
     }
 }
 
@@ -607,35 +610,35 @@ fn hint(path: &Path, error: &io::Error) -> String {
     }
 }
 
-fn node_id(from: &Gathered) -> Result<Option<i32>, ConfigError> {
-    let named = |key: &str| from.value(key).and_then(|text| text.parse::<i32>().ok()).filter(|id| *id != -1);
+fn node_id(raw: &RawConfig) -> Result<Option<i32>, ConfigError> {
+    let named = |key: &str| raw.value(key).and_then(|text| text.parse::<i32>().ok()).filter(|id| *id != -1);
     match (named("node.id"), named("broker.id")) {
         (Some(node), Some(broker)) if node != broker => {
-            Err(from.unfit("broker.id", format!("node.id is {node}, and both name the same node")))
+            Err(raw.unusable("broker.id", format!("node.id is {node}, and both name the same node")))
         }
-        (_, Some(id)) if id < -1 => Err(from.unexpected("broker.id", format!("a whole number from 0 to {}", i32::MAX))),
+        (_, Some(id)) if id < -1 => Err(raw.unexpected("broker.id", format!("a whole number from 0 to {}", i32::MAX))),
         (node, broker) => Ok(node.or(broker)),
     }
 }
 
 /// With addresses of their own, cores are chosen by clients: connections do not move.
-fn core_endpoints(from: &Gathered) -> Result<bool, ConfigError> {
-    let is_on = |key: &str| from.value(key).is_some_and(|text| text.eq_ignore_ascii_case("true"));
+fn core_endpoints(raw: &RawConfig) -> Result<bool, ConfigError> {
+    let is_on = |key: &str| raw.value(key).is_some_and(|text| text.eq_ignore_ascii_case("true"));
     if is_on("core.endpoints") && is_on("core.connection.moves") {
         let why =
             "must be false with core.endpoints=true: a client that chose a core by its port would be moved to another";
-        return Err(from.unfit("core.connection.moves", why));
+        return Err(raw.unusable("core.connection.moves", why));
     }
     Ok(is_on("core.endpoints"))
 }
 
 /// Names are looked up once, as by Kafka. One that nobody knows is no client's.
-fn per_ip(from: &Gathered, notices: &mut Vec<Notice>) -> Result<HashMap<IpAddr, usize>, ConfigError> {
-    let text = from.value(PER_IP_OVERRIDES).unwrap_or_default();
-    let wrong = |_| from.unexpected(PER_IP_OVERRIDES, "a list of ADDRESS:NUMBER or NAME:NUMBER");
+fn per_ip(raw: &RawConfig, notices: &mut Vec<Notice>) -> Result<HashMap<IpAddr, usize>, ConfigError> {
+    let text = raw.value(PER_IP_OVERRIDES).unwrap_or_default();
+    let wrong = |_| raw.unexpected(PER_IP_OVERRIDES, "a list of ADDRESS:NUMBER or NAME:NUMBER");
     let pairs = per_ip_overrides(text).map_err(wrong)?;
     let (limits, unknown) = listen::addresses_of_all(pairs);
-    let warnings = unknown.into_iter().map(|error| from.warning(PER_IP_OVERRIDES, error));
+    let warnings = unknown.into_iter().map(|error| raw.warning(PER_IP_OVERRIDES, error));
     notices.extend(warnings);
     Ok(limits)
 }

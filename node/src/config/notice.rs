@@ -1,5 +1,8 @@
 //! What the operator is told of settings at the start, and where each was made.
 
+#[doc(hidden)]
+pub use crate::compat::in_notice::*;
+
 use super::environment;
 use crate::output;
 use std::fmt;
@@ -7,7 +10,7 @@ use std::path::PathBuf;
 
 /// Where a setting was made.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Origin {
     /// In a file.
     File {
         /// Which.
@@ -25,7 +28,7 @@ pub enum Place {
     Default,
 }
 
-impl Place {
+impl Origin {
     /// How `key` is written there.
     pub(super) fn spell(&self, key: &str) -> String {
         match self {
@@ -35,7 +38,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { path, line } => write!(f, "{}:{line}", path.display()),
@@ -62,7 +65,7 @@ pub struct Notice {
     /// How much it matters.
     pub level: Level,
     /// Where the setting was made.
-    pub place: Place,
+    pub place: Origin,
     /// The key.
     pub key: String,
     /// What becomes of it.
@@ -72,14 +75,14 @@ pub struct Notice {
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.place {
-            Place::Default => write!(f, "{}: {}", self.key, self.text),
+            Origin::Default => write!(f, "{}: {}", self.key, self.text),
             _ => write!(f, "{}: {}: {}", self.place, self.key, self.text),
         }
     }
 }
 
 /// Logs all of them: a warning has a line of its own, and what is without effect shares one.
-pub fn tell(notices: &[Notice]) {
+pub fn log_all(notices: &[Notice]) {
     for notice in notices {
         match notice.level {
             Level::WithoutEffect => tracing::debug!("{notice}"),
@@ -96,7 +99,7 @@ fn warn(text: &str) {
     let (first, settings) = text.split_once('\n').unwrap_or((text, ""));
     tracing::warn!("{first}");
     if !settings.is_empty() && tracing::enabled!(tracing::Level::WARN) {
-        output::err().say(format!("{settings}\n").as_bytes());
+        output::err().print(format!("{settings}\n").as_bytes());
     }
 }
 
@@ -105,7 +108,7 @@ fn without_effect(notices: &[Notice]) -> Option<String> {
     let idle = notices.iter().filter(|notice| notice.level == Level::WithoutEffect);
     let mut named: Vec<(usize, String)> = idle
         .map(|notice| match &notice.place {
-            Place::File { line, .. } => (*line, format!("{} (line {line})", notice.key)),
+            Origin::File { line, .. } => (*line, format!("{} (line {line})", notice.key)),
             place => (0, format!("{} ({place})", notice.key)),
         })
         .collect();
@@ -126,14 +129,14 @@ mod tests {
     #[test]
     fn what_is_without_effect_shares_a_line() {
         let notice = |level, key: &str, place| Notice { level, place, key: key.to_owned(), text: "why".to_owned() };
-        let line = |line| Place::File { path: "f".into(), line };
+        let line = |line| Origin::File { path: "f".into(), line };
         let mut notices = vec![notice(Level::Warning, "w", line(1))];
         assert_eq!(without_effect(&notices), None);
         notices.push(notice(Level::WithoutEffect, "b", line(10)));
         let one = "1 setting has no effect here, and RUST_LOG=debug says why: b (line 10)";
         assert_eq!(without_effect(&notices).as_deref(), Some(one));
         notices.push(notice(Level::WithoutEffect, "c", line(9)));
-        notices.push(notice(Level::WithoutEffect, "a", Place::Override));
+        notices.push(notice(Level::WithoutEffect, "a", Origin::Override));
         let all =
             "3 settings have no effect here, and RUST_LOG=debug says why: a (--override), c (line 9), b (line 10)";
         assert_eq!(without_effect(&notices).as_deref(), Some(all));

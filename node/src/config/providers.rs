@@ -1,8 +1,8 @@
 //! Values that stand elsewhere: `${file:PATH:KEY}`, `${dir:PATH:FILE}` and `${env:NAME}` by `config.providers` (KIP-297), and the files of
 //! secrets that Kafka's images know. Those of the file are read once, at the start. Of the values that a client sets, only keystore and
-//! truststore settings are resolved, by [`Renewal`](crate::renewal::Renewal).
+//! truststore settings are resolved, by [`CredentialReloader`](crate::renewal::Renewal).
 
-use super::{ConfigError, Gathered, listeners, properties};
+use super::{ConfigError, RawConfig, listeners, properties};
 use broker::config::broker::is_secret;
 use std::fs;
 use std::path::Path;
@@ -14,22 +14,22 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 const SECRETS: &str = "/etc/kafka/secrets";
 
 /// Puts the values in. What cannot be found stops the start: in Kafka the text would stay, and become the password.
-pub(super) fn resolve(from: &mut Gathered) -> Result<(), ConfigError> {
-    let declared = from.settings.keys().filter_map(|key| key.strip_prefix("config.providers.")?.strip_suffix(".class"));
+pub(super) fn resolve(raw: &mut RawConfig) -> Result<(), ConfigError> {
+    let declared = raw.settings.keys().filter_map(|key| key.strip_prefix("config.providers.")?.strip_suffix(".class"));
     let starts = Vec::from_iter(declared.chain(["file", "dir", "env"]).map(|provider| format!("${{{provider}:")));
     // In a JAAS configuration the placeholder stands in the middle of the value.
     let is_meant = |key: &str, value: &str| {
         starts.iter().any(|start| value.starts_with(start) || is_secret(key) && value.contains(start))
     };
     let is_needed = |key: &str| {
-        (!listeners::are_plaintext(from) || super::console::has_tls(from))
-            && from.value(key).is_some_and(|it| is_meant(key, it))
+        (!listeners::are_plaintext(raw) || super::console::has_tls(raw))
+            && raw.value(key).is_some_and(|it| is_meant(key, it))
     };
-    let keys = Vec::from_iter(from.settings.keys().filter(|key| from.is_set(PROVIDERS) || is_needed(key)).cloned());
+    let keys = Vec::from_iter(raw.settings.keys().filter(|key| raw.is_set(PROVIDERS) || is_needed(key)).cloned());
     for key in keys {
-        let value = substitute(from.value(&key).unwrap_or_default(), &|key| from.value(key).map(str::to_owned));
-        let value = value.map_err(|why| from.unfit(&key, why))?;
-        from.settings.entry(key).and_modify(|(old, _)| *old = value.trim().to_owned());
+        let value = substitute(raw.value(&key).unwrap_or_default(), &|key| raw.value(key).map(str::to_owned));
+        let value = value.map_err(|why| raw.unusable(&key, why))?;
+        raw.settings.entry(key).and_modify(|(old, _)| *old = value.trim().to_owned());
     }
     Ok(())
 }
@@ -104,17 +104,17 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
 }
 
 /// `KAFKA_SSL_KEYSTORE_FILENAME`, `KAFKA_SSL_KEY_CREDENTIALS` and their like become the settings that the images make of them.
-pub(super) fn of_images(from: &mut Gathered) -> Result<(), ConfigError> {
+pub(super) fn of_images(raw: &mut RawConfig) -> Result<(), ConfigError> {
     for store in ["ssl.keystore", "ssl.truststore", "ssl.key"] {
-        if let Some((name, place)) = from.settings.remove(&format!("{store}.filename")) {
-            from.set(format!("{store}.location"), format!("{SECRETS}/{name}"), place);
+        if let Some((name, place)) = raw.settings.remove(&format!("{store}.filename")) {
+            raw.set(format!("{store}.location"), format!("{SECRETS}/{name}"), place);
         }
         let key = format!("{store}.credentials");
-        if let Some(path) = from.value(&key).map(|name| Path::new(SECRETS).join(name)) {
-            let password =
-                client::input::read(&path).map_err(|error| from.unfit(&key, format!("{}: {error}", path.display())))?;
-            from.set(format!("{store}.password"), password.trim_end(), from.place(&key));
-            from.settings.remove(&key);
+        if let Some(path) = raw.value(&key).map(|name| Path::new(SECRETS).join(name)) {
+            let password = client::input::read(&path)
+                .map_err(|error| raw.unusable(&key, format!("{}: {error}", path.display())))?;
+            raw.set(format!("{store}.password"), password.trim_end(), raw.origin(&key));
+            raw.settings.remove(&key);
         }
     }
     Ok(())

@@ -17,7 +17,7 @@ fn error(text: &str) -> String {
     file(text).expect_err(text).to_string()
 }
 
-fn told(config: &Config, key: &str) -> Vec<(Level, String)> {
+fn notices_for(config: &Config, key: &str) -> Vec<(Level, String)> {
     let of_key = config.notices.iter().filter(|notice| notice.key == key);
     of_key.map(|notice| (notice.level, notice.to_string())).collect()
 }
@@ -34,7 +34,7 @@ fn kafkas_stock_file_starts_unchanged() {
     assert_eq!(config.statics["offsets.topic.replication.factor"], "1");
     let warnings = config.notices.iter().filter(|notice| notice.level == Level::Warning);
     assert_eq!(warnings.count(), 1, "plaintext beyond loopback, and nothing else: {:#?}", config.notices);
-    assert_eq!(told(&config, "num.io.threads").len(), 1);
+    assert_eq!(notices_for(&config, "num.io.threads").len(), 1);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn an_override_is_stronger_than_another_name_in_the_file() {
     let both = Config::from_parts(&args(&["log.dir=/x", "log.dirs=/y"]), Some(file)).expect("all fine");
     assert_eq!(both.data_dirs, [PathBuf::from("/y")]);
     let off = Config::from_parts(&args(&["log.cleaner.enable=false"]), None).expect("a start");
-    assert!(matches!(&told(&off, "log.cleaner.enable")[..], [(Level::Warning, text)] if text.contains("grow")));
+    assert!(matches!(&notices_for(&off, "log.cleaner.enable")[..], [(Level::Warning, text)] if text.contains("grow")));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn what_would_remove_protection_or_data_is_refused() {
 
 #[test]
 fn protection_that_lacks_something_stops_the_start() {
-    for (text, said) in [
+    for (text, message) in [
         ("listeners=SSL://127.0.0.1:9092", "ssl.keystore.location is not set"),
         ("listeners=SASL_SSL://127.0.0.1:9092", "sasl.enabled.mechanisms"),
         ("listeners=IN://127.0.0.1:9092\nlistener.security.protocol.map=IN:SASL_PLAINTEXT", "sasl.enabled.mechanisms"),
@@ -161,7 +161,7 @@ fn protection_that_lacks_something_stops_the_start() {
         ("listeners=SSL://:9093\nssl.keystore.pasword=hunter2", "did you mean ssl.keystore.password?"),
         ("listeners=SSL://:9093\nssl.keystore.password=${file:/a:b}", "`file` is not in config.providers"),
     ] {
-        assert!(error(text).contains(said), "{text}: {}", error(text));
+        assert!(error(text).contains(message), "{text}: {}", error(text));
     }
 }
 
@@ -188,7 +188,9 @@ fn what_is_left_over_of_protected_listeners_has_no_effect() {
         let value = if key == "ssl.client.auth" { "required" } else { "PLAIN" };
         for listeners in ["PLAINTEXT://:9092", "PLAINTEXT://:9092,C://:9093\ncontroller.listener.names=C"] {
             let config = file(&format!("{key}={value}\nlisteners={listeners}")).expect(key);
-            let [(Level::WithoutEffect, text)] = &told(&config, key)[..] else { panic!("{key}: {:?}", config.notices) };
+            let [(Level::WithoutEffect, text)] = &notices_for(&config, key)[..] else {
+                panic!("{key}: {:?}", config.notices)
+            };
             assert!(text.contains("every listener is plaintext"), "{text}");
         }
     }
@@ -199,8 +201,8 @@ fn one_warning_names_the_protection_that_plaintext_listeners_lack() {
     const CLOSED: &str = "listeners=PLAINTEXT://127.0.0.1:9092";
     let text =
         "ssl.client.auth=required\nssl.keystore.location=a\nssl.keystore.password=b\nsasl.enabled.mechanisms=PLAIN";
-    let [(_, said)] = &warned(&format!("{CLOSED}\n{text}"))[..] else { panic!("one warning") };
-    assert!(said.ends_with("despite sasl.enabled.mechanisms, ssl.client.auth, ssl.keystore.location"), "{said}");
+    let [(_, message)] = &warned(&format!("{CLOSED}\n{text}"))[..] else { panic!("one warning") };
+    assert!(message.ends_with("despite sasl.enabled.mechanisms, ssl.client.auth, ssl.keystore.location"), "{message}");
     assert_eq!(warned(&format!("{CLOSED}\nlistener.name.plaintext.ssl.client.auth=none\nssl.keystore.type=PEM")), []);
 }
 
@@ -231,7 +233,9 @@ fn notices() {
         ("num.io.threads", Level::WithoutEffect, "without effect"),
         ("num.partitions", Level::Warning, "already set on line 4"),
     ] {
-        let [(got, text)] = &told(&config, key)[..] else { panic!("one notice for {key}: {:#?}", config.notices) };
+        let [(got, text)] = &notices_for(&config, key)[..] else {
+            panic!("one notice for {key}: {:#?}", config.notices)
+        };
         assert_eq!(*got, level, "{text}");
         assert!(text.contains(part), "{text}");
     }
@@ -258,7 +262,7 @@ fn served(text: &str) -> (String, Option<(String, u16)>) {
 
 #[test]
 fn listeners_mean_what_they_mean_in_kafka() {
-    for (text, bind, told) in [
+    for (text, bind, reported) in [
         ("broker.id=1", "[::]:9092", None),
         ("listeners=", "[::]:9092", None),
         ("listeners=PLAINTEXT://:9093", "[::]:9093", None),
@@ -273,8 +277,8 @@ fn listeners_mean_what_they_mean_in_kafka() {
         ("host.name=127.0.0.1\nlisteners=PLAINTEXT://:1\nport=2", "[::]:1", None),
         ("advertised.host.name=a\nadvertised.listeners=PLAINTEXT://b:2", "[::]:9092", Some(("b", 2))),
     ] {
-        let told = told.map(|(host, port): (&str, u16)| (host.to_owned(), port));
-        assert_eq!(served(text), (bind.to_owned(), told), "{text}");
+        let reported = reported.map(|(host, port): (&str, u16)| (host.to_owned(), port));
+        assert_eq!(served(text), (bind.to_owned(), reported), "{text}");
     }
     let start = StartArgs { listen: Some("0.0.0.0:1".to_owned()), ..StartArgs::default() };
     let config =
@@ -331,8 +335,8 @@ fn a_node_that_is_alone_says_what_its_file_takes_for_granted() {
         ("min.insync.replicas=2", "min.insync.replicas", "are not replicated"),
     ] {
         let text = format!("listeners=PLAINTEXT://127.0.0.1:1\n{text}");
-        let [(got, said)] = &warned(&text)[..] else { panic!("{text}: {:?}", warned(&text)) };
-        assert!(got == key && said.contains(part), "{text}: {said}");
+        let [(got, message)] = &warned(&text)[..] else { panic!("{text}: {:?}", warned(&text)) };
+        assert!(got == key && message.contains(part), "{text}: {message}");
     }
     let single = "controller.quorum.voters=1@a:1\nzookeeper.connect=a:1/kafka\nprocess.roles=broker,controller";
     assert_eq!(warned(&format!("listeners=PLAINTEXT://127.0.0.1:1\n{single}")), []);
@@ -378,8 +382,8 @@ fn what_a_member_cannot_do_without_is_named() {
         ("inter.broker.listener.name=INTERNAL", "set inter.broker.listener.name=PLAINTEXT"),
         ("core.endpoints=true", "need a single-node cluster"),
     ] {
-        let said = file(&format!("{NODE}controller.quorum.voters=1@a:2,2@b:2\n{text}")).expect_err(text).to_string();
-        assert!(said.contains(part), "{text}: {said}");
+        let message = file(&format!("{NODE}controller.quorum.voters=1@a:2,2@b:2\n{text}")).expect_err(text).to_string();
+        assert!(message.contains(part), "{text}: {message}");
     }
 }
 
@@ -389,7 +393,9 @@ fn a_folder_that_was_served_alone_stays_alone() {
     std::fs::create_dir_all(data.path().join(crate::metadata_log::released::HOME)).expect("it is ours");
     let text = format!("{NODE}controller.quorum.voters=1@a:2,2@b:2\nlog.dirs={}", data.path().display());
     assert_eq!(file(&text).expect("as released").cluster, None);
-    assert!(warned(&text).iter().any(|(_, said)| said.contains("single-node cluster, and this node remains one")));
+    assert!(
+        warned(&text).iter().any(|(_, message)| message.contains("single-node cluster, and this node remains one"))
+    );
 }
 
 /// A file with a key and a certificate, and the settings that name it as keystore and truststore.
@@ -426,9 +432,9 @@ fn oauth_keys_take_the_mechanisms_prefix() {
          {OWN}.expected.issuer=idp\nlistener.name.s.oauthbearer.sasl.login.read.timeout.ms=5"
     );
     let warned = warned(&text);
-    assert!(warned.iter().all(|(_, said)| !said.contains("issued for other services")), "{warned:?}");
-    let said = error(&format!("{text}\n{OWN}.jwks.endpoint.url=nonsense"));
-    assert!(said.contains(&format!("{OWN}.jwks.endpoint.url=nonsense")), "{said}");
+    assert!(warned.iter().all(|(_, message)| !message.contains("issued for other services")), "{warned:?}");
+    let message = error(&format!("{text}\n{OWN}.jwks.endpoint.url=nonsense"));
+    assert!(message.contains(&format!("{OWN}.jwks.endpoint.url=nonsense")), "{message}");
     assert!(matches!(file(&format!("{text}\n{OWN}.expected.isuer=idp")), Err(ConfigError::Refused { .. })));
 }
 
@@ -536,8 +542,11 @@ fn a_setting_without_effect_on_this_node_is_reported() {
         (sasl, "log.local.retention.ms=5", Some("tiered storage")),
     ] {
         let config = file(&format!("{node}\n{setting}")).expect(setting);
-        let told = told(&config, setting.split('=').next().unwrap_or_default());
-        assert!(why.map_or(told.is_empty(), |why| told.iter().any(|it| it.1.contains(why))), "{setting}: {told:?}");
+        let reported = notices_for(&config, setting.split('=').next().unwrap_or_default());
+        assert!(
+            why.map_or(reported.is_empty(), |why| reported.iter().any(|it| it.1.contains(why))),
+            "{setting}: {reported:?}"
+        );
     }
 }
 
@@ -617,10 +626,10 @@ fn every_key_is_read_or_reported() {
                     .filter(|it| !it.is_empty())
                     .chain(["1", "true"])
                     .find_map(|it| set(it).ok());
-                assert_eq!(told(&config.expect(key.name), key.name).len(), 1, "{}", key.name);
+                assert_eq!(notices_for(&config.expect(key.name), key.name).len(), 1, "{}", key.name);
             }
             Fate::BuiltIn(_) | Fate::Refused(_) => {
-                let is_reported = |config: Config| !told(&config, key.name).is_empty();
+                let is_reported = |config: Config| !notices_for(&config, key.name).is_empty();
                 let others = ["a.B", "7", "true", "false"].into_iter().filter(|it| Some(*it) != key.default);
                 assert!(others.filter_map(|it| set(it).ok()).all(is_reported), "{}", key.name);
             }

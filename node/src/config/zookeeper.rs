@@ -1,6 +1,6 @@
 //! `zookeeper.listener`, and the settings that [`crate::ensemble`] adds to a ZooKeeper-mode file.
 
-use super::{ConfigError, Environment, Gathered, Notice, Place};
+use super::{ConfigError, Environment, Notice, Origin, RawConfig};
 use crate::ensemble::controller::HEADER;
 use crate::ensemble::membership::Membership;
 use crate::listen;
@@ -24,40 +24,40 @@ pub(super) fn environment(file: Option<(&Path, &[u8])>) -> Environment {
 
 /// Makes a broker that has joined through `zookeeper.connect` a KRaft broker.
 pub(super) fn add_membership(
-    from: &mut Gathered,
+    raw: &mut RawConfig,
     dirs: &[PathBuf],
     notices: &mut Vec<Notice>,
 ) -> Result<(), ConfigError> {
-    if KRAFT_KEYS.iter().any(|key| from.is_set(key)) {
+    if KRAFT_KEYS.iter().any(|key| raw.is_set(key)) {
         return Ok(());
     }
-    let Some(membership) = Membership::read(dirs).map_err(|why| from.unfit("log.dirs", why))? else { return Ok(()) };
-    if !from.is_set(CONNECT) {
+    let Some(membership) = Membership::read(dirs).map_err(|why| raw.unusable("log.dirs", why))? else { return Ok(()) };
+    if !raw.is_set(CONNECT) {
         return Err(ConfigError::Missing { key: CONNECT, example: "HOST:2181" });
     }
 
-    let id = ("node.id", super::node_id(from)?.unwrap_or(membership.node_id).to_string());
+    let id = ("node.id", super::node_id(raw)?.unwrap_or(membership.node_id).to_string());
     for (key, value) in membership.settings().into_iter().chain([id]) {
-        from.set(key, value, Place::Default);
+        raw.set(key, value, Origin::Default);
     }
     notices.retain(|notice| ![CONNECT, TIMEOUT].contains(&notice.key.as_str()));
     Ok(())
 }
 
 /// `HOST:PORT`, followed by the chroot path if there is one.
-pub(super) fn plan(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Option<Plan>, ConfigError> {
-    let Some(text) = from.value(KEY).filter(|text| !text.is_empty()) else { return Ok(None) };
+pub(super) fn plan(raw: &RawConfig, notices: &mut Vec<Notice>) -> Result<Option<Plan>, ConfigError> {
+    let Some(text) = raw.value(KEY).filter(|text| !text.is_empty()) else { return Ok(None) };
     let (address, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let (host, port) = host_and_port(address)
-        .ok_or_else(|| from.unexpected(KEY, "one HOST:PORT or HOST:PORT/PATH, e.g. 127.0.0.1:2181"))?;
-    let chroot = path.parse::<Chroot>().map_err(|error| from.unfit(KEY, error.to_string()))?;
-    let bind = listen::resolve(host, port).map_err(|error| from.unfit(KEY, error.to_string()))?;
+        .ok_or_else(|| raw.unexpected(KEY, "one HOST:PORT or HOST:PORT/PATH, e.g. 127.0.0.1:2181"))?;
+    let chroot = path.parse::<Chroot>().map_err(|error| raw.unusable(KEY, error.to_string()))?;
+    let bind = listen::resolve(host, port).map_err(|error| raw.unusable(KEY, error.to_string()))?;
     if !bind.ip().is_loopback() {
         let text = format!(
             "other machines can list brokers, topics and settings, without authentication or encryption; \
              127.0.0.1:{port} closes it to them"
         );
-        notices.push(from.warning(KEY, text));
+        notices.push(raw.warning(KEY, text));
     }
     Ok(Some(Plan { bind, chroot }))
 }

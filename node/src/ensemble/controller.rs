@@ -232,7 +232,7 @@ fn serve_peers(address: SocketAddr, mut announcement: Announcement, log_dir: Pat
         stream.write_all(announcement.to_string().as_bytes())
     };
 
-    sys::spawn_undisturbed("ensemble", move || {
+    sys::spawn_without_signals("ensemble", move || {
         loop {
             // Without file descriptors, `accept` fails at once.
             if respond().is_err() {

@@ -19,7 +19,7 @@ impl Discovery {
         let (sender, probes) = mpsc::sync_channel(0);
         for (index, server) in servers.iter().cloned().enumerate() {
             let sender = sender.clone();
-            sys::spawn_undisturbed("discovery", move || {
+            sys::spawn_without_signals("discovery", move || {
                 while sender.send((index, Announcement::request(&server))).is_ok() {
                     thread::sleep(RETRY_PAUSE);
                 }

@@ -1,7 +1,7 @@
 //! Authenticates console users by a client certificate or an OAuth token, with the rules of a listener that accepts them.
 
 use crate::config::Config;
-use crate::renewal::Renewal;
+use crate::credential_reload::CredentialReloader;
 use client::time::now_ms;
 use security::ListenerSecurity;
 use security::listener::Certificates;
@@ -10,7 +10,7 @@ use security::sasl::server::Check;
 use std::sync::Arc;
 
 pub(super) struct Listeners {
-    renewal: Option<Arc<Renewal>>,
+    renewal: Option<Arc<CredentialReloader>>,
     /// The mTLS listeners, by name.
     mutual: Vec<(String, Arc<ListenerSecurity>)>,
     validators: Vec<Arc<Validator>>,
@@ -18,7 +18,7 @@ pub(super) struct Listeners {
 
 impl Listeners {
     /// `None` if the console can accept neither.
-    pub(super) fn of(config: &Config, renewal: Option<Arc<Renewal>>) -> Option<Listeners> {
+    pub(super) fn of(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> Option<Listeners> {
         let admin = config.console.admin.as_ref()?;
         let is_private = admin.tls.is_some() || admin.bind.ip().is_loopback();
         let asks_for_certificates = admin.tls.is_some()

@@ -1,8 +1,8 @@
 //! The metrics of this node: by our names, and by those that Strimzi's rules give Kafka's beans. docs/metrics.md lists them.
 
 use super::probe::{Readings, ShardReading, Supplement};
-use super::{Observed, Running};
-use crate::sys::of_proc;
+use super::{NodeMonitor, Running};
+use crate::sys::read_proc_number;
 use broker::counters::{Appended, BOUNDS_US, ReplicaReading, TopicCounts};
 use console::exposition::Kind::{Counter, Gauge, Histogram, Untyped};
 use console::exposition::{Exposition, Kind};
@@ -15,7 +15,7 @@ use std::time::UNIX_EPOCH;
 /// A name, its kind and help, and what gives its values.
 type Family<Value> = (&'static str, Kind, &'static str, Value);
 
-pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposition<'_>) {
+pub(super) fn of_process(observed: &NodeMonitor, is_serving: bool, out: &mut Exposition<'_>) {
     let build = Build::current();
     out.family("ringlog_build_info", Gauge, "Ringlog version and commit.")
         .series(&[("version", &build.version), ("commit", &build.commit)], 1);
@@ -28,14 +28,14 @@ pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposi
             "process_resident_memory_bytes",
             Gauge,
             "Resident memory.",
-            of_proc("status", "VmRSS:").map(|kib| kib as f64 * 1024.0),
+            read_proc_number("status", "VmRSS:").map(|kib| kib as f64 * 1024.0),
         ),
         ("process_open_fds", Gauge, "Open file descriptors.", open_descriptors().map(|it| it as f64)),
         (
             "process_max_fds",
             Gauge,
             "Maximum number of open file descriptors.",
-            of_proc("limits", "Max open files").map(|it| it as f64),
+            read_proc_number("limits", "Max open files").map(|it| it as f64),
         ),
         (
             "process_start_time_seconds",
@@ -51,8 +51,8 @@ pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposi
 
 /// Since Linux 6.2 the folder's size is their number.
 fn open_descriptors() -> Option<u64> {
-    let told = fs::metadata("/proc/self/fd").ok().map(|it| it.len()).filter(|len| *len > 0);
-    told.or_else(|| Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64))
+    let reported = fs::metadata("/proc/self/fd").ok().map(|it| it.len()).filter(|len| *len > 0);
+    reported.or_else(|| Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64))
 }
 
 pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(String, i64)], out: &mut Exposition<'_>) {
@@ -143,7 +143,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
                 .series(&[("shard", &shard), ("use", &"tails")], values[1]);
         }
     }
-    let (image, census, folders) = (readings.image(), readings.census(), readings.folders());
+    let (image, partition_counts, folders) = (readings.image(), readings.partition_counts(), readings.log_dirs());
     let (alive, fenced): (Vec<i32>, Vec<i32>) = image.brokers().into_iter().partition(|id| image.is_alive(*id));
     let duplicates = image.duplicates().iter().filter(|it| it.address.is_some()).count();
     let unhealthy = readings.replicas.iter().filter(|it| it.is_ailing).count();
@@ -155,13 +155,13 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         ("controller_known", "1 if this node knows of an active controller.", readings.controller().0.into()),
         ("topics", "Topics in the cluster.", image.topic_count()),
         ("partitions", "Partitions in the cluster.", image.partition_count()),
-        ("offline_partitions", "Partitions without a leader.", census.all[0]),
-        ("under_replicated_partitions", "Partitions with an out-of-sync replica.", census.all[1]),
-        ("under_min_isr_partitions", "Partitions under min ISR, which reject acks=all.", census.all[2]),
+        ("offline_partitions", "Partitions without a leader.", partition_counts.all[0]),
+        ("under_replicated_partitions", "Partitions with an out-of-sync replica.", partition_counts.all[1]),
+        ("under_min_isr_partitions", "Partitions under min ISR, which reject acks=all.", partition_counts.all[2]),
         ("replicas", "Replicas on this node.", readings.replicas.len()),
         ("unhealthy_replicas", "Replicas on this node that are corrupt or not writable.", unhealthy),
         ("ailing_replicas", "Alias of ringlog_unhealthy_replicas.", unhealthy),
-        ("leaders", "Partitions that this node leads.", census.leaders),
+        ("leaders", "Partitions that this node leads.", partition_counts.leaders),
     ] {
         out.family(&format!("ringlog_{name}"), Gauge, help).series(&[], value);
     }
@@ -170,10 +170,13 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         ("ringlog_node_sick", "Alias of ringlog_node_unhealthy."),
     ] {
         out.family(name, Gauge, help);
-        readings.sickness().iter().for_each(|(cause, holds, _)| _ = out.series(&[("cause", cause)], u64::from(*holds)));
+        readings
+            .health_causes()
+            .iter()
+            .for_each(|(cause, holds, _)| _ = out.series(&[("cause", cause)], u64::from(*holds)));
     }
-    type OfFolder = fn(&console::Folder) -> u64;
-    let each: [Family<OfFolder>; 3] = [
+    type OfLogDir = fn(&console::Folder) -> u64;
+    let each: [Family<OfLogDir>; 3] = [
         ("ringlog_disk_size_bytes", Gauge, "Size of the log directory's file system.", |it| it.total_bytes),
         ("ringlog_disk_free_bytes", Gauge, "Free space on the log directory's file system.", |it| it.free_bytes),
         ("ringlog_disk_online", Gauge, "1 if the log directory is online.", |it| it.is_online.into()),
@@ -191,7 +194,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
 }
 
 pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
-    let (image, census, counts) = (readings.image(), readings.census(), readings.topics());
+    let (image, partition_counts, counts) = (readings.image(), readings.partition_counts(), readings.topics());
     let (own, is_controller) = (image.settings().node_id, readings.controller().1);
     let mut appended: BTreeMap<Uuid, Appended> = BTreeMap::new();
     for replica in &readings.replicas {
@@ -227,26 +230,30 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     let once = |value: usize| if is_controller { value } else { 0 };
     for (name, help, value) in [
         ("server_replicamanager_partitioncount", "Replicas on this node.", readings.replicas.len()),
-        ("server_replicamanager_leadercount", "Partitions that this node leads.", census.leaders),
+        ("server_replicamanager_leadercount", "Partitions that this node leads.", partition_counts.leaders),
         (
             "server_replicamanager_underreplicatedpartitions",
             "Under-replicated partitions that this node leads.",
-            census.led[1],
+            partition_counts.led[1],
         ),
         (
             "server_replicamanager_underminisrpartitioncount",
             "Partitions under min ISR that this node leads.",
-            census.led[2],
+            partition_counts.led[2],
         ),
         ("controller_kafkacontroller_activecontrollercount", "1 on the active controller.", once(1)),
-        ("controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader.", once(census.all[0])),
+        (
+            "controller_kafkacontroller_offlinepartitionscount",
+            "Partitions without a leader.",
+            once(partition_counts.all[0]),
+        ),
         ("controller_kafkacontroller_activebrokercount", "Active brokers.", once(alive)),
         ("controller_kafkacontroller_globaltopiccount", "Topics.", once(image.topic_count())),
         ("controller_kafkacontroller_globalpartitioncount", "Partitions.", once(image.partition_count())),
         (
             "log_logmanager_offlinelogdirectorycount",
             "Offline log directories.",
-            readings.folders().iter().filter(|it| !it.is_online).count(),
+            readings.log_dirs().iter().filter(|it| !it.is_online).count(),
         ),
     ] {
         out.family(&format!("kafka_{name}"), Gauge, help).series(&[], value);
@@ -270,7 +277,7 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     }
     for (name, key) in [("read", "read_bytes:"), ("write", "write_bytes:")] {
         let family = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
-        of_proc("io", key).map(|bytes| {
+        read_proc_number("io", key).map(|bytes| {
             out.family(&family, Untyped, "Disk I/O bytes of the process, as counted by the kernel.").series(&[], bytes)
         });
     }

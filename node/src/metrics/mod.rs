@@ -3,29 +3,32 @@
 
 mod authenticator;
 mod client_memory;
+mod client_routes;
 mod families;
-mod hidden;
+mod latent_problems;
 mod probe;
 mod regions;
 mod requests;
 mod retention;
 mod shares;
 mod summary;
-mod ways;
 mod write_path;
 
-pub use probe::{Probe, ShardReading, Way};
+pub use probe::{Probe, ProbeSender, ShardReading};
 pub(crate) use probe::{Supplement, SupplementSlot};
+
+#[doc(hidden)]
+pub use crate::compat::in_metrics::*;
 
 use crate::config::Config;
 use crate::config::console::Port;
-use crate::renewal::Renewal;
-use crate::stages::Stages;
+use crate::credential_reload::CredentialReloader;
+use crate::lifecycle::Lifecycle;
 use crate::{listen, logging, output, sys};
 use broker::BrokerSettings;
 use broker::api::telemetry::Pushed;
 use console::exposition::Exposition;
-use console::{Authenticator, Console, Health, Listener, Node, Subject, Summary, Ways};
+use console::{Authenticator, ClientRoutes, Console, Health, Listener, Node, Subject, Summary};
 use probe::{Probes, Readings};
 use security::Secret;
 use std::io::{self, IsTerminal};
@@ -43,9 +46,9 @@ const NICENESS: i32 = 10;
 const PUSHES_MAX: usize = 16;
 
 /// See the module.
-pub struct Observed {
+pub struct NodeMonitor {
     started: SystemTime,
-    renewal: Option<Arc<Renewal>>,
+    renewal: Option<Arc<CredentialReloader>>,
     access_token: Option<Secret<String>>,
     authenticator: Option<authenticator::Listeners>,
     latency_window: Mutex<requests::Window>,
@@ -57,16 +60,16 @@ pub struct Observed {
 
 struct Running {
     probes: Arc<Probes>,
-    stages: Arc<Stages>,
-    ways: Option<Ways>,
+    lifecycle: Arc<Lifecycle>,
+    routes: Option<ClientRoutes>,
     /// Of one shard: what connections, tails and reads from disk may hold.
     budgets: [usize; 3],
     connections_max: usize,
 }
 
 /// What runs for operators.
-pub struct Started {
-    observed: Arc<Observed>,
+pub struct Monitoring {
+    observed: Arc<NodeMonitor>,
     /// Name and address of each listener, for the start's report.
     pub addresses: Vec<(&'static str, String)>,
     /// Takes what clients push.
@@ -74,10 +77,10 @@ pub struct Started {
 }
 
 /// Listens at once, so that probes are answered while logs are recovered. A port that cannot be had is no reason not to start.
-pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Started> {
+pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::Result<Monitoring> {
     let access_token =
         config.statics.get(crate::config::console::TOKEN).map(|it| it.trim()).filter(|it| !it.is_empty());
-    let observed = Arc::new(Observed {
+    let observed = Arc::new(NodeMonitor {
         started: SystemTime::now(),
         authenticator: authenticator::Listeners::of(config, renewal.clone()),
         renewal,
@@ -91,7 +94,7 @@ pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Start
         config.console.metrics.as_ref().map(|port| bind(port, config)),
         config.console.admin.as_ref().filter(|_| is_broker).map(|port| bind(port, config)),
     );
-    let mut started = Started { observed: Arc::clone(&observed), addresses: Vec::new(), pushes: None };
+    let mut started = Monitoring { observed: Arc::clone(&observed), addresses: Vec::new(), pushes: None };
     if metrics.is_none() && admin.is_none() && config.console.settings.webhook.is_none() {
         return Ok(started);
     }
@@ -110,16 +113,16 @@ pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Start
         started.addresses.extend(metrics.socket.is_some().then(|| ("metrics", format!("{}/metrics", url(metrics)))));
         let ((pushes, pushed), console) = (sync_channel::<Box<Pushed>>(PUSHES_MAX), Arc::clone(&console));
         started.pushes = Some(pushes);
-        sys::spawn_undisturbed("telemetry", move || {
-            sys::give_way(NICENESS);
+        sys::spawn_without_signals("telemetry", move || {
+            sys::lower_priority(NICENESS);
             for it in pushed {
                 let interval = Duration::from_millis(it.interval_ms.unsigned_abs().into());
                 console.take_telemetry(it.instance.to_string(), it.client_id, interval, &it.metrics);
             }
         })?;
     }
-    sys::spawn_undisturbed("console", move || {
-        sys::give_way(NICENESS);
+    sys::spawn_without_signals("console", move || {
+        sys::lower_priority(NICENESS);
         if let Err(error) = console.serve(metrics, admin) {
             tracing::error!("metrics and the console are unavailable until a restart: {error}");
         }
@@ -150,10 +153,10 @@ fn bind(port: &Port, config: &Config) -> Listener {
     Listener { address, socket: socket.ok(), tls: port.tls.clone() }
 }
 
-impl Started {
+impl Monitoring {
     /// How the node reaches its cluster as itself; `None` before it is attached, and on a controller.
     pub(crate) fn own_client(&self) -> Option<client::Settings> {
-        self.observed.ways().map(|ways| ways.watcher)
+        self.observed.ways().map(|routes| routes.watcher)
     }
 
     /// The shards serve from now on.
@@ -161,10 +164,10 @@ impl Started {
         &self,
         config: &Config,
         settings: &crate::shards::ShardSettings,
-        probes: Vec<probe::Way>,
-        stages: Arc<Stages>,
+        probes: Vec<probe::ProbeSender>,
+        lifecycle: Arc<Lifecycle>,
     ) {
-        self.attach_with(config, settings, probes, Vec::new(), stages);
+        self.attach_with(config, settings, probes, Vec::new(), lifecycle);
     }
 
     /// The same, with each shard's [`Supplement`].
@@ -172,19 +175,19 @@ impl Started {
         &self,
         config: &Config,
         settings: &crate::shards::ShardSettings,
-        probes: Vec<probe::Way>,
+        probes: Vec<probe::ProbeSender>,
         supplements: Vec<SupplementSlot>,
-        stages: Arc<Stages>,
+        lifecycle: Arc<Lifecycle>,
     ) {
         let (probes, broker): (_, &BrokerSettings) = (Arc::new(Probes(probes, supplements)), &settings.broker);
-        let ways = ways::of(config, broker, &probes, settings.data_dirs[0].join(TOKEN_FILE));
+        let routes = client_routes::of(config, broker, &probes, settings.data_dirs[0].join(TOKEN_FILE));
         let budgets = [settings.limits.budget_bytes, settings.log_limits.tail_cache_bytes, settings.cold_bytes];
         let connections_max = settings.live.admission.limits_of(std::net::Ipv4Addr::UNSPECIFIED.into()).0;
-        let _ = self.observed.running.set(Running { probes, stages, ways, budgets, connections_max });
+        let _ = self.observed.running.set(Running { probes, lifecycle, routes, budgets, connections_max });
     }
 }
 
-impl Observed {
+impl NodeMonitor {
     fn read(&self, with_replicas: bool) -> Option<(&Running, Readings)> {
         let running = self.running.get()?;
         Some((running, running.probes.read(with_replicas)?))
@@ -196,14 +199,14 @@ impl Observed {
     }
 }
 
-impl Node for Observed {
+impl Node for NodeMonitor {
     fn health(&self) -> Health {
         let Some(running) = self.running.get() else { return Health::Unready("starting") };
-        if running.stages.is_stop_requested() {
+        if running.lifecycle.is_stop_requested() {
             return Health::Unready("stopping");
         }
         let Some(readings) = running.probes.read(false) else { return Health::Stuck };
-        match readings.worst_sickness() {
+        match readings.unhealthy_cause() {
             // No other broker can take its clients, and the operator needs it in order to delete topics.
             Some(_) if !readings.image().has_peers() && readings.serves_reads() => Health::Ready,
             // Kubernetes removes the DNS name of a pod that is not ready, which would keep it cut off.
@@ -215,7 +218,7 @@ impl Node for Observed {
     }
 
     fn warning(&self) -> Option<&'static str> {
-        self.read(false)?.1.worst_sickness()
+        self.read(false)?.1.unhealthy_cause()
     }
 
     fn summary(&self) -> Option<Summary> {
@@ -261,7 +264,7 @@ impl Node for Observed {
         let Some((running, readings)) = read else { return };
         if ours {
             families::ours(&readings, running, &self.certificates(), out);
-            hidden::families(&readings, out);
+            latent_problems::families(&readings, out);
             regions::families(&readings, out);
             retention::families(&readings, out);
             shares::families(&readings, out);
@@ -273,8 +276,8 @@ impl Node for Observed {
         }
     }
 
-    fn ways(&self) -> Option<Ways> {
-        self.running.get().filter(|it| !it.stages.is_stop_requested())?.ways.clone()
+    fn ways(&self) -> Option<ClientRoutes> {
+        self.running.get().filter(|it| !it.lifecycle.is_stop_requested())?.routes.clone()
     }
 
     fn authenticator(&self) -> Option<&dyn Authenticator> {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use transport::Tally;
 
 /// A shard that is silent for so long is stuck.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a shard is asked.
 #[derive(Debug)]
@@ -28,12 +28,12 @@ pub enum Probe {
     Read(Sender<ShardReading>),
     /// Some of its replicas, from the one behind this on; none when there are no more.
     Replicas(Option<PartitionKey>, Sender<Vec<ReplicaReading>>),
-    /// To listen at the [door](broker::connections::door).
+    /// To listen at the [door](broker::client::loopback).
     Listen(TcpListener),
 }
 
 /// How one shard is asked.
-pub type Way = (Sender<Probe>, Arc<dyn Waker>);
+pub type ProbeSender = (Sender<Probe>, Arc<dyn Waker>);
 
 /// One shard at one moment.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ pub(crate) struct Supplement {
 /// A shard updates its slot before it responds to [`Probe::Read`].
 pub(crate) type SupplementSlot = Arc<Mutex<Supplement>>;
 
-pub(super) struct Probes(pub(super) Vec<Way>, pub(super) Vec<SupplementSlot>);
+pub(super) struct Probes(pub(super) Vec<ProbeSender>, pub(super) Vec<SupplementSlot>);
 
 /// Of all shards; at least one.
 pub(super) struct Readings {
@@ -88,7 +88,7 @@ pub(super) struct Readings {
 
 /// What the metadata says of partitions.
 #[derive(Default)]
-pub(super) struct Census {
+pub(super) struct PartitionCounts {
     /// Of the whole cluster: without a leader, with a replica out of sync, with fewer in sync than `acks=all` needs.
     pub(super) all: [usize; 3],
     /// The same of those that this node leads.
@@ -99,26 +99,26 @@ pub(super) struct Census {
 }
 
 impl Probes {
-    pub(super) fn tell(&self, shard: usize, probe: Probe) {
+    pub(super) fn send(&self, shard: usize, probe: Probe) {
         let (probes, waker) = &self.0[shard];
         let _ = probes.send(probe);
         waker.wake();
     }
 
     fn ask<T>(&self, shard: usize, probe: impl FnOnce(Sender<T>) -> Probe) -> Option<T> {
-        let (answer, answered) = channel();
-        self.tell(shard, probe(answer));
-        answered.recv_timeout(PATIENCE).ok()
+        let (reply, response) = channel();
+        self.send(shard, probe(reply));
+        response.recv_timeout(REQUEST_TIMEOUT).ok()
     }
 
     pub(super) fn read(&self, with_replicas: bool) -> Option<Readings> {
         let shards: Vec<ShardReading> =
-            (0..self.0.len()).map(|shard| self.ask(shard, Probe::Read)).collect::<Option<_>>()?;
+            (0..self.0.len()).map(|shard| self.request(shard, Probe::Read)).collect::<Option<_>>()?;
         let mut replicas = Vec::new();
         for shard in (0..self.0.len()).filter(|_| with_replicas) {
             let mut after = None;
             loop {
-                let part = self.ask(shard, |answer| Probe::Replicas(after, answer))?;
+                let part = self.request(shard, |reply| Probe::Replicas(after, reply))?;
                 let Some(last) = part.last() else { break };
                 after = Some(last.key);
                 replicas.extend(part.into_iter().filter(|it| shards[0].image.topic_by_id(it.key.topic).is_some()));
@@ -158,7 +158,7 @@ impl Readings {
     }
 
     /// Each way in which a node can be sick: its label, whether it holds, and its description.
-    pub(super) fn sickness(&self) -> [(&'static str, bool, &'static str); 5] {
+    pub(super) fn health_causes(&self) -> [(&'static str, bool, &'static str); 5] {
         let health = self.image().health();
         let is_isolated = health.has_lost_controller && self.supplements.iter().any(|shard| shard.is_stranded);
         let of = |cause: Sickness| (cause.label(), health.suffers(cause), cause.description());
@@ -172,8 +172,8 @@ impl Readings {
     }
 
     /// The description of the first cause that holds.
-    pub(super) fn worst_sickness(&self) -> Option<&'static str> {
-        self.sickness().into_iter().find(|(_, holds, _)| *holds).map(|(_, _, description)| description)
+    pub(super) fn unhealthy_cause(&self) -> Option<&'static str> {
+        self.health_causes().into_iter().find(|(_, holds, _)| *holds).map(|(_, _, description)| description)
     }
 
     /// Whether some log directory can be read, and none hangs.
@@ -201,26 +201,26 @@ impl Readings {
         all
     }
 
-    pub(super) fn census(&self) -> Census {
-        let (mut census, own) = (Census::default(), self.image().settings().node_id);
+    pub(super) fn partition_counts(&self) -> PartitionCounts {
+        let (mut partition_counts, own) = (PartitionCounts::default(), self.image().settings().node_id);
         for (topic, it) in self.image().topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
             let facts = [
                 it.leader < 0,
                 it.isr.len() + it.adding_replicas.len() < it.replicas.len(),
                 it.isr.len() < topic.min_isr(it),
             ];
-            census.leaders += usize::from(it.leader == own);
+            partition_counts.leaders += usize::from(it.leader == own);
             for (at, holds) in facts.into_iter().enumerate() {
-                census.all[at] += usize::from(holds);
-                census.internal[at] += usize::from(holds && topic.internal);
-                census.led[at] += usize::from(holds && it.leader == own);
+                partition_counts.all[at] += usize::from(holds);
+                partition_counts.internal[at] += usize::from(holds && topic.internal);
+                partition_counts.led[at] += usize::from(holds && it.leader == own);
             }
         }
-        census
+        partition_counts
     }
 
     /// Asks the file systems; blocks.
-    pub(super) fn folders(&self) -> Vec<console::Folder> {
+    pub(super) fn log_dirs(&self) -> Vec<console::Folder> {
         let folder = |(at, folder): (usize, &Folder)| {
             let is_online = self.shards.iter().all(|shard| shard.folders.get(at).is_some_and(|it| it.is_online));
             let volume = nix::sys::statvfs::statvfs(&folder.path).ok();

@@ -10,7 +10,7 @@ use protocol::ApiKey;
 type Problem = ((bool, String), Subject);
 
 pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String, i64)]) -> (Summary, Vec<Subject>) {
-    let (image, folders) = (readings.image(), readings.folders());
+    let (image, folders) = (readings.image(), readings.log_dirs());
     let own = node_problems(readings, running, &folders, certificates);
     let (problems, subjects) = cluster_problems(readings).into_iter().chain(own).unzip();
 
@@ -42,7 +42,7 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
 }
 
 fn cluster_problems(readings: &Readings) -> Vec<Problem> {
-    let (image, census, mut problems) = (readings.image(), readings.census(), Vec::new());
+    let (image, partition_counts, mut problems) = (readings.image(), readings.partition_counts(), Vec::new());
     if !readings.controller().0 {
         let text = "no controller is active, so leaders cannot change: a majority of the voters must run";
         problems.push(((true, text.to_owned()), Subject::Cluster));
@@ -59,11 +59,13 @@ fn cluster_problems(readings: &Readings) -> Vec<Problem> {
         (false, "under-replicated partitions", ""),
         (true, "partitions under min ISR, which reject acks=all", ""),
     ];
-    for (((is_harm, what, advice), count), internal) in kinds.into_iter().zip(census.all).zip(census.internal) {
+    for (((affects_clients, what, advice), count), internal) in
+        kinds.into_iter().zip(partition_counts.all).zip(partition_counts.internal)
+    {
         // The summary's total leaves internal topics out, so this count can exceed it.
         let internal = if internal > 0 { format!(" ({internal} in internal topics)") } else { String::new() };
         problems.extend(
-            (count > 0).then(|| ((is_harm, format!("{what}: {count}{internal}{advice}")), Subject::Partitions)),
+            (count > 0).then(|| ((affects_clients, format!("{what}: {count}{internal}{advice}")), Subject::Partitions)),
         );
     }
 
@@ -78,7 +80,7 @@ fn node_problems(
     certificates: &[(String, i64)],
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for (_, _, cause) in readings.sickness().into_iter().filter(|(_, holds, _)| *holds) {
+    for (_, _, cause) in readings.health_causes().into_iter().filter(|(_, holds, _)| *holds) {
         problems.push(((true, format!("this node: {cause}; see Log")), Subject::Log));
     }
     problems.extend(super::retention::problems(readings).into_iter().map(|(text, subject)| ((false, text), subject)));
@@ -87,7 +89,7 @@ fn node_problems(
         let text = format!("replicas on this node that are corrupt or not writable: {unhealthy}; see Log");
         problems.push(((true, text), Subject::Log));
     }
-    problems.extend(super::hidden::problems(readings).into_iter().map(|text| ((false, text), Subject::Log)));
+    problems.extend(super::latent_problems::problems(readings).into_iter().map(|text| ((false, text), Subject::Log)));
 
     for folder in folders {
         let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);

@@ -2,7 +2,7 @@
 //! that is given; for the others see [`format`](crate::cluster::format).
 
 use crate::args::StartArgs;
-use crate::cluster::format::{Founding, check_id};
+use crate::cluster::format::{BootstrapArgs, check_id};
 use crate::commands::failed;
 use crate::config::Config;
 use crate::identity::{self, Identity};
@@ -44,7 +44,7 @@ struct FormatArgs {
     #[arg(short, long, value_name = "server.properties")]
     config: PathBuf,
     #[command(flatten)]
-    founding: Founding,
+    founding: BootstrapArgs,
     /// No effect: log directories that are already formatted are always skipped.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
@@ -131,7 +131,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         }
     }
     let data = &config.data_dirs[0];
-    crate::first_users::write(data, &users).map_err(|error| failed(format!("{}: {error}", data.display())))?;
+    crate::initial_users::write(data, &users).map_err(|error| failed(format!("{}: {error}", data.display())))?;
     Ok(writeln!(io.out, "Nothing has to be formatted: start the broker.")?)
 }
 

@@ -40,7 +40,7 @@ impl Shard {
             frame_bytes_max: FRAME_BYTES_MAX,
             budget_bytes: 4 * FRAME_BYTES_MAX,
             idle_ms: Some(IDLE_MS),
-            is_large_ask: crate::boot::is_large_ask,
+            is_large_ask: crate::request_kinds::is_serialized,
             ..Limits::default()
         };
         let admission = Arc::new(Admission::new(CONNECTIONS_MAX, CONNECTIONS_MAX / 2, HashMap::new()));
@@ -48,17 +48,17 @@ impl Shard {
     }
 
     /// Reaches other nodes through `dialer`. Before the first turn.
-    pub fn dial_with(&mut self, dialer: Box<dyn Dialer>) {
+    pub fn set_dialer(&mut self, dialer: Box<dyn Dialer>) {
         self.dialer.transport = dialer;
     }
 
     /// Speaks TLS to brokers, and to controllers, where there is a way for that. Before the first turn.
-    pub fn link_with(&mut self, tls: [Option<Connector>; 2]) {
-        self.dialer.speak(tls);
+    pub fn set_link_tls(&mut self, tls: [Option<Connector>; 2]) {
+        self.dialer.set_tls(tls);
     }
 
     /// Looks other nodes up with `resolver` instead of the system's. Before the first turn.
-    pub fn resolve_with(&mut self, resolver: Resolver) {
+    pub fn set_resolver(&mut self, resolver: Resolver) {
         self.dialer.resolver = resolver;
     }
 
@@ -72,10 +72,10 @@ impl Shard {
         &self.broker
     }
 
-    pub(super) fn act_in_cluster(&mut self, effect: ClusterEffect) {
+    pub(super) fn apply_cluster_effect(&mut self, effect: ClusterEffect) {
         let files = self.broker.store().cluster.clone();
         let files = || files.unwrap_or_else(|| unreachable!("recovery has opened the files"));
-        let inbox = Rc::clone(&self.found);
+        let inbox = Rc::clone(&self.inbox);
         match effect {
             ClusterEffect::Connect(link, to) => self.dialer.connect(link, to),
             ClusterEffect::Send(link, frame) => self.dialer.send(link, frame),
@@ -86,7 +86,7 @@ impl Shard {
                     is_only_voter: quorum.is_only_voter(),
                 };
                 let files = files();
-                files.is_serving.set(self.stages.is_open());
+                files.is_serving.set(self.lifecycle.is_open());
                 files.membership.set(self.broker.quorum().map(membership));
                 files.committed.set(self.broker.committed_metadata());
                 files.begin(Work::Op(op), inbox);
@@ -98,7 +98,7 @@ impl Shard {
     }
 
     /// Gives the broker what has happened at the controller's listener.
-    pub(super) fn controller_events(&mut self, mono: Mono, now: Now) {
+    pub(super) fn poll_controller_events(&mut self, mono: Mono, now: Now) {
         self.controller.iter_mut().for_each(|transport| transport.tick(mono));
         loop {
             let Some(mut event) = self.controller.iter_mut().find_map(Transport::poll_event) else { break };
@@ -110,20 +110,20 @@ impl Shard {
                     let client = Client::at_controller(peer, local).with_subject(subject);
                     self.broker.handle(Input::Opened { conn: broker::ConnId(conn.0), client }, now);
                 }
-                event => self.transport_event(event, now),
+                event => self.handle_transport_event(event, now),
             }
         }
     }
 
     /// Answers a request, at whichever listener it came.
-    pub(super) fn answer(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
-        let (transport, conn) = wire(&mut self.transports, &mut self.controller, conn);
+    pub(super) fn respond(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
+        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
         transport.answer(conn, seq, answer);
     }
 
     /// Tells a connection something, at whichever listener it came.
     pub(super) fn control(&mut self, conn: broker::ConnId, control: broker::Control) {
-        let (transport, conn) = wire(&mut self.transports, &mut self.controller, conn);
+        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
         transport.control(
             conn,
             match control {
@@ -146,7 +146,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn controller_done(&mut self, done: Done, now: Mono) {
+    pub(super) fn complete_controller_op(&mut self, done: Done, now: Mono) {
         let token = Token::new(Owner::Net, done.token.payload());
         self.controller.owner(Namespace::of_op(token)).handle(Done { token, ..done }, now);
     }
@@ -158,7 +158,7 @@ impl Shard {
 }
 
 /// The transport that has a connection of the broker, and the connection's id there.
-pub(super) fn wire<'a>(
+pub(super) fn transport_of<'a>(
     clients: &'a mut TransportSet,
     controller: &'a mut TransportSet,
     conn: broker::ConnId,

@@ -8,15 +8,15 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
 /// Replicas that are read in one turn: some tens of microseconds.
-const REPLICAS_AT_ONCE: usize = 200;
+const REPLICAS_PER_PROBE: usize = 200;
 
 impl Shard {
     /// Answers `probes` from now on, and gives what clients push to `pushes`.
-    pub fn observe(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
+    pub fn set_probes(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
         (self.probes, self.pushes) = (Some(probes), pushes);
     }
 
-    pub(super) fn answer_probes(&mut self) {
+    pub(super) fn serve_probes(&mut self) {
         while let Some(probe) = self.probes.as_ref().and_then(|probes| probes.try_recv().ok()) {
             // Who has asked may have given up.
             match probe {
@@ -24,7 +24,7 @@ impl Shard {
                     self.update_supplement();
                     drop(answer.send(self.reading()));
                 }
-                Probe::Replicas(after, answer) => drop(answer.send(self.broker.replicas(after, REPLICAS_AT_ONCE))),
+                Probe::Replicas(after, answer) => drop(answer.send(self.broker.replicas(after, REPLICAS_PER_PROBE))),
                 Probe::Listen(listener) if self.is_serving() => {
                     match self.io.with_driver(|driver| driver.adopt_listener(listener)) {
                         Ok(id) => self.listen(id),
@@ -52,8 +52,8 @@ impl Shard {
             client_memory: self.broker.memory_usage(),
             commits: self.broker.store().logs.commit_stats(),
             turn_times: self.turn_times,
-            messages: self.links.sent(),
-            wakeups: self.links.wakeups(),
+            messages: self.mailboxes.sent(),
+            wakeups: self.mailboxes.wakeups(),
         };
         if let Ok(mut slot) = self.supplement.lock() {
             *slot = supplement;
@@ -61,19 +61,19 @@ impl Shard {
     }
 
     fn reading(&self) -> ShardReading {
-        let (counts, store) = (self.counts(), self.broker.store());
-        let wires = self.transports.iter().map(|transport| transport.spent_bytes()).max().unwrap_or(0);
+        let (counters, store) = (self.counters(), self.broker.store());
+        let transports = self.transports.iter().map(|transport| transport.spent_bytes()).max().unwrap_or(0);
         let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID);
         ShardReading {
             image: Arc::clone(self.broker.image()),
             counters: self.broker.counters(),
             quorum: self.broker.quorum_reading(),
-            net: counts.net,
+            net: counters.net,
             disk: store.logs.disk_work(),
             folders: store.dirs().to_vec(),
-            connections: counts.connections,
+            connections: counters.connections,
             connections_by_listener: self.broker.connections_by_listener(),
-            memory_bytes: [wires, store.logs.tail_cache_bytes(), self.wanted_bytes],
+            memory_bytes: [transports, store.logs.tail_cache_bytes(), self.read_demand_bytes],
             cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
         }
     }

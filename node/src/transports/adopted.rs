@@ -1,9 +1,9 @@
 //! The built-in transports on sockets that a shard's driver already has: the simulator's, and the console's listener.
 
-use crate::cold::ColdReads;
-use crate::links::Links;
+use crate::disk_reads::DiskReadQueue;
+use crate::lifecycle::Lifecycle;
+use crate::mailboxes::Mailboxes;
 use crate::shard::Shard;
-use crate::stages::Stages;
 use crate::store::EngineStore;
 use broker::Broker;
 use engine::io::{ListenerId, UdpId};
@@ -34,13 +34,13 @@ impl Shard {
         io: Io,
         tcp: TcpTransport,
         broker: Broker<EngineStore>,
-        links: Links,
-        stages: Arc<Stages>,
-        cold: ColdReads,
+        mailboxes: Mailboxes,
+        lifecycle: Arc<Lifecycle>,
+        disk_reads: DiskReadQueue,
     ) -> Shard {
         let mut transports = TransportSet::default();
         transports.insert(tcp);
-        Shard::with_transports(io, transports, broker, links, stages, cold)
+        Shard::with_transports(io, transports, broker, mailboxes, lifecycle, disk_reads)
     }
 
     /// Accepts connections of `listener`. Panics if the shard has no TCP transport.
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// Reaches other nodes over QUIC. Before the first turn.
-    pub fn link_over(&mut self, quic: QuicLinks) {
-        self.dial_with(Box::new(quic));
+    pub fn set_quic_dialer(&mut self, quic: QuicLinks) {
+        self.set_dialer(Box::new(quic));
     }
 }

@@ -1,6 +1,9 @@
 //! The sockets that shards accept from: one for each listener, shared by all, or one for each core (`core.endpoints`). What
 //! clients are told of them is the broker's ([`broker::cores`]).
 
+#[doc(hidden)]
+pub use crate::compat::in_endpoints::*;
+
 use crate::config::Config;
 use crate::config::listeners::{Listener, overlap};
 use crate::listen::{self, ListenError};
@@ -13,11 +16,11 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use transport_quic::SHARDS_MAX;
 
 /// Ports that the system may choose for TCP until one is free for UDP too.
-const PICKS: usize = 8;
+const BIND_ATTEMPTS: usize = 8;
 
 /// The listening sockets of one listener.
 #[derive(Debug)]
-pub struct Bound {
+pub struct BoundListener {
     /// The listener's name.
     pub name: String,
     /// One for all shards, or one for each in their order.
@@ -158,8 +161,8 @@ pub fn check(listeners: &[Listener], cores: usize) -> Result<u16, EndpointError>
         return Err(EndpointError::TooMany { cores });
     };
     for (at, listener) in listeners.iter().enumerate() {
-        let told = listener.advertised.as_ref().map_or(0, |(_, port)| *port);
-        for first in [listener.bind.port(), told] {
+        let advertised = listener.advertised.as_ref().map_or(0, |(_, port)| *port);
+        for first in [listener.bind.port(), advertised] {
             let last = u32::from(first) + u32::from(cores) - 1;
             if last > u32::from(u16::MAX) {
                 return Err(EndpointError::NoPorts { name: listener.name.clone(), first, last, cores });
@@ -191,7 +194,7 @@ pub fn check_id(node_id: i32) -> Result<(), EndpointError> {
 }
 
 /// Binds every listener: once, or at `cores` neighbouring ports; at any free ports where port 0 was asked for.
-pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Vec<Bound>, EndpointError> {
+pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Vec<BoundListener>, EndpointError> {
     let sharing = if cores.is_some() { 1 } else { shards };
     if (config.transports.quic || config.link_tls.is_some()) && sharing > SHARDS_MAX {
         return Err(EndpointError::TooManyForQuic(shards));
@@ -201,17 +204,17 @@ pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Ve
         let udp_shards = (config.transports.quic || of_links == Some(at)).then_some(sharing);
         let bind_at = |port| Port::bind(SocketAddr::new(listener.bind.ip(), port), config, udp_shards);
         let of_core = |core: u16| match listener.bind.port() {
-            0 => (1..PICKS).fold(bind_at(0), |bound, _| bound.or_else(|_| bind_at(0))),
+            0 => (1..BIND_ATTEMPTS).fold(bind_at(0), |bound, _| bound.or_else(|_| bind_at(0))),
             first => bind_at(first + core),
         };
         let ports: Result<Vec<_>, EndpointError> = (0..cores.unwrap_or(1)).map(of_core).collect();
-        Ok(Bound { name: listener.name.clone(), ports: ports? })
+        Ok(BoundListener { name: listener.name.clone(), ports: ports? })
     };
     config.listeners.iter().enumerate().map(bind).collect()
 }
 
 /// Logs what the kernel has not granted to datagram sockets; it treats all alike.
-pub fn tell_limits(sockets: &[Bound]) {
+pub fn log_udp_limits(sockets: &[BoundListener]) {
     let Some(udp) = sockets.iter().find_map(|bound| bound.ports[0].udp.as_ref()) else { return };
     if let Some(error) = &udp.unsteered {
         tracing::warn!(
@@ -237,7 +240,7 @@ impl Port {
     }
 }
 
-impl Bound {
+impl BoundListener {
     /// Where the first core, or every core, is reached.
     pub fn address(&self) -> SocketAddr {
         self.ports[0].address
@@ -267,7 +270,7 @@ impl Bound {
 impl ShardSockets {
     /// Descriptors of its own for `shard`. Those in `listeners` keep each datagram socket at its place in the kernel's group, which
     /// steering counts on, when a shard ends.
-    pub fn of(listeners: &[Bound], shard: usize) -> io::Result<ShardSockets> {
+    pub fn of(listeners: &[BoundListener], shard: usize) -> io::Result<ShardSockets> {
         let mut sockets = ShardSockets::default();
         for bound in listeners {
             let Port { address, tcp, udp } = bound.ports.get(shard).unwrap_or(&bound.ports[0]);
@@ -293,7 +296,7 @@ mod tests {
 
     #[test]
     fn what_cannot_work_says_why() {
-        for (listeners, cores, said) in [
+        for (listeners, cores, expected) in [
             (vec![listener("127.0.0.1:65534", None)], 3, "needs the ports 65534 to 65536 for 3 cores"),
             (vec![listener("127.0.0.1:9092", Some(("k", 65535)))], 2, "needs the ports 65535 to 65536"),
             (
@@ -308,8 +311,8 @@ mod tests {
             ),
             (vec![listener("127.0.0.1:9092", None)], 2000, "2000 cores are more than the 1024"),
         ] {
-            let error = check(&listeners, cores).expect_err(said).to_string();
-            assert!(error.contains(said), "{error}");
+            let error = check(&listeners, cores).expect_err(expected).to_string();
+            assert!(error.contains(expected), "{error}");
         }
         let fine = [listener("127.0.0.1:9092", None), listener("127.0.0.1:9096", None), listener("127.0.0.1:0", None)];
         assert_eq!(check(&fine, 4).expect("they fit"), 4);

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddr
 use std::time::{Duration, Instant};
 
 /// How long a port may stay taken after the process that had it was killed.
-const PREDECESSOR: Duration = Duration::from_millis(500);
+const PORT_RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why there is no listening socket.
 #[derive(Debug, thiserror::Error)]
@@ -74,12 +74,12 @@ pub fn addresses_of_all(hosts: Vec<(String, usize)>) -> (HashMap<IpAddr, usize>,
 
 /// Binds and listens.
 pub fn bind(address: SocketAddr) -> Result<TcpListener, ListenError> {
-    patiently(|| bind_once(address)).map_err(|error| refusal(address, error))
+    retry_while_in_use(|| bind_once(address)).map_err(|error| refusal(address, error))
 }
 
 /// Binds a datagram socket for each of `shards`, which gets the datagrams of its own connections.
 pub fn bind_datagrams(address: SocketAddr, shards: usize) -> Result<SharedDatagrams, ListenError> {
-    let bound = patiently(|| or_ipv4(address, |address| transport_quic::bind(address, shards)));
+    let bound = retry_while_in_use(|| or_ipv4(address, |address| transport_quic::bind(address, shards)));
     bound.map_err(|error| refusal(address, io::Error::new(error.kind(), format!("UDP: {error}"))))
 }
 
@@ -102,11 +102,11 @@ fn refusal(address: SocketAddr, error: io::Error) -> ListenError {
 }
 
 /// A killed predecessor's sockets are closed by the kernel a moment after its process is gone.
-fn patiently<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
+fn retry_while_in_use<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
     let begin = Instant::now();
     loop {
         match bind() {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && begin.elapsed() < PREDECESSOR => {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && begin.elapsed() < PORT_RELEASE_TIMEOUT => {
                 std::thread::sleep(Duration::from_millis(5));
             }
             bound => return bound,

@@ -15,7 +15,7 @@ pub use transport_quic::{QuicLinks, refusals};
 
 use crate::config::{Config, Transports};
 use crate::shards::ShardSettings;
-use endpoints::{Bound, ControllerSockets, ShardSockets};
+use endpoints::{BoundListener, ControllerSockets, ShardSockets};
 use engine::shard::Io;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -34,7 +34,7 @@ pub(crate) type Prepared = quic::Quic;
 /// The bindings of each shard: TCP, QUIC, then the `plugins`. The `additional` sockets are those of the controller's other listeners.
 pub(crate) fn bindings(
     settings: &ShardSettings,
-    sockets: &[Bound],
+    sockets: &[BoundListener],
     mut controller: Option<ControllerSockets>,
     mut additional: Vec<(String, TcpListener)>,
     quic: &Prepared,

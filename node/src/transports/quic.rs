@@ -7,8 +7,8 @@ pub use transport_quic::tls::Policy;
 use super::quic_tls::LinkTls;
 use crate::args::CongestionChoice;
 use crate::config::Config;
-use crate::config::protection::Certified;
-use crate::endpoints::Bound;
+use crate::config::listener_security::ListenerTls;
+use crate::endpoints::BoundListener;
 use crate::identity;
 use security::Keys;
 use std::io;
@@ -19,7 +19,7 @@ use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Renewed, Stores, 
 use transport_quic::{Greeting, Handshake, Server};
 
 /// In a data folder: the key and certificate of a broker that was given none.
-const MADE: &str = ".ringlog/quic.pem";
+const SELF_SIGNED_FILE: &str = ".ringlog/quic.pem";
 
 /// Why QUIC cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -88,7 +88,7 @@ impl std::fmt::Debug for Renewable {
     }
 }
 
-impl Certified {
+impl ListenerTls {
     /// Whether links between nodes use its certificates, over any transport.
     pub(crate) fn secures_links(&self) -> bool {
         self.connector.is_some() || self.over_quic.iter().any(|side| side.is_of_nodes)
@@ -111,7 +111,7 @@ impl Quic {
     /// For the listeners of `config`, which are bound to `sockets`.
     pub fn prepare(
         config: &Config,
-        sockets: &[Bound],
+        sockets: &[BoundListener],
         data_dirs: &[PathBuf],
         node: &identity::Identity,
         shards: usize,
@@ -124,8 +124,11 @@ impl Quic {
                 Some(identity) => identity.clone(),
                 None => {
                     // The folders may have changed their order since.
-                    let kept = data_dirs.iter().map(|dir| dir.join(MADE)).find(|path| path.exists());
-                    own_identity(quic.made.insert(kept.unwrap_or_else(|| data_dirs[0].join(MADE))), config)?
+                    let kept = data_dirs.iter().map(|dir| dir.join(SELF_SIGNED_FILE)).find(|path| path.exists());
+                    self_signed_identity(
+                        quic.made.insert(kept.unwrap_or_else(|| data_dirs[0].join(SELF_SIGNED_FILE))),
+                        config,
+                    )?
                 }
             };
             quic.addresses.push(format!("quic://{}#{}", listener.reached_at(bound.address()), identity.fingerprint()));
@@ -224,10 +227,10 @@ impl Quic {
 }
 
 /// What is kept at `path`, made now if nothing is.
-fn own_identity(path: &Path, config: &Config) -> Result<Identity, QuicError> {
+fn self_signed_identity(path: &Path, config: &Config) -> Result<Identity, QuicError> {
     if !path.exists() {
-        let told = config.listeners.iter().filter_map(|listener| Some(listener.advertised.as_ref()?.0.clone()));
-        let mut names: Vec<String> = told.filter(|host| !host.is_empty() && host.is_ascii()).collect();
+        let advertised = config.listeners.iter().filter_map(|listener| Some(listener.advertised.as_ref()?.0.clone()));
+        let mut names: Vec<String> = advertised.filter(|host| !host.is_empty() && host.is_ascii()).collect();
         names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
         identity::replace_with_mode(path, tls::self_signed(&names)?.as_bytes(), 0o600)
             .map_err(|error| QuicError::Write { path: path.to_owned(), error })?;

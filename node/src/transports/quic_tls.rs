@@ -1,7 +1,7 @@
 //! What Kafka's `ssl.*` keys come to for listeners and links over QUIC. A listener's own (`listener.name.NAME.ssl.…`) come before those of all.
 
 use crate::config::listeners::{self, Listener};
-use crate::config::{ConfigError, Gathered, Notice};
+use crate::config::{ConfigError, Notice, RawConfig};
 use broker::settings::ClusterSettings;
 use security::Keys;
 use transport_quic::tls::{ClientAuth, Identity, NodeTls, Policy, StoreError, Stores};
@@ -29,32 +29,32 @@ pub struct LinkTls {
 
 /// Reads the stores of the listeners that nodes reach each other at, if they do that over QUIC.
 pub(crate) fn of_links(
-    from: &Gathered,
+    raw: &RawConfig,
     cluster: Option<&ClusterSettings>,
     listeners: &[Listener],
     notices: &mut Vec<Notice>,
 ) -> Result<Option<LinkTls>, ConfigError> {
     let Some(cluster) = cluster.filter(|cluster| cluster.has_quic_links) else {
         let text = "a single-node cluster has no inter-broker links; use --transport to serve clients over QUIC";
-        notices.extend(from.has_quic_links().then(|| from.warning(LINKS, text)));
+        notices.extend(raw.has_quic_links().then(|| raw.warning(LINKS, text)));
         return Ok(None);
     };
-    let values = from.values();
+    let values = raw.values();
     let of = |name: &str, host: Option<&str>| {
-        let Stores { identity: Some(identity), trusted: Some(trusted) } = stores(from, name)? else {
+        let Stores { identity: Some(identity), trusted: Some(trusted) } = stores(raw, name)? else {
             let why = "nodes authenticate each other with mTLS, which needs ssl.keystore.location and \
                        ssl.truststore.location. The simplest is one file for both keys on all nodes: openssl req \
                        -x509 -newkey rsa:2048 -nodes -subj /CN=nodes -days 3650 -keyout nodes.pem -out nodes.pem";
-            return Err(from.unfit(LINKS, why));
+            return Err(raw.unusable(LINKS, why));
         };
         identity
             .check_version()
-            .map_err(|why| from.unfit(&from.key_of(name, "ssl.keystore.location"), why.to_string()))?;
+            .map_err(|why| raw.unusable(&raw.listener_key(name, "ssl.keystore.location"), why.to_string()))?;
         if let Some(when) = identity.untimely() {
-            return Err(from.unfit(LINKS, format!("the certificate of {name} {when}, so no node would accept it")));
+            return Err(raw.unusable(LINKS, format!("the certificate of {name} {when}, so no node would accept it")));
         }
         let checks_names =
-            from.value(&from.key_of(name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
+            raw.value(&raw.listener_key(name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
         let tls = NodeTls { identity, trusted, checks_names };
         let policy = Policy::read(Keys::of_listener(&values, name));
         if let Some(host) = host.filter(|host| tls.is_misnamed_with(host, &policy)) {
@@ -62,60 +62,60 @@ pub(crate) fn of_links(
                 "the certificate of {name} does not name {host}, this node's advertised host, so no node would \
                  accept it; name that host in it, or set ssl.endpoint.identification.algorithm to an empty value"
             );
-            return Err(from.unfit(LINKS, why));
+            return Err(raw.unusable(LINKS, why));
         }
         Ok(tls)
     };
     let at = listeners.iter().position(|listener| listener.name == cluster.inter_broker_listener_name);
     let host = |at: usize| listeners[at].advertised.as_ref().map(|(host, _)| host.as_str());
     let brokers = at.map(|at| of(&listeners[at].name, host(at)).map(|tls| (at, tls))).transpose()?;
-    let voter = from.value("node.id").and_then(|id| cluster.voters.get(&id.trim().parse().ok()?));
+    let voter = raw.value("node.id").and_then(|id| cluster.voters.get(&id.trim().parse().ok()?));
     Ok(Some(LinkTls { brokers, controllers: of(&cluster.controller_listener_name, voter.map(|at| at.host.as_str()))? }))
 }
 
-fn stores(from: &Gathered, listener: &str) -> Result<Stores, ConfigError> {
-    Stores::read(|key| from.value(&from.key_of(listener, key)))
-        .map_err(|StoreError { key, why }| from.unfit(&from.key_of(listener, key), why.to_string()))
+fn stores(raw: &RawConfig, listener: &str) -> Result<Stores, ConfigError> {
+    Stores::read(|key| raw.value(&raw.listener_key(listener, key)))
+        .map_err(|StoreError { key, why }| raw.unusable(&raw.listener_key(listener, key), why.to_string()))
 }
 
 /// Reads the stores of each listener.
 pub(crate) fn plan(
-    from: &Gathered,
+    raw: &RawConfig,
     listeners: &[Listener],
     notices: &mut Vec<Notice>,
 ) -> Result<Vec<Tls>, ConfigError> {
-    listeners.iter().map(|listener| of_listener(from, listener, notices)).collect()
+    listeners.iter().map(|listener| of_listener(raw, listener, notices)).collect()
 }
 
-fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
-    let key_of = |key: &str| from.key_of(&listener.name, key);
-    let Stores { identity, trusted } = stores(from, &listener.name)?;
+fn of_listener(raw: &RawConfig, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
+    let key_of = |key: &str| raw.listener_key(&listener.name, key);
+    let Stores { identity, trusted } = stores(raw, &listener.name)?;
     if let Some(Err(why)) = identity.as_ref().map(Identity::check_version) {
-        return Err(from.unfit(&key_of("ssl.keystore.location"), why.to_string()));
+        return Err(raw.unusable(&key_of("ssl.keystore.location"), why.to_string()));
     }
     if let Some(when) = identity.as_ref().and_then(Identity::untimely) {
         let keys = ["ssl.keystore.location", "ssl.keystore.certificate.chain"].map(key_of);
         let text = format!("the certificate {when}; only clients that pin its fingerprint can connect");
-        notices.extend(keys.iter().find(|key| from.is_set(key)).map(|key| from.warning(key, text)));
+        notices.extend(keys.iter().find(|key| raw.is_set(key)).map(|key| raw.warning(key, text)));
     }
-    let (auth, protocol) = (key_of("ssl.client.auth"), listeners::protocol(from, &listener.name)?);
-    let is_heeded = !protocol.has_sasl() || auth.starts_with("listener.name.");
+    let (auth, protocol) = (key_of("ssl.client.auth"), listeners::protocol(raw, &listener.name)?);
+    let applies = !protocol.has_sasl() || auth.starts_with("listener.name.");
     let clients = match (
-        from.value(&auth).filter(|_| is_heeded).unwrap_or("none").trim().to_ascii_lowercase().as_str(),
+        raw.value(&auth).filter(|_| applies).unwrap_or("none").trim().to_ascii_lowercase().as_str(),
         trusted,
     ) {
         ("none", _) => ClientAuth::None,
-        ("required", _) if from.transports.tcp && !protocol.has_tls() => {
+        ("required", _) if raw.transports.tcp && !protocol.has_tls() => {
             let why = "the same listener would let every client in over TCP, where it has no TLS; give it the protocol SSL, or start with --transport quic";
-            return Err(from.refused(&auth, why));
+            return Err(raw.refused(&auth, why));
         }
         ("required", Some(trusted)) => ClientAuth::Required(trusted),
         ("requested", Some(trusted)) => ClientAuth::Requested(trusted),
         ("required" | "requested", None) => {
             let why = "no CA is configured to verify client certificates; name a file in ssl.truststore.location";
-            return Err(from.unfit(&auth, why));
+            return Err(raw.unusable(&auth, why));
         }
-        _ => return Err(from.unexpected(&auth, "required, requested or none")),
+        _ => return Err(raw.unexpected(&auth, "required, requested or none")),
     };
     Ok(Tls { identity, clients })
 }

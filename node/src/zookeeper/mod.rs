@@ -5,7 +5,7 @@ mod sockets;
 mod view;
 
 use crate::listen::{self, ListenError};
-use crate::peer_log::PeerLog;
+use crate::log_throttle::LogThrottle;
 use broker::metadata::MetadataImage;
 use client::time::now_ms as unix_ms;
 use engine::time::Mono;
@@ -75,7 +75,7 @@ impl ZooKeeper {
         let server = Server::new(plan.chroot.clone(), unix_ms().cast_unsigned() << 20).with_conf(conf);
         let this = Arc::new(Self { address, newest: Mutex::default(), wake });
         let shared = Arc::clone(&this);
-        crate::sys::spawn_undisturbed("zookeeper", move || {
+        crate::sys::spawn_without_signals("zookeeper", move || {
             if let Err(error) = shared.serve(sockets, server) {
                 tracing::error!("zookeeper.listener is closed until the next start: cannot wait for clients: {error}");
             }
@@ -96,7 +96,7 @@ impl ZooKeeper {
     }
 
     fn serve(&self, mut sockets: Sockets, mut server: Server) -> io::Result<()> {
-        let (mut view, mut log, mut rest_until_ms) = (View::default(), PeerLog::default(), None);
+        let (mut view, mut log, mut rest_until_ms) = (View::default(), LogThrottle::default(), None);
         loop {
             sockets.turn(&mut server, rest_until_ms)?;
             let now_ms = sockets.now_ms();

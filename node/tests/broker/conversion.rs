@@ -9,7 +9,7 @@ use broker::{BrokerSettings, ShardId};
 use engine::io::Op;
 use engine::io::sim::{End, SimWorld};
 use engine::log;
-use node::live::Live;
+use node::internal::Reconfigurer;
 use node::metadata_log::{self, FOLDER, released, share};
 use node::shards::ShardSettings;
 use node::{driver, kafka_folder, recover};
@@ -33,7 +33,13 @@ fn shard_settings(broker: &BrokerSettings) -> ShardSettings {
         log_limits: log::LogLimits::default(),
         cold_bytes: 1 << 20,
         limits: transport::Limits::default(),
-        live: Live { data_dirs: Vec::new(), admission, descriptors: usize::MAX, zookeeper: None, renewal: None },
+        live: Reconfigurer {
+            data_dirs: Vec::new(),
+            admission,
+            descriptors: usize::MAX,
+            zookeeper: None,
+            renewal: None,
+        },
         share_connections: false,
         security: Default::default(),
         pushes: None,

@@ -13,6 +13,7 @@ pub mod exposition;
 
 mod admin;
 mod burrow;
+mod compat;
 mod families;
 mod history;
 mod http;
@@ -20,6 +21,8 @@ mod public;
 mod telemetry;
 mod watch;
 
+#[doc(hidden)]
+pub use compat::*;
 pub use http::Listener;
 #[doc(hidden)]
 pub use telemetry::render_push;
@@ -74,7 +77,7 @@ pub trait Node: Send + Sync {
     /// Writes its own families: Ringlog's, and those with the names of Kafka's JMX exporter.
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
     /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.
-    fn ways(&self) -> Option<Ways>;
+    fn ways(&self) -> Option<ClientRoutes>;
     /// What verifies users who have no password; `None` if they cannot log in.
     fn authenticator(&self) -> Option<&dyn Authenticator> {
         None
@@ -132,20 +135,20 @@ pub enum Subject {
 
 /// How a node's cluster is reached.
 #[derive(Clone, Debug)]
-pub struct Ways {
+pub struct ClientRoutes {
     /// This node's.
     pub node_id: i32,
     /// As the node itself.
     pub watcher: ClientSettings,
     /// As a person; or why that cannot be.
-    pub guests: Result<Guests, String>,
+    pub guests: Result<UserRoute, String>,
     /// Where the token for changes is put.
     pub token_file: PathBuf,
 }
 
 /// How people at the console come to the cluster.
 #[derive(Clone, Debug)]
-pub struct Guests {
+pub struct UserRoute {
     /// Without a login.
     pub settings: ClientSettings,
     /// With which they may have a password there; none if they come as `User:ANONYMOUS`.

@@ -14,7 +14,7 @@ pub(crate) use rights::OF_NODES;
 pub use rights::Rights;
 
 use crate::Client;
-use crate::client::door;
+use crate::client::loopback;
 use crate::metadata::{MetadataImage, TopicImage};
 use audit::Question;
 use protocol::{ApiKey, ErrorCode, Uuid};
@@ -79,7 +79,7 @@ impl<'a> Access<'a> {
 
     /// Whether the client may do this, whatever the table says.
     pub(crate) fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
-        let Some(authorizer) = self.authorizer().filter(|_| self.client.principal() != door::WATCHER) else {
+        let Some(authorizer) = self.authorizer().filter(|_| self.client.principal() != loopback::NODE_PRINCIPAL) else {
             return true;
         };
         let verdict = match authorizer.decide(&self.image.clients().acls, self.asker(), operation, resource, name) {

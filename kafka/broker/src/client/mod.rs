@@ -1,9 +1,11 @@
 //! Who asks: what is known of the client at the other end of a connection. It travels whole with a request that another shard
 //! serves, and with a connection that moves.
 
-pub mod door;
 pub mod heartbeat_wait;
+pub mod loopback;
 
+#[doc(hidden)]
+pub use crate::compat::in_client::*;
 pub use heartbeat_wait::HeartbeatWait;
 use security::acl::ANONYMOUS;
 use std::net::SocketAddr;

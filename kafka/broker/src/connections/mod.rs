@@ -11,7 +11,9 @@ pub mod sessions;
 pub(crate) mod throttle;
 pub mod traffic;
 
-pub use crate::client::{self, Client, door, heartbeat_wait};
+pub use crate::client::{self, Client, heartbeat_wait};
+#[doc(hidden)]
+pub use crate::compat::in_client::*;
 pub use heartbeat_wait::HeartbeatWait;
 pub use traffic::MovedState;
 

@@ -41,7 +41,7 @@ pub struct SecuritySettings {
     /// Those that Kafka's `format` has left for a log that is empty, by name and mechanism.
     pub kafkas_first_users: BTreeMap<(String, i8), Credential>,
     /// See there.
-    pub door: Arc<crate::client::door::Door>,
+    pub door: Arc<crate::client::loopback::LoopbackListener>,
     /// Nonces are made of it.
     pub secret: Secret<Vec<u8>>,
     /// `connection.failed.authentication.delay.ms`.

@@ -1,6 +1,6 @@
 //! What a new node tells the operator while no controller responds: each address, and why it failed.
 
-use super::{PATIENCE, PAUSE, api_versions, ask_controllers, call, stored};
+use super::{REQUEST_TIMEOUT, RETRY_BACKOFF, api_versions, ask_controllers, call, stored};
 use crate::config::Config;
 use broker::settings::ClusterSettings;
 use protocol::ErrorCode;
@@ -26,7 +26,7 @@ pub(crate) fn for_controller(config: &Config) {
                 config.data_dirs[0].display()
             );
         }
-        thread::sleep(PAUSE);
+        thread::sleep(RETRY_BACKOFF);
     }
 }
 
@@ -48,7 +48,7 @@ pub(super) fn causes(cluster: &ClusterSettings, protection: &Protection) -> Stri
 
 /// Why the listener at `address` gives no cluster id, or else why there is no connection to it.
 fn query(address: SocketAddr, host: &str, protection: &Protection) -> Result<String, String> {
-    let socket = crate::transports::connect_blocking(address, PATIENCE).map_err(|error| error.to_string())?;
+    let socket = crate::transports::connect_blocking(address, REQUEST_TIMEOUT).map_err(|error| error.to_string())?;
     let mut stream = match protection.open(socket, host) {
         Ok(stream) => stream,
         Err(error) => return Ok(format!("the TLS or SASL handshake failed: {error}")),

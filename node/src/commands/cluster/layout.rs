@@ -16,7 +16,7 @@ use crate::commands::failed;
 use crate::config::console::TOKEN;
 use crate::config::tls::LINKS;
 use crate::config::{Config, Environment};
-use crate::{data_dir, first_users, identity, scripts};
+use crate::{data_dir, identity, initial_users, scripts};
 use cli::client::address::DEFAULT_PORT;
 use cli::client::{Address, read_file};
 use cli::failure::{Failure, Outcome};
@@ -143,7 +143,7 @@ impl Layout {
             layout
                 .ids()
                 .map(|id| layout.node(id).data)
-                .try_for_each(|data| first_users::write(&data, &secured.users).map_err(at(&data)))?;
+                .try_for_each(|data| initial_users::write(&data, &secured.users).map_err(at(&data)))?;
         }
         if needs_pem && !pem.exists() {
             let made = security::tls::self_signed(&["localhost".to_owned()]).map_err(at(&pem))?;

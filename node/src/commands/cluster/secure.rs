@@ -7,8 +7,8 @@
 //! ```
 
 use super::at;
-use crate::first_users::{self, User};
 use crate::identity::replace_with_mode;
+use crate::initial_users::{self, User};
 use crate::sys;
 use cli::failure::Failure;
 use security::tls::authority::Authority;
@@ -49,8 +49,9 @@ pub(super) fn make(dir: &Path, pem: &Path, host: &str) -> Result<Secured, Failur
     {
         replace_with_mode(path, text.as_bytes(), mode).map_err(at(path))?;
     }
-    let user =
-        |(name, password): (&str, &str)| first_users::parse(&format!("{MECHANISM}=[name={name},password={password}]"));
+    let user = |(name, password): (&str, &str)| {
+        initial_users::parse(&format!("{MECHANISM}=[name={name},password={password}]"))
+    };
     let users =
         [("admin", &*admin), ("node", &node)].into_iter().map(user).collect::<Result<_, _>>().map_err(at(dir))?;
     let settings = [

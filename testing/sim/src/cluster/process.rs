@@ -18,13 +18,10 @@ use engine::shard::Io;
 use engine::time::Mono;
 use node::cluster::dial::{FRAME_BYTES_MAX, QuicLinks};
 use node::cluster::refusals::Refusals;
-use node::cold::ColdReads;
-use node::links::{self, Links};
-use node::live::Live;
-use node::recover::{self, Found};
+use node::internal::{self, DiskReadQueue, Lifecycle, Mailboxes, Reconfigurer};
+use node::recover::{self, ScanResult};
 use node::shard::{ControllerQuic, Shard, Turn};
 use node::shards::ShardSettings;
-use node::stages::Stages;
 use node::store::EngineStore;
 use protocol::Uuid;
 use std::cell::RefCell;
@@ -91,7 +88,7 @@ struct Member {
     io: Io,
     /// Of its driver in the world.
     number: usize,
-    links: Option<Links>,
+    mailboxes: Option<Mailboxes>,
     /// For links over QUIC. No machine says here that a port is closed, as behind some firewalls.
     dialer: Option<QuicDialer>,
     opening: Slot<Opened>,
@@ -103,12 +100,12 @@ struct Member {
 /// A running process. Dropping it without [`Process::request_stop`] is a process that ends without a word.
 pub struct Process {
     settings: ShardSettings,
-    stages: Arc<Stages>,
+    lifecycle: Arc<Lifecycle>,
     members: Vec<Member>,
     phase: Phase,
-    scanned: Slot<Result<Found, recover::RecoverError>>,
+    scanned: Slot<Result<ScanResult, recover::RecoverError>>,
     /// What the controller has to take over, taken out when it does.
-    found: Option<Found>,
+    found: Option<ScanResult>,
     taken_over: Vec<Uuid>,
     /// The highest producer id in any log.
     producer_id: Option<i64>,
@@ -134,9 +131,9 @@ impl Process {
     pub fn start(world: &SimWorld, setup: &Setup, mut rng: Rng) -> Process {
         let seed = rng.next_u64();
         let settings = settings(setup, seed);
-        let links = links::mesh(setup.shards);
+        let mailboxes = internal::mesh(setup.shards);
         let address = setup.broker.listeners.first().map_or(SocketAddr::from(([127, 0, 0, 1], PORT)), |it| it.bind);
-        let mut drivers: Vec<SimDriver> = links.iter().map(|_| world.driver()).collect();
+        let mut drivers: Vec<SimDriver> = mailboxes.iter().map(|_| world.driver()).collect();
         let listeners = drivers.iter_mut().map(|driver| driver.listen(address)).collect();
         let mut other_listeners = Vec::new();
         for listener in setup.broker.listeners.iter().skip(1) {
@@ -153,16 +150,16 @@ impl Process {
         });
         let controller = controller.map(|listener| drivers[0].listen(listener.bind));
         let quic = setup.quic.and_then(|congestion| bind_quic(&mut drivers, &settings, congestion)).unwrap_or_default();
-        let member = |(me, (mut driver, links)): (usize, (SimDriver, Links))| {
+        let member = |(me, (mut driver, mailboxes)): (usize, (SimDriver, Mailboxes))| {
             let dialer = linking.and_then(|congestion| {
                 let mut dialer = QuicDialer::new(me, congestion, FRAME_BYTES_MAX, Some(random_bytes(&mut seeds)));
                 let any = SocketAddr::from(([0, 0, 0, 0], 0));
                 dialer.send_from(bind(&mut driver, any)?, any);
                 Some(dialer)
             });
-            Member::new(driver, links, dialer)
+            Member::new(driver, mailboxes, dialer)
         };
-        let members: Vec<Member> = drivers.into_iter().zip(links).enumerate().map(member).collect();
+        let members: Vec<Member> = drivers.into_iter().zip(mailboxes).enumerate().map(member).collect();
         let wakers: Vec<_> = members.iter().map(|member| member.io.with_driver(|driver| driver.waker())).collect();
         for member in &members {
             member.io.with_driver(|driver| driver.set_peers(wakers.clone()));
@@ -174,7 +171,7 @@ impl Process {
         let scanned = members[0].io.spawn_for_result(scan);
         Process {
             settings,
-            stages: Arc::new(Stages::new(wakers)),
+            lifecycle: Arc::new(Lifecycle::new(wakers)),
             members,
             phase: Phase::Scanning,
             scanned,
@@ -209,7 +206,7 @@ impl Process {
 
     /// As SIGTERM.
     pub fn request_stop(&mut self) {
-        self.stages.request_stop();
+        self.lifecycle.request_stop();
     }
 
     /// Gives a turn to every shard that has something to do; false when none had.
@@ -261,7 +258,8 @@ impl Process {
             Some(Err(error)) => return self.failure = Some(error.to_string()),
             Some(Ok(found)) => found,
         };
-        for (at, (member, share)) in self.members.iter_mut().zip(found.shares(self.settings.shards)).enumerate() {
+        for (at, (member, share)) in self.members.iter_mut().zip(found.split_by_shard(self.settings.shards)).enumerate()
+        {
             let (io, settings, me) = (member.io.clone(), self.settings.clone(), ShardId(at as u16));
             member.opening = member.io.spawn_for_result(async move { recover::open(&io, me, &settings, share).await });
         }
@@ -282,22 +280,22 @@ impl Process {
         self.producer_id = brokers.iter().filter_map(Broker::highest_producer_id).max();
         for (member, broker) in self.members.iter_mut().zip(brokers) {
             let transport = TcpTransport::new(self.settings.limits.clone(), Arc::clone(&self.settings.live.admission));
-            let Some(links) = member.links.take() else { continue };
-            let (io, cold) = (member.io.clone(), ColdReads::new(self.settings.cold_bytes));
-            let mut shard = Shard::new(io, transport, broker, links, Arc::clone(&self.stages), cold);
-            shard.share_connections();
+            let Some(mailboxes) = member.mailboxes.take() else { continue };
+            let (io, disk_reads) = (member.io.clone(), DiskReadQueue::new(self.settings.cold_bytes));
+            let mut shard = Shard::new(io, transport, broker, mailboxes, Arc::clone(&self.lifecycle), disk_reads);
+            shard.enable_connection_migration();
             if let Some(listener) = self.controller.take() {
                 shard.listen_as_controller(listener, None, self.controller_quic.take());
             }
             if let Some(dialer) = member.dialer.take() {
-                shard.link_over(QuicLinks::new(
+                shard.set_quic_dialer(QuicLinks::new(
                     member.io.clone(),
                     dialer,
                     Refusals::default(),
                     (None, Arc::new(Plain)),
                 ));
             }
-            self.resolver.iter().for_each(|resolver| shard.resolve_with(resolver.clone()));
+            self.resolver.iter().for_each(|resolver| shard.set_resolver(resolver.clone()));
             member.shard = Some(shard);
         }
         self.wake_all();
@@ -325,14 +323,14 @@ impl Process {
     fn open(&mut self) {
         let taken = &self.taken_over;
         let Some(shard) = &self.members[0].shard else { return };
-        if !shard.knows(taken) {
-            self.failure = shard.start_trouble().map(|reason| format!("the metadata cannot be used: {reason}"));
+        if !shard.has_topics(taken) {
+            self.failure = shard.startup_failure().map(|reason| format!("the metadata cannot be used: {reason}"));
             return;
         }
         let (io, dir) = (self.members[0].io.clone(), self.settings.data_dirs[0].clone());
         let kafka = self.found.take().map(|found| found.kafka).unwrap_or_default();
-        self.members[0].io.spawn(async move { recover::taken_over(&io, &dir, &kafka).await });
-        self.stages.open();
+        self.members[0].io.spawn(async move { recover::finish_take_over(&io, &dir, &kafka).await });
+        self.lifecycle.open();
         for (at, listener) in (0..self.members.len()).cycle().zip(self.listeners.iter().chain(&self.other_listeners)) {
             if let Some(shard) = &mut self.members[at].shard {
                 shard.listen(*listener);
@@ -359,13 +357,13 @@ impl Process {
 }
 
 impl Member {
-    fn new(driver: SimDriver, links: Links, dialer: Option<QuicDialer>) -> Member {
+    fn new(driver: SimDriver, mailboxes: Mailboxes, dialer: Option<QuicDialer>) -> Member {
         let number = driver.number();
         let (opening, shard, asleep) = (Slot::default(), None, None);
         Member {
             io: Io::new(Box::new(driver)),
             number,
-            links: Some(links),
+            mailboxes: Some(mailboxes),
             dialer,
             opening,
             shard,
@@ -386,7 +384,7 @@ impl Member {
         match shard.turn() {
             Turn::Again => None,
             Turn::Park(until) => {
-                self.asleep = shard.fall_asleep();
+                self.asleep = shard.prepare_park();
                 if self.asleep.is_some() {
                     self.io.park(until);
                 }
@@ -394,7 +392,7 @@ impl Member {
             }
             Turn::Finished => {
                 self.has_ended = true;
-                shard.ended().and_then(Result::err).map(|error| error.to_string())
+                shard.take_result().and_then(Result::err).map(|error| error.to_string())
             }
         }
     }
@@ -450,12 +448,12 @@ fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
         cold_bytes: setup.network_bytes / 4,
         limits: Limits {
             budget_bytes: setup.network_bytes,
-            is_large_ask: node::boot::is_large_ask,
-            may_overtake: node::boot::may_overtake,
-            is_brief: node::boot::is_brief,
+            is_large_ask: internal::is_serialized,
+            may_overtake: internal::may_overtake,
+            is_brief: internal::is_produce,
             ..Limits::default()
         },
-        live: Live {
+        live: Reconfigurer {
             data_dirs: Vec::new(),
             admission: Arc::new(Admission::unlimited()),
             descriptors: usize::MAX,

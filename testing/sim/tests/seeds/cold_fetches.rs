@@ -2,7 +2,7 @@
 //! that it holds itself, and a lagging consumer gets one response per timeout.
 
 use crate::single_node::{Node, send};
-use node::cold::WAIT_MS;
+use node::internal::MAX_WAIT_MS;
 use protocol::batch::BatchBuilder;
 use protocol::messages::fetch::FetchRequest;
 use protocol::messages::produce::ProduceRequest;
@@ -34,7 +34,7 @@ fn check(shards: usize, version: i16) {
     let mut consumers: Vec<_> = (0..shards).map(|_| (node.host.connect(), Vec::from_iter(0..PARTITIONS))).collect();
 
     while !consumers.is_empty() {
-        let timeout = node.host.world.now().plus_millis(WAIT_MS);
+        let timeout = node.host.world.now().plus_millis(MAX_WAIT_MS);
         let sent: Vec<_> = consumers.iter().map(|(peer, unread)| send(peer, version, &fetch(unread))).collect();
         for ((peer, unread), in_flight) in consumers.iter_mut().zip(sent) {
             let response = node.receive::<FetchRequest<'static>>(peer, &in_flight);

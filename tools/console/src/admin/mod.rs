@@ -114,9 +114,9 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         None if !request.header("origin").is_some_and(is_foreign) => {}
         _ => return Err(denied("cross-origin requests are not allowed")),
     }
-    let ways = console.node.ways().ok_or_else(|| Failure::new(Exit::Unreachable, "the broker is starting"))?;
-    let logins = Logins { ways: &ways, authenticator: console.node.authenticator() };
-    if let (Err(why), None) = (&ways.guests, logins.authenticator) {
+    let routes = console.node.ways().ok_or_else(|| Failure::new(Exit::Unreachable, "the broker is starting"))?;
+    let logins = Logins { routes: &routes, authenticator: console.node.authenticator() };
+    if let (Err(why), None) = (&routes.guests, logins.authenticator) {
         return Err(denied(why));
     }
     let (sessions, has_logins) = (&console.sessions, logins.anonymous().is_none());
@@ -130,11 +130,11 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
             let build = protocol::build::Build::current();
             return Ok(document(json!({
                 "version": build.version, "commit": build.commit,
-                "node": ways.node_id, "has_logins": has_logins, "logins": logins.methods(), "needs_token": needs_token,
+                "node": routes.node_id, "has_logins": has_logins, "logins": logins.methods(), "needs_token": needs_token,
                 "user": person.as_ref().and_then(|it| it.user.as_ref()), "may_change": person.as_ref().is_some_and(|it| it.may_change),
             })));
         }
-        (true, "api/token-file") if !has_logins && !needs_token => return Ok(document(sessions.token_file(&ways))),
+        (true, "api/token-file") if !has_logins && !needs_token => return Ok(document(sessions.token_file(&routes))),
         (false, "api/login") => return sessions.log_in(&logins, request).map(document),
         (false, "api/logout") => {
             sessions.log_out(request);
@@ -148,7 +148,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         } else if needs_token {
             "this console needs the token that is set as admin.token".to_owned()
         } else {
-            format!("a change needs the token in {}", sessions.token_file(&ways)["path"])
+            format!("a change needs the token in {}", sessions.token_file(&routes)["path"])
         };
         return Ok(Response::new(401, JSON, json!({ "error": why }).to_string()));
     };

@@ -5,7 +5,7 @@
 
 use super::{Person, bearer};
 use crate::http::Request;
-use crate::{Authenticator, Guests, Ways, lock};
+use crate::{Authenticator, ClientRoutes, UserRoute, lock};
 use client::exit::Exit;
 use client::failure::Failure;
 use client::time::now_ms;
@@ -52,21 +52,21 @@ enum Proof {
 
 /// How users can log in on this node.
 pub(super) struct Logins<'a> {
-    pub(super) ways: &'a Ways,
+    pub(super) routes: &'a ClientRoutes,
     pub(super) authenticator: Option<&'a dyn Authenticator>,
 }
 
 impl<'a> Logins<'a> {
     /// How the console connects if it has no logins.
-    pub(super) fn anonymous(&self) -> Option<&'a Guests> {
-        self.ways.guests.as_ref().ok().filter(|it| it.mechanisms.is_empty())
+    pub(super) fn anonymous(&self) -> Option<&'a UserRoute> {
+        self.routes.guests.as_ref().ok().filter(|it| it.mechanisms.is_empty())
     }
 
     /// For the login page.
     pub(super) fn methods(&self) -> Vec<&'static str> {
         let authenticator = self.authenticator.filter(|_| self.anonymous().is_none());
         let all = [
-            ("password", self.ways.guests.as_ref().is_ok_and(|it| !it.mechanisms.is_empty())),
+            ("password", self.routes.guests.as_ref().is_ok_and(|it| !it.mechanisms.is_empty())),
             ("certificate", authenticator.is_some_and(|it| it.accepts_certificates())),
             ("token", authenticator.is_some_and(|it| it.accepts_tokens())),
         ];
@@ -75,7 +75,7 @@ impl<'a> Logins<'a> {
 
     /// How the node connects with the permissions that `user` has from `host`.
     pub(super) fn on_behalf_of(&self, user: &str, host: IpAddr) -> Settings {
-        let mut settings = self.ways.watcher.clone();
+        let mut settings = self.routes.watcher.clone();
         let login = &mut settings.way.get_or_insert_default().protection.login;
         *login = Some(Arc::new(Credentials::on_behalf_of(login.take(), user, host)));
         settings
@@ -83,7 +83,7 @@ impl<'a> Logins<'a> {
 
     /// The brokers judge the password.
     fn by_password(&self, user: &str, password: &str) -> Result<Option<Session>, Failure> {
-        let Ok(guests) = &self.ways.guests else { return Ok(None) };
+        let Ok(guests) = &self.routes.guests else { return Ok(None) };
         for mechanism in &guests.mechanisms {
             let Ok(credentials) = Credentials::of_user(*mechanism, user, password) else { continue };
             let mut settings = guests.settings.clone();
@@ -203,12 +203,12 @@ impl Sessions {
     }
 
     /// Puts the token where only the broker's user can read it, the first time that a page needs it.
-    pub(super) fn token_file(&self, ways: &Ways) -> Value {
+    pub(super) fn token_file(&self, routes: &ClientRoutes) -> Value {
         let write = || {
-            let _ = std::fs::remove_file(&ways.token_file);
-            let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&ways.token_file);
+            let _ = std::fs::remove_file(&routes.token_file);
+            let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&routes.token_file);
             file.and_then(|mut file| writeln!(file, "{}", self.token)).err().map(|error| error.to_string())
         };
-        json!({ "path": ways.token_file.display().to_string(), "error": self.written.get_or_init(write) })
+        json!({ "path": routes.token_file.display().to_string(), "error": self.written.get_or_init(write) })
     }
 }

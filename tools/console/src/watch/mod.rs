@@ -206,8 +206,8 @@ impl Watch {
         let mut webhook = self.webhook.clone().map(|url| webhook::Webhook::new(url, &self.name));
         loop {
             let begun = Instant::now();
-            let ways = self.node.ways();
-            let Some(settings) = self.client.as_ref().or(ways.as_ref().map(|it| &it.watcher)) else {
+            let routes = self.node.ways();
+            let Some(settings) = self.client.as_ref().or(routes.as_ref().map(|it| &it.watcher)) else {
                 std::thread::sleep(PAUSE.0 / 10);
                 continue;
             };
@@ -216,7 +216,7 @@ impl Watch {
             match watcher.round(settings) {
                 Ok(view) => {
                     if let Some(webhook) = &mut webhook {
-                        webhook.tell(&view, ways.filter(|_| self.client.is_none()).map(|it| it.node_id));
+                        webhook.tell(&view, routes.filter(|_| self.client.is_none()).map(|it| it.node_id));
                     }
                     let shared = &mut *lock(&self.shared);
                     note_lags(&mut shared.lags, &view);

@@ -8,7 +8,7 @@
 //! A broker accepts an envelope without a request from a node's console: see [`handle_proxy`].
 
 use super::Api;
-use crate::client::door::WATCHER;
+use crate::client::loopback::NODE_PRINCIPAL;
 use crate::cluster::forward::PRINCIPAL_VERSION;
 use crate::connections::client::Identity;
 use crate::request::{Disconnect, Header, Request};
@@ -63,7 +63,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 /// A broker without an authorizer knows no super users, so there the connection becomes [`UNVERIFIED`].
 pub(crate) fn handle_proxy<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (settings, sender) = (&broker.settings, &request.client);
-    let is_own = sender.principal() == WATCHER;
+    let is_own = sender.principal() == NODE_PRINCIPAL;
     let unknown = || Disconnect::Version { key: request.header.key, version: request.header.version };
     if !is_own && settings.inter_broker_listener() != Some(settings.listener_at(sender.local)) {
         return Err(unknown());

@@ -2,7 +2,7 @@
 //! it needs no listener, credentials or reachable address.
 
 use super::Cluster;
-use crate::client::{Identity, door};
+use crate::client::{Identity, loopback};
 use crate::controller::CONTROLLER;
 use crate::io::ReplyPart;
 use crate::{Broker, Chunk, Client, ConnId, Message, Origin, Store};
@@ -17,7 +17,7 @@ impl<S: Store> Broker<S> {
         while let Some((seq, frame)) = self.cluster.links.local_requests.pop_front() {
             // The node needs no ACL. A client's request is in an envelope, and is authorized as that client.
             let address = SocketAddr::from(([127, 0, 0, 1], 0));
-            let identity = Some(Arc::new(Identity { principal: door::WATCHER.to_owned(), by_token: false }));
+            let identity = Some(Arc::new(Identity { principal: loopback::NODE_PRINCIPAL.to_owned(), by_token: false }));
             let client = Client { identity, ..Client::at_controller(address, address) };
 
             let origin = Origin { shard: self.shard, conn: IN_PROCESS_CONN, seq };

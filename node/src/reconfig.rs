@@ -17,9 +17,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 use transport::{Admission, ListenerLimits};
 
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::live";
+
 /// Something to be done outside the shards.
 #[derive(Debug)]
-pub enum Outside {
+pub enum MainThreadTask {
     /// Broker configuration is that of this image now.
     Configs(Arc<MetadataImage>),
     /// The metadata is this now. Only with `zookeeper.listener`.
@@ -34,11 +37,11 @@ pub enum Outside {
 }
 
 /// Lets a task of a shard wait for what another thread sends; `None` if that is nothing.
-pub async fn received<T>(io: &Io, from: Receiver<T>) -> Option<T> {
-    const LOOK_MS: u64 = 2;
+pub async fn recv_from_thread<T>(io: &Io, from: Receiver<T>) -> Option<T> {
+    const POLL_MS: u64 = 2;
     loop {
         match from.try_recv() {
-            Err(TryRecvError::Empty) => io.sleep_until(io.now().plus_millis(LOOK_MS)).await,
+            Err(TryRecvError::Empty) => io.sleep_until(io.now().plus_millis(POLL_MS)).await,
             ended => return ended.ok(),
         }
     }
@@ -46,7 +49,7 @@ pub async fn received<T>(io: &Io, from: Receiver<T>) -> Option<T> {
 
 /// What of the process follows configuration at run time.
 #[derive(Clone, Debug)]
-pub struct Live {
+pub struct Reconfigurer {
     /// Connections of all shards.
     pub admission: Arc<Admission>,
     /// Descriptors that the process may have.
@@ -54,27 +57,27 @@ pub struct Live {
     /// The thread of `zookeeper.listener`.
     pub zookeeper: Option<Arc<ZooKeeper>>,
     /// The certificates of listeners with TLS.
-    pub renewal: Option<Arc<crate::renewal::Renewal>>,
+    pub renewal: Option<Arc<crate::credential_reload::CredentialReloader>>,
     /// Where the users of `--add-scram` may wait.
     pub data_dirs: Vec<std::path::PathBuf>,
 }
 
-impl Live {
+impl Reconfigurer {
     /// Does it.
-    pub fn apply(&self, change: &Outside) {
+    pub fn apply(&self, change: &MainThreadTask) {
         match change {
-            Outside::Configs(image) => {
+            MainThreadTask::Configs(image) => {
                 warn_of_durability(image.layers());
                 report_ineffective(image.settings(), image.layers());
                 self.limit_connections(image.layers());
                 self.limit_listeners(image.settings(), image.layers());
-                self.renewal.iter().for_each(|renewal| renewal.follow(image.layers()));
+                self.renewal.iter().for_each(|renewal| renewal.apply_config(image.layers()));
             }
-            Outside::Image(image) => self.zookeeper.iter().for_each(|zookeeper| zookeeper.show(image)),
-            Outside::Users => crate::first_users::forget(&self.data_dirs),
-            Outside::Loggers(loggers) => logging::set(loggers),
-            Outside::TryStores { values, named, answer } => {
-                let _ = answer.send(self.renewal.as_ref().map_or(Ok(()), |it| it.try_stores(values, named)));
+            MainThreadTask::Image(image) => self.zookeeper.iter().for_each(|zookeeper| zookeeper.show(image)),
+            MainThreadTask::Users => crate::initial_users::remove(&self.data_dirs),
+            MainThreadTask::Loggers(loggers) => logging::set(loggers),
+            MainThreadTask::TryStores { values, named, answer } => {
+                let _ = answer.send(self.renewal.as_ref().map_or(Ok(()), |it| it.validate_stores(values, named)));
             }
         }
     }
@@ -83,7 +86,8 @@ impl Live {
     pub(crate) fn limit_listeners(&self, settings: &BrokerSettings, layers: Layers<'_>) {
         // As in Kafka, a broker's only listener is not exempt: the limit would apply to no connection.
         let exempt = settings.inter_broker_listener().filter(|_| settings.listeners.len() > 1);
-        let brokers = ConnectionBudget::of_brokers(self.descriptors, chosen(layers, "max.connections.per.ip"));
+        let brokers =
+            ConnectionBudget::of_brokers(self.descriptors, configured_number(layers, "max.connections.per.ip"));
         self.admission.limit_listeners(|name| {
             let own = |values: &Values| {
                 values.get(&Keys::of_listener(values, name).own("max.connections"))?.trim().parse().ok()
@@ -96,19 +100,19 @@ impl Live {
     }
 
     fn limit_connections(&self, layers: Layers<'_>) {
-        let max = chosen(layers, "max.connections").unwrap_or(usize::MAX);
-        let share = ConnectionBudget::share(self.descriptors, max, chosen(layers, "max.connections.per.ip"));
+        let max = configured_number(layers, "max.connections").unwrap_or(usize::MAX);
+        let share = ConnectionBudget::share(self.descriptors, max, configured_number(layers, "max.connections.per.ip"));
         let overrides = layers.broker_value(PER_IP_OVERRIDES).and_then(|(value, _)| per_ip_overrides(&value).ok());
         let (overrides, unknown) = listen::addresses_of_all(overrides.unwrap_or_default());
         if self.admission.limit(share.max, share.per_ip_max, overrides) {
-            unknown.iter().for_each(|error| tracing::warn!("{PER_IP_OVERRIDES}: {error}"));
-            tracing::info!(connections = share.max, per_address = share.per_ip_max, "connection limits updated");
+            unknown.iter().for_each(|error| tracing::warn!(target: LOGGER, "{PER_IP_OVERRIDES}: {error}"));
+            tracing::info!(target: LOGGER, connections = share.max, per_address = share.per_ip_max, "connection limits updated");
         }
     }
 }
 
 /// A number that is not Kafka's default.
-fn chosen(layers: Layers<'_>, name: &'static str) -> Option<usize> {
+fn configured_number(layers: Layers<'_>, name: &'static str) -> Option<usize> {
     let (value, source) = layers.broker_value(name)?;
     value.trim().parse().ok().filter(|_| source != Source::Default)
 }
@@ -137,7 +141,7 @@ fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
     let mut names = Vec::from_iter(ignored.by_ref().take(NAMED_MAX).map(|(key, _)| security::printable(key)));
     names.extend(ignored.next().map(|_| "and more".to_owned()));
     if !names.is_empty() {
-        tracing::info!("dynamic settings without effect: {}", names.join(", "));
+        tracing::info!(target: LOGGER, "dynamic settings without effect: {}", names.join(", "));
     }
 }
 
@@ -147,7 +151,7 @@ fn warn_of_durability(layers: Layers<'_>) {
     let [stated, in_force] = [Layers { broker: &none, cluster: &none, ..layers }, layers]
         .map(|layers| DurabilityClass::word_of(TopicSettings::default_durability(layers)));
     if in_force != stated {
-        tracing::warn!(
+        tracing::warn!(target: LOGGER,
             "the default durability is {in_force}, not {stated}, because of a dynamic log.flush.interval.* setting; \
              see `ringlog configs describe broker`"
         );
@@ -162,8 +166,14 @@ mod tests {
     use std::collections::HashMap;
     use std::net::IpAddr;
 
-    fn live(admission: &Arc<Admission>, descriptors: usize) -> Live {
-        Live { admission: Arc::clone(admission), descriptors, zookeeper: None, renewal: None, data_dirs: Vec::new() }
+    fn live(admission: &Arc<Admission>, descriptors: usize) -> Reconfigurer {
+        Reconfigurer {
+            admission: Arc::clone(admission),
+            descriptors,
+            zookeeper: None,
+            renewal: None,
+            data_dirs: Vec::new(),
+        }
     }
 
     #[test]
@@ -177,11 +187,11 @@ mod tests {
             config(PER_IP_OVERRIDES, "10.0.0.1:7,localhost:8"),
         ];
         let image = MetadataImage::default().with(&records, 3).expect("records fit");
-        live.apply(&Outside::Configs(Arc::new(image)));
+        live.apply(&MainThreadTask::Configs(Arc::new(image)));
         let of = |last: u8| admission.limits_of(IpAddr::from([10, 0, 0, last]));
         assert_eq!((of(1), of(2)), ((100, 7), (100, 5)));
         assert_eq!(admission.limits_of(IpAddr::from([127, 0, 0, 1])), (100, 8), "by its name");
-        live.apply(&Outside::Configs(Arc::default()));
+        live.apply(&MainThreadTask::Configs(Arc::default()));
         assert_eq!(of(1), (750, 675), "what descriptors allow, as at a start");
     }
 

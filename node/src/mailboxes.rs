@@ -16,23 +16,23 @@ const PENDING_MAX: usize = 1024;
 const BUNDLE_MAX: usize = 64;
 
 /// What is in a mailbox.
-pub(crate) enum Parcel {
-    Mail(Mail),
+pub(crate) enum MailboxItem {
+    Single(ShardMessage),
     Bundle(ProduceBundle<Mem>),
 }
 
 /// What travels between shards.
-pub enum Mail {
+pub enum ShardMessage {
     /// From broker to broker.
     Message(Message<Mem>),
     /// A connection for the receiver.
-    Connection(Box<Arrival>),
+    Connection(Box<MigratedConnection>),
     /// Datagrams of a connection that the receiver has.
     Datagrams(Box<Stray>),
 }
 
 /// A connection without requests, with all that is known of it.
-pub struct Arrival {
+pub struct MigratedConnection {
     /// Its socket, released by the sender's driver.
     pub socket: Loose,
     /// For the transport.
@@ -42,44 +42,44 @@ pub struct Arrival {
 }
 
 /// One shard's end of all its links.
-pub struct Links {
-    ends: Endpoint<Parcel>,
+pub struct Mailboxes {
+    endpoint: Endpoint<MailboxItem>,
     /// By receiver.
     bundles: Vec<ProduceBundle<Mem>>,
     /// The receivers whose bundles were begun in this turn.
     bundled: Vec<ShardId>,
-    /// The rest of a bundle that [`Links::receive`] has opened.
-    unbundled: VecDeque<(ShardId, Mail)>,
+    /// The rest of a bundle that [`Mailboxes::receive`] has opened.
+    unbundled: VecDeque<(ShardId, ShardMessage)>,
     /// Messages sent, ever.
     sent: u64,
     /// Batches of datagrams sent, ever.
-    strays: u64,
+    forwarded_datagrams: u64,
     /// Sleeping shards that were woken, ever.
     wakeups: u64,
 }
 
 /// The links of `shards` shards, by their number.
-pub fn mesh(shards: usize) -> Vec<Links> {
-    let links = |ends| Links {
-        ends,
+pub fn mesh(shards: usize) -> Vec<Mailboxes> {
+    let mailboxes = |endpoint| Mailboxes {
+        endpoint,
         bundles: (0..shards).map(|_| ProduceBundle::default()).collect(),
         bundled: Vec::new(),
         unbundled: VecDeque::new(),
         sent: 0,
-        strays: 0,
+        forwarded_datagrams: 0,
         wakeups: 0,
     };
-    mailbox::mesh(shards).into_iter().map(links).collect()
+    mailbox::mesh(shards).into_iter().map(mailboxes).collect()
 }
 
-impl Links {
+impl Mailboxes {
     /// Sends a message; in order for each receiver.
     pub fn send(&mut self, to: ShardId, msg: Message<Mem>) {
         self.send_bundle(to);
-        self.send_parcel(to, Parcel::Mail(Mail::Message(msg)));
+        self.send_item(to, MailboxItem::Single(ShardMessage::Message(msg)));
     }
 
-    /// As [`Links::send`], but appends and their acknowledgements may wait for others until [`Links::flush`].
+    /// As [`Mailboxes::send`], but appends and their acknowledgements may wait for others until [`Mailboxes::flush`].
     pub(crate) fn send_bundled(&mut self, to: ShardId, msg: Message<Mem>) {
         let bundle = &mut self.bundles[usize::from(to.0)];
         let was_empty = bundle.is_empty();
@@ -93,41 +93,46 @@ impl Links {
     fn send_bundle(&mut self, to: ShardId) {
         let bundle = std::mem::take(&mut self.bundles[usize::from(to.0)]);
         if !bundle.is_empty() {
-            self.send_parcel(to, Parcel::Bundle(bundle));
+            self.send_item(to, MailboxItem::Bundle(bundle));
         }
     }
 
-    fn send_parcel(&mut self, to: ShardId, parcel: Parcel) {
+    fn send_item(&mut self, to: ShardId, item: MailboxItem) {
         // A shard that has ended gets no mail: nobody has a connection any more that could wait for the answer.
         self.sent += 1;
-        let _ = self.ends.send(EngineShard(to.0), parcel);
+        let _ = self.endpoint.send(EngineShard(to.0), item);
     }
 
     /// Sends a connection; it comes back when that shard has ended.
-    pub fn send_connection(&mut self, to: ShardId, arrival: Box<Arrival>) -> Result<(), Box<Arrival>> {
+    pub fn send_connection(
+        &mut self,
+        to: ShardId,
+        connection: Box<MigratedConnection>,
+    ) -> Result<(), Box<MigratedConnection>> {
         self.send_bundle(to);
-        match self.ends.send(EngineShard(to.0), Parcel::Mail(Mail::Connection(arrival))) {
-            Err(Parcel::Mail(Mail::Connection(arrival))) => Err(arrival),
+        match self.endpoint.send(EngineShard(to.0), MailboxItem::Single(ShardMessage::Connection(connection))) {
+            Err(MailboxItem::Single(ShardMessage::Connection(connection))) => Err(connection),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
     /// Sends datagrams. While a mailbox is full they are lost, as on any way: a flood must not queue up here.
-    pub fn send_stray(&mut self, to: ShardId, stray: Stray) {
-        if self.ends.pending_total() == 0 {
-            self.strays += 1;
-            let _ = self.ends.send(EngineShard(to.0), Parcel::Mail(Mail::Datagrams(Box::new(stray))));
+    pub fn forward_datagrams(&mut self, to: ShardId, stray: Stray) {
+        if self.endpoint.pending_total() == 0 {
+            self.forwarded_datagrams += 1;
+            let _ =
+                self.endpoint.send(EngineShard(to.0), MailboxItem::Single(ShardMessage::Datagrams(Box::new(stray))));
         }
     }
 
     /// Batches of datagrams sent, ever.
-    pub fn strays(&self) -> u64 {
-        self.strays
+    pub fn forwarded_datagrams(&self) -> u64 {
+        self.forwarded_datagrams
     }
 
     /// Whose links these are.
-    pub fn me(&self) -> ShardId {
-        ShardId(self.ends.me().0)
+    pub fn shard_id(&self) -> ShardId {
+        ShardId(self.endpoint.me().0)
     }
 
     /// Messages sent, ever. A bundle counts once, and connections do not count.
@@ -136,21 +141,21 @@ impl Links {
     }
 
     /// The next piece of mail.
-    pub fn receive(&mut self) -> Option<(ShardId, Mail)> {
+    pub fn receive(&mut self) -> Option<(ShardId, ShardMessage)> {
         while self.unbundled.is_empty() {
-            match self.receive_parcel()? {
-                (from, Parcel::Mail(mail)) => return Some((from, mail)),
-                (from, Parcel::Bundle(bundle)) => {
-                    self.unbundled.extend(bundle.into_messages().map(|msg| (from, Mail::Message(msg))));
+            match self.receive_item()? {
+                (from, MailboxItem::Single(message)) => return Some((from, message)),
+                (from, MailboxItem::Bundle(bundle)) => {
+                    self.unbundled.extend(bundle.into_messages().map(|msg| (from, ShardMessage::Message(msg))));
                 }
             }
         }
         self.unbundled.pop_front()
     }
 
-    /// As [`Links::receive`], without opening bundles.
-    pub(crate) fn receive_parcel(&mut self) -> Option<(ShardId, Parcel)> {
-        self.ends.recv().map(|(from, parcel)| (ShardId(from.0), parcel))
+    /// As [`Mailboxes::receive`], without opening bundles.
+    pub(crate) fn receive_item(&mut self) -> Option<(ShardId, MailboxItem)> {
+        self.endpoint.recv().map(|(from, item)| (ShardId(from.0), item))
     }
 
     /// Ends a turn: wakes everybody who sleeps on what it did.
@@ -158,7 +163,7 @@ impl Links {
         while let Some(to) = self.bundled.pop() {
             self.send_bundle(to);
         }
-        self.ends.flush(|shard| {
+        self.endpoint.flush(|shard| {
             self.wakeups += 1;
             io.detach(Op::Wake(shard));
         });
@@ -171,12 +176,12 @@ impl Links {
 
     /// True while others cannot keep up with this shard.
     pub fn is_congested(&self) -> bool {
-        self.ends.pending_total() > PENDING_MAX
+        self.endpoint.pending_total() > PENDING_MAX
     }
 
     /// Permission to sleep, to be held meanwhile; `None` when there is mail.
     pub fn park(&mut self) -> Option<Parking> {
-        self.ends.park()
+        self.endpoint.park()
     }
 }
 
@@ -192,14 +197,14 @@ mod tests {
 
     #[test]
     fn acknowledgements_share_a_message_and_nothing_overtakes_them() {
-        let mut links = mesh(2);
-        (0..100).for_each(|gather| links[0].send_bundled(ShardId(1), acknowledgement(gather)));
-        links[0].send_bundled(ShardId(1), Message::Unwatch { gather: 100 });
-        assert_eq!(links[0].sent(), 3);
+        let mut mailboxes = mesh(2);
+        (0..100).for_each(|gather| mailboxes[0].send_bundled(ShardId(1), acknowledgement(gather)));
+        mailboxes[0].send_bundled(ShardId(1), Message::Unwatch { gather: 100 });
+        assert_eq!(mailboxes[0].sent(), 3);
 
-        let gathers = std::iter::from_fn(|| links[1].receive()).map(|(_, mail)| match mail {
-            Mail::Message(Message::Tell { parts }) => parts[0].0.gather,
-            Mail::Message(Message::Unwatch { gather }) => gather,
+        let gathers = std::iter::from_fn(|| mailboxes[1].receive()).map(|(_, message)| match message {
+            ShardMessage::Message(Message::Tell { parts }) => parts[0].0.gather,
+            ShardMessage::Message(Message::Unwatch { gather }) => gather,
             _ => panic!("no such mail was sent"),
         });
         assert!(gathers.eq(0..=100));

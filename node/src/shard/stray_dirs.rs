@@ -13,7 +13,7 @@ pub(super) type StrayResult = Rc<Cell<Option<Result<Vec<Stray>, String>>>>;
 
 impl Shard {
     /// Passes on the result of a task that has ended, and starts the next one.
-    pub(super) fn drive_strays(&mut self) {
+    pub(super) fn drive_stray_task(&mut self) {
         if let Some(result) = self.stray_result.take() {
             self.broker.stray_task_done(result);
         }

@@ -2,7 +2,7 @@
 //! [`tls`](super::tls)'.
 
 use super::listeners::{self, Listener};
-use super::{ConfigError, Environment, Gathered, Notice};
+use super::{ConfigError, Environment, Notice, RawConfig};
 use broker::config::Values;
 use broker::settings::{ClusterSettings, SecuritySettings};
 use security::acl::ANONYMOUS;
@@ -28,7 +28,7 @@ pub struct Security {
     /// By name.
     pub listeners: BTreeMap<String, Arc<ListenerSecurity>>,
     /// Those that have stores.
-    pub certified: Vec<Certified>,
+    pub certified: Vec<ListenerTls>,
     /// What this node shows to other brokers.
     pub to_brokers: Protection,
     /// What it shows to controllers.
@@ -37,7 +37,7 @@ pub struct Security {
 
 /// TLS of one listener.
 #[derive(Clone, Debug)]
-pub struct Certified {
+pub struct ListenerTls {
     /// The listener's.
     pub name: String,
     /// What its settings name.
@@ -79,23 +79,23 @@ impl Security {
 
 /// Reads all of it. The `environment` has what the JVM would have been given.
 pub(super) fn plan(
-    from: &Gathered,
+    raw: &RawConfig,
     cluster: Option<&ClusterSettings>,
     served: &[Listener],
     environment: &Environment,
     notices: &mut Vec<Notice>,
 ) -> Result<Security, ConfigError> {
-    if from.transports.quic || !listeners::are_plaintext(from) {
-        check_names(from, served)?;
+    if raw.transports.quic || !listeners::are_plaintext(raw) {
+        check_names(raw, served)?;
     }
-    let values = from.values();
+    let values = raw.values();
     let (mut security, mut warnings) = (Security::default(), Vec::new());
     let controllers = cluster.map(|it| (it.controller_listener_name.as_str(), it.controller.is_some()));
-    let additional = super::cluster::additional_listeners(from, cluster)?;
+    let additional = super::cluster::additional_listeners(raw, cluster)?;
     let accepting = served.iter().map(|it| &it.name).chain(additional.keys());
     for (name, listens) in accepting.map(|name| (name.as_str(), true)).chain(controllers) {
         let keys = Keys::of_listener(&values, name).with_system_properties(environment.system_properties());
-        let protocol = listeners::protocol(from, name)?;
+        let protocol = listeners::protocol(raw, name)?;
         let is_of_controllers = controllers.is_some_and(|(own, _)| own == name);
         let mechanism = match cluster {
             _ if is_of_controllers => Some("sasl.mechanism.controller.protocol"),
@@ -112,19 +112,19 @@ pub(super) fn plan(
         let jaas = environment.jaas_file().filter(|_| protocol.has_sasl()).map(read_jaas).transpose()?;
         let mut read = || -> Result<(), SettingError> {
             let has_tls =
-                protocol.has_tls() || (from.transports.quic && !is_of_controllers && !additional.contains_key(name));
+                protocol.has_tls() || (raw.transports.quic && !is_of_controllers && !additional.contains_key(name));
             let listener = match listens {
                 true => ListenerSecurity::read(keys, protocol, has_tls, jaas.as_deref(), &mut warnings)?,
                 false => ListenerSecurity { protocol, ..ListenerSecurity::default() },
             };
             let mut shown = Protection::default();
-            if protocol.has_tls() && from.transports.tcp {
+            if protocol.has_tls() && raw.transports.tcp {
                 let (stores, certificates) = (Stores::of(keys)?, listener.certificates);
                 let acceptor =
                     listens.then(|| Acceptor::read(keys, &stores, certificates, &mut warnings)).transpose()?;
                 shown.tls = mechanism.map(|_| Connector::with(keys, &stores)).transpose()?;
                 warnings.extend(mechanism.filter(|_| listens).and_then(|_| stores.check_mutual(keys).err()));
-                security.certified.push(Certified {
+                security.certified.push(ListenerTls {
                     name: name.to_owned(),
                     stores,
                     certificates,
@@ -132,10 +132,10 @@ pub(super) fn plan(
                     connector: shown.tls.clone(),
                     over_quic: Vec::new(),
                 });
-            } else if has_tls || (mechanism.is_some() && from.has_quic_links()) {
+            } else if has_tls || (mechanism.is_some() && raw.has_quic_links()) {
                 let (name, stores, certificates) = (name.to_owned(), Stores::of(keys)?, listener.certificates);
                 let only_quic =
-                    Certified { name, stores, certificates, acceptor: None, connector: None, over_quic: Vec::new() };
+                    ListenerTls { name, stores, certificates, acceptor: None, connector: None, over_quic: Vec::new() };
                 security.certified.extend((only_quic.stores != Stores::default()).then_some(only_quic));
             }
             if !has_tls && listener.offers.iter().any(|it| !matches!(it.mechanism(), Mechanism::Scram(_))) {
@@ -155,31 +155,31 @@ pub(super) fn plan(
             security.listeners.insert(name.to_owned(), Arc::new(listener));
             Ok(())
         };
-        read().map_err(|SettingError { key, why }| from.unfit(&key, why))?;
+        read().map_err(|SettingError { key, why }| raw.unusable(&key, why))?;
     }
     Security::region_login(&values).map_err(|SettingError { key, why }| {
-        from.unfit([REGION_JAAS, REGION_MECHANISM].into_iter().find(|own| own.ends_with(&key)).unwrap_or(&key), why)
+        raw.unusable([REGION_JAAS, REGION_MECHANISM].into_iter().find(|own| own.ends_with(&key)).unwrap_or(&key), why)
     })?;
     warnings.dedup();
-    notices.extend(warnings.into_iter().map(|SettingError { key, why }| from.warning(&key, why)));
-    warn_of_access(from, &SecuritySettings::new(&values), &security, notices);
+    notices.extend(warnings.into_iter().map(|SettingError { key, why }| raw.warning(&key, why)));
+    warn_of_access(raw, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
 }
 
 /// Refuses keys for a listener that no node can have. The same file may be given to nodes with other listeners.
-fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> {
+fn check_names(raw: &RawConfig, served: &[Listener]) -> Result<(), ConfigError> {
     let listed =
-        ["controller.listener.names", "listener.security.protocol.map"].into_iter().filter_map(|key| from.value(key));
+        ["controller.listener.names", "listener.security.protocol.map"].into_iter().filter_map(|key| raw.value(key));
     let listed = listed.flat_map(|list| list.split(',')).filter_map(|item| item.split(':').next());
     let names = Vec::from_iter(
         served.iter().map(|it| it.name.as_str()).chain(listed.map(str::trim)).chain(super::console::NAMES),
     );
-    for key in from.settings.keys().filter(|key| super::is_of_protected_listeners(key)) {
+    for key in raw.settings.keys().filter(|key| super::is_tls_or_sasl_key(key)) {
         if let Some((name, _)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'))
             && !names.iter().any(|known| known.eq_ignore_ascii_case(name))
         {
             let names = names.join(", ");
-            return Err(from.refused(
+            return Err(raw.refused(
                 key,
                 format!("no listener is called {name}, so it would protect nothing; there are {names}"),
             ));
@@ -189,9 +189,9 @@ fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> 
 }
 
 /// Of rules that do not do what their operator thinks.
-fn warn_of_access(from: &Gathered, settings: &SecuritySettings, security: &Security, notices: &mut Vec<Notice>) {
+fn warn_of_access(raw: &RawConfig, settings: &SecuritySettings, security: &Security, notices: &mut Vec<Notice>) {
     let Some(authorizer) = &settings.authorizer else { return };
-    let mut warn = |key, text: String| notices.push(from.warning(key, text));
+    let mut warn = |key, text: String| notices.push(raw.warning(key, text));
     let open = security.listeners.iter().filter(|(_, listener)| !listener.has_login()).map(|(name, _)| name.as_str());
     let open = open.collect::<Vec<_>>().join(", ");
     if authorizer.super_users.contains(ANONYMOUS) && !open.is_empty() {
@@ -204,7 +204,7 @@ fn warn_of_access(from: &Gathered, settings: &SecuritySettings, security: &Secur
             warn(SUPER_USERS, format!("no principal matches `{user}`: a subject has no space after its commas"));
         }
     }
-    if from.value(AUTHORIZER).is_some_and(|class| class.starts_with("kafka.")) {
+    if raw.value(AUTHORIZER).is_some_and(|class| class.starts_with("kafka.")) {
         warn(AUTHORIZER, "ACLs stored in ZooKeeper are not imported; add them with kafka-acls".to_owned());
     }
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// By default, a leader calls a silent voter twice a second, and a candidate at least once.
 const LISTEN_FOR: Duration = Duration::from_millis(1_200);
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 const REQUEST_WITHIN: Duration = Duration::from_millis(300);
 /// More than any request has that is read here.
 const REQUEST_BYTES_MAX: u32 = 64 << 10;
@@ -21,7 +21,7 @@ const REQUEST_BYTES_MAX: u32 = 64 << 10;
 /// Fails if a node calls `address` as one of its voters; blocks. Callers that use TLS or SASL are not recognized.
 pub(crate) fn check_none(address: SocketAddr) -> Result<(), String> {
     // If the port cannot be bound, the start reports that later.
-    match first_caller(address).ok().flatten() {
+    match first_raft_peer(address).ok().flatten() {
         None => Ok(()),
         Some(peer) => Err(format!(
             "the node at {peer} has a voter of its cluster at {address}, so this node would create a second cluster. Is its disk \
@@ -30,7 +30,7 @@ pub(crate) fn check_none(address: SocketAddr) -> Result<(), String> {
     }
 }
 
-fn first_caller(address: SocketAddr) -> io::Result<Option<IpAddr>> {
+fn first_raft_peer(address: SocketAddr) -> io::Result<Option<IpAddr>> {
     let listener = TcpListener::bind(address)?;
     listener.set_nonblocking(true)?;
 
@@ -38,18 +38,18 @@ fn first_caller(address: SocketAddr) -> io::Result<Option<IpAddr>> {
     while began.elapsed() < LISTEN_FOR {
         match listener.accept() {
             Ok((mut socket, peer)) => {
-                if calls_a_voter(&mut socket).unwrap_or(false) {
+                if sends_raft_request(&mut socket).unwrap_or(false) {
                     return Ok(Some(peer.ip()));
                 }
             }
-            Err(_) => thread::sleep(PAUSE),
+            Err(_) => thread::sleep(RETRY_BACKOFF),
         }
     }
     Ok(None)
 }
 
 /// Responds to the ApiVersions request that opens a link, and looks at the next one.
-fn calls_a_voter(socket: &mut TcpStream) -> io::Result<bool> {
+fn sends_raft_request(socket: &mut TcpStream) -> io::Result<bool> {
     socket.set_read_timeout(Some(REQUEST_WITHIN))?;
     let (key, version, correlation_id) = read_header(socket)?;
     if key != ApiKey::ApiVersions as i16 {

@@ -8,6 +8,9 @@ use protocol::ErrorCode;
 use std::time::Duration;
 use std::{io, thread};
 
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::first_topics";
+
 pub(crate) const VARIABLE: &str = "KAFKA_CREATE_TOPICS";
 const BACKOFF: Duration = Duration::from_secs(1);
 
@@ -26,17 +29,19 @@ pub(crate) fn create(entries: &[String], settings: Option<Settings>) -> io::Resu
     for entry in entries {
         match parse(entry) {
             Some(topic) => pending.push((topic, None)),
-            None => tracing::error!("{VARIABLE}: expected NAME:PARTITIONS:REPLICAS[:CLEANUP_POLICY], got `{entry}`"),
+            None => {
+                tracing::error!(target: LOGGER, "{VARIABLE}: expected NAME:PARTITIONS:REPLICAS[:CLEANUP_POLICY], got `{entry}`")
+            }
         }
     }
     let Some(settings) = settings.filter(|_| !pending.is_empty()) else { return Ok(()) };
 
-    sys::spawn_undisturbed("create-topics", move || {
+    sys::spawn_without_signals("create-topics", move || {
         while !pending.is_empty() {
             pending.retain_mut(|(topic, logged)| {
                 let Err(why) = attempt(&settings, topic) else { return false };
                 if logged.as_ref() != Some(&why) {
-                    tracing::warn!("{VARIABLE}: {why}; retrying");
+                    tracing::warn!(target: LOGGER, "{VARIABLE}: {why}; retrying");
                 }
                 *logged = Some(why);
                 true
@@ -51,12 +56,12 @@ pub(crate) fn create(entries: &[String], settings: Option<Settings>) -> io::Resu
 fn attempt(settings: &Settings, topic: &NewTopic) -> Result<(), String> {
     let mut client = Client::connect(settings.clone()).map_err(|error| error.to_string())?;
     match change::create(&mut client, topic, false) {
-        Ok(()) => tracing::info!("{VARIABLE}: created topic {}", topic.name),
+        Ok(()) => tracing::info!(target: LOGGER, "{VARIABLE}: created topic {}", topic.name),
         Err(error) => match error.code() {
             Some(ErrorCode::TopicAlreadyExists) => {}
             None | Some(ErrorCode::InvalidReplicationFactor) => return Err(error.to_string()),
             Some(_) if error.is_retriable() => return Err(error.to_string()),
-            Some(_) => tracing::error!("{VARIABLE}: {error}"),
+            Some(_) => tracing::error!(target: LOGGER, "{VARIABLE}: {error}"),
         },
     }
     Ok(())

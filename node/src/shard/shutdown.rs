@@ -1,18 +1,21 @@
 //! How a shard stops: no new connections, the last answers, the logs flushed and marked clean.
 
 use super::{Shard, Turn};
-use crate::stages::{DRAIN_MS, STUCK_MS, Stages};
+use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
 use broker::Input;
 use broker::cluster::ClusterInput;
 use engine::log::{Shutdown, ShutdownError};
 use engine::time::Mono;
 use transport::Transport;
 
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::shard::stop";
+
 /// How far stopping has come.
 pub(super) enum Phase {
     Serving,
     /// Clients are still served, while other nodes take over.
-    Leaving,
+    ControlledShutdown,
     /// No new connection; open ones may get their answers until then. None once they were told to go.
     Draining {
         until: Option<Mono>,
@@ -43,15 +46,15 @@ const COUNT_MS: u64 = 500;
 const SNAPSHOT_MS: u64 = 2_000;
 
 impl Closing {
-    fn tell(&mut self, stages: &Stages, now: Mono) {
+    fn report_progress(&mut self, lifecycle: &Lifecycle, now: Mono) {
         let steps = self.logs.steps();
         if steps != self.steps {
-            stages.note_closing(steps - self.steps);
+            lifecycle.add_close_steps(steps - self.steps);
             self.steps = steps;
         }
         if now >= self.count_at {
             let unclosed = self.logs.remaining();
-            stages.note_unclosed(self.unclosed, unclosed);
+            lifecycle.update_unclosed_logs(self.unclosed, unclosed);
             (self.unclosed, self.count_at) = (unclosed, now.plus_millis(COUNT_MS));
         }
     }
@@ -61,9 +64,9 @@ impl Shard {
     /// Flushes everything, marks the logs clean, and ends the shard.
     pub(super) fn begin_close(&mut self, now: Mono) {
         self.broker.keep_snapshots();
-        tracing::debug!("counters of shard {}: {}", self.links.me().0, self.counts());
+        tracing::debug!(target: LOGGER, "counters of shard {}: {}", self.mailboxes.shard_id().0, self.counters());
         let logs = self.broker.store_mut().take_logs(&self.io);
-        let logs = logs.begin_shutdown(now.plus_millis(STUCK_MS));
+        let logs = logs.begin_shutdown(now.plus_millis(STALL_TIMEOUT_MS));
         self.phase = Phase::Closing(Box::new(Closing {
             logs,
             steps: 0,
@@ -75,8 +78,8 @@ impl Shard {
 
     pub(super) fn turn_closing(&mut self, now: Mono) -> Turn {
         // What the others still say concerns nobody here any more.
-        while let Some((_, mail)) = self.links.receive() {
-            self.turn_away(mail);
+        while let Some((_, mail)) = self.mailboxes.receive() {
+            self.discard(mail);
         }
         let Phase::Closing(closing) = &mut self.phase else { return Turn::Finished };
         let store = self.broker.store();
@@ -86,11 +89,11 @@ impl Shard {
         }
         match closing.logs.poll(now, self.io.wall()) {
             None => {
-                closing.tell(&self.stages, now);
+                closing.report_progress(&self.lifecycle, now);
                 Turn::Park(Some(closing.logs.next_deadline()))
             }
             Some(result) => {
-                self.stages.note_unclosed(closing.unclosed, 0);
+                self.lifecycle.update_unclosed_logs(closing.unclosed, 0);
                 self.phase = Phase::Ended(Some(result));
                 self.io.abandon_tasks();
                 Turn::Finished
@@ -98,16 +101,16 @@ impl Shard {
         }
     }
 
-    pub(super) fn advance_stop(&mut self, now: Mono) {
-        if matches!(self.phase, Phase::Serving) && self.stages.is_stop_requested() {
+    pub(super) fn advance_shutdown(&mut self, now: Mono) {
+        if matches!(self.phase, Phase::Serving) && self.lifecycle.is_stop_requested() {
             self.broker.handle(Input::Cluster(ClusterInput::Leave), self.clock(now));
-            self.phase = Phase::Leaving;
+            self.phase = Phase::ControlledShutdown;
         }
-        if matches!(self.phase, Phase::Leaving) && self.broker.may_stop() {
+        if matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop() {
             self.transports.iter_mut().for_each(Transport::stop);
             self.broker.handle(Input::Stopping, self.clock(now));
-            self.settle(now);
-            self.phase = Phase::Draining { until: Some(now.plus_millis(DRAIN_MS)) };
+            self.process_effects(now);
+            self.phase = Phase::Draining { until: Some(now.plus_millis(DRAIN_TIMEOUT_MS)) };
         }
         if let Phase::Draining { until } = &mut self.phase {
             if until.take_if(|until| *until <= now).is_some() {
@@ -115,10 +118,10 @@ impl Shard {
             }
             if self.transports.connection_count() == 0 {
                 self.phase = Phase::Drained;
-                self.stages.note_drained();
+                self.lifecycle.mark_drained();
             }
         }
-        if matches!(self.phase, Phase::Drained) && self.stages.is_drained() {
+        if matches!(self.phase, Phase::Drained) && self.lifecycle.is_drained() {
             self.begin_close(now);
         }
     }

@@ -4,12 +4,12 @@
 
 use super::probe::{Probe, Probes};
 use crate::config::Config;
-use crate::config::protection::Certified;
+use crate::config::listener_security::ListenerTls;
 use broker::BrokerSettings;
-use broker::connections::door::{Door, Guest};
+use broker::client::loopback::{LoopbackListener, LoopbackUser};
 use broker::settings::ListenerSettings;
 use cli::client::{Address, Settings, Way};
-use console::{Guests, Ways};
+use console::{ClientRoutes, UserRoute};
 use security::client::Protection;
 use security::listener::Certificates;
 use security::sasl::Mechanism;
@@ -23,17 +23,25 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// How long a person's request may take, with all its tries.
-const PATIENCE: Duration = Duration::from_secs(8);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// `None` for a node that is only a controller.
-pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>, token_file: PathBuf) -> Option<Ways> {
+pub(super) fn of(
+    config: &Config,
+    broker: &BrokerSettings,
+    probes: &Arc<Probes>,
+    token_file: PathBuf,
+) -> Option<ClientRoutes> {
     let opening = Arc::new(Mutex::new(()));
-    let by_door = |guest| {
+    let over_loopback = |user| {
         let (door, probes, opening) = (Arc::clone(&broker.security.door), Arc::clone(probes), Arc::clone(&opening));
-        Way { protection: Protection::default(), door: Some(Arc::new(move || enter(&door, &probes, &opening, guest))) }
+        Way {
+            protection: Protection::default(),
+            door: Some(Arc::new(move || connect_loopback(&door, &probes, &opening, user))),
+        }
     };
     let watcher = match broker.inter_broker_listener() {
-        None => settings(broker.listeners.first()?, by_door(Guest::Watcher)),
+        None => settings(broker.listeners.first()?, over_loopback(LoopbackUser::Watcher)),
         Some(name) => {
             let listener = broker.listeners.iter().find(|it| it.name == name)?;
             settings(listener, Way { protection: config.security.to_brokers.clone(), door: None })
@@ -53,21 +61,21 @@ pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>,
     let guests = match with_login.or(anonymous) {
         None => Err("the console has no login for these listeners. A certificate needs admin.listener=https://HOST:PORT and ssl.client.auth, an OAuth token needs HTTPS or loopback, and a listener that needs both a certificate and SASL cannot be used".to_owned()),
         Some((listener, _)) if with_login.is_none() && !broker.has_inter_broker_listener() => {
-            Ok(Guests { settings: settings(listener, by_door(Guest::Anonymous)), mechanisms: Vec::new() })
+            Ok(UserRoute { settings: settings(listener, over_loopback(LoopbackUser::Anonymous)), mechanisms: Vec::new() })
         }
         Some((listener, security)) => {
             let certified = config.security.certified.iter().find(|it| it.name == listener.name && it.acceptor.is_some());
-            certified.map(|it| connector(config, it)).transpose().map(|tls| Guests {
+            certified.map(|it| connector(config, it)).transpose().map(|tls| UserRoute {
                 settings: settings(listener, Way { protection: Protection { tls, login: None }, door: None }),
                 mechanisms: passwords(security),
             })
         }
     };
-    Some(Ways { node_id: broker.node_id, watcher, guests, token_file })
+    Some(ClientRoutes { node_id: broker.node_id, watcher, guests, token_file })
 }
 
 /// Believes what the listener believes, and its own certificate; shows none.
-fn connector(config: &Config, listener: &Certified) -> Result<Connector, String> {
+fn connector(config: &Config, listener: &ListenerTls) -> Result<Connector, String> {
     Connector::to_own_listener(Keys::of_listener(&config.statics, &listener.name), &listener.stores)
         .map_err(|it| it.to_string())
 }
@@ -83,11 +91,16 @@ fn settings(listener: &ListenerSettings, way: Way) -> Settings {
     let (mut bootstrap, client_id) = (vec![Address::new(host, port)], "ringlog-console".to_owned());
     let bound = Address::new(own.ip().to_string(), own.port());
     bootstrap.extend((way.protection.tls.is_none() && bound != bootstrap[0]).then_some(bound));
-    Settings { bootstrap, client_id, request_timeout: PATIENCE, way: Some(way), ..Settings::default() }
+    Settings { bootstrap, client_id, request_timeout: REQUEST_TIMEOUT, way: Some(way), ..Settings::default() }
 }
 
 /// The door is opened when it is first needed.
-fn enter(door: &Door, probes: &Probes, opening: &Mutex<()>, guest: Guest) -> io::Result<TcpStream> {
+fn connect_loopback(
+    door: &LoopbackListener,
+    probes: &Probes,
+    opening: &Mutex<()>,
+    user: LoopbackUser,
+) -> io::Result<TcpStream> {
     let any = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
     let address = {
         let _alone = opening.lock().unwrap_or_else(PoisonError::into_inner);
@@ -96,7 +109,7 @@ fn enter(door: &Door, probes: &Probes, opening: &Mutex<()>, guest: Guest) -> io:
             None => {
                 let listener = TcpListener::bind(any)?;
                 let address = *door.address.get_or_init(|| listener.local_addr().unwrap_or(any));
-                probes.tell(0, Probe::Listen(listener));
+                probes.send(0, Probe::Listen(listener));
                 address
             }
         }
@@ -104,7 +117,7 @@ fn enter(door: &Door, probes: &Probes, opening: &Mutex<()>, guest: Guest) -> io:
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&any.into())?;
     let own = socket.local_addr()?.as_socket().unwrap_or(any);
-    door.expect(own, guest, Box::new(socket.try_clone()?));
-    socket.connect_timeout(&address.into(), PATIENCE)?;
+    door.expect(own, user, Box::new(socket.try_clone()?));
+    socket.connect_timeout(&address.into(), REQUEST_TIMEOUT)?;
     Ok(socket.into())
 }

@@ -5,6 +5,9 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::service";
+
 /// How far the broker is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -15,14 +18,14 @@ pub enum State {
 }
 
 /// Tells the service manager, if there is one.
-pub fn tell(state: State) {
+pub fn notify(state: State) {
     let Ok(socket) = std::env::var("NOTIFY_SOCKET") else { return };
     let message = match state {
         State::Ready => "READY=1",
         State::Stopping => "STOPPING=1",
     };
     if let Err(error) = send(&socket, message) {
-        tracing::warn!("NOTIFY_SOCKET={socket}: cannot notify the service manager of {message}: {error}");
+        tracing::warn!(target: LOGGER, "NOTIFY_SOCKET={socket}: cannot notify the service manager of {message}: {error}");
     }
 }
 

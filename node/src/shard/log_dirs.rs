@@ -28,7 +28,7 @@ pub(super) struct ExternalJournals {
 
 impl Shard {
     pub(super) fn probe_dir(&self, dir: DirId) {
-        let (io, inbox) = (self.io.clone(), Rc::clone(&self.found));
+        let (io, inbox) = (self.io.clone(), Rc::clone(&self.inbox));
         let path = self.broker.store().dirs()[usize::from(dir.0)].path.clone();
         let has_log = self.broker.image().settings().cluster().metadata_directory == usize::from(dir.0);
         let files = self.broker.store().cluster.clone().filter(|_| has_log);
@@ -63,7 +63,7 @@ impl Shard {
     }
 
     /// Applies `log.journal.dirs`, as far as the current metadata allows it.
-    pub(super) fn place_journals(&mut self) {
+    pub(super) fn apply_journal_dirs(&mut self) {
         let dirs = Vec::from_iter(self.broker.store().dirs().iter().map(|dir| dir.path.as_path()));
         let is_applied = journal_dirs::apply(self.broker.image(), &dirs, &self.broker.store().logs);
         if !is_applied
@@ -75,7 +75,7 @@ impl Shard {
     }
 
     /// Reports the disk's last progress if probes share its queue, which is when there is one log directory.
-    pub(super) fn note_flushes(&mut self) {
+    pub(super) fn report_disk_progress(&mut self) {
         let (store, journals) = (self.broker.store(), &mut self.external_journals);
         let [dir] = store.dirs() else { return };
         if store.logs.journal_prefix(&dir.path).is_none() {

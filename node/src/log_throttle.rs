@@ -9,7 +9,7 @@ const LINES_PER_SECOND: u32 = 10;
 
 /// The lines of one shard.
 #[derive(Debug, Default)]
-pub struct PeerLog {
+pub struct LogThrottle {
     /// The second that `lines` counts.
     second: u64,
     lines: u32,
@@ -17,9 +17,9 @@ pub struct PeerLog {
     hidden: u64,
 }
 
-impl PeerLog {
+impl LogThrottle {
     /// Whether an event may have a line now; if so, what is to stand at its end.
-    pub fn admit(&mut self, now: Mono) -> Option<Hidden> {
+    pub fn admit(&mut self, now: Mono) -> Option<Suppressed> {
         let second = now.0 / 1_000_000_000;
         if second != self.second {
             (self.second, self.lines) = (second, 0);
@@ -29,15 +29,15 @@ impl PeerLog {
             return None;
         }
         self.lines += 1;
-        Some(Hidden(std::mem::take(&mut self.hidden)))
+        Some(Suppressed(std::mem::take(&mut self.hidden)))
     }
 }
 
 /// How many events before had no line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hidden(u64);
+pub struct Suppressed(u64);
 
-impl fmt::Display for Hidden {
+impl fmt::Display for Suppressed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_flood_has_some_lines_a_second_and_says_how_much_it_hides() {
-        let mut log = PeerLog::default();
+        let mut log = LogThrottle::default();
         let mut written = Vec::new();
         for event in 0..1000 {
             let now = Mono(5_000_000_000).plus_millis(event * 2);

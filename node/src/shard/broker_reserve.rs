@@ -82,7 +82,7 @@ impl Shard {
         self.unidentified.admission = Some(Arc::clone(admission));
         self.unidentified.grants.shards = settings.shards;
 
-        if self.number() == 0 && settings.broker.cluster().has_quorum_address() {
+        if self.index() == 0 && settings.broker.cluster().has_quorum_address() {
             let max = crate::budget::ConnectionBudget::of_brokers(settings.live.descriptors, None).max;
             let reserve = Reserve { listener: listener.to_owned(), max, ..Reserve::default() };
             let (dir, resolver) = (&settings.data_dirs[0], &self.dialer.resolver);

@@ -1,35 +1,38 @@
 //! Connections that come, go, and move between shards; and what the log says of them.
 
 use super::Shard;
-use crate::links::{Arrival, Mail};
-use crate::place;
+use crate::mailboxes::{MigratedConnection, ShardMessage};
 use crate::store::{EngineStore, Mem};
+use crate::zero_copy;
 use broker::{Broker, Client, Input, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
 use transport::{CloseReason, Event, Leaving, Stray, Transport};
 
-/// Of Produce requests up to so many bytes, the time of one in [`ALIKE`] is measured for `request_percentage`. A connection's
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::shard::peers";
+
+/// Of Produce requests up to so many bytes, the time of one in [`SAMPLE_INTERVAL`] is measured for `request_percentage`. A connection's
 /// first ones are all measured, since it may send no more.
-const ALIKE_BYTES: usize = 2 << 10;
-const ALIKE: u64 = 31;
+const SAMPLED_BYTES_MAX: usize = 2 << 10;
+const SAMPLE_INTERVAL: u64 = 31;
 
 impl Shard {
     pub(super) fn move_connection(&mut self, conn: broker::ConnId, to: ShardId) {
-        let (transport, conn) = super::cluster::wire(&mut self.transports, &mut self.controller, conn);
+        let (transport, conn) = super::cluster::transport_of(&mut self.transports, &mut self.controller, conn);
         transport.move_to(conn, usize::from(to.0));
     }
 
     /// Datagrams that the kernel gave to the wrong shard go to the right one.
-    pub(super) fn send_strays(&mut self) {
+    pub(super) fn forward_datagrams(&mut self) {
         while let Some((to, stray)) = self.transports.iter_mut().find_map(Transport::poll_stray) {
-            self.links.send_stray(shard_id(to), stray);
+            self.mailboxes.forward_datagrams(shard_id(to), stray);
         }
     }
 
     /// Before this shard listens they are lost, and their client sends them again.
-    pub(super) fn take_stray(&mut self, stray: Stray, now: Mono) {
+    pub(super) fn receive_datagrams(&mut self, stray: Stray, now: Mono) {
         if let Some(transport) = self.transports.get(stray.namespace) {
             transport.take_stray(stray, now);
         }
@@ -48,25 +51,26 @@ impl Shard {
             if conn.is_some() {
                 marks::reached!("node: a connection moved to another shard");
             }
-            if let Err(arrival) = self.links.send_connection(shard_id(to), Box::new(Arrival { socket, moving, state }))
+            if let Err(migrated) =
+                self.mailboxes.send_connection(shard_id(to), Box::new(MigratedConnection { socket, moving, state }))
             {
-                self.turn_away(Mail::Connection(arrival));
+                self.discard(ShardMessage::Connection(migrated));
             }
         }
     }
 
-    pub(super) fn arrive(&mut self, arrival: Arrival, mono: Mono, now: Now) {
-        let Some(transport) = self.transports.get(arrival.moving.state.namespace) else {
-            return self.early.push(arrival);
+    pub(super) fn adopt_connection(&mut self, migrated: MigratedConnection, mono: Mono, now: Now) {
+        let Some(transport) = self.transports.get(migrated.moving.state.namespace) else {
+            return self.pending_connections.push(migrated);
         };
 
-        let Arrival { socket, moving, state } = arrival;
+        let MigratedConnection { socket, moving, state } = migrated;
         let (peer, local, is_handshaking) = (moving.peer, moving.local, moving.is_handshaking());
         let socket = match self.io.with_driver(|driver| driver.adopt_conn(socket)) {
             Ok(socket) => socket,
             Err(error) => {
                 transport.lose(&moving);
-                return tracing::error!(%peer, "a connection was lost between two shards: {error}");
+                return tracing::error!(target: LOGGER, %peer, "a connection was lost between two shards: {error}");
             }
         };
         if let Some(conn) = transport.adopt(socket, moving, mono).filter(|_| !is_handshaking) {
@@ -81,19 +85,19 @@ impl Shard {
     }
 
     /// Closes a connection that nobody will serve any more.
-    pub(super) fn turn_away(&mut self, mail: Mail) {
-        if let Mail::Connection(arrival) = mail
-            && let Ok(conn) = self.io.with_driver(|driver| driver.adopt_conn(arrival.socket))
+    pub(super) fn discard(&mut self, mail: ShardMessage) {
+        if let ShardMessage::Connection(migrated) = mail
+            && let Ok(conn) = self.io.with_driver(|driver| driver.adopt_conn(migrated.socket))
         {
             self.io.detach(Op::CloseConn { conn });
         }
     }
 
     #[inline(always)]
-    pub(super) fn transport_event(&mut self, event: Event, now: Now) {
+    pub(super) fn handle_transport_event(&mut self, event: Event, now: Now) {
         let input = match event {
             Event::Opened { conn, peer, local, subject } => {
-                tracing::debug!(%peer, "connected");
+                tracing::debug!(target: LOGGER, %peer, "connected");
                 self.await_identity(conn, peer, local, true);
                 Input::Opened { conn: broker::ConnId(conn.0), client: Client::new(peer, local).with_subject(subject) }
             }
@@ -102,8 +106,10 @@ impl Shard {
                     return;
                 }
                 // Two looks at the clock would be a large share of a small Produce. These are alike, so one stands for several.
-                let is_sampled = seq >= ALIKE && frame.len() <= ALIKE_BYTES && crate::boot::is_brief(&frame);
-                let weight = if is_sampled { ALIKE * u64::from(seq % ALIKE == 0) } else { 1 };
+                let is_sampled = seq >= SAMPLE_INTERVAL
+                    && frame.len() <= SAMPLED_BYTES_MAX
+                    && crate::request_kinds::is_produce(&frame);
+                let weight = if is_sampled { SAMPLE_INTERVAL * u64::from(seq % SAMPLE_INTERVAL == 0) } else { 1 };
                 let conn = broker::ConnId(conn.0);
                 return self.timed(conn, weight, |broker| broker.handle_frame(conn, seq, Mem::Slice(frame), now));
             }
@@ -112,20 +118,20 @@ impl Shard {
                     self.identify(conn, &[]);
                 }
                 let conn = broker::ConnId(conn.0);
-                let input = place::input(conn, seq, &head, rest);
+                let input = zero_copy::split_frame(conn, seq, &head, rest);
                 return self.timed(conn, 1, |broker| broker.handle(input, now));
             }
             Event::Closed { conn, peer, reason } => {
-                self.note_end("disconnected", peer, &reason);
+                self.log_disconnect("disconnected", peer, &reason);
                 self.unidentified.forget(conn);
                 Input::Closed { conn: broker::ConnId(conn.0) }
             }
             // Kafka's wording, which operators search for. QUIC reports a failed handshake as an I/O error.
             Event::Refused { peer, reason: reason @ (CloseReason::Tls(_) | CloseReason::Io(_)) } => {
-                return self.note_end("SSL handshake failed", peer, &reason);
+                return self.log_disconnect("SSL handshake failed", peer, &reason);
             }
-            Event::Refused { peer, reason } => return self.note_end("connection refused", peer, &reason),
-            Event::AcceptFailed(error) => return self.note_accept(&error),
+            Event::Refused { peer, reason } => return self.log_disconnect("connection refused", peer, &reason),
+            Event::AcceptFailed(error) => return self.log_accept_error(&error),
         };
         self.broker.handle(input, now);
     }
@@ -140,10 +146,10 @@ impl Shard {
     }
 
     /// A peer's mistake is worth a warning, its coming and going is not.
-    pub(super) fn note_end(&mut self, what: &str, peer: SocketAddr, reason: &CloseReason) {
-        let is_mistake = match reason {
+    pub(super) fn log_disconnect(&mut self, what: &str, peer: SocketAddr, reason: &CloseReason) {
+        let is_peer_error = match reason {
             CloseReason::PeerClosed | CloseReason::Idle { .. } | CloseReason::Stopping => {
-                return tracing::debug!(%peer, "{what}: {reason}");
+                return tracing::debug!(target: LOGGER, %peer, "{what}: {reason}");
             }
             CloseReason::Io(_) | CloseReason::PeerClosedInFrame { .. } => false,
             CloseReason::FrameLength { .. }
@@ -153,16 +159,16 @@ impl Shard {
             | CloseReason::TooMany { .. }
             | CloseReason::TooManyFromIp { .. } => true,
         };
-        match self.peer_log.admit(self.io.now()) {
-            Some(hidden) if is_mistake => tracing::warn!(%peer, "{what}: {reason}{hidden}"),
-            Some(hidden) => tracing::info!(%peer, "{what}: {reason}{hidden}"),
+        match self.log_throttle.admit(self.io.now()) {
+            Some(suppressed) if is_peer_error => tracing::warn!(target: LOGGER, %peer, "{what}: {reason}{suppressed}"),
+            Some(suppressed) => tracing::info!(target: LOGGER, %peer, "{what}: {reason}{suppressed}"),
             None => {}
         }
     }
 
-    pub(super) fn note_accept(&mut self, error: &std::io::Error) {
-        if let Some(hidden) = self.peer_log.admit(self.io.now()) {
-            tracing::error!("cannot accept connections, trying again: {error}{hidden}");
+    pub(super) fn log_accept_error(&mut self, error: &std::io::Error) {
+        if let Some(suppressed) = self.log_throttle.admit(self.io.now()) {
+            tracing::error!(target: LOGGER, "cannot accept connections, trying again: {error}{suppressed}");
         }
     }
 }

@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::first_users";
+
 /// A line for each, as `--add-scram` takes it, without the password.
 const FILE: &str = ".ringlog/first-users";
 
@@ -60,11 +63,11 @@ pub fn of_kafka(dirs: &[PathBuf], is_private: bool) -> BTreeMap<(String, i8), Cr
 }
 
 /// They are not needed any more.
-pub fn forget(dirs: &[PathBuf]) {
+pub fn remove(dirs: &[PathBuf]) {
     for path in dirs.iter().map(|dir| dir.join(FILE)).filter(|path| path.exists()) {
         // Two threads may get here at once.
         if let Some(error) = fs::remove_file(&path).err().filter(|_| path.exists()) {
-            tracing::warn!("{} has secrets and cannot be removed: {error}", path.display());
+            tracing::warn!(target: LOGGER, "{} has secrets and cannot be removed: {error}", path.display());
         }
     }
 }

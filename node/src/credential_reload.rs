@@ -1,7 +1,7 @@
 //! What security needs anew while the node runs: certificates whose files or settings have changed, the keys of OAuth providers, the node's own
 //! tokens. All of it blocks, so it has threads beside the shards. Whatever fails at run time, the old thing stays in use.
 
-use crate::config::protection::{Certified, Security};
+use crate::config::listener_security::{ListenerTls, Security};
 use crate::config::providers::{self, PROVIDERS};
 use crate::sys;
 use crate::transports::Renewable;
@@ -19,15 +19,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::renewal";
+
 /// Between two looks at files and at what is due.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A certificate that expires within so many days is a warning.
 const WARN_DAYS: i64 = 30;
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The certificates of a node.
 #[derive(Debug)]
-pub struct Renewal(Mutex<Watched>);
+pub struct CredentialReloader(Mutex<Watched>);
 
 #[derive(Debug)]
 struct Watched {
@@ -37,16 +40,16 @@ struct Watched {
     /// Config providers that were set at run time under Kafka. Ringlog refuses them from clients.
     providers: Values,
     /// Each with what its settings and files were when it was last read.
-    listeners: Vec<(Certified, Option<Seen>)>,
+    listeners: Vec<(ListenerTls, Option<StoreVersion>)>,
     warn_at: Instant,
 }
 
 /// The values that name stores, and inode, size and time of their files.
-type Seen = (Vec<(String, String)>, [Option<(u64, u64, i64, i64)>; 2]);
+type StoreVersion = (Vec<(String, String)>, [Option<(u64, u64, i64, i64)>; 2]);
 
-impl Renewal {
+impl CredentialReloader {
     /// Fetches what logins need, and starts the threads that there is work for. They end with the process.
-    pub fn start(security: &Security, statics: &Values) -> io::Result<Option<Arc<Renewal>>> {
+    pub fn start(security: &Security, statics: &Values) -> io::Result<Option<Arc<CredentialReloader>>> {
         let offers = security.listeners.values().flat_map(|listener| &listener.offers);
         let validators: Vec<_> = offers
             .filter_map(|it| if let Check::Bearer(it) = &it.check { Some(Arc::clone(it)) } else { None })
@@ -56,10 +59,10 @@ impl Renewal {
         if !validators.is_empty() || logins.iter().any(|it| it.mechanism() == Mechanism::Bearer) {
             let refresh = move || {
                 let results = validators.iter().map(|it| it.refresh()).chain(logins.iter().map(|it| it.refresh()));
-                results.filter_map(Result::err).for_each(|why| tracing::error!("{why}; retrying"));
+                results.filter_map(Result::err).for_each(|why| tracing::error!(target: LOGGER, "{why}; retrying"));
             };
             refresh();
-            sys::spawn_undisturbed("oauth", move || every_pause(refresh))?;
+            sys::spawn_without_signals("oauth", move || poll_forever(refresh))?;
         }
         if security.certified.is_empty() {
             return Ok(None);
@@ -72,10 +75,10 @@ impl Renewal {
             listeners,
             warn_at: Instant::now(),
         };
-        let renewal = Arc::new(Renewal(Mutex::new(watched)));
-        let own = Arc::clone(&renewal);
-        sys::spawn_undisturbed("certificates", move || every_pause(|| own.watched().look()))?;
-        Ok(Some(renewal))
+        let reloader = Arc::new(CredentialReloader(Mutex::new(watched)));
+        let own = Arc::clone(&reloader);
+        sys::spawn_without_signals("certificates", move || poll_forever(|| own.watched().poll()))?;
+        Ok(Some(reloader))
     }
 
     fn watched(&self) -> MutexGuard<'_, Watched> {
@@ -83,21 +86,21 @@ impl Renewal {
     }
 
     /// The broker's configuration is this now.
-    pub fn follow(&self, layers: Layers<'_>) {
+    pub fn apply_config(&self, layers: Layers<'_>) {
         let watched = &mut *self.watched();
         watched.dynamic.clone_from(layers.broker);
         watched.providers.clear();
         for (key, value) in layers.cluster.iter().chain(layers.broker).filter(|(key, _)| key.starts_with(PROVIDERS)) {
             watched.providers.insert(key.clone(), value.clone());
         }
-        watched.look();
+        watched.poll();
     }
 
-    /// Fails if a listener would trust more peers than the dynamic configuration allows. For the start, after [`Renewal::follow`]: the
+    /// Fails if a listener would trust more peers than the dynamic configuration allows. For the start, after [`CredentialReloader::apply_config`]: the
     /// truststore of `server.properties` may hold a CA that was removed long ago.
     pub(crate) fn check_trust(&self) -> Result<(), String> {
         let watched = self.watched();
-        let (values, unresolved) = watched.with(&watched.dynamic);
+        let (values, unresolved) = watched.resolve(&watched.dynamic);
         let (wanted, of_file) = (truststore_keys(&values), truststore_keys(&watched.statics));
         for (listener, _) in &watched.listeners {
             let (name, dynamic) = (&listener.name, Keys::of_listener(&watched.dynamic, &listener.name));
@@ -146,14 +149,14 @@ impl Renewal {
     }
 
     /// Keeps these up to date too.
-    pub fn add(&self, sides: &[Renewable]) {
+    pub fn attach_quic(&self, sides: &[Renewable]) {
         self.watched().listeners.iter_mut().for_each(|(listener, _)| listener.attach(sides));
     }
 
     /// Whether the listeners that the `named` keys are about could change to what `dynamic` values say. Nothing changes.
-    pub fn try_stores(&self, dynamic: &Values, named: &[String]) -> Result<(), String> {
+    pub fn validate_stores(&self, dynamic: &Values, named: &[String]) -> Result<(), String> {
         let watched = self.watched();
-        let (values, unresolved) = watched.with(dynamic);
+        let (values, unresolved) = watched.resolve(dynamic);
         for (listener, _) in &watched.listeners {
             let prefix = format!("listener.name.{}.", listener.name.to_ascii_lowercase());
             if named.iter().any(|key| key.to_ascii_lowercase().starts_with(&prefix)) {
@@ -169,17 +172,17 @@ impl Renewal {
     }
 }
 
-fn every_pause(work: impl Fn()) {
+fn poll_forever(work: impl Fn()) {
     loop {
         work();
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 impl Watched {
     /// The static values with the stores that `dynamic` names, and the placeholders among those that cannot be resolved. As in Kafka
     /// such a value stays as it is: it may be a password that only looks like a placeholder.
-    fn with(&self, dynamic: &Values) -> (Values, Vec<SettingError>) {
+    fn resolve(&self, dynamic: &Values) -> (Values, Vec<SettingError>) {
         let setting = |key: &str| self.providers.get(key).or_else(|| self.statics.get(key)).cloned();
         let (mut values, mut unresolved) = (self.statics.clone(), Vec::new());
         for (key, text) in dynamic.iter().filter(|(key, _)| is_of_stores(key)) {
@@ -192,32 +195,33 @@ impl Watched {
         (values, unresolved)
     }
 
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let is_new_day = self.warn_at <= Instant::now();
         if is_new_day {
             self.warn_at = Instant::now() + DAY;
         }
         // Resolved at every look, so that a secret that appears or changes later is picked up like a store.
-        let (values, unresolved) = self.with(&self.dynamic);
-        for (listener, seen) in &mut self.listeners {
+        let (values, unresolved) = self.resolve(&self.dynamic);
+        for (listener, loaded) in &mut self.listeners {
             let name = listener.name.clone();
             let keys = Keys::of_listener(&values, &name);
             let file =
                 |key| fs::metadata(keys.get(key)?).ok().map(|it| (it.ino(), it.size(), it.ctime(), it.ctime_nsec()));
             let now =
                 (values.clone().into_iter().filter(|(name, _)| is_of_stores(name)).collect(), Stores::FILES.map(file));
-            let has_changed = seen.as_ref() != Some(&now);
+            let has_changed = loaded.as_ref() != Some(&now);
             if has_changed {
-                *seen = Some(now);
-                if let Err(why) = Stores::of(keys).and_then(|stores| renew(listener, keys, stores)) {
-                    tracing::error!("{name} keeps its old certificate: {why}");
-                    unresolved.iter().for_each(|why| tracing::error!("{why}"));
+                *loaded = Some(now);
+                if let Err(why) = Stores::of(keys).and_then(|stores| reload(listener, keys, stores)) {
+                    tracing::error!(target: LOGGER, "{name} keeps its old certificate: {why}");
+                    unresolved.iter().for_each(|why| tracing::error!(target: LOGGER, "{why}"));
                     // An authority that is taken out must not wait for that.
                     let of_trust = truststore_keys(&values);
                     if let Ok(Stores { trusted, .. }) = Stores::of(Keys::of_listener(&of_trust, &name)) {
                         let stores = Stores { trusted, identity: listener.stores.identity.clone() };
-                        renew(listener, keys, stores)
-                            .unwrap_or_else(|why| tracing::error!("{name} keeps its truststore: {why}"));
+                        reload(listener, keys, stores).unwrap_or_else(
+                            |why| tracing::error!(target: LOGGER, "{name} keeps its truststore: {why}"),
+                        );
                     }
                 }
             }
@@ -228,7 +232,7 @@ impl Watched {
                 .filter(|own| (is_new_day || has_changed) && own.days_left() < WARN_DAYS)
             {
                 let when = own.untimely().unwrap_or_else(|| format!("expires in {} days", own.days_left()));
-                tracing::warn!("the certificate of {name} {when}; a new one in its file is loaded without a restart");
+                tracing::warn!(target: LOGGER, "the certificate of {name} {when}; a new one in its file is loaded without a restart");
             }
         }
     }
@@ -240,17 +244,17 @@ fn truststore_keys(values: &Values) -> Values {
     values
 }
 
-fn renew(listener: &mut Certified, keys: Keys<'_>, stores: Stores) -> Result<(), SettingError> {
+fn reload(listener: &mut ListenerTls, keys: Keys<'_>, stores: Stores) -> Result<(), SettingError> {
     if stores != listener.stores {
         prepare(listener, keys, &stores)?.into_iter().for_each(|change| change());
         listener.stores = stores;
-        tracing::info!("{} has new certificates; connections that are open keep theirs", listener.name);
+        tracing::info!(target: LOGGER, "{} has new certificates; connections that are open keep theirs", listener.name);
     }
     Ok(())
 }
 
 /// What has to be called to make `stores` count. With Kafka's checks: clients and rules know a broker by its subject and its hosts.
-fn prepare(listener: &Certified, keys: Keys<'_>, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, SettingError> {
+fn prepare(listener: &ListenerTls, keys: Keys<'_>, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, SettingError> {
     let refuse = |why: String| Err(keys.error(Stores::FILES[0], why));
     if let Some((old, new)) =
         listener.stores.identity.as_ref().zip(stores.identity.as_ref()).filter(|(old, new)| old != new)
@@ -306,7 +310,7 @@ mod tests {
     }
 
     /// A node with one TLS listener, which trusts its own certificate.
-    fn started(dir: &Path, more: &[(&str, &str)]) -> Arc<Renewal> {
+    fn started(dir: &Path, more: &[(&str, &str)]) -> Arc<CredentialReloader> {
         let pem = dir.join("old.pem");
         fs::write(&pem, self_signed(&["localhost".to_owned()]).unwrap()).unwrap();
         let mut text = format!(
@@ -315,13 +319,13 @@ mod tests {
         );
         more.iter().for_each(|(key, value)| text += &format!("\n{key}={value}"));
         let config = Config::from_parts(&StartArgs::default(), Some((Path::new("f"), text.as_bytes()))).unwrap();
-        Renewal::start(&config.security, &config.statics).unwrap().unwrap()
+        CredentialReloader::start(&config.security, &config.statics).unwrap().unwrap()
     }
 
-    fn follow(renewal: &Renewal, dynamic: &[(&str, &str)]) -> Result<Option<Trusted>, String> {
-        renewal.follow(Layers { broker: &values(dynamic), cluster: &Values::new(), statics: &Values::new() });
-        renewal.check_trust()?;
-        Ok(renewal.0.lock().unwrap().listeners[0].0.stores.trusted.clone())
+    fn follow(reloader: &CredentialReloader, dynamic: &[(&str, &str)]) -> Result<Option<Trusted>, String> {
+        reloader.apply_config(Layers { broker: &values(dynamic), cluster: &Values::new(), statics: &Values::new() });
+        reloader.check_trust()?;
+        Ok(reloader.0.lock().unwrap().listeners[0].0.stores.trusted.clone())
     }
 
     #[test]
@@ -335,15 +339,15 @@ mod tests {
         let placeholder = format!("${{file:{}:store}}", secrets.display());
         let (dynamic, mtls) = ((TRUSTSTORE, placeholder.as_str()), ("ssl.client.auth", "required"));
 
-        let renewal = started(dir.path(), &[mtls]);
-        let error = follow(&renewal, &[dynamic]).unwrap_err();
+        let reloader = started(dir.path(), &[mtls]);
+        let error = follow(&reloader, &[dynamic]).unwrap_err();
         assert!(error.contains("does not fall back") && error.contains("`file` is not in config.providers"), "{error}");
-        assert_eq!(follow(&renewal, &[dynamic, PROVIDER[0], PROVIDER[1]]), Ok(new.clone()), "as Kafka stores it");
+        assert_eq!(follow(&reloader, &[dynamic, PROVIDER[0], PROVIDER[1]]), Ok(new.clone()), "as Kafka stores it");
 
-        let renewal = started(dir.path(), &[mtls, PROVIDER[0], PROVIDER[1]]);
-        assert_eq!(renewal.try_stores(&values(&[dynamic]), &[TRUSTSTORE.to_owned()]), Ok(()));
-        assert!(follow(&renewal, &[(TRUSTSTORE, "/no/such/file")]).is_err());
-        assert_eq!(follow(&renewal, &[dynamic]), Ok(new));
+        let reloader = started(dir.path(), &[mtls, PROVIDER[0], PROVIDER[1]]);
+        assert_eq!(reloader.validate_stores(&values(&[dynamic]), &[TRUSTSTORE.to_owned()]), Ok(()));
+        assert!(follow(&reloader, &[(TRUSTSTORE, "/no/such/file")]).is_err());
+        assert_eq!(follow(&reloader, &[dynamic]), Ok(new));
     }
 
     #[test]
@@ -368,7 +372,7 @@ mod tests {
             token.display()
         );
         let config = Config::from_parts(&StartArgs::default(), Some((Path::new("f"), text.as_bytes()))).unwrap();
-        Renewal::start(&config.security, &config.statics).unwrap();
+        CredentialReloader::start(&config.security, &config.statics).unwrap();
 
         // A SaslHandshake response: the correlation id, no error, no mechanisms.
         let accepted = [&i32::MAX.to_be_bytes()[..], &[0; 6]].concat();

@@ -12,7 +12,7 @@ use transport::Tally;
 ///               kept: small, and waits   edges: less than a block a write
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct ShardCounters {
     /// Of connections and their bytes.
     pub net: Tally,
     /// Connections that are open now.
@@ -35,7 +35,7 @@ pub struct Counts {
     pub strays: u64,
 }
 
-impl fmt::Display for Counts {
+impl fmt::Display for ShardCounters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tally { receives, received_bytes, frames, moved_bytes, kept_bytes, answers, sends, sent_bytes, moved_away } =
             self.net;

@@ -1,39 +1,39 @@
-//! Starting and stopping together: `node/src/stages.rs` itself, with shards that do what the node's do about it
-//! (`Shard::advance_stop`) and sleep behind the engine's own flag. What would break: a shard sleeps through the stop, or
+//! Starting and stopping together: `node/src/lifecycle.rs` itself, with shards that do what the node's do about it
+//! (`Shard::advance_shutdown`) and sleep behind the engine's own flag. What would break: a shard sleeps through the stop, or
 //! closes its logs while another still has connections.
 #![cfg(loom)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-#[path = "../../node/src/stages.rs"]
+#[path = "../../node/src/lifecycle.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the node uses all of it, and shows it to others")]
-mod stages;
+mod lifecycle;
 
 use engine::io::Waker;
+use lifecycle::Lifecycle;
 use loom::cell::UnsafeCell;
 use loom::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use loom::thread;
 use loom_tests::{Bell, bounded};
-use stages::Stages;
 use std::sync::Arc;
 
 const SHARDS: usize = 2;
 
-fn crew() -> (Arc<Stages>, Vec<Arc<Bell>>) {
+fn crew() -> (Arc<Lifecycle>, Vec<Arc<Bell>>) {
     let bells: Vec<_> = (0..SHARDS).map(|_| Arc::new(Bell::new())).collect();
     let wakers = bells.iter().map(|bell| Arc::clone(bell) as Arc<dyn Waker>).collect();
-    (Arc::new(Stages::new(wakers)), bells)
+    (Arc::new(Lifecycle::new(wakers)), bells)
 }
 
 /// Turns and sleeps until all are drained; `connections` are those of all shards, each with one.
-fn serve_until_stopped(stages: &Stages, bell: &Bell, connections: &AtomicUsize) {
+fn serve_until_stopped(lifecycle: &Lifecycle, bell: &Bell, connections: &AtomicUsize) {
     let mut drained = false;
     loop {
-        if !drained && stages.is_stop_requested() {
+        if !drained && lifecycle.is_stop_requested() {
             connections.fetch_sub(1, Ordering::Relaxed);
             drained = true;
-            stages.note_drained();
+            lifecycle.mark_drained();
         }
-        if drained && stages.is_drained() {
+        if drained && lifecycle.is_drained() {
             assert_eq!(connections.load(Ordering::Relaxed), 0, "closed before the last connection had gone");
             return;
         }
@@ -44,16 +44,16 @@ fn serve_until_stopped(stages: &Stages, bell: &Bell, connections: &AtomicUsize) 
 #[test]
 fn every_shard_hears_of_the_stop_and_closes_after_the_last_connection() {
     bounded(|| {
-        let (stages, bells) = crew();
+        let (lifecycle, bells) = crew();
         let connections = Arc::new(AtomicUsize::new(SHARDS));
         let shards: Vec<_> = bells
             .into_iter()
             .map(|bell| {
-                let (stages, connections) = (Arc::clone(&stages), Arc::clone(&connections));
-                thread::spawn(move || serve_until_stopped(&stages, &bell, &connections))
+                let (lifecycle, connections) = (Arc::clone(&lifecycle), Arc::clone(&connections));
+                thread::spawn(move || serve_until_stopped(&lifecycle, &bell, &connections))
             })
             .collect();
-        stages.request_stop();
+        lifecycle.request_stop();
         shards.into_iter().for_each(|shard| shard.join().unwrap());
     });
 }
@@ -61,15 +61,15 @@ fn every_shard_hears_of_the_stop_and_closes_after_the_last_connection() {
 #[test]
 fn who_is_let_in_finds_the_metadata_complete() {
     loom::model(|| {
-        let (stages, bells) = crew();
+        let (lifecycle, bells) = crew();
         let metadata = Arc::new(UnsafeCell::new(0));
-        let (open, complete) = (Arc::clone(&stages), Arc::clone(&metadata));
+        let (open, complete) = (Arc::clone(&lifecycle), Arc::clone(&metadata));
         let starter = thread::spawn(move || {
             // SAFETY: loom reports any access that is not ordered after.
             complete.with_mut(|at| unsafe { *at = 7 });
             open.open();
         });
-        while !stages.is_open() {
+        while !lifecycle.is_open() {
             bells[1].sleep();
         }
         // SAFETY: loom reports a write that is not ordered before.
@@ -81,19 +81,19 @@ fn who_is_let_in_finds_the_metadata_complete() {
 #[test]
 fn who_sleeps_hears_that_memory_is_wanted() {
     loom::model(|| {
-        let (stages, bells) = crew();
-        let wanting = Arc::clone(&stages);
+        let (lifecycle, bells) = crew();
+        let wanting = Arc::clone(&lifecycle);
         let reader = thread::spawn(move || {
-            wanting.want(0, 5);
-            wanting.want(5, 8);
+            wanting.update_read_demand(0, 5);
+            wanting.update_read_demand(5, 8);
         });
-        while stages.wanted_bytes() == 0 {
+        while lifecycle.read_demand_bytes() == 0 {
             bells[1].sleep();
         }
         reader.join().unwrap();
-        assert_eq!(stages.wanted_bytes(), 8);
-        stages.want(8, 0);
-        assert_eq!(stages.wanted_bytes(), 0);
+        assert_eq!(lifecycle.read_demand_bytes(), 8);
+        lifecycle.update_read_demand(8, 0);
+        assert_eq!(lifecycle.read_demand_bytes(), 0);
     });
 }
 
@@ -120,15 +120,15 @@ fn control_woken_before_the_stop_is_said() {
 #[should_panic(expected = "closed before")]
 fn control_drained_before_the_connection_is_gone() {
     loom::model(|| {
-        let (stages, bells) = crew();
+        let (lifecycle, bells) = crew();
         let connections = Arc::new(AtomicUsize::new(SHARDS));
-        let (early, left) = (Arc::clone(&stages), Arc::clone(&connections));
-        stages.request_stop();
+        let (early, left) = (Arc::clone(&lifecycle), Arc::clone(&connections));
+        lifecycle.request_stop();
         let shard = thread::spawn(move || {
-            early.note_drained();
+            early.mark_drained();
             left.fetch_sub(1, Ordering::Relaxed);
         });
-        serve_until_stopped(&stages, &bells[1], &connections);
+        serve_until_stopped(&lifecycle, &bells[1], &connections);
         shard.join().unwrap();
     });
 }

@@ -9,15 +9,15 @@ use protocol::large_produce::LargeProduce;
 use transport::Transport;
 
 /// Smallest record set that is placed, in bytes: below, a copy is cheaper than the care.
-const PLACED_MIN: usize = 32 << 10;
+const RECORDS_BYTES_MIN: usize = 32 << 10;
 
 /// Finds places for the large frames that have begun in this turn. After all appends of the turn, which would revoke them.
-pub fn large_frames(transport: &mut dyn Transport, broker: &mut Broker<EngineStore>) {
+pub fn lease_buffers(transport: &mut dyn Transport, broker: &mut Broker<EngineStore>) {
     while let Some(conn) = transport.poll_large() {
         let Some((front, len)) = transport.large_front(conn) else { continue };
         let Some(large) = LargeProduce::peek(front, len) else { continue };
         let (at, bytes) = (large.records.start, large.records.len());
-        if bytes < PLACED_MIN {
+        if bytes < RECORDS_BYTES_MIN {
             continue;
         }
         let Some(log) = broker.place_of(ConnId(conn.0), &large.topic, large.partition, bytes) else { continue };
@@ -30,10 +30,10 @@ pub fn large_frames(transport: &mut dyn Transport, broker: &mut Broker<EngineSto
 }
 
 /// The broker's form of a frame that was received in two parts.
-pub fn input(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<Mem> {
+pub fn split_frame(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<Mem> {
     let large = LargeProduce::peek(head, head.len() + rest.len());
     let (Some(large), Ok(mut lease)) = (large, Lease::from_buf(rest)) else {
-        unreachable!("large_frames peeked into the same head, and gave a lease")
+        unreachable!("lease_buffers peeked into the same head, and gave a lease")
     };
     let frame = large.without_records(head, &lease.as_slice()[large.records.len()..]);
     lease.truncate(large.records.len());

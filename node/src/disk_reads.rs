@@ -4,9 +4,6 @@
 //! A fetch holds what it has read until its last partition is done, so it must not wait for more memory: it would wait for itself.
 //! Only its first read on a shard waits. The others are optional: they begin at once, or are left to the next fetch.
 
-#[doc(hidden)]
-pub use crate::compat::in_cold::*;
-
 use broker::store::{LogId, ReadRange};
 use engine::time::Mono;
 use std::collections::VecDeque;
@@ -28,14 +25,14 @@ const ROUNDING_BYTES: usize = 8 << 10;
 
 /// How long a read waits that may as well bring nothing, in milliseconds. The parts of one fetch hold what they found until its
 /// last part is there: those of several, on several shards, could otherwise wait for each other for ever.
-pub const WAIT_MS: u64 = 500;
+pub const MAX_WAIT_MS: u64 = 500;
 
 /// While reads wait, time between two looks whether memory came back, in milliseconds: it may be another shard that lets go.
-pub const LOOK_AGAIN_MS: u64 = 2;
+pub const MEMORY_POLL_MS: u64 = 2;
 
 /// How long a read may wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wait {
+pub enum WaitLimit {
     /// Then it is answered with nothing.
     Until(Mono),
     /// It needs its answer.
@@ -44,7 +41,7 @@ pub enum Wait {
 
 /// One read from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ColdRead {
+pub struct DiskRead {
     /// Who asked: [`broker::Effect::ReadDisk`].
     pub ticket: u64,
     /// What of.
@@ -52,7 +49,7 @@ pub struct ColdRead {
     /// From where to where; asks for no more than its share.
     pub range: ReadRange,
     /// How long it may wait.
-    pub wait: Wait,
+    pub wait: WaitLimit,
     /// What it is charged while under way, in bytes; before, what it would bring.
     pub cost_bytes: usize,
 }
@@ -60,24 +57,24 @@ pub struct ColdRead {
 /// The reads of one shard that wait, first come, first served: a connection has one fetch at a time, so that each of them gets
 /// its turn.
 ///
-/// Calling order: [`ColdReads::ask`] and [`ColdReads::ask_optional`] at any time;
-/// once a turn [`ColdReads::next`] until it is `None`, and for each that it gave
-/// [`ColdReads::done`] at its end; then [`ColdReads::give_up`] until it is `None`.
+/// Calling order: [`DiskReadQueue::push`] and [`DiskReadQueue::push_optional`] at any time;
+/// once a turn [`DiskReadQueue::pop_admitted`] until it is `None`, and for each that it gave
+/// [`DiskReadQueue::complete`] at its end; then [`DiskReadQueue::pop_expired`] until it is `None`.
 #[derive(Debug)]
-pub struct ColdReads {
+pub struct DiskReadQueue {
     budget_bytes: usize,
     /// Charged for reads under way, in bytes.
     granted_bytes: usize,
-    waiting: VecDeque<ColdRead>,
+    waiting: VecDeque<DiskRead>,
     waiting_bytes: usize,
     /// Optional reads of this turn. Empty between turns.
-    optional: VecDeque<ColdRead>,
+    optional: VecDeque<DiskRead>,
 }
 
-impl ColdReads {
+impl DiskReadQueue {
     /// Nothing read yet.
-    pub fn new(budget_bytes: usize) -> ColdReads {
-        ColdReads {
+    pub fn new(budget_bytes: usize) -> DiskReadQueue {
+        DiskReadQueue {
             budget_bytes,
             granted_bytes: 0,
             waiting: VecDeque::new(),
@@ -87,39 +84,39 @@ impl ColdReads {
     }
 
     /// Takes a read in, of a log of `log_bytes` bytes.
-    pub fn ask(&mut self, read: ColdRead, log_bytes: u64) {
+    pub fn push(&mut self, read: DiskRead, log_bytes: u64) {
         let read = self.estimate(read, log_bytes);
         self.waiting.push_back(read);
     }
 
-    /// As [`ColdReads::ask`], for a read that either begins in this turn or is given up.
-    pub fn ask_optional(&mut self, read: ColdRead, log_bytes: u64) {
-        assert_ne!(read.wait, Wait::Endless, "an optional read may return nothing");
+    /// As [`DiskReadQueue::push`], for a read that either begins in this turn or is given up.
+    pub fn push_optional(&mut self, read: DiskRead, log_bytes: u64) {
+        assert_ne!(read.wait, WaitLimit::Endless, "an optional read may return nothing");
         let read = self.estimate(read, log_bytes);
         self.optional.push_back(read);
     }
 
     /// Sets a new read's cost, and counts it as waiting.
-    fn estimate(&mut self, read: ColdRead, log_bytes: u64) -> ColdRead {
+    fn estimate(&mut self, read: DiskRead, log_bytes: u64) -> DiskRead {
         let cost_bytes = read.range.max_bytes.min(usize::try_from(log_bytes).unwrap_or(usize::MAX));
         self.waiting_bytes += cost_bytes;
-        ColdRead { cost_bytes, ..read }
+        DiskRead { cost_bytes, ..read }
     }
 
     /// Takes a read in again that met a segment which left service meanwhile: its records are somewhere else now (compaction), or
     /// the next look says that they are gone. It was the first once, and is again.
-    pub fn ask_again(&mut self, read: ColdRead) {
+    pub fn retry(&mut self, read: DiskRead) {
         let cost_bytes = read.cost_bytes - ROUNDING_BYTES;
         self.waiting_bytes += cost_bytes;
-        self.waiting.push_front(ColdRead { cost_bytes, ..read });
+        self.waiting.push_front(DiskRead { cost_bytes, ..read });
     }
 
     /// The next read that may begin while `held_bytes` of earlier ones are still held. One may always be under way.
-    pub fn next(&mut self, held_bytes: usize) -> Option<ColdRead> {
+    pub fn pop_admitted(&mut self, held_bytes: usize) -> Option<DiskRead> {
         let spent_bytes = held_bytes + self.granted_bytes;
         let left_bytes = self.budget_bytes.saturating_sub(spent_bytes);
         let share_bytes = (left_bytes / SHARE_DIVISOR).max(SHARE_MIN);
-        let cost_of = |read: &ColdRead| read.cost_bytes.min(share_bytes) + ROUNDING_BYTES;
+        let cost_of = |read: &DiskRead| read.cost_bytes.min(share_bytes) + ROUNDING_BYTES;
 
         // Optional reads never take memory that another fetch waits for.
         let (queue, limit_bytes) = if self.waiting.is_empty() {
@@ -137,15 +134,15 @@ impl ColdReads {
     }
 
     /// The ticket of a read that is answered with nothing: it is optional, or has waited long enough.
-    pub fn give_up(&mut self, now: Mono) -> Option<u64> {
-        let is_over = |read: &ColdRead| matches!(read.wait, Wait::Until(end) if end <= now);
+    pub fn pop_expired(&mut self, now: Mono) -> Option<u64> {
+        let is_over = |read: &DiskRead| matches!(read.wait, WaitLimit::Until(end) if end <= now);
         let read = self.optional.pop_front().or_else(|| self.waiting.remove(self.waiting.iter().position(is_over)?))?;
         self.waiting_bytes -= read.cost_bytes;
         Some(read.ticket)
     }
 
     /// A read is over; what it brought is held from now on.
-    pub fn done(&mut self, cost_bytes: usize) {
+    pub fn complete(&mut self, cost_bytes: usize) {
         self.granted_bytes -= cost_bytes;
     }
 
@@ -161,20 +158,20 @@ mod tests {
 
     const BUDGET: usize = 128 << 20;
 
-    fn read(ticket: u64, max_bytes: usize) -> ColdRead {
+    fn read(ticket: u64, max_bytes: usize) -> DiskRead {
         let range = ReadRange { from: 0, upto: 1, max_bytes, at_least_one: true };
-        ColdRead { ticket, log: LogId(1), range, wait: Wait::Endless, cost_bytes: 0 }
+        DiskRead { ticket, log: LogId(1), range, wait: WaitLimit::Endless, cost_bytes: 0 }
     }
 
     /// Reads that may begin now: ticket and bytes.
-    fn begun(reads: &mut ColdReads, held_bytes: usize) -> Vec<(u64, usize)> {
-        std::iter::from_fn(|| reads.next(held_bytes).map(|read| (read.ticket, read.range.max_bytes))).collect()
+    fn begun(reads: &mut DiskReadQueue, held_bytes: usize) -> Vec<(u64, usize)> {
+        std::iter::from_fn(|| reads.pop_admitted(held_bytes).map(|read| (read.ticket, read.range.max_bytes))).collect()
     }
 
     #[test]
     fn reads_begin_in_order_and_shrink_as_the_budget_fills() {
-        let mut reads = ColdReads::new(BUDGET);
-        (0..1000).for_each(|ticket| reads.ask(read(ticket, 50 << 20), 1 << 30));
+        let mut reads = DiskReadQueue::new(BUDGET);
+        (0..1000).for_each(|ticket| reads.push(read(ticket, 50 << 20), 1 << 30));
         let first = begun(&mut reads, 0);
         assert!(first.len() > 25, "{} of them", first.len());
         assert!(first.iter().map(|(ticket, _)| *ticket).eq(0..first.len() as u64));
@@ -184,16 +181,16 @@ mod tests {
         assert!(sum <= BUDGET && sum > BUDGET - SHARE_MIN - ROUNDING_BYTES, "{sum} bytes");
         assert_eq!(reads.waiting_bytes(), (1000 - first.len()) * (50 << 20));
         // One is over; as long as its bytes are held, no other begins.
-        reads.done(first[0].1 + ROUNDING_BYTES);
+        reads.complete(first[0].1 + ROUNDING_BYTES);
         assert_eq!(begun(&mut reads, first[0].1 + ROUNDING_BYTES), []);
         assert_eq!(begun(&mut reads, 0)[0].0, first.len() as u64);
     }
 
     #[test]
     fn small_reads_do_not_pass_large_ones() {
-        let mut reads = ColdReads::new(BUDGET);
-        reads.ask(read(0, 1 << 20), 1 << 30);
-        reads.ask(read(1, 1), 1 << 30);
+        let mut reads = DiskReadQueue::new(BUDGET);
+        reads.push(read(0, 1 << 20), 1 << 30);
+        reads.push(read(1, 1), 1 << 30);
         assert_eq!(begun(&mut reads, BUDGET - ROUNDING_BYTES - 1), []);
         assert_eq!(begun(&mut reads, 0), [(0, 1 << 20), (1, 1)]);
         assert_eq!(reads.waiting_bytes(), 0);
@@ -201,57 +198,57 @@ mod tests {
 
     #[test]
     fn what_a_log_does_not_have_is_not_charged() {
-        let mut reads = ColdReads::new(BUDGET);
-        (0..100).for_each(|ticket| reads.ask(read(ticket, 1 << 20), 1000));
+        let mut reads = DiskReadQueue::new(BUDGET);
+        (0..100).for_each(|ticket| reads.push(read(ticket, 1 << 20), 1000));
         assert_eq!(begun(&mut reads, 0).len(), 100);
     }
 
     /// Two fetches that each hold what the other waits for end this way; what a group's replay reads is waited for.
     #[test]
     fn who_may_get_nothing_gets_it_in_time() {
-        let mut reads = ColdReads::new(BUDGET);
+        let mut reads = DiskReadQueue::new(BUDGET);
         let end = Mono(5);
-        for (ticket, wait) in [(0, Wait::Endless), (1, Wait::Until(end)), (2, Wait::Until(Mono(6)))] {
-            reads.ask(ColdRead { wait, ..read(ticket, 1 << 20) }, 1 << 30);
+        for (ticket, wait) in [(0, WaitLimit::Endless), (1, WaitLimit::Until(end)), (2, WaitLimit::Until(Mono(6)))] {
+            reads.push(DiskRead { wait, ..read(ticket, 1 << 20) }, 1 << 30);
         }
         assert_eq!(begun(&mut reads, BUDGET), []);
-        assert_eq!(reads.give_up(Mono(4)), None);
-        assert_eq!((reads.give_up(end), reads.give_up(end)), (Some(1), None));
+        assert_eq!(reads.pop_expired(Mono(4)), None);
+        assert_eq!((reads.pop_expired(end), reads.pop_expired(end)), (Some(1), None));
         assert_eq!(reads.waiting_bytes(), 2 << 20);
         assert_eq!(begun(&mut reads, 0), [(0, 1 << 20), (2, 1 << 20)]);
     }
 
     #[test]
     fn a_read_that_is_asked_again_is_the_next_and_is_charged_as_before() {
-        let mut reads = ColdReads::new(BUDGET);
-        (0..2).for_each(|ticket| reads.ask(read(ticket, 1 << 20), 1 << 30));
-        let first = reads.next(0).unwrap();
-        reads.done(first.cost_bytes);
-        reads.ask_again(first);
+        let mut reads = DiskReadQueue::new(BUDGET);
+        (0..2).for_each(|ticket| reads.push(read(ticket, 1 << 20), 1 << 30));
+        let first = reads.pop_admitted(0).unwrap();
+        reads.complete(first.cost_bytes);
+        reads.retry(first);
         assert_eq!(reads.waiting_bytes(), 2 << 20);
-        assert_eq!(reads.next(0), Some(first));
+        assert_eq!(reads.pop_admitted(0), Some(first));
         assert_eq!(begun(&mut reads, 0), [(1, 1 << 20)]);
         assert_eq!(reads.waiting_bytes(), 0);
     }
 
     #[test]
     fn optional_reads_never_wait_and_leave_room_for_other_fetches() {
-        let mut reads = ColdReads::new(8 << 20);
-        let optional = |ticket| ColdRead { wait: Wait::Until(Mono(9)), ..read(ticket, 1 << 20) };
-        reads.ask(read(0, 1 << 20), 1 << 30);
-        (1..10).for_each(|ticket| reads.ask_optional(optional(ticket), 1 << 30));
+        let mut reads = DiskReadQueue::new(8 << 20);
+        let optional = |ticket| DiskRead { wait: WaitLimit::Until(Mono(9)), ..read(ticket, 1 << 20) };
+        reads.push(read(0, 1 << 20), 1 << 30);
+        (1..10).for_each(|ticket| reads.push_optional(optional(ticket), 1 << 30));
         assert_eq!(begun(&mut reads, 0), [0, 1, 2].map(|ticket| (ticket, 1 << 20)));
-        assert!(std::iter::from_fn(|| reads.give_up(Mono(0))).eq(3..10));
+        assert!(std::iter::from_fn(|| reads.pop_expired(Mono(0))).eq(3..10));
         assert_eq!(reads.waiting_bytes(), 0);
 
-        reads.ask(read(10, 1 << 20), 1 << 30);
+        reads.push(read(10, 1 << 20), 1 << 30);
         assert_eq!(begun(&mut reads, 0), [(10, 1 << 20)]);
     }
 
     #[test]
     fn one_read_is_under_way_even_in_no_budget() {
-        let mut reads = ColdReads::new(0);
-        (0..2).for_each(|ticket| reads.ask(read(ticket, 100), 1000));
+        let mut reads = DiskReadQueue::new(0);
+        (0..2).for_each(|ticket| reads.push(read(ticket, 100), 1000));
         assert_eq!(begun(&mut reads, 0), [(0, 100)]);
         assert_eq!(begun(&mut reads, 0), []);
     }

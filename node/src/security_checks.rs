@@ -2,7 +2,7 @@
 //! operator if nobody can get in, or if dynamic settings are not applied.
 
 use crate::config::providers::PROVIDERS;
-use crate::first_users;
+use crate::initial_users;
 use crate::metadata_log::FOLDER;
 use broker::config::broker::dynamic::{self, Whose};
 use broker::config::{Layers, Values};
@@ -14,36 +14,41 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
+/// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
+const LOGGER: &str = "node::safekeeping";
+
 /// Before the listeners open; blocks.
-pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
+pub fn run(image: &MetadataImage, data_dirs: &[PathBuf]) {
     let (settings, clients) = (&image.settings().security, image.clients());
     let unapplied = unapplied(image.layers()).join(", ");
     if !unapplied.is_empty() {
-        tracing::warn!(
+        tracing::warn!(target: LOGGER,
             "these dynamic settings, stored under Kafka, have no effect; only the file's values count: {unapplied}"
         );
     }
     let has_users = !clients.credentials.is_empty();
     if has_users {
-        first_users::forget(data_dirs);
+        initial_users::remove(data_dirs);
     }
     if has_users || settings.listeners.values().any(|it| it.protocol != Protocol::Plaintext) {
-        for folder in
-            data_dirs.iter().flat_map(|dir| [dir.join(FOLDER), dir.join(".ringlog")]).filter(|folder| folder.exists())
+        for private_dir in data_dirs
+            .iter()
+            .flat_map(|dir| [dir.join(FOLDER), dir.join(".ringlog")])
+            .filter(|private_dir| private_dir.exists())
         {
-            let closed = fs::set_permissions(&folder, fs::Permissions::from_mode(0o700));
+            let closed = fs::set_permissions(&private_dir, fs::Permissions::from_mode(0o700));
             closed.unwrap_or_else(|error| {
-                tracing::warn!("{} has secrets, and others may read it: {error}", folder.display())
+                tracing::warn!(target: LOGGER, "{} has secrets, and others may read it: {error}", private_dir.display())
             });
         }
     }
     // A properties file eats single backslashes, which changes a pattern without a word.
     for (name, listener) in settings.listeners.iter().filter(|(_, it)| it.rules.to_string() != "DEFAULT") {
-        tracing::info!("{name} maps certificates to principals with {}", listener.rules);
+        tracing::info!(target: LOGGER, "{name} maps certificates to principals with {}", listener.rules);
     }
     let mut offers = settings.listeners.values().flat_map(|it| &it.offers);
     if !has_users && settings.first_users.is_empty() && offers.any(|it| matches!(it.mechanism(), Mechanism::Scram(_))) {
-        tracing::warn!(
+        tracing::warn!(target: LOGGER,
             "SCRAM has no user yet. Add one with kafka-configs on another listener, or stop this node and run: \
              ringlog kafka-storage format --config FILE --add-scram 'SCRAM-SHA-512=[name=admin,password=…]'"
         );
@@ -54,7 +59,7 @@ pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
     });
     if settings.authorizer.as_ref().is_some_and(|it| it.super_users.is_empty() && !it.allows_without_rule) && !may_alter
     {
-        tracing::warn!("no user is authorized to change ACLs: name a user in super.users, as User:NAME");
+        tracing::warn!(target: LOGGER, "no user is authorized to change ACLs: name a user in super.users, as User:NAME");
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::config::Transports;
 use crate::driver::Choice;
-use crate::shards::Contents;
+use crate::shards::MetadataCounts;
 use crate::transports::{self, Prepared};
 use client::text::{counted, joined};
 use std::fmt::Write;
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Everything worth a line.
-pub struct Report<'a> {
+pub struct Banner<'a> {
     /// Where clients are served, by listener name.
     pub listeners: &'a [(String, SocketAddr)],
     /// Where the controller listens, in a cluster.
@@ -46,7 +46,7 @@ pub struct Report<'a> {
     pub durability: &'a str,
 }
 
-impl Report<'_> {
+impl Banner<'_> {
     /// The lines before the last one.
     pub fn text(&self) -> String {
         let mut out = format!("ringlog {}\n", crate::version::text());
@@ -83,7 +83,7 @@ impl Report<'_> {
     }
 
     /// The last line.
-    pub fn ready(&self, contents: Contents) -> String {
+    pub fn ready(&self, contents: MetadataCounts) -> String {
         if let (Some(address), []) = (self.controller, self.listeners) {
             return format!("ready: brokers can connect to the controller at {address}");
         }
@@ -102,7 +102,7 @@ impl Report<'_> {
     }
 
     /// What Kafka logs once it serves, for those who wait for it: Testcontainers looks for one of these in a container's output.
-    pub fn in_kafkas_words(&self) -> String {
+    pub fn kafka_ready_line(&self) -> String {
         format!(
             "in Kafka's words: Transitioning from RECOVERY to RUNNING, [KafkaServer id={}] started, Kafka Server started",
             self.node_id
@@ -139,7 +139,7 @@ mod tests {
     fn lines() {
         let driver =
             Choice { kind: Kind::Posix, why: "asked for with --io".into(), warning: None, rings: Rings::default() };
-        let report = Report {
+        let banner = Banner {
             controller: None,
             for_operators: &[],
             zookeeper: None,
@@ -168,15 +168,15 @@ mod tests {
 ",
             crate::version::text()
         );
-        assert_eq!(report.text(), expect);
+        assert_eq!(banner.text(), expect);
         // The patterns of Testcontainers for Java, Go and Python.
-        let said = report.in_kafkas_words();
+        let said = banner.kafka_ready_line();
         for part in ["Transitioning from RECOVERY to RUNNING", "[KafkaServer id=1] started", "Kafka Server started"] {
             assert!(said.contains(part), "{said}");
         }
-        let contents = Contents { topics: 1, partitions: 2 };
+        let contents = MetadataCounts { topics: 1, partitions: 2 };
         assert_eq!(
-            report.ready(contents),
+            banner.ready(contents),
             "ready: Kafka clients can connect to 127.0.0.1:9092 (1 topic, 2 partitions)"
         );
     }

@@ -1,43 +1,42 @@
 //! The data folders that `log.dirs` and its relatives name.
 
-use super::{ConfigError, Gathered, Notice, Place};
+use super::{ConfigError, Notice, Origin, RawConfig};
 pub use node_storage::kafka_folder::read_by_kafka;
 use std::path::{Path, PathBuf};
 
 /// Where a broker keeps its logs when nothing is said.
 const DEFAULT: &str = "ringlog-data";
 /// Where Kafka does.
-const KAFKAS: &str = "/tmp/kafka-logs";
+const KAFKA_DEFAULT: &str = "/tmp/kafka-logs";
 
 /// The folders, in order; at least one.
-pub(super) fn data_dirs(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Vec<PathBuf>, ConfigError> {
-    check_literal(from, "metadata.log.dir", metadata_dir(from).as_slice(), notices)?;
-    if from.place("log.dirs") == Place::Flag {
-        let dirs = Vec::from_iter(from.value("log.dirs").map(PathBuf::from));
-        return check_literal(from, "log.dirs", &dirs, notices).map(|()| dirs);
+pub(super) fn data_dirs(raw: &RawConfig, notices: &mut Vec<Notice>) -> Result<Vec<PathBuf>, ConfigError> {
+    check_literal(raw, "metadata.log.dir", metadata_dir(raw).as_slice(), notices)?;
+    if raw.origin("log.dirs") == Origin::Flag {
+        let dirs = Vec::from_iter(raw.value("log.dirs").map(PathBuf::from));
+        return check_literal(raw, "log.dirs", &dirs, notices).map(|()| dirs);
     }
-    let Some(key) = ["log.dirs", "log.dir"].into_iter().find(|key| from.is_set(key)) else {
-        return Ok(vec![unnamed(from, Path::new(KAFKAS), Path::new(DEFAULT), notices)]);
+    let Some(key) = ["log.dirs", "log.dir"].into_iter().find(|key| raw.is_set(key)) else {
+        return Ok(vec![default_dir(raw, Path::new(KAFKA_DEFAULT), Path::new(DEFAULT), notices)]);
     };
-    let dirs: Vec<PathBuf> =
-        from.words(key).into_iter().map(|word| as_kafka_named_it(from, key, word, notices)).collect();
+    let dirs: Vec<PathBuf> = raw.list(key).into_iter().map(|word| as_kafka_named_it(raw, key, word, notices)).collect();
     let twice = dirs.iter().enumerate().any(|(index, dir)| dirs[..index].contains(dir));
     if dirs.is_empty() || twice {
-        return Err(from.unexpected(key, "a list of directories, each once"));
+        return Err(raw.unexpected(key, "a list of directories, each once"));
     }
-    check_literal(from, key, &dirs, notices)?;
+    check_literal(raw, key, &dirs, notices)?;
     Ok(dirs)
 }
 
 /// Rejects a path that was meant for a shell: the node would create a directory of that name, and an empty cluster in it. One that
 /// exists was made on purpose or by an earlier start, and is used.
-fn check_literal(from: &Gathered, key: &str, dirs: &[PathBuf], notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
+fn check_literal(raw: &RawConfig, key: &str, dirs: &[PathBuf], notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
     for (part, why) in dirs.iter().filter_map(|dir| shell_syntax(dir)) {
         let name = part.display();
         if !part.is_dir() {
-            return Err(from.unfit(key, format!("{why}. If a directory named `{name}` is meant, create it first")));
+            return Err(raw.unusable(key, format!("{why}. If a directory named `{name}` is meant, create it first")));
         }
-        notices.push(from.warning(key, format!("using the existing directory that is literally named `{name}`")));
+        notices.push(raw.warning(key, format!("using the existing directory that is literally named `{name}`")));
     }
     Ok(())
 }
@@ -66,25 +65,25 @@ pub(crate) fn shell_syntax(path: &Path) -> Option<(PathBuf, &'static str)> {
 }
 
 /// That of `metadata.log.dir`. `--data-dir` takes its place too.
-pub(super) fn metadata_dir(from: &Gathered) -> Option<PathBuf> {
-    let word = from.value("metadata.log.dir").map(str::trim).filter(|word| !word.is_empty());
-    word.filter(|_| from.place("log.dirs") != Place::Flag).map(PathBuf::from)
+pub(super) fn metadata_dir(raw: &RawConfig) -> Option<PathBuf> {
+    let word = raw.value("metadata.log.dir").map(str::trim).filter(|word| !word.is_empty());
+    word.filter(|_| raw.origin("log.dirs") != Origin::Flag).map(PathBuf::from)
 }
 
 /// The folder of a file that names none: Kafka's, if its data is there and none of ours.
-fn unnamed(from: &Gathered, kafkas: &Path, ours: &Path, notices: &mut Vec<Notice>) -> PathBuf {
-    let has_file = from.settings.values().any(|(_, place)| matches!(place, Place::File { .. }));
+fn default_dir(raw: &RawConfig, kafkas: &Path, ours: &Path, notices: &mut Vec<Notice>) -> PathBuf {
+    let has_file = raw.settings.values().any(|(_, place)| matches!(place, Origin::File { .. }));
     if !has_file || ours.exists() || !kafkas.join("meta.properties").exists() {
         return ours.to_owned();
     }
     let text = format!("not set: the data in {}, Kafka's default, is used", kafkas.display());
-    notices.push(from.warning("log.dirs", text));
+    notices.push(raw.warning("log.dirs", text));
     kafkas.to_owned()
 }
 
 /// Kafka reads its file as ISO-8859-1, so that a file in UTF-8 has it write `/data/für` to `/data/fÃ¼r`. The folder that exists
 /// is the one with the data.
-fn as_kafka_named_it(from: &Gathered, key: &str, word: &str, notices: &mut Vec<Notice>) -> PathBuf {
+fn as_kafka_named_it(raw: &RawConfig, key: &str, word: &str, notices: &mut Vec<Notice>) -> PathBuf {
     let (path, kafkas) = (PathBuf::from(word), read_by_kafka(word));
     if path == kafkas || path.exists() || !kafkas.exists() {
         return path;
@@ -93,7 +92,7 @@ fn as_kafka_named_it(from: &Gathered, key: &str, word: &str, notices: &mut Vec<N
         "{word} does not exist, and {} does, which is how Kafka reads the name: its data is used",
         kafkas.display()
     );
-    notices.push(from.warning(key, text));
+    notices.push(raw.warning(key, text));
     kafkas
 }
 
@@ -115,17 +114,17 @@ mod tests {
     fn a_file_without_folders_finds_kafkas_data() {
         let parent = tempfile::tempdir().expect("a temporary folder");
         let (kafkas, ours) = (parent.path().join("kafka-logs"), parent.path().join("ringlog-data"));
-        let mut from = Gathered::default();
-        let used = |from: &Gathered| unnamed(from, &kafkas, &ours, &mut Vec::new());
-        let file = Place::File { path: PathBuf::from("server.properties"), line: 1 };
-        from.set("num.partitions", "1", file);
-        assert_eq!(used(&from), ours, "there is none");
+        let mut raw = RawConfig::default();
+        let used = |raw: &RawConfig| default_dir(raw, &kafkas, &ours, &mut Vec::new());
+        let file = Origin::File { path: PathBuf::from("server.properties"), line: 1 };
+        raw.set("num.partitions", "1", file);
+        assert_eq!(used(&raw), ours, "there is none");
         fs::create_dir(&kafkas).expect("new");
         fs::write(kafkas.join("meta.properties"), "version=1").expect("new");
-        assert_eq!(used(&Gathered::default()), ours, "without a file nothing is Kafka's");
-        assert_eq!(used(&from), kafkas);
+        assert_eq!(used(&RawConfig::default()), ours, "without a file nothing is Kafka's");
+        assert_eq!(used(&raw), kafkas);
         fs::create_dir(&ours).expect("new");
-        assert_eq!(used(&from), ours, "it was served before");
+        assert_eq!(used(&raw), ours, "it was served before");
     }
 
     #[test]

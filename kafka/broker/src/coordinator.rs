@@ -6,8 +6,8 @@
 
 use crate::io::{Now, ReadFault};
 use crate::metadata::MetadataImage;
-use crate::partition::append_then::CallBack;
-use crate::partition::ask::Enlisting;
+use crate::partition::produce::internal::AppendCallback;
+use crate::partition::request::TxnVerification;
 use protocol::ErrorCode;
 use protocol::batch::BatchView;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub(crate) struct Append {
     pub(crate) partition: i32,
     pub(crate) batch: Vec<u8>,
     /// The transaction that the batch belongs to.
-    pub(crate) enlisting: Option<Enlisting>,
+    pub(crate) txn_verification: Option<TxnVerification>,
     /// Carries the token for [`Coordinator::appended`].
-    pub(crate) then: CallBack,
+    pub(crate) then: AppendCallback,
 }

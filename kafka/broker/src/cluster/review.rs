@@ -7,7 +7,7 @@ use crate::io::{PartitionEpoch, Timer};
 use crate::limits::{CONTROLLER_RETRY_MS, REVIEW_MS};
 use crate::metadata::features::DIRECTORIES_SINCE;
 use crate::partition::Partitions;
-use crate::partition::role::Care;
+use crate::partition::replication::role::ReplicaActions;
 use crate::replication::report;
 use crate::replication::session::by_topic;
 use crate::settings::ClusterSettings;
@@ -55,7 +55,7 @@ pub(crate) struct Review {
 
 impl Review {
     pub(crate) fn is_due(&mut self, partitions: &mut Partitions<impl Store>, timer: &mut Timer) -> bool {
-        if std::mem::take(&mut partitions.wants_review) && self.proposing == 0 {
+        if std::mem::take(&mut partitions.needs_review) && self.proposing == 0 {
             self.due_ms = 0;
         }
         timer.is_due(self.due_ms)
@@ -83,18 +83,18 @@ impl Review {
         partitions: &mut Partitions<impl Store>,
         cluster: &ClusterSettings,
         timer: &mut Timer,
-    ) -> Option<Care> {
+    ) -> Option<ReplicaActions> {
         cx.image.controller_id()?;
         let broker_id = cx.settings.node_id;
         let me = BrokerState { broker_id, broker_epoch: cx.image.broker_epoch(broker_id) };
         if self.proposing == 0 {
             self.propose(cx, partitions, &me, cluster);
         }
-        partitions.salvage_elected(cx.image);
-        let reports = partitions.reports(cx.image, cluster);
+        partitions.start_salvages(cx.image);
+        let reports = partitions.replica_reports(cx.image, cluster);
         self.report(cx, reports, &me, timer.now_ms);
-        let care = partitions.care(cx.image, &cluster.directory_ids);
-        partitions.settle(cx.image, cluster);
+        let care = partitions.replica_actions(cx.image, &cluster.directory_ids);
+        partitions.finish_review(cx.image, cluster);
         (timer.now_ms >= self.assign_ms && cx.image.metadata_version() >= DIRECTORIES_SINCE).then_some(care)
     }
 
@@ -141,7 +141,7 @@ impl Review {
         me: &BrokerState,
         cluster: &ClusterSettings,
     ) {
-        for proposals in partitions.propose(me, cluster).chunks(PARTITIONS_MAX) {
+        for proposals in partitions.propose_isr_changes(me, cluster).chunks(PARTITIONS_MAX) {
             let epochs =
                 proposals.iter().map(|(key, proposal)| (*key, PartitionEpoch(proposal.partition_epoch))).collect();
             let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
@@ -177,7 +177,7 @@ impl Review {
     /// Reports that have changed meanwhile are sent now. After a failure they wait for the next review.
     fn reports_answered(&mut self, partitions: &mut Partitions<impl Store>, outcome: &Outcome<impl Chunk>) {
         self.reporting -= 1;
-        partitions.wants_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
+        partitions.needs_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
     }
 
     /// Only a refusal is taken from the answer. After anything else the proposal may be in force, and the metadata will say.
@@ -188,11 +188,11 @@ impl Review {
         outcome: &Outcome<impl Chunk>,
     ) {
         self.proposing -= 1;
-        partitions.wants_review = true;
+        partitions.needs_review = true;
         for topic in outcome.read(AlterPartitionResponse::decode).unwrap_or_default().topics {
             for refused in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::IneligibleReplica.code()) {
                 let key = PartitionKey { topic: topic.topic_id, index: refused.partition_index };
-                epochs.get(&key).into_iter().for_each(|epoch| partitions.proposal_refused(key, *epoch));
+                epochs.get(&key).into_iter().for_each(|epoch| partitions.handle_isr_change_rejected(key, *epoch));
             }
         }
     }
@@ -208,7 +208,7 @@ impl Review {
         if !partitions.has_checkpoint_changes() && !self.stored.is_empty() {
             return None;
         }
-        let bytes = partitions.high_watermarks().encode();
+        let bytes = partitions.high_watermark_checkpoint().encode();
         (bytes != self.stored).then(|| {
             self.stored.clone_from(&bytes);
             ClusterEffect::StoreHighWatermarks(bytes)
@@ -223,7 +223,7 @@ impl Review {
         bytes: Option<&[u8]>,
     ) {
         match bytes {
-            Some(bytes) => partitions.note_stored_salvage_epochs(bytes),
+            Some(bytes) => partitions.handle_checkpoint_written(bytes),
             None => {
                 self.stored.clear();
                 self.checkpoint_ms = self.checkpoint_ms.min(cx.now.mono_ms + CHECKPOINT_RETRY_MS);

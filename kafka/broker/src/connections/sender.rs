@@ -2,8 +2,8 @@
 
 use crate::connections::sessions::FetchPosition;
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::ask::{Fetcher, ReplicaFetch};
-use crate::partition::lookup::DEBUGGING_REPLICA;
+use crate::partition::list_offsets::DEBUGGING_REPLICA;
+use crate::partition::request::{FetchClient, ReplicaFetch};
 use crate::replication::repair::REPAIRING_REPLICA;
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
@@ -59,26 +59,26 @@ impl FetchSender {
         topic: &TopicImage,
         index: i32,
         want: &FetchPosition,
-    ) -> Result<Fetcher, ErrorCode> {
+    ) -> Result<FetchClient, ErrorCode> {
         let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let me = image.settings().node_id;
         match *self {
             FetchSender::LeaderOnlyConsumer | FetchSender::Observer | FetchSender::QuietObserver => {
-                Ok(Fetcher::OfLeader)
+                Ok(FetchClient::LeaderOnlyConsumer)
             }
             // At a replica that has fallen behind it would wait for records that the leader has.
-            FetchSender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
+            FetchSender::Consumer { .. } if !state.isr.contains(&me) => Ok(FetchClient::LeaderOnlyConsumer),
             FetchSender::Consumer { ref rack } => {
                 let selects = image.settings().cluster().selects_by_rack;
                 let is_nearer = |id: &i32| selects && image.rack(me) != Some(rack) && image.rack(*id) == Some(rack);
-                Ok(Fetcher::OfAnyReplica { nearest: state.isr.iter().copied().find(is_nearer) })
+                Ok(FetchClient::Consumer { preferred_replica: state.isr.iter().copied().find(is_nearer) })
             }
             FetchSender::Replica { id, broker_epoch }
                 if broker_epoch != -1 && broker_epoch < image.broker_epoch(id) =>
             {
                 Err(ErrorCode::NotLeaderOrFollower)
             }
-            FetchSender::Replica { id, broker_epoch } => Ok(Fetcher::Replica(ReplicaFetch {
+            FetchSender::Replica { id, broker_epoch } => Ok(FetchClient::Follower(ReplicaFetch {
                 id,
                 broker_epoch,
                 partition_epoch: want.partition_epoch,

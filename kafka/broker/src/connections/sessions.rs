@@ -22,8 +22,8 @@ use crate::limits::{
 use crate::memory::{Charge, MemoryLimit, Pool};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-pub(crate) use crate::partition::ask::Told;
-use crate::partition::idle::{IdleFetch, WatchId};
+use crate::partition::fetch::idle::{IdleFetch, WatchId};
+pub(crate) use crate::partition::request::SentOffsets;
 use crate::random::Random;
 use idle::Outbox;
 use protocol::{ErrorCode, Uuid};
@@ -81,7 +81,7 @@ pub(crate) type TopicPartition = (TopicRef, i32);
 /// What a fetch found in one partition, as far as sessions care.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FetchOutcome {
-    pub(crate) told: Told,
+    pub(crate) told: SentOffsets,
     pub(crate) has_records: bool,
     /// For a follower: the offset behind those records, and the epoch of the last.
     pub(crate) end: Option<(i64, i32)>,
@@ -311,7 +311,7 @@ impl Sessions {
     }
 
     /// The partitions that may become idle after the last [`Sessions::select`].
-    pub(crate) fn take_quiet(&mut self, id: i32) -> Vec<(TopicPartition, FetchPosition, Told)> {
+    pub(crate) fn take_quiet(&mut self, id: i32) -> Vec<(TopicPartition, FetchPosition, SentOffsets)> {
         self.by_id.get_mut(&id).map(|session| std::mem::take(&mut session.quiet)).unwrap_or_default()
     }
 
@@ -333,7 +333,7 @@ impl Sessions {
         &mut self,
         id: i32,
         watch: WatchId,
-    ) -> Option<(u64, TopicPartition, FetchPosition, Told)> {
+    ) -> Option<(u64, TopicPartition, FetchPosition, SentOffsets)> {
         let session = self.by_id.get_mut(&id)?;
         let (place, _) = session.idle.remove(watch, &mut self.outbox)?;
         let (want, told) = session.activate(place.clone())?;
@@ -402,7 +402,7 @@ mod tests {
         high_watermark: 0,
     };
     const QUIET: FetchOutcome = FetchOutcome {
-        told: Told { high_watermark: 5, last_stable_offset: 5, log_start: 0 },
+        told: SentOffsets { high_watermark: 5, last_stable_offset: 5, log_start: 0 },
         has_records: false,
         end: None,
         is_trouble: false,
@@ -468,9 +468,10 @@ mod tests {
         let mut sessions = sessions(10);
         let id = open(&mut sessions, 4, 0);
         assert_eq!(resumed(&mut sessions, id, 1), Ok(vec![0, 1, 2, 3]));
-        let moved = FetchOutcome { told: Told { high_watermark: 6, last_stable_offset: 6, log_start: 0 }, ..QUIET };
+        let moved =
+            FetchOutcome { told: SentOffsets { high_watermark: 6, last_stable_offset: 6, log_start: 0 }, ..QUIET };
         let trouble = FetchOutcome {
-            told: Told { high_watermark: -1, last_stable_offset: -1, log_start: -1 },
+            told: SentOffsets { high_watermark: -1, last_stable_offset: -1, log_start: -1 },
             is_trouble: true,
             ..QUIET
         };

@@ -82,10 +82,10 @@ impl Fetchers {
         if leader == me {
             let peer = peer?;
             let Some((leader, epoch)) = peer.leader(key) else {
-                partitions.observe_nothing(&key, peer.has(key.topic));
+                partitions.clear_source_leader(&key, peer.has(key.topic));
                 return None;
             };
-            partitions.observe(&key, epoch);
+            partitions.set_source_leader_epoch(&key, epoch);
             let queue = self.schedulers.entry(leader).or_default().queue(&key);
             return Some(((leader, Lane::Observing(queue)), AssignedEpoch::Leader(epoch)));
         }

@@ -16,7 +16,7 @@ use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVI
 use crate::metadata::MetadataImage;
 use crate::metadata::shadow::{SHADOWS, name_in_primary};
 use crate::partition::Partitions;
-use crate::partition::lookup::EARLIEST;
+use crate::partition::list_offsets::EARLIEST;
 use crate::partition::repair::RepairFetch;
 use crate::quota::Kind;
 use crate::region::Peer;
@@ -104,10 +104,10 @@ impl Fetcher {
         let mut may_send = true;
         self.stale.retain(|key| {
             let mut backoff = Timer { now_ms: pauses.now_ms, wake_ms: u64::MAX };
-            let mut position = partitions.position(key, &mut backoff);
+            let mut position = partitions.next_fetch(key, &mut backoff);
             let fits = position.as_mut().is_none_or(|at| fit(partitions, key, at));
             self.session.want(*key, position);
-            partitions.track_position(key);
+            partitions.track_fetch_position(key);
             may_send &= fits;
             pauses.is_due(backoff.wake_ms);
             // A backoff ends without a change to its partition.
@@ -116,7 +116,7 @@ impl Fetcher {
 
         if partitions.is_cross_checked() {
             for key in self.partitions.keys() {
-                let mut position = partitions.position(key, &mut Timer { ..*pauses });
+                let mut position = partitions.next_fetch(key, &mut Timer { ..*pauses });
                 position.iter_mut().for_each(|at| _ = fit(partitions, key, at));
                 assert_eq!(self.session.wanted(key), position.as_ref(), "{key:?}: the fetcher has missed a change");
             }
@@ -199,7 +199,7 @@ impl Fetchers {
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) {
-        let progressed = std::mem::take(&mut partitions.progressed);
+        let progressed = std::mem::take(&mut partitions.progressed_followers);
 
         self.assign_fetchers(cx, partitions, peer, cluster);
         let replica_id = cx.settings.node_id;
@@ -208,7 +208,7 @@ impl Fetchers {
         let has_full_disk = cx.image.health().has(DirHealth::Full);
 
         self.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
-        while let Some(key) = partitions.poll_moved() {
+        while let Some(key) = partitions.poll_fetch_position_change() {
             if let Some(fetcher) = self.by_partition.get(&key).and_then(|it| self.by_key.get_mut(it)) {
                 fetcher.stale.insert(key);
             }
@@ -241,7 +241,7 @@ impl Fetchers {
                 let may_send = fetcher.refresh(partitions, &mut pauses, |partitions, key, at| {
                     let is_flushed = at.flushed_offset >= at.fetch_offset;
                     // Without records, a response still moves the log start offset, which frees space.
-                    let stays_out = has_full_disk && partitions.stays_out(key);
+                    let stays_out = has_full_disk && partitions.stays_out_of_isr(key);
                     at.partition_max_bytes = if stays_out { 0 } else { partition_bytes };
                     if !is_ringlog || is_observing {
                         (at.flushed_offset, at.partition_epoch) = (-1, -1);
@@ -315,7 +315,7 @@ impl Fetchers {
         }
         for (leader, (to, keys)) in self.unacknowledged.extract_if(.., |leader, _| self.acknowledging.insert(*leader)) {
             let asked: Positions =
-                keys.into_iter().filter_map(|key| Some((key, partitions.position(&key, timer)?))).collect();
+                keys.into_iter().filter_map(|key| Some((key, partitions.next_fetch(&key, timer)?))).collect();
             let request = FetchRequest {
                 replica_state: me.clone(),
                 topics: session::topics(asked.iter().cloned()),
@@ -355,7 +355,7 @@ impl Fetchers {
         fetcher.session.answered(response.session_id);
         (fetcher.pause_ms, fetcher.unanswered_since_ms) = (0, None);
         if matches!(lane, Lane::Observing(_)) {
-            partitions.peer_heard_ms = Some(cx.now.mono_ms);
+            partitions.source_responded_ms = Some(cx.now.mono_ms);
             if answers(&response).any(|(_, answer)| answer.error_code != ErrorCode::None.code()) {
                 self.doubts_peer = true;
             }
@@ -374,7 +374,8 @@ impl Fetchers {
             if !fetcher.partitions.contains_key(&key) || fetcher.session.is_joining(&key) {
                 continue;
             }
-            let is_taken = asked.as_ref().is_some_and(|asked| partitions.follow(cx.now, key, asked, answer));
+            let is_taken =
+                asked.as_ref().is_some_and(|asked| partitions.handle_fetch_response(cx.now, key, asked, answer));
             if session::has_error_or_divergence(answer) {
                 fetcher.step = fetcher.step.max(Step::Outdated);
             } else if !is_taken {
@@ -427,7 +428,12 @@ impl Fetchers {
         self.acknowledging.remove(&leader);
         for (key, answer) in answers(&outcome.read(FetchResponse::decode).unwrap_or_default()) {
             if let Some(at) = session::find(asked, &key) {
-                partitions.hear_committed(key, LeaderEpoch(at.current_leader_epoch), Offset(at.fetch_offset), answer);
+                partitions.apply_leader_offsets(
+                    key,
+                    LeaderEpoch(at.current_leader_epoch),
+                    Offset(at.fetch_offset),
+                    answer,
+                );
             }
         }
     }
@@ -448,7 +454,7 @@ impl Fetchers {
             for answer in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
                 let key = PartitionKey { topic: id, index: answer.partition_index };
                 if let Some(at) = session::find(asked, &key) {
-                    partitions.leader_starts_at(key, at, Offset(answer.offset));
+                    partitions.handle_leader_log_start(key, at, Offset(answer.offset));
                 }
             }
         }

@@ -13,7 +13,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 
 pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Store>, fetch: RepairFetch) {
     let Some(to) = cx.image.inter_broker_address(fetch.peer) else {
-        partitions.repair_fetched(fetch, None);
+        partitions.handle_repair_response(fetch, None);
         cx.wake();
         return;
     };
@@ -47,5 +47,6 @@ pub(super) fn handle_response(
     outcome: &Outcome<impl Chunk>,
 ) {
     let response = outcome.read(FetchResponse::decode).unwrap_or_default();
-    partitions.repair_fetched(fetch, answers(&response).find(|(key, _)| *key == fetch.key).map(|(_, data)| data));
+    partitions
+        .handle_repair_response(fetch, answers(&response).find(|(key, _)| *key == fetch.key).map(|(_, data)| data));
 }

@@ -12,8 +12,8 @@ use crate::connections::heartbeat_wait::Ending;
 use crate::coordinator::{Append, Coordinator};
 use crate::io::{ConnId, Now, Origin, ReadFault, ShardId};
 use crate::metadata::{Coordinated, MetadataImage, OFFSETS_TOPIC};
-use crate::partition::append_then::CallBack;
-use crate::partition::ask::PartTicket;
+use crate::partition::produce::internal::AppendCallback;
+use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};
 use crate::settings::BrokerSettings;
 use crate::share_state::{Operation, ShareKey};
@@ -32,7 +32,7 @@ pub(crate) enum GroupEvent {
     Persist(u64, ShareKey, Operation),
     Respond(Origin, Header, Reply),
     /// The result of a [`Groups::query`] that had to wait.
-    Answer(PartTicket, GroupResult),
+    Answer(ReplyTo, GroupResult),
 }
 
 /// Who gets an answer of the coordinator.
@@ -41,7 +41,7 @@ enum Waiting {
     /// The client itself.
     Request(Origin, Header),
     /// A gather, for one group of its DeleteGroups.
-    Delete(PartTicket, GroupId),
+    Delete(ReplyTo, GroupId),
 }
 
 /// Groups on one shard. After each call, [`Groups::poll_event`] until it is `None`.
@@ -52,10 +52,10 @@ pub(crate) struct Groups {
     /// The heartbeat that each connection waits with, as far as it waits for news.
     held: HashMap<(ShardId, ConnId), RequestTicket>,
     /// The OffsetCommit requests in progress, each with the OffsetFetch requests that wait for it.
-    commits: BTreeMap<Origin, Vec<(PartTicket, OffsetsQuery)>>,
+    commits: BTreeMap<Origin, Vec<(ReplyTo, OffsetsQuery)>>,
     next_ticket: u64,
     /// OffsetFetch requests whose commit has just completed.
-    unblocked: VecDeque<(PartTicket, OffsetsQuery)>,
+    unblocked: VecDeque<(ReplyTo, OffsetsQuery)>,
 }
 
 impl Groups {
@@ -111,7 +111,7 @@ impl Groups {
     }
 
     /// Serves one group's part of a request. `None`: the result comes as [`GroupEvent::Answer`].
-    pub(crate) fn query(&mut self, now: Now, ticket: PartTicket, ask: GroupQuery) -> Option<GroupResult> {
+    pub(crate) fn query(&mut self, now: Now, ticket: ReplyTo, ask: GroupQuery) -> Option<GroupResult> {
         let tell = match ask {
             GroupQuery::Fetch(ask) => return self.fetch_offsets_in_order(ticket, ask),
             GroupQuery::Describe { group, operations } => {
@@ -165,8 +165,8 @@ impl Groups {
             GroupOutput::Append { partition, records, token, transaction } => GroupEvent::Append(Append {
                 partition,
                 batch: records::batch(&records, transaction.as_ref(), now.wall_ms, image),
-                enlisting: transaction.map(|it| it.enlisting),
-                then: CallBack::Group(token.0),
+                txn_verification: transaction.map(|it| it.txn_verification),
+                then: AppendCallback::Group(token.0),
             }),
         })
     }
@@ -192,7 +192,7 @@ impl Groups {
     ///
     /// Kafka serves one request per connection at a time, so a consumer reads its own asynchronous commits. Only the read waits here,
     /// which lets pipelined commits share a flush.
-    fn fetch_offsets_in_order(&mut self, ticket: PartTicket, ask: OffsetsQuery) -> Option<GroupResult> {
+    fn fetch_offsets_in_order(&mut self, ticket: ReplyTo, ask: OffsetsQuery) -> Option<GroupResult> {
         let first = Origin { seq: 0, ..ask.origin };
         if let Some((_, fetches)) = self.commits.range_mut(first..ask.origin).next_back() {
             fetches.push((ticket, ask));

@@ -4,14 +4,14 @@
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
 use super::offsets::TopicPartition;
-use crate::partition::ask::Enlisting;
+use crate::partition::request::TxnVerification;
 
 /// The transaction that offsets are committed in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InTransaction {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
-    pub(crate) enlisting: Enlisting,
+    pub(crate) txn_verification: TxnVerification,
 }
 
 impl Coordinator {

@@ -1,64 +1,30 @@
 //! The partitions of one shard, a machine of their own: questions, appends and what storage reports go in, answers and reads
 //! from disk come out. Which request a question belongs to, and what the metadata says of a partition, is `serve`'s.
 //!
-//! [`ask`] has the words. [`state`] is what is known of one partition. [`accept`] decides whether a record set may be
-//! appended, [`append`] does it, [`read`] serves fetches, [`lookup`] finds offsets, [`replay`] reads an internal log for its
-//! owner. [`lifecycle`] opens and removes partitions and hears of storage. [`convert`] and [`restore`] rebuild batches for
-//! clients that cannot have them as they are. In a cluster [`role`] says what a replica is, [`lead`] commits and [`follow`] copies;
-//! [`step_aside`] and [`missing_start`] keep a sick or incomplete replica from harming the others, and [`repair`] restores it.
-//! [`intact`] verifies a replica before a reassignment deletes the others, and [`salvage`] lets a damaged last copy lead.
-//! [`rescue`] skips corrupt batches for an operator, and [`strays`] decides what is set aside.
-//! [`source_check`] and [`peer_compaction`] keep the records that a repair may need.
-//! [`transactions`] are known of the log; [`verify`] lets one begin, and [`mark`] ends it.
-//! `table` tracks which partitions change, so that fetches skip the `idle` ones and reviews the `settled` ones.
+//! `request` has the requests and responses, and `replica` the state of one partition.
 
-pub mod ask;
+pub(crate) mod request;
 
-pub mod accept;
-#[doc(hidden)]
-pub mod append;
-pub mod append_then;
-pub(crate) mod compressed;
-pub(crate) mod convert;
-mod disk;
-mod early_batches;
-pub(crate) mod follow;
-pub(crate) mod from_image;
-mod holdback;
-pub(crate) mod idle;
-mod intact;
-pub mod kafka_snapshot;
-mod lead;
+mod replica;
+mod table;
+
+pub(crate) mod fetch;
+pub(crate) mod legacy;
 pub mod lifecycle;
-pub(crate) mod lookup;
-mod mark;
-mod mirror;
-mod missing_start;
-mod observe;
-mod peer_compaction;
-pub(crate) mod producer_memory;
+pub(crate) mod list_offsets;
+pub(crate) mod produce;
 pub mod producers;
-mod read;
+mod region;
 pub(crate) mod repair;
 pub mod replay;
-mod replicas;
-mod rescue;
-pub(crate) mod restore;
-pub(crate) mod role;
-mod salvage;
-mod settled;
-pub(crate) mod shared;
-pub mod snapshot;
-mod source_check;
-mod state;
-mod step_aside;
-mod strays;
-mod table;
-pub mod transactions;
-mod verify;
+pub(crate) mod replication;
 
-pub(crate) use append::overtaking_failure;
-pub use role::ReplicaState;
+#[doc(hidden)]
+pub use crate::compat::partition::in_partition::*;
+pub use producers::{kafka_snapshot, snapshot, transactions};
+
+pub(crate) use produce::overtaking_failure;
+pub use replication::role::ReplicaState;
 
 use crate::counters::{Appended, ReplicaReading};
 pub use crate::io::PartitionKey;
@@ -68,16 +34,16 @@ use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, ReadRange, Store};
-use append_then::CallBack;
-use ask::{Ask, AskPart, PartTicket, Produced, Question, Tell};
-use disk::Disk;
-use early_batches::EarlyBatches;
+use fetch::disk::Disk;
 use lifecycle::Adopted;
+use produce::early_batches::EarlyBatches;
+use produce::internal::AppendCallback;
 use protocol::{ErrorCode, Uuid};
 use replay::{Replay, ReplayOf};
+use replica::{Parked, Partition};
+use request::{PartitionRequest, PartitionResponse, ProduceResult, ReplyTo, RoutedRequest, VerificationRequest};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
-use state::{Parked, Partition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use table::PartitionTable;
@@ -90,14 +56,14 @@ pub const METADATA_LOG: PartitionKey =
 #[derive(Debug)]
 pub(crate) enum PartitionOutput<C> {
     /// Hand this answer to whoever asked. It comes again for a fetch that waits.
-    Tell(PartTicket, Tell<C>),
-    /// Read batches that are not in memory, then call [`Partitions::read_done`]. See
+    Response(ReplyTo, PartitionResponse<C>),
+    /// Read batches that are not in memory, then call [`Partitions::handle_disk_read`]. See
     /// [`Effect::ReadDisk`](crate::Effect::ReadDisk).
     ReadDisk { ticket: u64, log: LogId, range: ReadRange, may_be_empty: bool },
-    /// Find a batch by time, then call [`Partitions::time_found`]. See [`Effect::FindTime`](crate::Effect::FindTime).
+    /// Find a batch by time, then call [`Partitions::handle_timestamp_lookup`]. See [`Effect::FindTime`](crate::Effect::FindTime).
     FindTime { ticket: u64, log: LogId, timestamp: i64 },
-    /// Ask a transaction's coordinator, then call [`Partitions::verified`].
-    Verify(Question),
+    /// Ask a transaction's coordinator, then call [`Partitions::handle_verification`].
+    VerifyTransaction(VerificationRequest),
     /// Whole batches of an internal log, for its owner.
     Replay(ReplayOf, C),
     /// The owner has all batches of its log, or the log cannot be read.
@@ -106,11 +72,11 @@ pub(crate) enum PartitionOutput<C> {
 
 /// The partitions of one shard.
 ///
-/// Calling order: [`Partitions::adopt`] for each log that recovery found, then [`Partitions::open`], [`Partitions::configure`]
-/// and [`Partitions::remove`] as the metadata says. Partitions that are open are asked ([`Partitions::ask`]), appended to
-/// ([`Partitions::append_then`]) and told what storage found out ([`Partitions::stored`]). After each call
+/// Calling order: [`Partitions::add_recovered_log`] for each log that recovery found, then [`Partitions::open`], [`Partitions::configure`]
+/// and [`Partitions::remove`] as the metadata says. Partitions that are open are asked ([`Partitions::handle_requests`]), appended to
+/// ([`Partitions::append_internal`]) and told what storage found out ([`Partitions::handle_store_event`]). After each call
 /// [`Partitions::poll_acknowledged`] and [`Partitions::poll`] are asked until they are `None`,
-/// and once a turn [`Partitions::poll_appended`]. Time is looked at again no
+/// and once a turn [`Partitions::poll_internal_append`]. Time is looked at again no
 /// later than [`Partitions::next_deadline`].
 #[derive(Debug)]
 pub(crate) struct Partitions<S: Store> {
@@ -123,20 +89,20 @@ pub(crate) struct Partitions<S: Store> {
     /// Partitions with parked appends.
     parked: BTreeSet<PartitionKey>,
     /// The watches of each fetch, by the shard that gathers it and its gather.
-    watching: FxHashMap<(ShardId, u64), Vec<(PartTicket, PartitionKey)>>,
+    watching: FxHashMap<(ShardId, u64), Vec<(ReplyTo, PartitionKey)>>,
     /// Watches whose partition has more to read than before. They are served one at a time, because the answer to one may
     /// complete its fetch, which ends the others.
-    woken: VecDeque<(PartTicket, PartitionKey)>,
-    watchers: idle::Watchers,
+    woken: VecDeque<(ReplyTo, PartitionKey)>,
+    watchers: fetch::idle::Watchers,
     disk: Disk<S::Chunk>,
     replays: BTreeMap<LogId, Replay>,
     /// Appends of our own that ended and whose asker was not called yet.
-    appended: VecDeque<(CallBack, Result<(), ErrorCode>)>,
+    appended: VecDeque<(AppendCallback, Result<(), ErrorCode>)>,
     /// Successful Produce parts. They bypass `outputs`, whose entries are three times as large.
-    acknowledged: VecDeque<(PartTicket, Produced)>,
-    pub(crate) appended_ever: Appended,
+    acknowledged: VecDeque<(ReplyTo, ProduceResult)>,
+    pub(crate) appended_total: Appended,
     producers_checked_ms: u64,
-    pub(crate) producer_memory: producer_memory::ProducerMemory,
+    pub(crate) producer_memory: producers::memory::ProducerMemory,
     /// Of partitions that were not open here, and of topics that this shard's connections named before it knew them.
     pub(crate) early_batches: EarlyBatches,
     /// How often a coordinator was asked.
@@ -150,16 +116,16 @@ pub(crate) struct Partitions<S: Store> {
     /// Partitions that were appended to in this turn. Their followers get all of it together, at its end.
     unsent: BTreeSet<PartitionKey>,
     /// Partitions whose followers here have flushed or truncated since this was last taken.
-    pub(crate) progressed: BTreeSet<PartitionKey>,
+    pub(crate) progressed_followers: BTreeSet<PartitionKey>,
     /// The metadata has named another node during this run, which could lead, follow or repair these partitions.
     pub(crate) has_peers: bool,
     /// As the metadata image says.
     pub(crate) permits_expiry: bool,
     clock_jumps: crate::metadata::clock::ForwardJumps,
     /// An ISR or a replica has to be looked at.
-    pub(crate) wants_review: bool,
+    pub(crate) needs_review: bool,
     /// A salvage epoch has changed or a log was replaced, which is stored with the high watermarks.
-    pub(crate) wants_checkpoint: bool,
+    pub(crate) needs_checkpoint: bool,
     /// See [`Broker::note_crash`](crate::Broker::note_crash).
     pub(crate) has_crashed: bool,
     /// Replicas that were copied anew in this run. That is done once, so that a bad disk does not fill up with copies.
@@ -176,15 +142,15 @@ pub(crate) struct Partitions<S: Store> {
     /// The partitions whose source check has a fetch to send, and the number of such fetches in flight.
     source_checks: VecDeque<PartitionKey>,
     source_fetches: usize,
-    pending_passes: Vec<peer_compaction::PendingPass>,
+    pending_passes: Vec<repair::peer_compaction::PendingPass>,
     /// Records that replicas here have set aside because their leaders lacked them.
     pub(crate) records_set_aside: u64,
-    region: observe::RegionMode,
-    baselines: holdback::Baselines,
+    region: region::RegionMode,
+    baselines: region::holdback::Baselines,
     /// DeleteRecords requests that wait for follower regions: the leader epoch and the offset.
     held_deletions: BTreeMap<PartitionKey, (i32, i64)>,
     /// When the other region has last answered this shard, in monotonic milliseconds.
-    pub(crate) peer_heard_ms: Option<u64>,
+    pub(crate) source_responded_ms: Option<u64>,
     /// Records that the other region deleted before they were replicated.
     pub(crate) region_skipped_records: u64,
     pub(crate) leader_throttle: Throttle,
@@ -203,12 +169,12 @@ impl<S: Store> Partitions<S> {
             parked: BTreeSet::new(),
             watching: FxHashMap::default(),
             woken: VecDeque::new(),
-            watchers: idle::Watchers::default(),
+            watchers: fetch::idle::Watchers::default(),
             disk: Disk::new(),
             replays: BTreeMap::new(),
             appended: VecDeque::new(),
             acknowledged: VecDeque::new(),
-            appended_ever: Appended::default(),
+            appended_total: Appended::default(),
             producers_checked_ms: 0,
             producer_memory: Default::default(),
             early_batches: EarlyBatches::default(),
@@ -217,12 +183,12 @@ impl<S: Store> Partitions<S> {
             checkpointed: HighWatermarks::default(),
             checkpoint: HighWatermarks::default(),
             unsent: BTreeSet::new(),
-            progressed: BTreeSet::new(),
+            progressed_followers: BTreeSet::new(),
             has_peers: false,
             permits_expiry: true,
             clock_jumps: Default::default(),
-            wants_review: false,
-            wants_checkpoint: false,
+            needs_review: false,
+            needs_checkpoint: false,
             has_crashed: false,
             replaced: BTreeSet::new(),
             renewing: BTreeSet::new(),
@@ -237,7 +203,7 @@ impl<S: Store> Partitions<S> {
             region: Default::default(),
             baselines: Default::default(),
             held_deletions: BTreeMap::new(),
-            peer_heard_ms: None,
+            source_responded_ms: None,
             region_skipped_records: 0,
             leader_throttle: Throttle::default(),
             outputs: VecDeque::new(),
@@ -264,7 +230,7 @@ impl<S: Store> Partitions<S> {
             end: partition.offsets.end,
             appended: partition.appended,
             is_ailing: partition.is_offline
-                || partition.health != state::Health::Good
+                || partition.health != replica::Health::Good
                 || suspects.contains(&partition.log),
         }))
     }
@@ -292,7 +258,7 @@ impl<S: Store> Partitions<S> {
     /// Whether the only replica of some partition is fenced or offline. It keeps its leadership, so the metadata does not show that.
     pub(crate) fn has_unusable_sole_replica(&self) -> bool {
         let mut replicas = self.unusable.iter().filter_map(|key| self.by_key.get(key));
-        replicas.any(|it| !it.is_replicated && it.health >= state::Health::Fenced)
+        replicas.any(|it| !it.is_replicated && it.health >= replica::Health::Fenced)
     }
 
     /// The open partition that has this log.
@@ -306,7 +272,7 @@ impl<S: Store> Partitions<S> {
     }
 
     /// The log of a partition that would take a batch of so many bytes as it comes, now. A promise of nothing.
-    pub(crate) fn place_of(&self, key: &PartitionKey, bytes: usize) -> Option<LogId> {
+    pub(crate) fn log_for_direct_receive(&self, key: &PartitionKey, bytes: usize) -> Option<LogId> {
         let partition = self.by_key.get(key)?;
         let rules = &partition.rules;
         let as_it_comes =
@@ -317,9 +283,9 @@ impl<S: Store> Partitions<S> {
     /// When to look at the time again, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self, now: Now) -> u64 {
         if !self.unsent.is_empty()
-            || !self.progressed.is_empty()
-            || self.wants_review
-            || self.wants_checkpoint
+            || !self.progressed_followers.is_empty()
+            || self.needs_review
+            || self.needs_checkpoint
             || self.store.has_repair_event()
             || self.has_unsent_pass()
         {
@@ -336,29 +302,32 @@ impl<S: Store> Partitions<S> {
         self.by_key.count()
     }
 
-    /// Takes the questions that one gather of `shard` has for partitions here. Each is answered by [`PartitionOutput::Tell`],
+    /// Takes the questions that one gather of `shard` has for partitions here. Each is answered by [`PartitionOutput::Response`],
     /// now or later.
-    pub(crate) fn ask(
+    pub(crate) fn handle_requests(
         &mut self,
         now: Now,
         shard: ShardId,
         gather: u64,
-        parts: impl IntoIterator<Item = AskPart<S::Chunk>>,
+        parts: impl IntoIterator<Item = RoutedRequest<S::Chunk>>,
     ) {
         let mut fetches = SmallVec::<[_; 1]>::new();
         for (slot, key, ask) in parts {
-            let ticket = PartTicket { shard, gather, slot };
+            let ticket = ReplyTo { shard, request_id: gather, slot };
             match ask {
-                Ask::Produce(ask) => self.produce(now, ticket, key, ask),
-                Ask::Mark(ask) => self.submit(now, key, Parked::Marker(ticket, ask, None)),
-                Ask::MarkDecided(ask, ms) => self.submit(now, key, Parked::Marker(ticket, ask, Some(ms))),
-                Ask::Fetch(ask) => fetches.push((ticket, key, ask)),
-                Ask::ListOffset(ask) => self.list_offset(ticket, key, ask),
-                Ask::ListSegments { timestamp, count_max } => self.list_segments(ticket, key, timestamp, count_max),
-                Ask::DeleteRecords { offset } => self.delete_records(ticket, key, offset),
-                Ask::Producers => self.describe_producers(ticket, key),
-                Ask::Move(to) => self.move_replica(ticket, key, to),
-                Ask::EpochEnd { current_epoch, epoch } => self.epoch_end(ticket, key, current_epoch, epoch),
+                PartitionRequest::Produce(ask) => self.produce(now, ticket, key, ask),
+                PartitionRequest::WriteTxnMarker(ask, ms) => self.submit(now, key, Parked::Marker(ticket, ask, ms)),
+                PartitionRequest::Fetch(ask) => fetches.push((ticket, key, ask)),
+                PartitionRequest::ListOffsets(ask) => self.list_offset(ticket, key, ask),
+                PartitionRequest::ListSegments { timestamp, count_max } => {
+                    self.list_segments(ticket, key, timestamp, count_max)
+                }
+                PartitionRequest::DeleteRecords { offset } => self.delete_records(ticket, key, offset),
+                PartitionRequest::DescribeProducers => self.describe_producers(ticket, key),
+                PartitionRequest::AlterReplicaLogDir(to) => self.move_replica(ticket, key, to),
+                PartitionRequest::OffsetForLeaderEpoch { current_epoch, epoch } => {
+                    self.epoch_end(ticket, key, current_epoch, epoch)
+                }
             }
         }
         self.fetch(&fetches);
@@ -379,8 +348,8 @@ impl<S: Store> Partitions<S> {
         if self.has_peers { ErrorCode::NotLeaderOrFollower } else { ErrorCode::UnknownTopicOrPartition }
     }
 
-    fn tell(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
-        self.outputs.push_back(PartitionOutput::Tell(ticket, tell));
+    fn tell(&mut self, ticket: ReplyTo, tell: PartitionResponse<S::Chunk>) {
+        self.outputs.push_back(PartitionOutput::Response(ticket, tell));
     }
 
     /// False if [`Partitions::poll`] and [`Partitions::poll_acknowledged`] are sure to return `None`.
@@ -398,7 +367,7 @@ impl<S: Store> Partitions<S> {
     }
 
     /// The next append of our own that is durable or has failed.
-    pub(crate) fn poll_appended(&mut self) -> Option<(CallBack, Result<(), ErrorCode>)> {
+    pub(crate) fn poll_internal_append(&mut self) -> Option<(AppendCallback, Result<(), ErrorCode>)> {
         self.appended.pop_front()
     }
 }

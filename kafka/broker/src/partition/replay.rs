@@ -1,12 +1,12 @@
 //! Reading an internal log from start to end, batch by batch, so that its owner can rebuild what it knows. While that runs, the
 //! owner is loading and says so to its clients.
 
-use super::disk::DiskWait;
-use super::state::{Health, Role, Waiter, wait};
-use super::{PartitionKey, PartitionOutput, Partitions};
 use crate::io::{Now, ReadFault};
 use crate::limits::{REPLAY_RETRIES_MAX, REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
 use crate::metadata::Coordinated;
+use crate::partition::fetch::disk::DiskWait;
+use crate::partition::replica::{Health, Role, Waiter, wait};
+use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::batch::iter_batches;
 
@@ -28,7 +28,7 @@ pub(crate) struct Replay {
     /// Where the log ended when the replay began.
     end: i64,
     /// When a read that the system failed is repeated, in monotonic milliseconds.
-    pub(super) retry_at_ms: Option<u64>,
+    pub(in crate::partition) retry_at_ms: Option<u64>,
     retry_count: u32,
 }
 
@@ -78,7 +78,7 @@ impl<S: Store> Partitions<S> {
     }
 
     /// The disk answered a replay.
-    pub(super) fn replay_read(&mut self, log: LogId, result: Result<Vec<S::Chunk>, ReadFault>) {
+    pub(in crate::partition) fn replay_read(&mut self, log: LogId, result: Result<Vec<S::Chunk>, ReadFault>) {
         let Some(replay) = self.replays.get_mut(&log) else { return };
         match result {
             Ok(pieces) if pieces.is_empty() => self.replay_ends(log, Ok(())),
@@ -149,7 +149,7 @@ impl<S: Store> Partitions<S> {
 }
 
 /// The bytes of all pieces, copied only where there are several.
-pub(super) fn joined<C: Chunk>(pieces: &[C]) -> C {
+pub(in crate::partition) fn joined<C: Chunk>(pieces: &[C]) -> C {
     match pieces {
         [one] => one.clone(),
         several => C::from_vec(several.iter().map(|piece| &piece[..]).collect::<Vec<_>>().concat()),

@@ -18,7 +18,7 @@ use crate::controller::plan::auto_topic;
 use crate::io::Timer;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::metadata::shadow::{BASELINE_GROUP, BASELINES, SHADOW_TRANSACTIONS, SHADOWS, WAIVED};
-use crate::partition::lookup::EARLIEST;
+use crate::partition::list_offsets::EARLIEST;
 use crate::{Chunk, PartitionKey};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;

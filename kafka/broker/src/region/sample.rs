@@ -11,7 +11,7 @@ use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::share;
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
-use crate::partition::lookup::LATEST;
+use crate::partition::list_offsets::LATEST;
 use crate::replication::session::by_topic;
 use crate::{Chunk, PartitionKey};
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};

@@ -10,7 +10,7 @@
 //! | Index | Marker | Meaning |
 //! |---|---|---|
 //! | complemented | suspect | The log may have lost its tail. Recovery detects that only once, and a second restart must not make the log look complete |
-//! | bit 30 set | salvaged | The log gave up unreadable batches (`partition/salvage.rs`). The entry has that leader epoch in place of the high watermark |
+//! | bit 30 set | salvaged | The log gave up unreadable batches (`partition/repair/salvage.rs`). The entry has that leader epoch in place of the high watermark |
 //! | bit 29 set | partial copy | The log replaces one that was set aside, and has not caught up yet |
 
 use crate::PartitionKey;

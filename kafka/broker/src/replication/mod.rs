@@ -1,7 +1,7 @@
 //! The rules of replication, without logs and connections; `kafka/broker/design/cluster.md` has the reasons.
 //!
 //! [`leader`] knows a partition's followers, its high watermark and what its ISR should be. [`session`] is what a follower has told
-//! one leader. `partition::lead` and `partition::follow` apply them to logs, and `serve::cluster` sends the requests.
+//! one leader. `partition::replication::leader` and `partition::replication::follower` apply them to logs, and `serve::cluster` sends the requests.
 
 pub(crate) mod assignment;
 pub mod checkpoint;

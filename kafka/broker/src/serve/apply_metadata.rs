@@ -9,9 +9,9 @@ use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard
 use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
 use crate::partition::PartitionKey;
-use crate::partition::accept::AppendRules;
-use crate::partition::compressed::CompressedRules;
-use crate::partition::from_image::{Retention, log_settings};
+use crate::partition::lifecycle::configs::{Retention, log_settings};
+use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::validate::AppendRules;
 use crate::serve::effects::Effect;
 use crate::store::{Home, LogSpec, Store};
 use crate::{Broker, Message};
@@ -49,19 +49,19 @@ impl<S: Store> Broker<S> {
             |it: &PartitionChange| it.topic.partition(it.partition).is_some_and(|it| it.replicas.len() > 1);
         let is_linked = self.image.round().is_some() || self.image.region_role().follows();
         if self.image.has_peers() || is_linked || changes.iter().any(is_replicated) {
-            self.partitions.note_peers();
+            self.partitions.enable_replication();
         }
         self.apply_image_to_coordinators(&old);
         self.fetch_sessions.follow_image(&old, &self.image);
         self.connections.follow_brokers(&old, &self.image, self.now.mono_ms);
-        self.partitions.settle_strays(&self.image);
+        self.partitions.handle_stray_logs(&self.image);
         if !self.image.has_same_broker_configs(&old) {
-            self.partitions.follow_broker_configs(&old, &self.image);
+            self.partitions.apply_broker_configs(&old, &self.image);
             if self.shard == CONTROLLER {
                 self.effects.push_back(Effect::Reconfigured);
             }
         }
-        self.partitions.follow_baselines(&self.image);
+        self.partitions.apply_baselines(&self.image);
         self.partitions.permits_expiry = self.image.permits_expiry();
         self.partitions.producer_memory.expiration_ms = self.image.layers().broker_parsed("producer.id.expiration.ms");
         let mut last: Option<Template> = None;
@@ -78,15 +78,15 @@ impl<S: Store> Broker<S> {
             let is_wanted = self.settings.cluster().is_broker
                 && what != Change::Removed
                 && self.partitions.is_assigned(&topic, partition);
-            self.partitions.note_elections(&self.image, key);
+            self.partitions.apply_election_history(&self.image, key);
             let led = topic.internal && self.partitions.leads(&key);
-            match (is_wanted, self.partitions.has(&key)) {
+            match (is_wanted, self.partitions.is_open(&key)) {
                 (true, false) => self.create_partition(key, &topic, template),
                 (true, true) => {
-                    self.partitions.follow_settings(&self.image, key, &topic);
-                    self.partitions.follow_topic(key, &topic, template.compressed);
+                    self.partitions.apply_topic_config(&self.image, key, &topic);
+                    self.partitions.apply_partition_state(key, &topic, template.compressed);
                 }
-                (false, _) => self.partitions.follow_removal(&self.image, key),
+                (false, _) => self.partitions.apply_removal(&self.image, key),
             }
             if self.partitions.has_peers {
                 self.cluster.fetchers.reassign(key);
@@ -99,7 +99,7 @@ impl<S: Store> Broker<S> {
         if self.has_image && Retention::of(&self.image) != Retention::of(&old) {
             for key in Vec::from_iter(self.partitions.keys().copied()) {
                 if let Some(topic) = self.image.topic_by_id(key.topic) {
-                    self.partitions.follow_settings(&self.image, key, topic);
+                    self.partitions.apply_topic_config(&self.image, key, topic);
                 }
             }
         }
@@ -110,7 +110,7 @@ impl<S: Store> Broker<S> {
                 warn_of_disabled_retention(&self.image);
             }
             // Without peers no election or ISR waits for a review, so the periodic one will do.
-            self.partitions.wants_review &= self.partitions.has_peers;
+            self.partitions.needs_review &= self.partitions.has_peers;
         }
         self.drive_idle_fetches();
     }
@@ -172,7 +172,8 @@ impl<S: Store> Broker<S> {
             && !cluster.directory_ids.contains(&directory)
             && spec.home != Home::Offline
         {
-            let effect = if self.partitions.is_adopted(&key) { "may be an outdated copy" } else { "restarts empty" };
+            let effect =
+                if self.partitions.has_recovered_log(&key) { "may be an outdated copy" } else { "restarts empty" };
             tracing::error!(
                 "{}-{} {effect}: its only replica was in a directory with directory.id={directory}, which this node lacks",
                 topic.name,
@@ -181,12 +182,12 @@ impl<S: Store> Broker<S> {
         }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), spec, template.rules, epoch);
-        self.partitions.follow_topic(key, topic, template.compressed);
-        self.partitions.note_elections(&self.image, key);
+        self.partitions.apply_partition_state(key, topic, template.compressed);
+        self.partitions.apply_election_history(&self.image, key);
         self.hanging_transactions.suspect(&self.partitions, topic, key);
         // The review's passes would each load it from memory again. With peers, they have to see it once.
         if self.has_image && !self.partitions.has_peers {
-            self.partitions.try_settle(key, &self.image, self.settings.cluster());
+            self.partitions.try_quiesce(key, &self.image, self.settings.cluster());
         }
     }
 
@@ -200,7 +201,7 @@ impl<S: Store> Broker<S> {
             topic.name,
             key.index
         );
-        self.partitions.put_aside(key);
+        self.partitions.set_aside_replica(key);
         self.create_partition(key, &topic, &mut Template::of(&self.image, &topic));
     }
 
@@ -209,7 +210,7 @@ impl<S: Store> Broker<S> {
     fn home_of(&mut self, key: PartitionKey, topic: &Arc<str>) -> Home {
         let may_be_hidden = !self.has_image && self.settings.log_dirs.iter().any(|dir| dir.is_offline);
         let is_blocked = self.partitions.store().is_blocked(topic, key.index);
-        if (may_be_hidden || is_blocked) && !self.partitions.is_adopted(&key) {
+        if (may_be_hidden || is_blocked) && !self.partitions.has_recovered_log(&key) {
             return Home::Offline;
         }
         let wish = self.log_dirs.take_preferred_dir(topic, key.index).or_else(|| self.planned_dir(key));

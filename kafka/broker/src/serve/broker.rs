@@ -14,8 +14,8 @@ use crate::io::{ConnId, Now, Origin, PartitionKey, ShardId};
 use crate::memory::MemoryLimit;
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::Partitions;
-use crate::partition::ask::TellPart;
-use crate::partition::producer_memory::ProducerMemory;
+use crate::partition::producers::memory::ProducerMemory;
+use crate::partition::request::RoutedResponse;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::cluster::Cluster;
 use crate::serve::connections::connection_context;
@@ -79,7 +79,7 @@ pub struct Broker<S: Store> {
     pub(super) shares: Option<Box<Shares<S::Chunk>>>,
     pub(crate) partitions: Partitions<S>,
     /// What this turn has to tell other shards, one message each.
-    pub(crate) outgoing_responses: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
+    pub(crate) outgoing_responses: BTreeMap<ShardId, Vec<RoutedResponse<S::Chunk>>>,
     pub(crate) coordinators: Coordinators,
     pub(super) group_queries: Queries<PendingGroupRequest, GroupResult>,
     pub(crate) persister: Persister,
@@ -190,11 +190,11 @@ impl<S: Store> Broker<S> {
             Input::Peer { from, msg } => self.dispatch_message(from, msg),
             Input::Store(event) => self.handle_store_event(event),
             Input::ReadDone { ticket, result } => {
-                self.partitions.read_done(ticket, result);
+                self.partitions.handle_disk_read(ticket, result);
                 self.drain_partitions();
             }
             Input::TimeFound { ticket, result } => {
-                self.partitions.time_found(ticket, result);
+                self.partitions.handle_timestamp_lookup(ticket, result);
                 self.drain_partitions();
             }
             Input::DirsMeasured { ticket, volumes } => {
@@ -237,7 +237,7 @@ impl<S: Store> Broker<S> {
     pub fn handle_checkpointed_start(&mut self, log: crate::store::LogId, now: Now) {
         self.begin_input(now);
         if let Some(key) = self.partitions.key_of(log) {
-            self.partitions.start_checkpointed(key);
+            self.partitions.handle_log_start_checkpointed(key);
             self.drain_partitions();
         }
         self.finish_input();
@@ -330,6 +330,7 @@ impl<S: Store> Broker<S> {
             self.complete_request(id);
         }
         while let Some((to, parts)) = self.outgoing_responses.pop_first() {
+            let parts = parts.into_iter().map(|(reply_to, response)| (reply_to.into(), response.into())).collect();
             self.effects.push_back(Effect::Send { to, msg: Message::Tell { parts } });
         }
     }
@@ -472,37 +473,41 @@ impl<S: Store> Broker<S> {
             Message::Close { origin, reason } => {
                 self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
             }
-            Message::Ask { gather, parts } => self.handle_partition_requests(from, gather, parts),
+            Message::Ask { gather, parts } => self.handle_partition_requests(
+                from,
+                gather,
+                parts.into_iter().map(|(slot, key, request)| (slot, key, request.into())),
+            ),
             Message::Tell { parts } => {
                 for (ticket, tell) in parts {
-                    self.handle_partition_response(from, ticket, tell);
+                    self.handle_partition_response(from, ticket.into(), tell.into());
                 }
             }
-            Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
+            Message::Unwatch { gather } => self.partitions.cancel_delayed_fetch(from, gather),
             Message::Share(payload) => self.handle_share_message(from, *payload.0),
             Message::Idle(message) => self.handle_idle_message(from, message),
-            Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket, ask.0) {
-                Some(answer) => self.send_group_result(ticket, answer),
+            Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket.into(), ask.0) {
+                Some(answer) => self.send_group_result(ticket.into(), answer),
                 None => self.drain_groups(),
             },
             Message::GroupTell { ticket, tell } => {
-                if let Some((gather, answers)) = self.group_queries.fill(ticket, tell.0) {
+                if let Some((gather, answers)) = self.group_queries.fill(ticket.into(), tell.0) {
                     group_responses::respond_to_queries(self, &gather, answers);
                 }
             }
             Message::TxnAsk { ticket, ask } => {
-                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket, ask.0) {
-                    self.send_txn_result(ticket, Err(code));
+                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket.into(), ask.0) {
+                    self.send_txn_result(ticket.into(), Err(code));
                 }
             }
             Message::TxnTell { ticket, tell } => {
-                if let Some((asker, answers)) = self.txn_queries.fill(ticket, tell.0) {
+                if let Some((asker, answers)) = self.txn_queries.fill(ticket.into(), tell.0) {
                     self.complete_txn_queries(asker, &answers);
                 }
             }
             Message::ShareState(message) => self.handle_state_message(message),
             Message::DirsAsk { gather, wanted } => {
-                let replicas = self.partitions.replicas(&wanted);
+                let replicas = self.partitions.describe_log_dirs(&wanted);
                 self.send(from, Message::DirsTell { gather, replicas });
             }
             Message::DirsTell { gather, replicas } => {

@@ -5,7 +5,8 @@
 
 use super::pending_produces::ProduceStatus;
 use crate::api::k00_produce;
-use crate::partition::ask::{Ask, PartTicket, ProduceAsk, Produced, Tell};
+use crate::partition::ask::{Ask, Tell};
+use crate::partition::request::{ProduceParams, ProduceResult, ReplyTo};
 use crate::{Broker, Chunk, Message, Now, PartitionKey, ShardId, Store};
 
 /// Consecutive [`Message`]s from one shard to another, in order.
@@ -16,8 +17,8 @@ pub struct ProduceBundle<C> {
 
 #[derive(Debug)]
 enum Entry<C> {
-    Append { gather: u64, slot: u32, key: PartitionKey, ask: ProduceAsk<C> },
-    Appended(PartTicket, Produced),
+    Append { gather: u64, slot: u32, key: PartitionKey, ask: ProduceParams<C> },
+    Appended(ReplyTo, ProduceResult),
 }
 
 impl<C> Default for ProduceBundle<C> {
@@ -43,13 +44,13 @@ impl<C: Chunk> ProduceBundle<C> {
         match message {
             Message::Ask { gather, parts } if parts.iter().all(|(_, _, ask)| matches!(ask, Ask::Produce(_))) => {
                 self.entries.extend(parts.into_iter().map(|(slot, key, ask)| match ask {
-                    Ask::Produce(ask) => Entry::Append { gather, slot, key, ask },
+                    Ask::Produce(ask) => Entry::Append { gather, slot, key, ask: ask.into() },
                     _ => unreachable!("all parts are appends"),
                 }));
             }
             Message::Tell { parts } if parts.iter().all(|(_, tell)| matches!(tell, Tell::Produced(Ok(_)))) => {
                 self.entries.extend(parts.into_iter().map(|(ticket, tell)| match tell {
-                    Tell::Produced(Ok(produced)) => Entry::Appended(ticket, produced),
+                    Tell::Produced(Ok(produced)) => Entry::Appended(ticket.into(), produced),
                     _ => unreachable!("all parts are acknowledgements"),
                 }));
             }
@@ -62,9 +63,11 @@ impl<C: Chunk> ProduceBundle<C> {
     pub fn into_messages(self) -> impl Iterator<Item = Message<C>> {
         self.entries.into_iter().map(|entry| match entry {
             Entry::Append { gather, slot, key, ask } => {
-                Message::Ask { gather, parts: vec![(slot, key, Ask::Produce(ask))] }
+                Message::Ask { gather, parts: vec![(slot, key, Ask::Produce(ask.into()))] }
             }
-            Entry::Appended(ticket, produced) => Message::Tell { parts: vec![(ticket, Tell::Produced(Ok(produced)))] },
+            Entry::Appended(ticket, produced) => {
+                Message::Tell { parts: vec![(ticket.into(), Tell::Produced(Ok(produced)))] }
+            }
         })
     }
 }
@@ -76,7 +79,7 @@ impl<S: Store> Broker<S> {
         for entry in bundle.entries {
             match entry {
                 Entry::Append { gather, slot, key, ask } => {
-                    self.partitions.produce(now, PartTicket { shard: from, gather, slot }, key, ask);
+                    self.partitions.produce(now, ReplyTo { shard: from, request_id: gather, slot }, key, ask);
                 }
                 Entry::Appended(ticket, produced) => {
                     k00_produce::resolve(self, ticket, ProduceStatus::Appended(produced))

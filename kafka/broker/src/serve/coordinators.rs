@@ -55,9 +55,13 @@ impl<S: Store> Broker<S> {
         self.drain_coordinator(kind);
     }
 
-    pub(super) fn append_for(&mut self, kind: Coordinated, Append { partition, batch, enlisting, then }: Append) {
+    pub(super) fn append_for(
+        &mut self,
+        kind: Coordinated,
+        Append { partition, batch, txn_verification, then }: Append,
+    ) {
         let key = self.image.partition_key(kind.topic(), partition);
-        self.partitions.append_then(self.now, key, batch, enlisting, then);
+        self.partitions.append_internal(self.now, key, batch, txn_verification, then);
     }
 
     pub(super) fn coordinator_appended(&mut self, kind: Coordinated, token: u64, result: Result<(), ErrorCode>) {

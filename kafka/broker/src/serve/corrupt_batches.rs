@@ -43,8 +43,12 @@ impl<S: Store> Broker<S> {
         }
         let mut listing = Listing::default();
         listing.shards = self.shard_count;
-        listing.replicas =
-            self.partitions.damaged().iter().map(|key| (self.image.topic_name(key.topic), key.index)).collect();
+        listing.replicas = self
+            .partitions
+            .damaged_replicas()
+            .iter()
+            .map(|key| (self.image.topic_name(key.topic), key.index))
+            .collect();
         Ok(listing.encode())
     }
 
@@ -73,16 +77,16 @@ impl<S: Store> Broker<S> {
         step: Step,
     ) -> Result<Vec<String>, ErrorCode> {
         match step {
-            Step::Inspect => self.partitions.inspect(key),
-            Step::Skip(accepted) if self.partitions.has(&key) => {
+            Step::Inspect => self.partitions.start_inspection(key),
+            Step::Skip(accepted) if self.partitions.is_open(&key) => {
                 let change = format!("Skipping the corrupt offsets {accepted:?} of {topic}-{}", key.index);
                 Requester::new(&request.client, &request.header).log(change);
-                self.partitions.skip(key, accepted);
+                self.partitions.start_skip_corrupt(key, accepted);
             }
             _ => {}
         }
 
-        let damage = self.partitions.poll_rescue(key).ok_or(ErrorCode::ReplicaNotAvailable)?;
+        let damage = self.partitions.poll_inspection(key).ok_or(ErrorCode::ReplicaNotAvailable)?;
         if let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic)
             && self.partitions.needs_reload(key)
         {

@@ -3,7 +3,7 @@
 
 use crate::group::ask::{GroupAsk, GroupQuery, GroupResult, GroupTell};
 use crate::io::{Origin, ShardId};
-use crate::partition::ask::PartTicket;
+use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};
 use crate::store::Store;
 use crate::{Broker, Message};
@@ -43,17 +43,17 @@ impl<S: Store> Broker<S> {
         }
         self.group_queries.open(gather, waiting, asks.len());
         for (slot, (owner, ask)) in (0u32..).zip(asks) {
-            let ticket = PartTicket { shard: self.shard, gather, slot };
+            let ticket = ReplyTo { shard: self.shard, request_id: gather, slot };
             if let Some(Err(code)) = ask.group().map(|group| self.access(request).group(group.as_str())) {
                 self.send_group_result(ticket, ask.refused(code));
             } else {
-                self.send(owner, Message::GroupAsk { ticket, ask: GroupAsk(ask) });
+                self.send(owner, Message::GroupAsk { ticket: ticket.into(), ask: GroupAsk(ask) });
             }
         }
     }
 
     /// Hands an answer to the shard that gathers.
-    pub(crate) fn send_group_result(&mut self, ticket: PartTicket, tell: GroupResult) {
-        self.send(ticket.shard, Message::GroupTell { ticket, tell: GroupTell(tell) });
+    pub(crate) fn send_group_result(&mut self, ticket: ReplyTo, tell: GroupResult) {
+        self.send(ticket.shard, Message::GroupTell { ticket: ticket.into(), tell: GroupTell(tell) });
     }
 }

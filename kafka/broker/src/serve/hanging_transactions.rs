@@ -6,8 +6,8 @@
 use crate::group::offsets::TopicPartition;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::Partitions;
-use crate::partition::ask::{Ask, MarkAsk};
-use crate::partition::transactions::Open;
+use crate::partition::request::{PartitionRequest, TxnMarkerParams};
+use crate::partition::transactions::OpenTransaction;
 use crate::txn::ask::{Filter, TxnOutcome, TxnQuery, TxnResult};
 use crate::txn::state::{State, Transaction};
 use crate::{Broker, Now, PartitionKey, Store};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const ASK_AGAIN_MS: u64 = 100;
 
 /// Open transactions, each with its partition and producer id.
-pub(super) type Suspects = Vec<(PartitionKey, i64, Open)>;
+pub(super) type Suspects = Vec<(PartitionKey, i64, OpenTransaction)>;
 
 /// The transactions that were open at the start, until a coordinator is known to end them.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl HangingTransactions {
 /// Whether the end of `transaction` brings the suspect its marker.
 fn is_claimed(
     image: &MetadataImage,
-    (key, producer_id, open): &(PartitionKey, i64, Open),
+    (key, producer_id, open): &(PartitionKey, i64, OpenTransaction),
     transaction: &Transaction,
 ) -> bool {
     let bumps = i32::from(transaction.epoch) - i32::from(open.epoch);
@@ -96,11 +96,12 @@ fn is_claimed(
 
 impl<S: Store> Broker<S> {
     /// Nobody waits for the answer: the suspect is looked at again.
-    pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, Open)) {
+    pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, OpenTransaction)) {
         let marker = Marker { is_commit: false, coordinator_epoch: 0 };
-        let ask = MarkAsk { producer_id, epoch: open.epoch.max(0), marker, bumps_epoch: false, may_be_stale: false };
+        let ask =
+            TxnMarkerParams { producer_id, epoch: open.epoch.max(0), marker, bumps_epoch: false, may_be_stale: false };
         let gather = self.pending_requests.next_id();
-        self.handle_partition_requests(self.shard, gather, [(0, key, Ask::Mark(ask))]);
+        self.handle_partition_requests(self.shard, gather, [(0, key, PartitionRequest::WriteTxnMarker(ask, None))]);
         if let Some(topic) =
             self.image.topic_by_id(key.topic).filter(|_| self.partitions.open_transaction(&key, producer_id).is_none())
         {

@@ -9,11 +9,11 @@
 
 use super::pending_requests::RequestKind;
 use crate::api::k01_fetch::DelayedFetch;
-use crate::connections::sessions::{FetchPosition, Sessions, Told, TopicRef};
+use crate::connections::sessions::{FetchPosition, SentOffsets, Sessions, TopicRef};
 use crate::io::{ConnId, ShardId};
 use crate::metadata::MetadataImage;
-use crate::partition::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
-use crate::partition::idle::{IdleFetch, WatchCommand, WatchId};
+use crate::partition::fetch::idle::{IdleFetch, WatchCommand, WatchId};
+use crate::partition::request::{FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo};
 use crate::{Broker, Message, PartitionKey, Store};
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub struct IdleMessage(Body);
 enum Body {
     Commands(Vec<(i32, WatchCommand)>),
     Fired(Vec<(i32, WatchId)>),
-    Join(Vec<(PartTicket, PartitionKey, FetchAsk)>),
+    Join(Vec<(ReplyTo, PartitionKey, FetchParams)>),
 }
 
 impl Sessions {
@@ -68,9 +68,9 @@ impl<S: Store> Broker<S> {
         for (place, want, told) in self.fetch_sessions.take_quiet(session_id) {
             let Ok((location, fetch)) = self.resolve_idle(conn, wait, &place, &want, told) else { continue };
             // The owner would refuse a client that is behind, which might lose its turn meanwhile.
-            let is_at_end = match fetch.ask.fetcher {
-                Fetcher::Replica(_) => want.flushed_offset >= told.high_watermark.max(want.fetch_offset),
-                _ if fetch.ask.read_committed => want.fetch_offset >= told.last_stable_offset,
+            let is_at_end = match fetch.params.client {
+                FetchClient::Follower(_) => want.flushed_offset >= told.high_watermark.max(want.fetch_offset),
+                _ if fetch.params.read_committed => want.fetch_offset >= told.last_stable_offset,
                 _ => want.fetch_offset >= told.high_watermark,
             };
             if is_at_end {
@@ -97,10 +97,10 @@ impl<S: Store> Broker<S> {
             let RequestKind::Fetch(wait) = &gather.kind else { unreachable!("gather ids are not reused") };
             marks::reached!("broker: an idle partition joined a waiting fetch");
 
-            let ticket = PartTicket { shard: self.shard, gather: id, slot: gather.slots.len() as u32 };
+            let ticket = ReplyTo { shard: self.shard, request_id: id, slot: gather.slots.len() as u32 };
             let resolved = self.resolve_idle(gather.origin.conn, wait, &place, &want, told);
             match resolved {
-                Ok(((owner, key), fetch)) => joins.entry(owner).or_default().push((ticket, key, fetch.ask)),
+                Ok(((owner, key), fetch)) => joins.entry(owner).or_default().push((ticket, key, fetch.params)),
                 Err(code) => failures.push((ticket, code)),
             }
             self.pending_requests.add_fetch_slot(id, (place, want), told, resolved.ok().map(|((owner, _), _)| owner));
@@ -112,7 +112,7 @@ impl<S: Store> Broker<S> {
             self.send_idle(owner, Body::Join(parts));
         }
         for (ticket, code) in failures {
-            self.send_partition_response(ticket, Tell::Fetched(Fetched::failed(code)));
+            self.send_partition_response(ticket, PartitionResponse::Fetch(FetchResult::failed(code)));
         }
     }
 
@@ -123,14 +123,15 @@ impl<S: Store> Broker<S> {
         wait: &DelayedFetch,
         (topic, index): &(TopicRef, i32),
         want: &FetchPosition,
-        told: Told,
+        told: SentOffsets,
     ) -> Result<((ShardId, PartitionKey), IdleFetch), ErrorCode> {
         let client = &self.connections.by_id.get(&conn).ok_or(ErrorCode::NetworkException)?.client;
         let access = self.access_of(client, ApiKey::Fetch);
         let topic = topic.authorize(&if wait.is_replica { access.as_node() } else { access })?;
         let ask = wait.partition_params(&self.image, &topic, *index, want)?;
         let state = topic.partition(*index);
-        let fetch = IdleFetch { ask, told, partition_epoch: state.map_or(-1, |state| state.partition_epoch) };
+        let fetch =
+            IdleFetch { params: ask, sent: told, partition_epoch: state.map_or(-1, |state| state.partition_epoch) };
         Ok((self.locate(&topic, *index)?, fetch))
     }
 

@@ -47,7 +47,7 @@ impl<S: Store> Broker<S> {
         let mut counters = self.counters.clone();
         self.fetch_sessions.fetch_counts().for_each(|(topic, count)| counters.add_fetches(topic, count));
         Counters {
-            appended: self.partitions.appended_ever,
+            appended: self.partitions.appended_total,
             denials: self.audit.denials(),
             unclean_elections: self.controller_host.controller.as_ref().map_or(0, |it| it.unclean_elections()),
             ..counters

@@ -3,13 +3,14 @@
 use crate::api::k00_produce;
 use crate::metadata::Coordinated;
 use crate::partition::PartitionOutput;
-use crate::partition::ask::Tell;
 use crate::partition::lifecycle::RecoveredLog;
+use crate::partition::produce::internal::AppendCallback;
 use crate::partition::replay::ReplayOf;
+use crate::partition::request::PartitionResponse;
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::ProduceStatus;
 use crate::store::{LogId, Store, StoreEvent};
-use crate::{Broker, CallBack, PartitionKey};
+use crate::{Broker, PartitionKey};
 use protocol::Uuid;
 use protocol::batch::iter_batches;
 
@@ -22,13 +23,13 @@ impl<S: Store> Broker<S> {
 
     /// Takes over a log that recovery found. Call it for all of this shard's logs before [`Broker::start`].
     pub fn adopt(&mut self, found: &RecoveredLog) {
-        self.partitions.adopt(self.now, found);
+        self.partitions.add_recovered_log(self.now, found);
     }
 
     /// Says that a log may lack its end: recovery missed its newest segment, or truncated it. What looked like a torn write may have been
     /// a corrupt, acknowledged batch.
     pub fn note_truncated(&mut self, key: PartitionKey) {
-        self.partitions.note_truncated(key);
+        self.partitions.mark_log_suspect(key);
     }
 
     /// Says that the log directories were not shut down cleanly. A restored snapshot of a running broker looks the same, so any
@@ -40,7 +41,7 @@ impl<S: Store> Broker<S> {
     /// Takes over a log that recovery found and could not read: its clients get KAFKA_STORAGE_ERROR (56), as for an offline
     /// log folder of Kafka's, until a start that can. Call it as [`Broker::adopt`].
     pub fn adopt_unreadable(&mut self, log: LogId, topic: &str, topic_id: Uuid, partition: i32) {
-        self.partitions.adopt_unreadable(log, topic, PartitionKey { topic: topic_id, index: partition });
+        self.partitions.add_unreadable_log(log, topic, PartitionKey { topic: topic_id, index: partition });
     }
 
     /// The highest producer id in the logs that were adopted and not named yet.
@@ -60,8 +61,8 @@ impl<S: Store> Broker<S> {
 
     /// Appends one batch of our own to a partition of this shard. `then` is called back exactly once, never from inside this
     /// call.
-    pub fn append_then(&mut self, target: PartitionKey, batch: Vec<u8>, then: CallBack) {
-        self.partitions.append_then(self.now, target, batch, None, then);
+    pub fn append_then(&mut self, target: PartitionKey, batch: Vec<u8>, then: AppendCallback) {
+        self.partitions.append_internal(self.now, target, batch, None, then);
     }
 
     /// Carries out what the partitions want done.
@@ -78,14 +79,14 @@ impl<S: Store> Broker<S> {
         self.drain_acknowledged();
         while let Some(output) = self.partitions.poll() {
             match output {
-                PartitionOutput::Tell(ticket, tell) => self.send_partition_response(ticket, tell),
+                PartitionOutput::Response(ticket, tell) => self.send_partition_response(ticket, tell),
                 PartitionOutput::ReadDisk { ticket, log, range, may_be_empty } => {
                     self.effects.push_back(Effect::ReadDisk { ticket, log, range, may_be_empty });
                 }
                 PartitionOutput::FindTime { ticket, log, timestamp } => {
                     self.effects.push_back(Effect::FindTime { ticket, log, timestamp });
                 }
-                PartitionOutput::Verify(question) => self.coordinators.transactions.questions.push(question),
+                PartitionOutput::VerifyTransaction(question) => self.coordinators.transactions.questions.push(question),
                 PartitionOutput::Replay(ReplayOf::Coordinator(kind, partition), batches) => {
                     iter_batches(&batches)
                         .flatten()
@@ -111,23 +112,25 @@ impl<S: Store> Broker<S> {
             if ticket.shard == self.shard {
                 k00_produce::resolve(self, ticket, ProduceStatus::Appended(produced));
             } else {
-                self.send_partition_response(ticket, Tell::Produced(Ok(produced)));
+                self.send_partition_response(ticket, PartitionResponse::Produce(Ok(produced)));
             }
         }
     }
 
     /// Tells the askers of our own appends how they ended.
     pub(super) fn deliver_append_results(&mut self) {
-        while let Some((then, result)) = self.partitions.poll_appended() {
+        while let Some((then, result)) = self.partitions.poll_internal_append() {
             match then {
-                CallBack::Group(token) => self.coordinator_appended(Coordinated::Groups, token, result),
-                CallBack::Marker { partition, producer_id, is_commit } if result.is_ok() => {
+                AppendCallback::Group(token) => self.coordinator_appended(Coordinated::Groups, token, result),
+                AppendCallback::Marker { partition, producer_id, is_commit } if result.is_ok() => {
                     self.coordinators.groups.coordinator.end_transaction(partition, producer_id, is_commit)
                 }
-                CallBack::Marker { .. } => {}
-                CallBack::Transaction(token) => self.coordinator_appended(Coordinated::Transactions, token, result),
-                CallBack::ShareState(token) => self.coordinator_appended(Coordinated::ShareState, token, result),
-                CallBack::Controller(_) => {}
+                AppendCallback::Marker { .. } => {}
+                AppendCallback::Transaction(token) => {
+                    self.coordinator_appended(Coordinated::Transactions, token, result)
+                }
+                AppendCallback::ShareState(token) => self.coordinator_appended(Coordinated::ShareState, token, result),
+                AppendCallback::Controller(_) => {}
             }
         }
     }
@@ -136,7 +139,7 @@ impl<S: Store> Broker<S> {
     pub(super) fn handle_store_event(&mut self, event: StoreEvent) {
         let Some(key) = self.partitions.key_of(event.log()) else { return };
 
-        self.partitions.stored(self.now, key, event);
+        self.partitions.handle_store_event(self.now, key, event);
         self.drain_partitions();
         self.retry_parked();
     }
@@ -144,13 +147,13 @@ impl<S: Store> Broker<S> {
     /// Tries again what storage had no memory for, or could not read.
     pub(super) fn retry_parked(&mut self) {
         self.partitions.retry_replays(self.now);
-        self.partitions.retry_parked(self.now);
+        self.partitions.retry_blocked_appends(self.now);
         self.drain_partitions();
     }
 
     /// Before a clean end: keeps every partition's producer state, so that the next start need not read the
     /// logs.
     pub fn keep_snapshots(&mut self) {
-        self.partitions.keep_snapshots();
+        self.partitions.write_producer_snapshots();
     }
 }

@@ -4,7 +4,7 @@
 use super::deadlines::Deadlines;
 use crate::io::{ConnId, Origin, ShardId};
 use crate::limits::{SPARE_PRODUCE_BYTES_MAX, SPARE_PRODUCES_MAX};
-use crate::partition::ask::{Failure, PartTicket, Produced};
+use crate::partition::request::{ProduceError, ProduceResult, ReplyTo};
 use protocol::Uuid;
 use protocol::flat_produce::FlatProduce;
 
@@ -13,13 +13,13 @@ use protocol::flat_produce::FlatProduce;
 pub(crate) enum ProduceStatus {
     /// This shard owns the partition and has not reported yet.
     Waiting(ShardId),
-    Appended(Produced),
-    Failed(Box<Failure>),
+    Appended(ProduceResult),
+    Failed(Box<ProduceError>),
 }
 
 impl ProduceStatus {
     #[cold]
-    pub(crate) fn failed(failure: impl Into<Failure>) -> ProduceStatus {
+    pub(crate) fn failed(failure: impl Into<ProduceError>) -> ProduceStatus {
         ProduceStatus::Failed(Box::new(failure.into()))
     }
 }
@@ -90,9 +90,9 @@ impl PendingProduces {
 
     /// Records the result of one partition, and returns the request if that was its last. The request may have timed out.
     #[inline]
-    pub(crate) fn resolve(&mut self, ticket: PartTicket, result: ProduceStatus) -> Option<Box<PendingProduce>> {
-        let slot = self.slots.get_mut(slot_of(ticket.gather))?;
-        let pending = slot.as_mut().filter(|pending| pending.id == ticket.gather)?;
+    pub(crate) fn resolve(&mut self, ticket: ReplyTo, result: ProduceStatus) -> Option<Box<PendingProduce>> {
+        let slot = self.slots.get_mut(slot_of(ticket.request_id))?;
+        let pending = slot.as_mut().filter(|pending| pending.id == ticket.request_id)?;
         let part = pending.parts.get_mut(ticket.slot as usize)?;
         assert!(matches!(part, ProduceStatus::Waiting(_)), "a partition reports each append once");
         *part = result;
@@ -177,8 +177,8 @@ mod tests {
     }
 
     fn completes(table: &mut PendingProduces, id: u64) -> bool {
-        let result = ProduceStatus::Appended(Produced { base_offset: 0, append_time_ms: -1, log_start: 0 });
-        let complete = table.resolve(PartTicket { shard: ShardId(0), gather: id, slot: 0 }, result);
+        let result = ProduceStatus::Appended(ProduceResult { base_offset: 0, append_time_ms: -1, log_start: 0 });
+        let complete = table.resolve(ReplyTo { shard: ShardId(0), request_id: id, slot: 0 }, result);
         complete.map(|pending| table.release(pending)).is_some()
     }
 

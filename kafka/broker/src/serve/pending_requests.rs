@@ -4,11 +4,13 @@
 use super::admin_log::Requester;
 use super::deadlines::Deadlines;
 use super::pending_produces::ProduceStatus;
-use crate::connections::sessions::{FetchPosition, Told, TopicPartition};
+use crate::connections::sessions::{FetchPosition, SentOffsets, TopicPartition};
 use crate::io::{ConnId, Origin, ShardId};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-use crate::partition::ask::{Ask, AskPart, FetchAsk, Fetched, PartTicket, Tell, is_trouble};
+use crate::partition::request::{
+    FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest,
+};
 use crate::request::Header;
 use crate::serve::effects::Effect;
 use crate::settings::Endpoint;
@@ -61,7 +63,7 @@ pub(crate) struct PendingRequest<C> {
     /// Topics and partitions in the request's order.
     pub(crate) topics: InlineVec<RequestedTopic>,
     /// The answers so far: one slot for each partition of `topics`, in order.
-    pub(crate) slots: InlineVec<Option<Tell<C>>>,
+    pub(crate) slots: InlineVec<Option<PartitionResponse<C>>>,
     /// Number of empty slots.
     pub(crate) open: usize,
     pub(crate) kind: RequestKind,
@@ -71,7 +73,7 @@ impl<C> PendingRequest<C> {
     /// The name of each topic, with what `encode` makes of the index and slot of each of its partitions.
     pub(crate) fn results<T>(
         &self,
-        encode: impl Fn(i32, &Option<Tell<C>>) -> T,
+        encode: impl Fn(i32, &Option<PartitionResponse<C>>) -> T,
     ) -> impl Iterator<Item = (&str, Vec<T>)> {
         let mut slots = self.slots.iter();
         self.topics.iter().map(move |topic| {
@@ -148,17 +150,18 @@ impl<C: Chunk> PendingRequests<C> {
 
     /// Takes the result of one part. Returns whether to respond now.
     #[inline]
-    fn fill(&mut self, ticket: PartTicket, tell: Tell<C>) -> bool {
-        let Some(gather) = self.by_id.get_mut(&ticket.gather) else { return false };
+    fn fill(&mut self, ticket: ReplyTo, tell: PartitionResponse<C>) -> bool {
+        let Some(gather) = self.by_id.get_mut(&ticket.request_id) else { return false };
         let Some(slot) = gather.slots.get_mut(ticket.slot as usize) else { return false };
-        let has_news = !matches!(&tell, Tell::Fetched(fetched) if fetched.pieces.is_empty() && !is_trouble(fetched));
+        let has_news =
+            !matches!(&tell, PartitionResponse::Fetch(fetched) if fetched.chunks.is_empty() && !fetched.ends_wait());
         if slot.replace(tell).is_none() {
             gather.open -= 1;
         } else if !has_news {
             // Only its high watermark has moved: that completes nothing, and to look at all parts each time would be quadratic.
             return false;
         }
-        gather.open == 0 && self.is_complete(ticket.gather)
+        gather.open == 0 && self.is_complete(ticket.request_id)
     }
 
     /// All parts are there. Returns whether to respond now: a fetch may wait for more, and a follower's for [`PendingRequests::pop_ready`].
@@ -209,7 +212,7 @@ impl<C: Chunk> PendingRequests<C> {
         &mut self,
         id: u64,
         (place, want): (TopicPartition, FetchPosition),
-        told: Told,
+        told: SentOffsets,
         owner: Option<ShardId>,
     ) {
         let Some(gather) = self.by_id.get_mut(&id) else { return };
@@ -220,9 +223,10 @@ impl<C: Chunk> PendingRequests<C> {
             None => gather.topics.push(RequestedTopic { name, id, partitions: smallvec::smallvec![place.1] }),
         }
 
-        let Told { high_watermark, last_stable_offset, log_start } = told;
-        let unchanged = Fetched { high_watermark, last_stable_offset, log_start, ..Fetched::failed(ErrorCode::None) };
-        gather.slots.push(Some(Tell::Fetched(unchanged)));
+        let SentOffsets { high_watermark, last_stable_offset, log_start } = told;
+        let unchanged =
+            FetchResult { high_watermark, last_stable_offset, log_start, ..FetchResult::failed(ErrorCode::None) };
+        gather.slots.push(Some(PartitionResponse::Fetch(unchanged)));
         wait.positions.push((place, want));
         if let Some(owner) = owner.filter(|owner| !wait.watching_shards.contains(owner)) {
             wait.watching_shards.push(owner);
@@ -234,8 +238,8 @@ impl<C: Chunk> PendingRequests<C> {
 #[derive(Debug)]
 pub(crate) struct SplitRequest<C> {
     pub(crate) topics: InlineVec<RequestedTopic>,
-    pub(crate) slots: InlineVec<Option<Tell<C>>>,
-    asks: InlineVec<(ShardId, u32, PartitionKey, Ask<C>)>,
+    pub(crate) slots: InlineVec<Option<PartitionResponse<C>>>,
+    asks: InlineVec<(ShardId, u32, PartitionKey, PartitionRequest<C>)>,
 }
 
 impl<C> SplitRequest<C> {
@@ -248,7 +252,7 @@ impl<C> SplitRequest<C> {
         self.topics.push(RequestedTopic { name, id, partitions: SmallVec::new() });
     }
 
-    fn slot(&mut self, index: i32, tell: Option<Tell<C>>) -> u32 {
+    fn slot(&mut self, index: i32, tell: Option<PartitionResponse<C>>) -> u32 {
         let Some(topic) = self.topics.last_mut() else { unreachable!("a partition comes after its topic") };
         topic.partitions.push(index);
         self.slots.push(tell);
@@ -256,20 +260,20 @@ impl<C> SplitRequest<C> {
     }
 
     /// Adds a partition whose answer is known already.
-    pub(crate) fn add_result(&mut self, index: i32, tell: Tell<C>) {
+    pub(crate) fn add_result(&mut self, index: i32, tell: PartitionResponse<C>) {
         self.slot(index, Some(tell));
     }
 
     /// Adds a partition whose owner is asked.
-    pub(crate) fn add_request(&mut self, owner: ShardId, key: PartitionKey, ask: Ask<C>) {
+    pub(crate) fn add_request(&mut self, owner: ShardId, key: PartitionKey, ask: PartitionRequest<C>) {
         let slot = self.slot(key.index, None);
         self.asks.push((owner, slot, key, ask));
     }
 
     /// The parts that are fetches, with their owners.
-    pub(crate) fn fetches(&mut self) -> impl Iterator<Item = (ShardId, &mut FetchAsk)> {
+    pub(crate) fn fetches(&mut self) -> impl Iterator<Item = (ShardId, &mut FetchParams)> {
         self.asks.iter_mut().filter_map(|(owner, _, _, ask)| match ask {
-            Ask::Fetch(fetch) => Some((*owner, fetch)),
+            PartitionRequest::Fetch(fetch) => Some((*owner, fetch)),
             _ => None,
         })
     }
@@ -318,7 +322,11 @@ impl<S: Store> Broker<S> {
         id
     }
 
-    pub(super) fn send_to_owners(&mut self, gather: u64, asks: InlineVec<(ShardId, u32, PartitionKey, Ask<S::Chunk>)>) {
+    pub(super) fn send_to_owners(
+        &mut self,
+        gather: u64,
+        asks: InlineVec<(ShardId, u32, PartitionKey, PartitionRequest<S::Chunk>)>,
+    ) {
         // On one shard, and in most requests on several, all parts are ours: nothing to sort.
         if asks.iter().all(|(owner, ..)| *owner == self.shard) {
             return self.handle_partition_requests(
@@ -327,13 +335,14 @@ impl<S: Store> Broker<S> {
                 asks.into_iter().map(|(_, slot, key, ask)| (slot, key, ask)),
             );
         }
-        let mut by_owner: BTreeMap<ShardId, Vec<AskPart<S::Chunk>>> = BTreeMap::new();
+        let mut by_owner: BTreeMap<ShardId, Vec<RoutedRequest<S::Chunk>>> = BTreeMap::new();
         for (owner, slot, key, ask) in asks {
             by_owner.entry(owner).or_default().push((slot, key, ask));
         }
         // Ours last: with them the request may be complete.
         let ours = by_owner.remove(&self.shard);
         for (to, parts) in by_owner {
+            let parts = parts.into_iter().map(|(slot, key, request)| (slot, key, request.into())).collect();
             self.effects.push_back(Effect::Send { to, msg: Message::Ask { gather, parts } });
         }
         if let Some(parts) = ours {
@@ -346,14 +355,14 @@ impl<S: Store> Broker<S> {
         &mut self,
         shard: ShardId,
         gather: u64,
-        parts: impl IntoIterator<Item = AskPart<S::Chunk>>,
+        parts: impl IntoIterator<Item = RoutedRequest<S::Chunk>>,
     ) {
-        self.partitions.ask(self.now, shard, gather, parts);
+        self.partitions.handle_requests(self.now, shard, gather, parts);
         self.drain_partitions();
     }
 
     /// Hands an answer to whoever gathers.
-    pub(crate) fn send_partition_response(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
+    pub(crate) fn send_partition_response(&mut self, ticket: ReplyTo, tell: PartitionResponse<S::Chunk>) {
         if ticket.shard == self.shard {
             self.handle_partition_response(self.shard, ticket, tell);
         } else {
@@ -362,8 +371,13 @@ impl<S: Store> Broker<S> {
     }
 
     /// An answer arrived. It may be late, or come again for a fetch that waits.
-    pub(crate) fn handle_partition_response(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
-        if let Tell::Produced(result) = tell {
+    pub(crate) fn handle_partition_response(
+        &mut self,
+        from: ShardId,
+        ticket: ReplyTo,
+        tell: PartitionResponse<S::Chunk>,
+    ) {
+        if let PartitionResponse::Produce(result) = tell {
             return api::k00_produce::resolve(
                 self,
                 ticket,
@@ -373,23 +387,23 @@ impl<S: Store> Broker<S> {
         if matches!(ticket.slot, leader::SLOT | dead_letters::SLOT) {
             return self.share_log_read(ticket, tell);
         }
-        if let Tell::Listed(end) = tell
-            && self.share_offset_requests.contains_key(&ticket.gather)
+        if let PartitionResponse::ListOffsets(end) = tell
+            && self.share_offset_requests.contains_key(&ticket.request_id)
         {
             return api::k90_describe_share_group_offsets::local_end_read(self, ticket, end);
         }
-        if let Tell::Marked(result) = tell
+        if let PartitionResponse::WriteTxnMarker(result) = tell
             && self.coordinators.transactions.marker_told(self.now, ticket, result)
         {
             return;
         }
-        if let Tell::Fetched(fetched) = &tell
-            && let Some(gather) = self.pending_requests.get(ticket.gather)
+        if let PartitionResponse::Fetch(fetched) = &tell
+            && let Some(gather) = self.pending_requests.get(ticket.request_id)
         {
             self.note_traffic(gather.origin, from, fetched.size_bytes());
         }
         if self.pending_requests.fill(ticket, tell) {
-            self.complete_request(ticket.gather);
+            self.complete_request(ticket.request_id);
         }
     }
 
@@ -413,7 +427,7 @@ impl<S: Store> Broker<S> {
     fn end_watches(&mut self, id: u64, wait: &api::k01_fetch::DelayedFetch) {
         for &owner in &wait.watching_shards {
             if owner == self.shard {
-                self.partitions.unwatch(self.shard, id);
+                self.partitions.cancel_delayed_fetch(self.shard, id);
             } else {
                 self.effects.push_back(Effect::Send { to: owner, msg: Message::Unwatch { gather: id } });
             }

@@ -1,6 +1,6 @@
 //! Queries that are out at coordinators, until each has its answer. Requests about partitions wait in `gather` instead.
 
-use crate::partition::ask::PartTicket;
+use crate::partition::request::ReplyTo;
 use rustc_hash::FxHashMap;
 
 /// Each entry has a `W` that waits, and a slot for each of its answers `A`.
@@ -29,13 +29,13 @@ impl<W, A> Queries<W, A> {
     }
 
     /// Takes one answer. After the last, returns the waiter and all answers, in the order of the queries.
-    pub(super) fn fill(&mut self, ticket: PartTicket, answer: A) -> Option<(W, Vec<A>)> {
-        let entry = self.0.get_mut(&ticket.gather)?;
+    pub(super) fn fill(&mut self, ticket: ReplyTo, answer: A) -> Option<(W, Vec<A>)> {
+        let entry = self.0.get_mut(&ticket.request_id)?;
         entry.open -= usize::from(entry.slots[ticket.slot as usize].replace(answer).is_none());
         if entry.open > 0 {
             return None;
         }
-        let Entry { waiter, slots, .. } = self.0.remove(&ticket.gather)?;
+        let Entry { waiter, slots, .. } = self.0.remove(&ticket.request_id)?;
         Some((waiter, slots.into_iter().flatten().collect()))
     }
 }

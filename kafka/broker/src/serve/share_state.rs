@@ -43,10 +43,10 @@ impl<S: Store> Broker<S> {
         let topic = self.image.partition_key(SHARE_STATE_TOPIC, 0).topic;
         let key = |index| PartitionKey { topic, index };
         loop {
-            let high_watermark = |index| self.partitions.committed_end(&key(index));
+            let high_watermark = |index| self.partitions.high_watermark(&key(index));
             match self.coordinators.share_state.poll(self.now, &high_watermark) {
                 Some(Output::Append(append)) => self.append_for(Coordinated::ShareState, append),
-                Some(Output::Prune { partition, offset }) => self.partitions.raise_start(key(partition), offset),
+                Some(Output::Prune { partition, offset }) => self.partitions.advance_log_start(key(partition), offset),
                 None => return,
             }
         }

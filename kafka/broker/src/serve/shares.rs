@@ -5,7 +5,7 @@ use crate::api::{k78_share_fetch, k79_share_acknowledge};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::CONTROLLER;
 use crate::counters::ShareCounters;
-use crate::partition::ask::{Acks, Ask, PartTicket, ProduceAsk, Tell};
+use crate::partition::request::{Acks, PartitionRequest, PartitionResponse, ProduceParams, ReplyTo};
 use crate::share::dead_letters::{self, DeadLetterCall, Output};
 use crate::share::limits::DEAD_LETTER_PRODUCE_MS;
 use crate::share::message::ShareMessage;
@@ -65,12 +65,12 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    pub(super) fn share_log_read(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
+    pub(super) fn share_log_read(&mut self, ticket: ReplyTo, tell: PartitionResponse<S::Chunk>) {
         match (&mut self.shares, tell) {
-            (Some(shares), Tell::Fetched(fetched)) if ticket.slot == dead_letters::SLOT => {
-                shares.dead_letters.handle_read(self.now, &self.image, ticket.gather, &fetched);
+            (Some(shares), PartitionResponse::Fetch(fetched)) if ticket.slot == dead_letters::SLOT => {
+                shares.dead_letters.handle_read(self.now, &self.image, ticket.request_id, &fetched);
             }
-            (_, tell) => self.with_share_leader(|leader, cx| leader.handle_read(cx, ticket.gather, tell)),
+            (_, tell) => self.with_share_leader(|leader, cx| leader.handle_read(cx, ticket.request_id, tell)),
         }
     }
 
@@ -124,20 +124,24 @@ impl<S: Store> Broker<S> {
     fn act_on_dead_letters(&mut self, output: Output) {
         match output {
             Output::Create(name) => self.send_share(CONTROLLER, ShareMessage::CreateDeadLetterTopic(name)),
-            Output::Read { ticket, source, ask } => {
-                self.send_to_owners(ticket, smallvec![(self.shard, dead_letters::SLOT, source, Ask::Fetch(ask))])
-            }
+            Output::Read { ticket, source, ask } => self.send_to_owners(
+                ticket,
+                smallvec![(self.shard, dead_letters::SLOT, source, PartitionRequest::Fetch(ask))],
+            ),
             Output::Write { ticket, target, leader, batch } if leader == self.settings.node_id => {
-                let ask = ProduceAsk {
+                let ask = ProduceParams {
                     records: S::Chunk::from_vec(batch),
                     acks: Acks::All,
                     zstd_allowed: true,
-                    message_set: false,
-                    enlisting: None,
-                    mirror_at: None,
+                    may_be_message_set: false,
+                    txn_verification: None,
+                    mirror_end_offset: None,
                 };
                 let owner = self.image.owner(target.topic, target.index, self.shard_count);
-                self.send_to_owners(ticket, smallvec![(owner, dead_letters::SLOT, target, Ask::Produce(ask))]);
+                self.send_to_owners(
+                    ticket,
+                    smallvec![(owner, dead_letters::SLOT, target, PartitionRequest::Produce(ask))],
+                );
             }
             Output::Write { ticket, target, leader, batch } => {
                 let Some(to) = self.image.broker_address(leader) else {

@@ -10,14 +10,15 @@ use crate::api::{
 use crate::config::value::boolean;
 use crate::coordinator::Append;
 use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC};
-use crate::partition::ask::{Ask, Enlisting, MarkAsk, PartTicket};
+use crate::partition::produce::internal::AppendCallback;
+use crate::partition::request::{PartitionRequest, ReplyTo, TxnMarkerParams, TxnVerification};
 use crate::request::Request;
 use crate::txn::ask::{TxnAsk, TxnOutcome, TxnQuery, TxnRequest, TxnResult, TxnTell};
 use crate::txn::coordinator::{Markers, TxnOutput};
 use crate::txn::remote;
 use crate::txn::service::{Questions, Sent};
 use crate::txn::state::BUMPS_SINCE;
-use crate::{Broker, CallBack, Message, ShardId, Store};
+use crate::{Broker, Message, ShardId, Store};
 use protocol::batch::Marker;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
@@ -32,12 +33,12 @@ pub(super) enum TxnCaller<C> {
     Suspects(Suspects),
 }
 
-impl Enlisting {
+impl TxnVerification {
     /// How partitions come to be in the transaction `id`; in the second protocol the broker `adds` them.
-    pub(crate) fn configured(image: &MetadataImage, id: &str, adds: bool) -> Enlisting {
+    pub(crate) fn configured(image: &MetadataImage, id: &str, adds: bool) -> TxnVerification {
         let setting = || image.layers().broker_value("transaction.partition.verification.enable");
         let is_verified = !adds && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
-        Enlisting { id: Arc::from(id), adds, is_verified }
+        TxnVerification { transactional_id: Arc::from(id), adds_partition: adds, is_verified }
     }
 }
 
@@ -87,16 +88,16 @@ impl<S: Store> Broker<S> {
         let gather = self.pending_requests.next_id();
         self.txn_queries.open(gather, asker, asks.len());
         for (slot, (to, question)) in (0..).zip(asks) {
-            let (ticket, ask) = (PartTicket { shard: self.shard, gather, slot }, TxnAsk(question));
+            let (ticket, ask) = (ReplyTo { shard: self.shard, request_id: gather, slot }, TxnAsk(question));
             match denials[slot as usize] {
                 Some(code) => self.send_txn_result(ticket, Err(code)),
-                None => self.send(to, Message::TxnAsk { ticket, ask }),
+                None => self.send(to, Message::TxnAsk { ticket: ticket.into(), ask }),
             }
         }
     }
 
-    pub(super) fn send_txn_result(&mut self, ticket: PartTicket, answer: TxnResult) {
-        self.send(ticket.shard, Message::TxnTell { ticket, tell: TxnTell(answer) });
+    pub(super) fn send_txn_result(&mut self, ticket: ReplyTo, answer: TxnResult) {
+        self.send(ticket.shard, Message::TxnTell { ticket: ticket.into(), tell: TxnTell(answer) });
     }
 
     /// `answers` are in the order of the questions.
@@ -115,7 +116,7 @@ impl<S: Store> Broker<S> {
             }
             TxnCaller::Partitions(questions) => {
                 for (at, question) in questions {
-                    self.partitions.verified(
+                    self.partitions.handle_verification(
                         self.now,
                         &question,
                         TxnOutcome::of_partition(&answers[0], &at.topic, at.partition),
@@ -160,7 +161,8 @@ impl<S: Store> Broker<S> {
             match output {
                 TxnOutput::Answer(ticket, answer) => self.send_txn_result(ticket, answer),
                 TxnOutput::Append { partition, batch, token } => {
-                    let append = Append { partition, batch, enlisting: None, then: CallBack::Transaction(token) };
+                    let append =
+                        Append { partition, batch, txn_verification: None, then: AppendCallback::Transaction(token) };
                     self.append_for(Coordinated::Transactions, append);
                 }
                 TxnOutput::Mark(markers) => self.send_markers(&markers, &mut remote),
@@ -179,7 +181,7 @@ impl<S: Store> Broker<S> {
         else {
             return;
         };
-        let ask = MarkAsk {
+        let ask = TxnMarkerParams {
             producer_id: markers.producer_id,
             epoch: markers.epoch,
             marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
@@ -192,7 +194,7 @@ impl<S: Store> Broker<S> {
             let asks = (0..).zip(&local.partitions).map(|(slot, at)| {
                 let key = self.image.partition_key(&at.topic, at.partition);
                 let owner = self.image.owner(key.topic, key.index, self.shard_count);
-                (owner, slot, key, Ask::MarkDecided(ask, markers.decided_ms))
+                (owner, slot, key, PartitionRequest::WriteTxnMarker(ask, Some(markers.decided_ms)))
             });
             let (asks, gather) = (asks.collect(), self.pending_requests.next_id());
             self.coordinators.transactions.await_markers(gather, local);
@@ -206,7 +208,8 @@ impl<S: Store> Broker<S> {
     fn send_verifications(&mut self) {
         for questions in self.coordinators.transactions.take_questions(&self.image) {
             let (_, first) = &questions[0];
-            let (id, adds) = (Arc::clone(&first.enlisting.id), first.enlisting.adds);
+            let (id, adds) =
+                (Arc::clone(&first.txn_verification.transactional_id), first.txn_verification.adds_partition);
             let producer = (first.producer_id, first.epoch);
             let home = Coordinated::Transactions.home(&self.image, &id);
             if let Some(leader) = home.map(|home| home.leader).filter(|leader| *leader != self.settings.node_id) {

@@ -3,7 +3,7 @@
 use crate::config::group::{self, duration_ms};
 use crate::config::value::boolean;
 use crate::metadata::MetadataImage;
-use crate::partition::lookup::{EARLIEST, LATEST};
+use crate::partition::list_offsets::{EARLIEST, LATEST};
 
 /// The level of `share.version` that has dead-letter topics (KIP-1191).
 const DEAD_LETTERS_SINCE: i16 = 2;

@@ -3,7 +3,7 @@
 use super::acquire::Delivery;
 use super::sessions::SessionKey;
 use super::{Acknowledgements, Budget};
-use crate::partition::ask::PartTicket;
+use crate::partition::request::ReplyTo;
 use crate::share_state::ShareKey;
 use crate::{Client, Header, Origin, PartitionKey, ShardId};
 use protocol::ErrorCode;
@@ -26,13 +26,13 @@ pub(crate) enum ShareMessage<C> {
     Disconnected(Origin),
 
     Acknowledge {
-        ticket: PartTicket,
+        ticket: ReplyTo,
         key: ShareKey,
         member: Arc<str>,
         acks: Acknowledgements,
     },
     /// The acknowledgements are durable, or have failed.
-    Acknowledged(PartTicket, Result<(), Failure>),
+    Acknowledged(ReplyTo, Result<(), Failure>),
     /// A member's session has ended.
     Release {
         key: ShareKey,

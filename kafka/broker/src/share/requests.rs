@@ -12,7 +12,7 @@ use crate::access::Access;
 use crate::limits::SESSION_ABSENT_PARTITIONS_MAX;
 use crate::memory::Pool;
 use crate::metadata::MetadataImage;
-use crate::partition::ask::PartTicket;
+use crate::partition::request::ReplyTo;
 use crate::share_state::ShareKey;
 use crate::{Chunk, Origin, PartitionKey, ShardId};
 use protocol::ErrorCode;
@@ -127,10 +127,10 @@ impl<C: Chunk> Requests<C> {
     pub(crate) fn handle_acknowledged(
         &mut self,
         cx: &mut Context<'_, C>,
-        ticket: PartTicket,
+        ticket: ReplyTo,
         result: Result<(), Failure>,
     ) {
-        self.update(cx, ticket.gather, |pending| {
+        self.update(cx, ticket.request_id, |pending| {
             pending.acknowledging -= 1;
             if let Err(failure) = result {
                 pending.result(pending.request.body.partitions[ticket.slot as usize].0).acknowledge_error = failure;
@@ -307,7 +307,7 @@ impl<C: Chunk> Pending<C> {
                 (Ok(acks), Ok(_)) if acks.is_empty() => {}
                 (Ok(acks), Ok(owner)) => {
                     let SessionKey { member, group } = self.request.session.clone();
-                    let ticket = PartTicket { shard: cx.me, gather: id, slot: slot as u32 };
+                    let ticket = ReplyTo { shard: cx.me, request_id: id, slot: slot as u32 };
                     let key = ShareKey { partition, group };
                     cx.outbox.push_back((owner, ShareMessage::Acknowledge { ticket, key, member, acks }));
                     self.acknowledging += 1;

@@ -10,7 +10,7 @@ use crate::io::{Now, ReadFault, Timer};
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::region::RegionRole;
 use crate::metadata::{MetadataImage, SHARE_STATE_TOPIC};
-use crate::partition::append_then::CallBack;
+use crate::partition::produce::internal::AppendCallback;
 use crate::settings::BrokerSettings;
 use protocol::ErrorCode;
 use protocol::batch::BatchView;
@@ -179,8 +179,8 @@ impl ShareCoordinator {
             if let Some((batch, sequence)) = partition.log.poll_batch() {
                 self.next_token += 1;
                 self.appends.insert(self.next_token, (index, sequence));
-                let then = CallBack::ShareState(self.next_token);
-                return Some(Output::Append(Append { partition: index, batch, enlisting: None, then }));
+                let then = AppendCallback::ShareState(self.next_token);
+                return Some(Output::Append(Append { partition: index, batch, txn_verification: None, then }));
             }
 
             self.dirty.remove(&index);

@@ -20,7 +20,7 @@ use crate::group::memory::{Charge, LongIds};
 use crate::group::offsets::TopicPartition;
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::hash;
-use crate::partition::ask::PartTicket;
+use crate::partition::request::ReplyTo;
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
 use protocol::btree::CollectBTree;
@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 /// One thing to do.
 #[derive(Debug)]
 pub(crate) enum TxnOutput {
-    Answer(PartTicket, TxnResult),
+    Answer(ReplyTo, TxnResult),
     /// Append to a partition of `__transaction_state`, then call [`TxnCoordinator::appended`].
     Append {
         partition: i32,
@@ -68,7 +68,7 @@ struct Write {
     due_ms: u64,
     /// `None` forgets the id.
     state: Option<Transaction>,
-    answers: Vec<(PartTicket, TxnResult)>,
+    answers: Vec<(ReplyTo, TxnResult)>,
 }
 
 /// One id.
@@ -119,7 +119,7 @@ impl Entry {
 /// A request that waits for the end of a transaction, or for producer ids.
 #[derive(Debug)]
 pub(super) struct Held {
-    pub(super) ticket: PartTicket,
+    pub(super) ticket: ReplyTo,
     request: TxnRequest,
     pub(super) until_ms: u64,
 }
@@ -251,7 +251,7 @@ impl TxnCoordinator {
     }
 
     /// Takes a question; its answer comes as [`TxnOutput::Answer`].
-    pub(crate) fn ask(&mut self, now: Now, ticket: PartTicket, question: TxnQuery) {
+    pub(crate) fn ask(&mut self, now: Now, ticket: ReplyTo, question: TxnQuery) {
         self.now = now;
         let answer = match question {
             TxnQuery::Request(id, _) | TxnQuery::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
@@ -496,7 +496,7 @@ mod tests {
     use super::*;
     use crate::{BrokerSettings, ShardId};
 
-    const TICKET: PartTicket = PartTicket { shard: ShardId(0), gather: 0, slot: 0 };
+    const TICKET: ReplyTo = ReplyTo { shard: ShardId(0), request_id: 0, slot: 0 };
 
     /// The coordinator of a single, empty partition.
     fn loaded() -> TxnCoordinator {

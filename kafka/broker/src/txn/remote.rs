@@ -40,10 +40,10 @@ pub(crate) fn send_questions(cx: &mut Context<'_>, coordinator: i32, questions: 
     let (_, first) = &questions[0];
     let topics = by_topic(questions.iter().map(|(at, _)| at)).into_iter();
     let transaction = AddPartitionsToTxnTransaction {
-        transactional_id: first.enlisting.id.to_string().into(),
+        transactional_id: first.txn_verification.transactional_id.to_string().into(),
         producer_id: first.producer_id,
         producer_epoch: first.epoch,
-        verify_only: !first.enlisting.adds,
+        verify_only: !first.txn_verification.adds_partition,
         topics: topics
             .map(|(name, partitions)| AddPartitionsToTxnTopic { name: name.to_string().into(), partitions })
             .collect(),
@@ -67,7 +67,7 @@ pub(crate) fn questions_answered(
         );
     }
     for (at, question) in questions {
-        partitions.verified(now, question, result_of(codes.get(&(&*at.topic, at.partition))));
+        partitions.handle_verification(now, question, result_of(codes.get(&(&*at.topic, at.partition))));
     }
 }
 

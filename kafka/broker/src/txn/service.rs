@@ -12,7 +12,7 @@ use crate::group::offsets::TopicPartition;
 use crate::io::{Now, ReadFault};
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC, features};
-use crate::partition::ask::{PartTicket, Question};
+use crate::partition::request::{ReplyTo, VerificationRequest};
 use protocol::ErrorCode;
 use protocol::batch::BatchView;
 use rustc_hash::FxHashMap;
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// What partitions ask about one transaction, each with the name that its coordinator knows it by. Not empty.
-pub(crate) type Questions = Vec<(TopicPartition, Question)>;
+pub(crate) type Questions = Vec<(TopicPartition, VerificationRequest)>;
 
 /// Markers, and the epoch of the coordinator that sends them.
 pub(crate) type Sent = (Markers, i32);
@@ -31,7 +31,7 @@ pub(crate) struct Transactions {
     pub(crate) coordinator: TxnCoordinator,
 
     /// What partitions have asked in this turn.
-    pub(crate) questions: Vec<Question>,
+    pub(crate) questions: Vec<VerificationRequest>,
     /// Markers that are out at this broker's shards, by the number of their tickets, and how many have not been answered.
     marking: FxHashMap<u64, (Markers, usize)>,
 
@@ -52,7 +52,7 @@ impl Transactions {
         &mut self,
         now: Now,
         image: &MetadataImage,
-        ticket: PartTicket,
+        ticket: ReplyTo,
         question: TxnQuery,
     ) -> Result<(), ErrorCode> {
         let is_unknown =
@@ -80,8 +80,11 @@ impl Transactions {
             // A partition that is gone has told those who waited.
             let Some(topic) = image.topic_by_id(question.key.topic) else { continue };
             let at = TopicPartition { topic: Arc::clone(&topic.name), partition: question.key.index };
-            let of =
-                (Arc::clone(&question.enlisting.id), (question.producer_id, question.epoch), question.enlisting.adds);
+            let of = (
+                Arc::clone(&question.txn_verification.transactional_id),
+                (question.producer_id, question.epoch),
+                question.txn_verification.adds_partition,
+            );
             by_transaction.entry(of).or_default().push((at, question));
         }
         by_transaction.into_values()
@@ -116,13 +119,13 @@ impl Transactions {
     }
 
     /// A partition of this broker has answered; false if that was not to this shard's coordinator.
-    pub(crate) fn marker_told(&mut self, now: Now, ticket: PartTicket, result: Result<(), ErrorCode>) -> bool {
-        let Some((markers, open)) = self.marking.get_mut(&ticket.gather) else { return false };
+    pub(crate) fn marker_told(&mut self, now: Now, ticket: ReplyTo, result: Result<(), ErrorCode>) -> bool {
+        let Some((markers, open)) = self.marking.get_mut(&ticket.request_id) else { return false };
         let at = &markers.partitions[ticket.slot as usize];
         self.coordinator.marked(now, &markers.id, markers.round, at, result);
         *open -= 1;
         if *open == 0 {
-            self.marking.remove(&ticket.gather);
+            self.marking.remove(&ticket.request_id);
         }
         true
     }

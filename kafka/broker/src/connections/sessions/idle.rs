@@ -1,10 +1,10 @@
-//! The idle partitions of a fetch session, which its fetches skip. Each has a watch at the shard that owns it (`partition/idle.rs`).
+//! The idle partitions of a fetch session, which its fetches skip. Each has a watch at the shard that owns it (`partition/fetch/idle.rs`).
 
 use super::TopicPartition;
 use crate::io::ShardId;
 use crate::limits::SESSION_HEARTBEAT_MS;
 use crate::partition::PartitionKey;
-use crate::partition::idle::{IdleFetch, WatchCommand, WatchId};
+use crate::partition::fetch::idle::{IdleFetch, WatchCommand, WatchId};
 use protocol::Uuid;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;

@@ -2,19 +2,19 @@
 
 use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};
-use super::{FetchOutcome, FetchPosition, INITIAL_EPOCH, Requester, Told, TopicPartition, TopicRef, next_epoch};
+use super::{FetchOutcome, FetchPosition, INITIAL_EPOCH, Requester, SentOffsets, TopicPartition, TopicRef, next_epoch};
 use crate::connections::sender::FetchSender;
 use crate::io::ShardId;
 use crate::limits::QUIET_FETCHES_MAX;
 use crate::memory::Charge;
 use crate::partition::PartitionKey;
-use crate::partition::idle::{IdleFetch, WatchId};
+use crate::partition::fetch::idle::{IdleFetch, WatchId};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug)]
 struct Cached {
     want: FetchPosition,
-    told: Option<Told>,
+    told: Option<SentOffsets>,
     /// Where the answers to a follower ended, since its last fetch that continued none.
     end: Option<(i64, i32)>,
     /// That of the last answer, which `told` forgets where the answer was urgent.
@@ -47,7 +47,7 @@ pub(crate) struct Session {
     pub(crate) fair_queue: Option<Box<FairQueue>>,
     pub(crate) idle: IdlePartitions,
     /// Active partitions that may become idle after the current response.
-    pub(super) quiet: Vec<(TopicPartition, FetchPosition, Told)>,
+    pub(super) quiet: Vec<(TopicPartition, FetchPosition, SentOffsets)>,
     next_turn: u64,
     pub(super) charge: Charge,
 }
@@ -176,7 +176,7 @@ impl Session {
     }
 
     /// Has fetches read a partition again whose watch has ended. Returns what the client wants and has of it.
-    pub(super) fn activate(&mut self, place: TopicPartition) -> Option<(FetchPosition, Told)> {
+    pub(super) fn activate(&mut self, place: TopicPartition) -> Option<(FetchPosition, SentOffsets)> {
         let cached = self.parts.get_mut(&place)?;
         assert!(cached.watch.take().is_some(), "{place:?} is active already");
         self.active.insert(cached.turn, place);

@@ -1,6 +1,6 @@
 //! Notes about batches that arrived and were not appended. They keep the batches in flight behind one from overtaking its retry.
 
-use super::{Producers, SequenceError, Sequenced, is_after};
+use super::{BatchSequence, Producers, SequenceError, is_after};
 use crate::limits::{OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
 
 /// A first batch is waited for at least this long, however often producers are checked for expiry. It exceeds clients' delivery timeouts.
@@ -22,7 +22,7 @@ impl Producers {
     ///
     /// An unknown producer may start at any sequence, so the retry of that first batch would be out of order forever. A client that does
     /// not pipeline is unaffected if it retries the batch, reuses its sequence (KafkaJS) or bumps its epoch (sarama).
-    pub fn doubts(&self, batch: &Sequenced) -> bool {
+    pub fn doubts(&self, batch: &BatchSequence) -> bool {
         if marks::planted!("partition: doubt every unknown producer") && !self.has_batches(batch.producer_id) {
             return batch.first > 0;
         }
@@ -31,7 +31,7 @@ impl Producers {
     }
 
     /// Call it for every batch before it is validated, so that [`Producers::doubts`] knows which one is a producer's first.
-    pub fn note_arrival(&mut self, batch: &Sequenced) {
+    pub fn note_arrival(&mut self, batch: &BatchSequence) {
         if self.has_batches(batch.producer_id) {
             return;
         }
@@ -54,7 +54,7 @@ impl Producers {
     }
 
     /// `batch` is invalid and will not be retried, so later ones must not wait for it.
-    pub(in crate::partition) fn note_invalid(&mut self, batch: &Sequenced) {
+    pub(in crate::partition) fn note_invalid(&mut self, batch: &BatchSequence) {
         let first = self.first_batches.get(&batch.producer_id);
         if first.is_some_and(|first| (first.epoch, first.sequence) == (batch.epoch, batch.first)) {
             self.first_batches.remove(&batch.producer_id);
@@ -63,7 +63,7 @@ impl Producers {
     }
 
     /// Storage has refused `batch`. Those in flight behind it must neither be appended before its retry, nor get a fatal error.
-    pub(in crate::partition) fn note_refusal(&mut self, batch: &Sequenced, now_ms: i64) {
+    pub(in crate::partition) fn note_refusal(&mut self, batch: &BatchSequence, now_ms: i64) {
         self.expect_retry(batch.producer_id);
         if batch.first == 0 && !self.has_batches(batch.producer_id) && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX
         {
@@ -84,7 +84,7 @@ impl Producers {
     /// Whether that explains a gap before `batch`. Each call counts, so a real gap is reported after a few retries.
     ///
     /// A reused sequence is never excused: KafkaJS would retry its records on another partition instead of reporting the error.
-    pub(in crate::partition) fn excuse_gap(&mut self, batch: &Sequenced) -> bool {
+    pub(in crate::partition) fn excuse_gap(&mut self, batch: &BatchSequence) -> bool {
         let producer_id = batch.producer_id;
         if !matches!(self.check(batch), Err(SequenceError::OutOfOrder { expected, got, .. }) if is_after(got, expected))
         {
@@ -98,8 +98,8 @@ impl Producers {
         true
     }
 
-    pub(super) fn check_dropped(&self, batch: &Sequenced) -> Result<(), SequenceError> {
-        let Sequenced { producer_id, epoch, first: got, .. } = *batch;
+    pub(super) fn check_dropped(&self, batch: &BatchSequence) -> Result<(), SequenceError> {
+        let BatchSequence { producer_id, epoch, first: got, .. } = *batch;
         match self.dropped.get(&producer_id) {
             Some(&(_, of, expected)) if of == epoch && is_after(got, expected) => {
                 Err(SequenceError::OutOfOrder { producer_id, expected, got })

@@ -3,8 +3,8 @@
 use super::retries::FIRST_BATCH_WAIT_MS;
 use super::*;
 
-fn seq(epoch: i16, first: i32, last: i32) -> Sequenced {
-    Sequenced { producer_id: 7, epoch, first, last }
+fn seq(epoch: i16, first: i32, last: i32) -> BatchSequence {
+    BatchSequence { producer_id: 7, epoch, first, last }
 }
 
 /// Appends batches of ten records; batch `i` has sequences and offsets `10 i ..= 10 i + 9`.
@@ -20,8 +20,8 @@ fn after(batches: i32) -> Producers {
 
 #[test]
 fn an_old_message_set_has_no_sequence() {
-    assert_eq!(Sequenced::peek(&[1; 100]), None);
-    assert!(Sequenced::peek(&[2; 100]).is_some());
+    assert_eq!(BatchSequence::peek(&[1; 100]), None);
+    assert!(BatchSequence::peek(&[2; 100]).is_some());
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_full_table_evicts_the_producer_that_was_idle_longest() {
     let (mut producers, max) = (Producers::default(), PRODUCERS_PER_PARTITION_MAX as i64);
     // Producer 0 writes again before the eviction index is built, and producer 2 after.
     for (now_ms, producer_id) in (0..).zip((0..max).chain([0, max, 2, max + 1])) {
-        producers.record(&Sequenced { producer_id, ..seq(0, 0, 0) }, now_ms, 5, now_ms);
+        producers.record(&BatchSequence { producer_id, ..seq(0, 0, 0) }, now_ms, 5, now_ms);
     }
     assert_eq!(Vec::from_iter((0..max + 2).filter(|id| !producers.has_batches(*id))), [1, 3]);
 }
@@ -54,7 +54,7 @@ fn what_may_follow() {
     assert_eq!(offset_of(seq(0, 60, 64)), Err(SequenceError::OutOfOrder { producer_id: 7, expected: 70, got: 60 }));
     assert_eq!(offset_of(seq(1, 0, 3)), Ok(None));
     assert_eq!(offset_of(seq(1, 70, 71)), Err(SequenceError::OutOfOrder { producer_id: 7, expected: 0, got: 70 }));
-    assert_eq!(offset_of(Sequenced { producer_id: 8, ..seq(3, 500, 501) }), Ok(None));
+    assert_eq!(offset_of(BatchSequence { producer_id: 8, ..seq(3, 500, 501) }), Ok(None));
 }
 
 fn is_doubted(producers: &mut Producers, epoch: i16, first: i32) -> bool {
@@ -126,7 +126,7 @@ fn what_follows_a_dropped_batch_is_not_taken_before_it() {
 #[test]
 fn silence_expires() {
     let mut producers = after(1);
-    producers.record(&Sequenced { producer_id: 9, ..seq(0, 0, 0) }, 10, 5, 2000);
+    producers.record(&BatchSequence { producer_id: 9, ..seq(0, 0, 0) }, 10, 5, 2000);
     producers.expire(2500, 1500);
     assert_eq!(producers.iter().map(|(id, _)| id).collect::<Vec<_>>(), [9]);
     producers.expire(3500, 1500);

@@ -19,8 +19,8 @@ use crate::metadata::shadow::{
     BASELINE_GROUP, SHADOW_OFFSETS, SHADOW_TRANSACTIONS, WAIVED, is_shadow_name, name_in_primary,
 };
 use crate::metadata::{Coordinated, MetadataImage};
-use crate::partition::accept::AppendRules;
-use crate::partition::lookup::{EARLIEST, FROZEN_END};
+use crate::partition::list_offsets::{EARLIEST, FROZEN_END};
+use crate::partition::produce::validate::AppendRules;
 use crate::replication::session::by_topic;
 use crate::{Chunk, PartitionKey};
 use choose::Revocation;

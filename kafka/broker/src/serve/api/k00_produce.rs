@@ -1,4 +1,4 @@
-//! Produce, key 0, versions 3 to 13; 0 to 2 for clients before 0.11, see `partition::convert`. Where these are not served,
+//! Produce, key 0, versions 3 to 13; 0 to 2 for clients before 0.11, see `partition::legacy::convert`. Where these are not served,
 //! their version is listed all the same (KAFKA-18659) and the connection is closed.
 //!
 //! Behaviour: each partition succeeds or fails for itself. The answer waits until the records are durable by the topic's setting,
@@ -18,7 +18,7 @@
 //! | UNKNOWN_SERVER_ERROR | its records do not decompress, or not in Kafka's consumers |
 //! | OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH | idempotent producers |
 //! | POLICY_VIOLATION | a producer's batch for a mirrored topic, or a mirror's for another |
-//! | OFFSET_OUT_OF_RANGE, FENCED_LEADER_EPOCH, CLUSTER_AUTHORIZATION_FAILED | a mirror's batches: see `partition::mirror` |
+//! | OFFSET_OUT_OF_RANGE, FENCED_LEADER_EPOCH, CLUSTER_AUTHORIZATION_FAILED | a mirror's batches: see `partition::produce::mirror` |
 //! | KAFKA_STORAGE_ERROR | disk full, or the log was fenced by an I/O error |
 //! | NOT_LEADER_OR_FOLLOWER | another broker leads, or none; or the batch would overtake a rejected one |
 //! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the ISR is or became too small; or the transaction's coordinator does not answer |
@@ -28,10 +28,10 @@
 //!
 //! Deviations: acks=1 waits for the leader's disk, and a repeated batch that is not durable yet waits for its original. A batch in
 //! flight behind one that this broker rejected with a retriable error gets NOT_LEADER_OR_FOLLOWER, where Kafka appends it or returns
-//! OUT_OF_ORDER_SEQUENCE_NUMBER (`partition::producers`, `partition::early_batches`). The first thousand bad records are listed, Kafka
+//! OUT_OF_ORDER_SEQUENCE_NUMBER (`partition::producers`, `partition::produce::early_batches`). The first thousand bad records are listed, Kafka
 //! lists all. Producers expire by the time of their last append, in Kafka by their last record's timestamp. A `timeout_ms` below five
 //! seconds counts as five. `protocol::batch::validate_produce` rejects two kinds of malformed batches that Kafka accepts. Producer state has a
-//! memory limit (`partition::producer_memory`).
+//! memory limit (`partition::producers::memory`).
 
 mod response;
 
@@ -39,10 +39,10 @@ pub(crate) use response::{expire, resolve};
 
 use crate::limits::PRODUCE_WAIT_MIN_MS;
 use crate::metadata::TopicImage;
-use crate::partition::ask::{Acks, Ask, AskPart, Enlisting, PartTicket, ProduceAsk};
-use crate::partition::convert::PRODUCE_BATCHES_SINCE;
+use crate::partition::legacy::convert::PRODUCE_BATCHES_SINCE;
 use crate::partition::overtaking_failure;
-use crate::partition::producers::Sequenced;
+use crate::partition::producers::BatchSequence;
+use crate::partition::request::{Acks, PartitionRequest, ProduceParams, ReplyTo, RoutedRequest, TxnVerification};
 use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
@@ -96,7 +96,7 @@ pub(crate) fn log_for_in_place_receive<S: Store>(
     };
     let topic = topic.ok().filter(|topic| !topic.internal)?;
     let (owner, key) = broker.locate(topic, index).ok()?;
-    if owner == broker.shard { broker.partitions.place_of(&key, bytes) } else { None }
+    if owner == broker.shard { broker.partitions.log_for_direct_receive(&key, bytes) } else { None }
 }
 
 fn produce<S: Store>(
@@ -124,12 +124,12 @@ fn produce<S: Store>(
         -1 => (Acks::All, None),
         _ => (Acks::All, Some(ErrorCode::InvalidRequiredAcks)),
     };
-    let mut enlisting = None;
+    let mut txn_verification = None;
     if let Some(id) = options.transactional_id {
         // The id is required only for transactional batches. Without it their partitions reject them too.
         let access = broker.access(request);
         if access.quietly().transactional_id(id).is_ok() {
-            enlisting = Some(Enlisting::configured(&broker.image, id, header.version >= ADDS_SINCE));
+            txn_verification = Some(TxnVerification::configured(&broker.image, id, header.version >= ADDS_SINCE));
         } else if has_transactional_batch(&pending.body, body, apart.as_deref()) {
             refusal = access.transactional_id(id).err().or(refusal);
         }
@@ -142,7 +142,7 @@ fn produce<S: Store>(
     if pending.waiting == 0 {
         response::finish(broker, pending);
     } else {
-        submit(broker, request, &pending, acks, enlisting.as_ref(), apart);
+        submit(broker, request, &pending, acks, txn_verification.as_ref(), apart);
         // Results that are known already stay queued in the partitions until the end of this input.
         broker.pending_produces.insert(pending);
     }
@@ -200,7 +200,7 @@ fn keep_order<S: Store>(
     for topic in pending.body.topics() {
         for slot in topic.partitions.clone() {
             let partition = &pending.body.partitions()[slot];
-            let Some(batch) = Sequenced::peek(apart.unwrap_or(&body[partition.records.clone()])) else { continue };
+            let Some(batch) = BatchSequence::peek(apart.unwrap_or(&body[partition.records.clone()])) else { continue };
             let route = (request.origin.conn, pending.body.name(topic), topic.id, partition.index);
             match &pending.parts[slot] {
                 ProduceStatus::Failed(failure)
@@ -231,7 +231,7 @@ fn submit<S: Store>(
     request: &Request<S::Chunk>,
     pending: &PendingProduce,
     acks: Acks,
-    enlisting: Option<&Enlisting>,
+    txn_verification: Option<&TxnVerification>,
     mut apart: Option<S::Chunk>,
 ) {
     let first_effect = broker.effects.len();
@@ -240,13 +240,13 @@ fn submit<S: Store>(
             let ProduceStatus::Waiting(owner) = pending.parts[slot] else { continue };
             let partition = &pending.body.partitions()[slot];
             let in_frame = request.body + partition.records.start..request.body + partition.records.end;
-            let ask = ProduceAsk {
+            let ask = ProduceParams {
                 records: apart.take().unwrap_or_else(|| request.frame.slice(in_frame)),
                 acks,
                 zstd_allowed: pending.version >= ZSTD_SINCE,
-                message_set: pending.version < PRODUCE_BATCHES_SINCE,
-                enlisting: enlisting.cloned(),
-                mirror_at: Some(partition.mirror_at).filter(|at| *at >= 0),
+                may_be_message_set: pending.version < PRODUCE_BATCHES_SINCE,
+                txn_verification: txn_verification.cloned(),
+                mirror_end_offset: Some(partition.mirror_at).filter(|at| *at >= 0),
             };
             if broker.settings.core_connection_moves {
                 broker.note_traffic(request.origin, owner, ask.records.len());
@@ -254,9 +254,9 @@ fn submit<S: Store>(
 
             let (key, slot) = (PartitionKey { topic, index: partition.index }, slot as u32);
             if owner == broker.shard {
-                broker.partitions.produce(broker.now, PartTicket { shard: owner, gather: pending.id, slot }, key, ask);
+                broker.partitions.produce(broker.now, ReplyTo { shard: owner, request_id: pending.id, slot }, key, ask);
             } else {
-                send(broker, first_effect, owner, pending.id, (slot, key, Ask::Produce(ask)));
+                send(broker, first_effect, owner, pending.id, (slot, key, PartitionRequest::Produce(ask)));
             }
         }
     }
@@ -264,13 +264,21 @@ fn submit<S: Store>(
 
 /// Adds a part to the request's message for `owner`. The request's effects are those from `first_effect` on.
 #[inline(never)]
-fn send<S: Store>(broker: &mut Broker<S>, first_effect: usize, owner: ShardId, gather: u64, part: AskPart<S::Chunk>) {
+fn send<S: Store>(
+    broker: &mut Broker<S>,
+    first_effect: usize,
+    owner: ShardId,
+    gather: u64,
+    (slot, key, request): RoutedRequest<S::Chunk>,
+) {
     for effect in broker.effects.range_mut(first_effect..) {
         if let Effect::Send { to, msg: Message::Ask { parts, .. } } = effect
             && *to == owner
         {
-            return parts.push(part);
+            return parts.push((slot, key, request.into()));
         }
     }
-    broker.effects.push_back(Effect::Send { to: owner, msg: Message::Ask { gather, parts: vec![part] } });
+    broker
+        .effects
+        .push_back(Effect::Send { to: owner, msg: Message::Ask { gather, parts: vec![(slot, key, request.into())] } });
 }

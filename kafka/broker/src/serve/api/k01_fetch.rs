@@ -1,11 +1,11 @@
-//! Fetch, key 1, versions 4 to 18; 0 to 3 for clients before 0.11, see `partition::convert`.
+//! Fetch, key 1, versions 4 to 18; 0 to 3 for clients before 0.11, see `partition::legacy::convert`.
 //!
 //! Behaviour: returns whole batches from the asked offset up to the high watermark, for a follower to the end. The first batch found
 //! comes whole even beyond the limits. With fewer than `min_bytes` the answer waits, at most `max_wait_ms`, for partitions to
 //! grow; nothing polls. Any error ends the wait, but not a topic or partition that is not there beside others that are: a consumer
 //! with assigned partitions asks for it until it is told to stop. Records are pieces of the log, sent as they are; an empty set is empty, never null.
 //! With sessions (from 7, KIP-227) only what changed is read and told. Batches of earlier releases that Kafka's consumers cannot read are
-//! restored (`partition::restore`).
+//! restored (`partition::legacy::recompress`).
 //!
 //! | error | when |
 //! |---|---|
@@ -32,16 +32,16 @@
 use super::observer_fetch;
 use crate::connections::sender::FetchSender;
 use crate::connections::sessions::{
-    FINAL_EPOCH, FetchOutcome, FetchPosition, INITIAL_EPOCH, Requester, Told, TopicPartition, TopicRef,
+    FINAL_EPOCH, FetchOutcome, FetchPosition, INITIAL_EPOCH, Requester, SentOffsets, TopicPartition, TopicRef,
 };
 use crate::controller::limits::TOPIC_NAME_BYTES_MAX;
 use crate::io::ShardId;
 use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
 use crate::memory::Charge;
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell, is_trouble};
-use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
-use crate::partition::restore::restore;
+use crate::partition::legacy::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
+use crate::partition::legacy::recompress::recompress_for_consumers;
+use crate::partition::request::{FetchParams, FetchResult, PartitionRequest, PartitionResponse};
 use crate::replication::session::end_of_batches;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::connections::connection_context;
@@ -286,13 +286,13 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut DelayedFetch) -
                 if !wait.is_replica {
                     wait.absent.push(parts.slots.len());
                 }
-                parts.add_result(*index, Tell::Fetched(Fetched::failed(code)));
+                parts.add_result(*index, PartitionResponse::Fetch(FetchResult::failed(code)));
             }
             Ok(((owner, key), ask)) => {
                 if wait.bytes_min > 0 && !wait.watching_shards.contains(&owner) {
                     wait.watching_shards.push(owner);
                 }
-                parts.add_request(owner, key, Ask::Fetch(ask));
+                parts.add_request(owner, key, PartitionRequest::Fetch(ask));
             }
         }
     }
@@ -324,13 +324,13 @@ fn divide_limit<C>(parts: &mut SplitRequest<C>, wait: &DelayedFetch, shards: u16
     let floor = if wait.bytes_min > 1 { wait.bytes_min.saturating_add(largest).min(wait.bytes_max) } else { 1 };
     for (owner, ask) in parts.fetches() {
         let share = u128::from(wanted[usize::from(owner.0)]) * wait.bytes_max as u128 / u128::from(all);
-        ask.budget = (share as usize).max(floor);
+        ask.shard_bytes_max = (share as usize).max(floor);
     }
 }
 
-fn fetched_of<C>(slot: &Option<Tell<C>>) -> Option<&Fetched<C>> {
+fn fetched_of<C>(slot: &Option<PartitionResponse<C>>) -> Option<&FetchResult<C>> {
     match slot {
-        Some(Tell::Fetched(fetched)) => Some(fetched),
+        Some(PartitionResponse::Fetch(fetched)) => Some(fetched),
         _ => None,
     }
 }
@@ -343,21 +343,21 @@ impl DelayedFetch {
         topic: &TopicImage,
         index: i32,
         want: &FetchPosition,
-    ) -> Result<FetchAsk, ErrorCode> {
-        Ok(FetchAsk {
+    ) -> Result<FetchParams, ErrorCode> {
+        Ok(FetchParams {
             offset: want.fetch_offset,
             bytes_max: want.bytes_max.max(0).unsigned_abs() as usize,
-            budget: if matches!(self.sender, FetchSender::QuietObserver) {
+            shard_bytes_max: if matches!(self.sender, FetchSender::QuietObserver) {
                 QUIET_READ_BYTES_MAX
             } else {
                 self.bytes_max
             },
-            current_epoch: want.current_leader_epoch,
-            last_epoch: want.last_fetched_epoch,
+            current_leader_epoch: want.current_leader_epoch,
+            last_fetched_epoch: want.last_fetched_epoch,
             bytes_min: self.bytes_min,
-            first_of_each: self.version < FETCH_WHOLE_FIRST_SINCE,
+            min_one_batch: self.version < FETCH_WHOLE_FIRST_SINCE,
             read_committed: self.read_committed,
-            fetcher: self.sender.at(image, topic, index, want)?,
+            client: self.sender.at(image, topic, index, want)?,
         })
     }
 
@@ -370,7 +370,7 @@ impl DelayedFetch {
     }
 
     /// Whether the answer need not wait any longer.
-    pub(crate) fn can_complete<C: Chunk>(&self, slots: &[Option<Tell<C>>]) -> bool {
+    pub(crate) fn can_complete<C: Chunk>(&self, slots: &[Option<PartitionResponse<C>>]) -> bool {
         let has_idle = matches!(self.session, SessionUse::Resume { has_idle: true, .. });
         if self.is_expired || self.bytes_min == 0 || (self.absent.len() == slots.len() && !has_idle) {
             return true;
@@ -379,7 +379,7 @@ impl DelayedFetch {
         let present = slots.iter().enumerate().filter(|(slot, _)| self.absent.binary_search(slot).is_err());
         for fetched in present.filter_map(|(_, slot)| fetched_of(slot)) {
             found += fetched.size_bytes();
-            if is_trouble(fetched) || found >= self.bytes_min {
+            if fetched.ends_wait() || found >= self.bytes_min {
                 return true;
             }
         }
@@ -394,9 +394,9 @@ fn refuse<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, cod
 
 /// Answers with what the parts found.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, wait: &DelayedFetch) {
-    let lost = Fetched::failed(ErrorCode::UnknownServerError);
-    let converted: Vec<Fetched<S::Chunk>>;
-    let mut fetched: SmallVec<[&Fetched<S::Chunk>; 8]> =
+    let lost = FetchResult::failed(ErrorCode::UnknownServerError);
+    let converted: Vec<FetchResult<S::Chunk>>;
+    let mut fetched: SmallVec<[&FetchResult<S::Chunk>; 8]> =
         gather.slots.iter().map(|slot| fetched_of(slot).unwrap_or(&lost)).collect();
     // Other connections may have used the quota up while this fetch waited.
     let quota = || broker.connections.fetch_bytes_max(&broker.image, broker.now, gather.origin.conn);
@@ -416,10 +416,10 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S
             Ok(converted) => converted,
             Err(onward) => return read_on(broker, gather, *onward),
         };
-        records = converted.iter().map(|fetched| fetched.pieces.clone()).collect();
+        records = converted.iter().map(|fetched| fetched.chunks.clone()).collect();
         fetched = converted.iter().collect();
     } else {
-        restore(broker.partitions.store_mut(), &broker.settings, &fetched, &mut records);
+        recompress_for_consumers(broker.partitions.store_mut(), &broker.settings, &fetched, &mut records);
     }
     let (session_id, told) = match settle(broker, wait, &fetched, &records) {
         Ok(settled) => settled,
@@ -497,9 +497,9 @@ fn down_convert_all<S: Store>(
     broker: &mut Broker<S>,
     version: i16,
     wait: &DelayedFetch,
-    fetched: &[&Fetched<S::Chunk>],
+    fetched: &[&FetchResult<S::Chunk>],
     records: &[Vec<S::Chunk>],
-) -> Result<Vec<Fetched<S::Chunk>>, Box<DelayedFetch>> {
+) -> Result<Vec<FetchResult<S::Chunk>>, Box<DelayedFetch>> {
     let mut told = Vec::with_capacity(fetched.len());
     let mut positions = wait.positions.clone();
     let mut onward = false;
@@ -507,11 +507,11 @@ fn down_convert_all<S: Store>(
     let store = partitions.store_mut();
     for (((_, want), fetched), pieces) in positions.iter_mut().zip(fetched).zip(records) {
         match down_convert(store, settings, version, want.fetch_offset, want.bytes_max, fetched, pieces) {
-            DownConverted::Told(converted) => told.push(converted),
-            DownConverted::Onward(offset) => {
+            DownConverted::Done(converted) => told.push(converted),
+            DownConverted::SkipTo(offset) => {
                 onward = true;
                 want.fetch_offset = offset;
-                told.push(Fetched { pieces: Vec::new(), ..(*fetched).clone() });
+                told.push(FetchResult { chunks: Vec::new(), ..(*fetched).clone() });
             }
         }
     }
@@ -547,14 +547,14 @@ fn read_on<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, 
 /// The records of each slot that fit the answer: the first set whole, of the others what stays below the limit.
 fn within<C: Chunk>(gather: &PendingRequest<C>, bytes_max: usize) -> SmallVec<[Vec<C>; 8]> {
     let mut taken = 0;
-    let fits = |slot: &Option<Tell<C>>| {
+    let fits = |slot: &Option<PartitionResponse<C>>| {
         let Some(fetched) = fetched_of(slot) else { return Vec::new() };
         let bytes = fetched.size_bytes();
         if taken > 0 && taken + bytes > bytes_max {
             return Vec::new();
         }
         taken += bytes;
-        fetched.pieces.clone()
+        fetched.chunks.clone()
     };
     gather.slots.iter().map(fits).collect()
 }
@@ -563,13 +563,13 @@ fn within<C: Chunk>(gather: &PendingRequest<C>, bytes_max: usize) -> SmallVec<[V
 fn settle<S: Store>(
     broker: &mut Broker<S>,
     wait: &DelayedFetch,
-    fetched: &[&Fetched<S::Chunk>],
+    fetched: &[&FetchResult<S::Chunk>],
     records: &[Vec<S::Chunk>],
 ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
     let news = wait.positions.iter().zip(fetched).zip(records).map(|(((place, want), fetched), records)| {
-        let told = Told::of(fetched);
+        let told = SentOffsets::of(fetched);
         let end = records.last().filter(|_| wait.is_replica).and_then(|piece| end_of_batches(piece));
-        let news = FetchOutcome { told, end, has_records: !records.is_empty(), is_trouble: is_trouble(fetched) };
+        let news = FetchOutcome { told, end, has_records: !records.is_empty(), is_trouble: fetched.ends_wait() };
         (place.clone(), *want, news)
     });
     match wait.session {
@@ -589,12 +589,12 @@ fn aborted(transaction: &protocol::batch::AbortedTransaction) -> AbortedTransact
 fn encode<C: Chunk>(
     partition_index: i32,
     slot: usize,
-    fetched: &Fetched<C>,
+    fetched: &FetchResult<C>,
     records: &[C],
     read_committed: bool,
 ) -> PartitionData<'static> {
     let bytes: usize = records.iter().map(|piece| piece.len()).sum();
-    let diverging = fetched.diverging.map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset });
+    let diverging = fetched.diverging_epoch.map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset });
     PartitionData {
         partition_index,
         error_code: fetched.code.code(),

@@ -13,8 +13,8 @@
 //! Deviations: a segment's age is its largest timestamp where Kafka 3.9 took its file's. `timeout_ms` changes nothing, since
 //! nothing is remote. Followers (replica id 0 and above) get TOPIC_AUTHORIZATION_FAILED from a node that is alone.
 
-use crate::partition::ask::{Ask, ListAsk, Listed, Tell};
-use crate::partition::lookup;
+use crate::partition::list_offsets;
+use crate::partition::request::{ListOffsetsParams, PartitionRequest, PartitionResponse, TimestampAndOffset};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Store};
@@ -56,7 +56,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             };
             let place = checked.and(topic).and_then(|topic| broker.locate(topic, partition.partition_index));
             match place {
-                Err(code) => parts.add_result(partition.partition_index, Tell::Listed(Err(code))),
+                Err(code) => parts.add_result(partition.partition_index, PartitionResponse::ListOffsets(Err(code))),
                 Ok((owner, key)) => parts.add_request(owner, key, ask(partition, &body, request.header.version)),
             }
         }
@@ -66,12 +66,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn ask<C>(partition: &ListOffsetsPartition, body: &ListOffsetsRequest<'_>, version: i16) -> Ask<C> {
+fn ask<C>(partition: &ListOffsetsPartition, body: &ListOffsetsRequest<'_>, version: i16) -> PartitionRequest<C> {
     let timestamp = partition.timestamp;
     if version < ONE_OFFSET_SINCE {
-        return Ask::ListSegments { timestamp, count_max: partition.max_num_offsets.max(0).unsigned_abs() as usize };
+        return PartitionRequest::ListSegments {
+            timestamp,
+            count_max: partition.max_num_offsets.max(0).unsigned_abs() as usize,
+        };
     }
-    Ask::ListOffset(ListAsk {
+    PartitionRequest::ListOffsets(ListOffsetsParams {
         timestamp,
         current_epoch: partition.current_leader_epoch,
         replica_id: body.replica_id,
@@ -81,11 +84,11 @@ fn ask<C>(partition: &ListOffsetsPartition, body: &ListOffsetsRequest<'_>, versi
 
 fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {
     let since = match timestamp {
-        0.. | lookup::LATEST | lookup::EARLIEST => 0,
-        lookup::MAX_TIMESTAMP | lookup::FROZEN_END => 7,
-        lookup::EARLIEST_LOCAL => 8,
-        lookup::LATEST_TIERED => 9,
-        lookup::EARLIEST_PENDING_UPLOAD => 11,
+        0.. | list_offsets::LATEST | list_offsets::EARLIEST => 0,
+        list_offsets::MAX_TIMESTAMP | list_offsets::FROZEN_END => 7,
+        list_offsets::EARLIEST_LOCAL => 8,
+        list_offsets::LATEST_TIERED => 9,
+        list_offsets::EARLIEST_PENDING_UPLOAD => 11,
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
     if version >= since { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
@@ -99,21 +102,21 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
-fn encode<C>(version: i16, partition_index: i32, slot: &Option<Tell<C>>) -> ListOffsetsPartitionResponse {
-    if let Some(Tell::Segments(Ok(offsets))) = slot {
+fn encode<C>(version: i16, partition_index: i32, slot: &Option<PartitionResponse<C>>) -> ListOffsetsPartitionResponse {
+    if let Some(PartitionResponse::ListSegments(Ok(offsets))) = slot {
         let old_style_offsets = offsets.clone();
         return ListOffsetsPartitionResponse { partition_index, old_style_offsets, ..Default::default() };
     }
     let (code, listed) = match slot {
-        Some(Tell::Segments(Err(code))) => (*code, Listed::NONE),
-        Some(Tell::Listed(Ok(listed))) => (ErrorCode::None, *listed),
-        Some(Tell::Listed(Err(ErrorCode::OffsetNotAvailable))) if version < 5 => {
-            (ErrorCode::LeaderNotAvailable, Listed::NONE)
+        Some(PartitionResponse::ListSegments(Err(code))) => (*code, TimestampAndOffset::NONE),
+        Some(PartitionResponse::ListOffsets(Ok(listed))) => (ErrorCode::None, *listed),
+        Some(PartitionResponse::ListOffsets(Err(ErrorCode::OffsetNotAvailable))) if version < 5 => {
+            (ErrorCode::LeaderNotAvailable, TimestampAndOffset::NONE)
         }
-        Some(Tell::Listed(Err(code))) => (*code, Listed::NONE),
-        _ => (ErrorCode::RequestTimedOut, Listed::NONE),
+        Some(PartitionResponse::ListOffsets(Err(code))) => (*code, TimestampAndOffset::NONE),
+        _ => (ErrorCode::RequestTimedOut, TimestampAndOffset::NONE),
     };
-    let Listed { timestamp, offset, epoch } = listed;
+    let TimestampAndOffset { timestamp, offset, epoch } = listed;
     let leader_epoch = if version >= EPOCHS_SINCE { epoch } else { -1 };
     let error_code = code.code();
     ListOffsetsPartitionResponse { partition_index, error_code, timestamp, offset, leader_epoch, ..Default::default() }

@@ -7,7 +7,7 @@
 //! KIPs: 107. Deviations: the answer waits until the start is durable on the replicas in sync. Kafka waits for all that run, and for no flush.
 
 use crate::metadata::TopicImage;
-use crate::partition::ask::{Ask, Tell};
+use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::admin_log::Requester;
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
@@ -33,8 +33,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             let state = topic.ok().and_then(|topic| topic.partition(partition.partition_index));
             is_replicated |= state.is_some_and(|state| state.replicas.len() > 1);
             match place {
-                Err(code) => parts.add_result(partition.partition_index, Tell::Deleted(Err(code))),
-                Ok((owner, key)) => parts.add_request(owner, key, Ask::DeleteRecords { offset: partition.offset }),
+                Err(code) => parts.add_result(partition.partition_index, PartitionResponse::DeleteRecords(Err(code))),
+                Ok((owner, key)) => {
+                    parts.add_request(owner, key, PartitionRequest::DeleteRecords { offset: partition.offset })
+                }
             }
         }
     }
@@ -85,10 +87,10 @@ fn log(requester: &Requester, topic: &DeleteRecordsTopicResult<'_>) {
     }
 }
 
-fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> DeleteRecordsPartitionResult {
+fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> DeleteRecordsPartitionResult {
     let (code, low_watermark) = match slot {
-        Some(Tell::Deleted(Ok(start))) => (ErrorCode::None, *start),
-        Some(Tell::Deleted(Err(code))) => (*code, -1),
+        Some(PartitionResponse::DeleteRecords(Ok(start))) => (ErrorCode::None, *start),
+        Some(PartitionResponse::DeleteRecords(Err(code))) => (*code, -1),
         _ => (ErrorCode::RequestTimedOut, -1),
     };
     DeleteRecordsPartitionResult { partition_index, low_watermark, error_code: code.code() }

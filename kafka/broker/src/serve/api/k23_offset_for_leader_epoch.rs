@@ -6,7 +6,7 @@
 //!
 //! KIPs: 101, 279, 320. Deviations: none known.
 
-use crate::partition::ask::{Ask, Tell};
+use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Store};
@@ -28,8 +28,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             let current_epoch = partition.current_leader_epoch;
             let epoch = partition.leader_epoch;
             match place {
-                Err(code) => parts.add_result(partition.partition, Tell::EpochEnded(Err(code))),
-                Ok((owner, key)) => parts.add_request(owner, key, Ask::EpochEnd { current_epoch, epoch }),
+                Err(code) => parts.add_result(partition.partition, PartitionResponse::OffsetForLeaderEpoch(Err(code))),
+                Ok((owner, key)) => {
+                    parts.add_request(owner, key, PartitionRequest::OffsetForLeaderEpoch { current_epoch, epoch })
+                }
             }
         }
     }
@@ -45,10 +47,10 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
-fn encode<C>(partition: i32, slot: &Option<Tell<C>>) -> EpochEndOffset {
+fn encode<C>(partition: i32, slot: &Option<PartitionResponse<C>>) -> EpochEndOffset {
     let (code, (leader_epoch, end_offset)) = match slot {
-        Some(Tell::EpochEnded(Ok(ended))) => (ErrorCode::None, *ended),
-        Some(Tell::EpochEnded(Err(code))) => (*code, (-1, -1)),
+        Some(PartitionResponse::OffsetForLeaderEpoch(Ok(ended))) => (ErrorCode::None, *ended),
+        Some(PartitionResponse::OffsetForLeaderEpoch(Err(code))) => (*code, (-1, -1)),
         _ => (ErrorCode::UnknownServerError, (-1, -1)),
     };
     EpochEndOffset { error_code: code.code(), partition, leader_epoch, end_offset }

@@ -11,7 +11,7 @@
 //!
 //! KIPs: 98, 664, 1228. Deviations: a commit marker from a Ringlog coordinator has the time of its decision, not of its append.
 
-use crate::partition::ask::{Ask, MarkAsk, Tell};
+use crate::partition::request::{PartitionRequest, PartitionResponse, TxnMarkerParams};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::txn::limits::WRITE_WAIT_MS;
@@ -33,7 +33,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     for (at, marker, asked) in
         markers.flat_map(|(at, marker)| marker.topics.iter().map(move |topic| (at, marker, topic)))
     {
-        let ask = MarkAsk {
+        let ask = TxnMarkerParams {
             producer_id: marker.producer_id,
             epoch: marker.producer_epoch,
             marker: Marker { is_commit: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch },
@@ -44,9 +44,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         let topic = broker.access(request).topic_ref(&asked.name);
         for &index in &asked.partition_indexes {
             match topic.and_then(|topic| broker.locate(topic, index)) {
-                Err(code) => parts.add_result(index, Tell::Marked(Err(code))),
+                Err(code) => parts.add_result(index, PartitionResponse::WriteTxnMarker(Err(code))),
                 Ok((owner, key)) => {
-                    parts.add_request(owner, key, times.get(at).map_or(Ask::Mark(ask), |ms| Ask::MarkDecided(ask, *ms)))
+                    parts.add_request(owner, key, PartitionRequest::WriteTxnMarker(ask, times.get(at).copied()))
                 }
             }
         }
@@ -68,9 +68,9 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
-fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> WritableTxnMarkerPartitionResult {
+fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> WritableTxnMarkerPartitionResult {
     let code = match slot {
-        Some(Tell::Marked(result)) => result.err().unwrap_or(ErrorCode::None),
+        Some(PartitionResponse::WriteTxnMarker(result)) => result.err().unwrap_or(ErrorCode::None),
         _ => ErrorCode::RequestTimedOut,
     };
     WritableTxnMarkerPartitionResult { partition_index, error_code: code.code() }

@@ -9,7 +9,7 @@
 use super::k08_offset_commit::partition_error;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::group::transactional::InTransaction;
-use crate::partition::ask::Enlisting;
+use crate::partition::request::TxnVerification;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
 use crate::{Broker, Store};
@@ -54,7 +54,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         let name = topic.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone());
         CommitTopic { name, id: asked.topic_id.0, partitions: partitions.collect() }
     });
-    let enlisting = Enlisting::configured(&broker.image, &body.transactional_id, request.header.version >= ADDS_SINCE);
+    let txn_verification =
+        TxnVerification::configured(&broker.image, &body.transactional_id, request.header.version >= ADDS_SINCE);
     let commit = CommitRequest {
         version: request.header.version,
         group: (&*body.group_id).into(),
@@ -63,7 +64,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         generation: body.generation_id_or_member_epoch,
         retention_ms: None,
         topics: topics.collect(),
-        transaction: Some(InTransaction { producer_id: body.producer_id, epoch: body.producer_epoch, enlisting }),
+        transaction: Some(InTransaction {
+            producer_id: body.producer_id,
+            epoch: body.producer_epoch,
+            txn_verification,
+        }),
     };
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.commit(broker.now, ticket, &commit);

@@ -13,7 +13,7 @@
 use crate::config::cordon;
 use crate::log_dirs::{DirId, DirWish};
 use crate::metadata::MetadataImage;
-use crate::partition::ask::{Ask, Tell};
+use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, BrokerSettings, Message, Store};
@@ -52,8 +52,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                     Ok((place?, dir))
                 });
                 match place {
-                    Err(code) => parts.add_result(index, Tell::Moving(Err(code))),
-                    Ok(((owner, key), dir)) => parts.add_request(owner, key, Ask::Move(dir)),
+                    Err(code) => parts.add_result(index, PartitionResponse::AlterReplicaLogDir(Err(code))),
+                    Ok(((owner, key), dir)) => parts.add_request(owner, key, PartitionRequest::AlterReplicaLogDir(dir)),
                 }
             }
         }
@@ -90,9 +90,9 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
-fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> AlterReplicaLogDirPartitionResult {
+fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> AlterReplicaLogDirPartitionResult {
     let code = match slot {
-        Some(Tell::Moving(result)) => result.err().unwrap_or(ErrorCode::None),
+        Some(PartitionResponse::AlterReplicaLogDir(result)) => result.err().unwrap_or(ErrorCode::None),
         _ => ErrorCode::UnknownServerError,
     };
     AlterReplicaLogDirPartitionResult { partition_index, error_code: code.code() }

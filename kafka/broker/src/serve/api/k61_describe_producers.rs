@@ -6,13 +6,14 @@
 //!
 //! KIPs: 664. Deviations: a partition that is named twice is described once.
 
-use crate::partition::ask::{Ask, Tell};
-use crate::partition::producers::Active;
+use crate::partition::producers::ActiveProducer;
+use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::{Broker, Store};
 use protocol::messages::describe_producers::{
-    DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
+    DescribeProducersRequest, DescribeProducersResponse, PartitionResponse as PartitionProducers, ProducerState,
+    TopicResponse,
 };
 use protocol::{ErrorCode, Uuid};
 use std::collections::HashSet;
@@ -27,8 +28,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         let topic = broker.access(request).topic_ref(&asked.name);
         for &index in &asked.partition_indexes {
             match topic.and_then(|topic| broker.locate(topic, index)) {
-                Err(code) => parts.add_result(index, Tell::Producers(Err(code))),
-                Ok((owner, key)) if seen.insert(key) => parts.add_request(owner, key, Ask::Producers),
+                Err(code) => parts.add_result(index, PartitionResponse::DescribeProducers(Err(code))),
+                Ok((owner, key)) if seen.insert(key) => {
+                    parts.add_request(owner, key, PartitionRequest::DescribeProducers)
+                }
                 Ok(_) => {}
             }
         }
@@ -44,13 +47,13 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
-fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> PartitionResponse<'static> {
+fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> PartitionProducers<'static> {
     let (code, producers) = match slot {
-        Some(Tell::Producers(Ok(producers))) => (ErrorCode::None, &producers[..]),
-        Some(Tell::Producers(Err(code))) => (*code, &[][..]),
+        Some(PartitionResponse::DescribeProducers(Ok(producers))) => (ErrorCode::None, &producers[..]),
+        Some(PartitionResponse::DescribeProducers(Err(code))) => (*code, &[][..]),
         _ => (ErrorCode::UnknownServerError, &[][..]),
     };
-    let state = |active: &Active| ProducerState {
+    let state = |active: &ActiveProducer| ProducerState {
         producer_id: active.producer_id,
         producer_epoch: i32::from(active.epoch),
         last_sequence: active.last_sequence,
@@ -58,10 +61,10 @@ fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> PartitionResponse<
         coordinator_epoch: active.coordinator_epoch,
         current_txn_start_offset: active.transaction_start,
     };
-    PartitionResponse {
+    PartitionProducers {
         partition_index,
         error_code: code.code(),
         active_producers: producers.iter().map(state).collect(),
-        ..PartitionResponse::default()
+        ..PartitionProducers::default()
     }
 }

@@ -8,7 +8,7 @@
 //! state batch is INVALID_REQUEST.
 
 use crate::io::Origin;
-use crate::partition::ask::PartTicket;
+use crate::partition::request::ReplyTo;
 use crate::request::{Disconnect, Header, Request};
 use crate::share_state::{Caller, Operation, ShareKey, StateResult, wire};
 use crate::{Broker, Chunk, PartitionKey, Store};
@@ -37,7 +37,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 /// Takes the result of one partition, and responds after the last.
 pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, slot: usize, result: (PartitionKey, StateResult)) {
     assert!(broker.share_state_requests.contains(id), "a request outlives its operations");
-    let ticket = PartTicket { shard: broker.shard, gather: id, slot: slot as u32 };
+    let ticket = ReplyTo { shard: broker.shard, request_id: id, slot: slot as u32 };
     if let Some(((origin, header), results)) = broker.share_state_requests.fill(ticket, result) {
         respond(broker, origin, &header, &results);
     }

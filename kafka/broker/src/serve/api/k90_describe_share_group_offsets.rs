@@ -16,8 +16,8 @@
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::ask::{GroupQuery, GroupResult, OffsetsTopic};
 use crate::io::{LeaderEpoch, Origin};
-use crate::partition::ask::{Ask, ListAsk, Listed, PartTicket};
-use crate::partition::lookup::{EARLIEST, LATEST};
+use crate::partition::list_offsets::{EARLIEST, LATEST};
+use crate::partition::request::{ListOffsetsParams, PartitionRequest, ReplyTo, TimestampAndOffset};
 use crate::region::sample::{list_ends, listed_offsets};
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::group_queries::PendingGroupRequest;
@@ -124,8 +124,8 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &PendingGro
         broker.cluster.wake_ms = 0;
     }
     let lookups = InlineVec::from_iter((0..).zip(&local).map(|(slot, &(key, timestamp))| {
-        let ask = ListAsk { timestamp, current_epoch: -1, replica_id: -1, read_committed: false };
-        (broker.image.owner(key.topic, key.index, broker.shard_count), slot, key, Ask::ListOffset(ask))
+        let ask = ListOffsetsParams { timestamp, current_epoch: -1, replica_id: -1, read_committed: false };
+        (broker.image.owner(key.topic, key.index, broker.shard_count), slot, key, PartitionRequest::ListOffsets(ask))
     }));
 
     // This function counts as a part too, so that a request without partitions completes.
@@ -181,8 +181,14 @@ pub(crate) fn summary_read<S: Store>(
     resolve(broker, id, |it| _ = it.groups[group].1.insert(key, summary));
 }
 
-pub(crate) fn local_end_read<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, end: Result<Listed, ErrorCode>) {
-    resolve(broker, ticket.gather, |it| it.offsets.extend(end.map(|end| (it.local[ticket.slot as usize], end.offset))));
+pub(crate) fn local_end_read<S: Store>(
+    broker: &mut Broker<S>,
+    ticket: ReplyTo,
+    end: Result<TimestampAndOffset, ErrorCode>,
+) {
+    resolve(broker, ticket.request_id, |it| {
+        it.offsets.extend(end.map(|end| (it.local[ticket.slot as usize], end.offset)))
+    });
 }
 
 pub(crate) fn remote_ends_read<S: Store>(

@@ -2,7 +2,7 @@
 
 use crate::Chunk;
 use crate::connections::sessions::{FetchPosition, TopicPartition};
-use crate::partition::ask::Fetched;
+use crate::partition::request::FetchResult;
 use crate::replication::session::end_of_batches;
 use smallvec::{SmallVec, smallvec};
 
@@ -13,13 +13,13 @@ type Selection<C> = SmallVec<[Vec<C>; 8]>;
 /// which could occupy the stream for seconds. The follower sees which partitions were left behind, and fetches them in bulk.
 pub(super) fn select_quiet<C: Chunk>(
     places: &[(TopicPartition, FetchPosition)],
-    fetched: &[&Fetched<C>],
+    fetched: &[&FetchResult<C>],
     bytes_max: usize,
 ) -> Selection<C> {
     let sizes = fetched.iter().enumerate().map(|(slot, it)| (it.size_bytes(), slot));
     let mut candidates = Vec::from_iter(sizes.filter(|&(bytes, slot)| {
         let (want, read) = (&places[slot].1, fetched[slot]);
-        (1..=want.bytes_max.max(0) as usize).contains(&bytes) && !is_behind(want, read, &read.pieces)
+        (1..=want.bytes_max.max(0) as usize).contains(&bytes) && !is_behind(want, read, &read.chunks)
     }));
     candidates.sort_unstable();
 
@@ -29,7 +29,7 @@ pub(super) fn select_quiet<C: Chunk>(
         if total > bytes_max {
             break;
         }
-        selection[slot].clone_from(&fetched[slot].pieces);
+        selection[slot].clone_from(&fetched[slot].chunks);
     }
     selection
 }
@@ -38,7 +38,7 @@ pub(super) fn select_quiet<C: Chunk>(
 /// response, out of turn. This does not apply where a partition's own limit keeps it from filling a response.
 pub(super) fn trim_bulk<C: Chunk>(
     places: &[(TopicPartition, FetchPosition)],
-    fetched: &[&Fetched<C>],
+    fetched: &[&FetchResult<C>],
     bytes_max: usize,
     records: &mut [Vec<C>],
 ) {
@@ -49,7 +49,7 @@ pub(super) fn trim_bulk<C: Chunk>(
 }
 
 /// Whether the partition has committed records beyond `pieces`.
-pub(super) fn is_behind<C: Chunk>(want: &FetchPosition, fetched: &Fetched<C>, pieces: &[C]) -> bool {
+pub(super) fn is_behind<C: Chunk>(want: &FetchPosition, fetched: &FetchResult<C>, pieces: &[C]) -> bool {
     pieces.last().and_then(|piece| end_of_batches(piece)).map_or(want.fetch_offset, |(end, _)| end)
         < fetched.high_watermark
 }

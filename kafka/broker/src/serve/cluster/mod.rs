@@ -241,7 +241,7 @@ impl<S: Store> Broker<S> {
         let controller_epoch = self.controller_epoch().map(LeaderEpoch);
         self.with_region(|region, cx| region.drive(cx, controller_epoch, timer));
         if self.cluster.has_left {
-            self.partitions.progressed.clear();
+            self.partitions.progressed_followers.clear();
         } else {
             let peer = self.cluster.region.followed_peer(&self.image);
             self.cluster.fetchers.drive(context!(self), &mut self.partitions, peer, cluster, timer);
@@ -322,7 +322,7 @@ impl<S: Store> Broker<S> {
         if self.has_image
             && ((self.partitions.has_peers && !has_same_members) || self.image.features() != old.features())
         {
-            self.partitions.unsettle_all();
+            self.partitions.review_all();
         }
         // A status request may come before the first review.
         if !self.has_image {
@@ -330,7 +330,7 @@ impl<S: Store> Broker<S> {
             self.announce_damage();
         }
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
-            self.partitions.wants_review = true;
+            self.partitions.needs_review = true;
         }
         if self.image.health().free_percents != old.health().free_percents {
             self.partitions.configure_log_dirs(&self.image);
@@ -338,7 +338,7 @@ impl<S: Store> Broker<S> {
         if self.image.health().dirs != old.health().dirs {
             self.partitions.configure_log_dirs(&self.image);
             if old.health().dirs.iter().chain(&self.image.health().dirs).any(|dir| *dir != DirHealth::Healthy) {
-                self.partitions.follow_health(&self.image);
+                self.partitions.apply_dir_health(&self.image);
             }
         }
         if self.image.generation() != old.generation() {

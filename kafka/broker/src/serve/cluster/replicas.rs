@@ -16,12 +16,12 @@ impl<S: Store> Broker<S> {
         }
         self.effects.extend(self.cluster.review.begin(&mut self.partitions, cluster, timer).map(Effect::Cluster));
 
-        self.partitions.commit_all();
-        self.partitions.note_suspects();
+        self.partitions.advance_high_watermarks();
+        self.partitions.schedule_repairs();
         self.cluster.faults.review_logs(&self.image, &self.partitions);
         if self.image.health().dirs.iter().any(|dir| *dir != DirHealth::Healthy) {
             // Replicas may have been created in that directory, or moved away from it.
-            self.partitions.follow_health(&self.image);
+            self.partitions.apply_dir_health(&self.image);
         }
         self.partitions.review_idle_followers(cluster);
         if self.cluster.review_isolation(self.now, &self.image, &self.settings, &self.partitions) {
@@ -30,7 +30,7 @@ impl<S: Store> Broker<S> {
             self.send(self.shard, Message::Stranded);
         }
         if self.image.generation() > 0 {
-            self.partitions.abort_inherited(self.now.wall_ms);
+            self.partitions.abort_transactions_of_old_primary(self.now.wall_ms);
         }
 
         let care = self.cluster.review.update_controller(context!(self), &mut self.partitions, cluster, timer);
@@ -50,7 +50,7 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn drive_repairs(&mut self, timer: &mut Timer) {
-        if std::mem::take(&mut self.partitions.wants_checkpoint) {
+        if std::mem::take(&mut self.partitions.needs_checkpoint) {
             self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
         }
 
@@ -86,7 +86,7 @@ impl<S: Store> Broker<S> {
         while let Some(event) = self.cluster.region.poll_event() {
             match event {
                 RegionEvent::LeadersChanged => self.cluster.fetchers.reassign_all(),
-                RegionEvent::PeerHeard(ms) => self.partitions.peer_heard_ms = ms,
+                RegionEvent::PeerHeard(ms) => self.partitions.source_responded_ms = ms,
             }
         }
     }

@@ -11,7 +11,7 @@ pub(crate) use target::TOPIC_CONFIGS;
 use super::limits::{BACKOFF_MS, DEAD_LETTER_JOBS_MAX, DEAD_LETTER_TIMEOUT_MS};
 use super::window::Cause;
 use crate::metadata::MetadataImage;
-use crate::partition::ask::{FetchAsk, Fetched};
+use crate::partition::request::{FetchParams, FetchResult};
 use crate::share_state::ShareKey;
 use crate::{Chunk, Now, PartitionKey};
 use protocol::ErrorCode;
@@ -40,7 +40,7 @@ pub(crate) enum Output {
     /// Create this topic with [`TOPIC_CONFIGS`].
     Create(String),
     /// Respond with [`DeadLetters::handle_read`].
-    Read { ticket: u64, source: PartitionKey, ask: FetchAsk },
+    Read { ticket: u64, source: PartitionKey, ask: FetchParams },
     /// Respond with [`DeadLetters::handle_written`].
     Write { ticket: u64, target: PartitionKey, leader: i32, batch: Vec<u8> },
     /// A job has ended, and these of its offsets can be archived.
@@ -94,7 +94,13 @@ impl DeadLetters {
         self.outputs.pop_front()
     }
 
-    pub(crate) fn handle_read<C: Chunk>(&mut self, now: Now, image: &MetadataImage, ticket: u64, fetched: &Fetched<C>) {
+    pub(crate) fn handle_read<C: Chunk>(
+        &mut self,
+        now: Now,
+        image: &MetadataImage,
+        ticket: u64,
+        fetched: &FetchResult<C>,
+    ) {
         let Some((job, target)) = self.running.remove(&ticket) else { return };
         match fetched.code {
             // The next leader writes them.
@@ -102,10 +108,10 @@ impl DeadLetters {
             // The first offset was deleted. The share partition submits those again that are still in the log.
             ErrorCode::OffsetOutOfRange => self.outputs.push_back(Output::Done(job.key, job.letters[..1].to_vec())),
             // There was no memory for the read.
-            ErrorCode::None if fetched.pieces.is_empty() && job.failures < 5 => {
+            ErrorCode::None if fetched.chunks.is_empty() && job.failures < 5 => {
                 self.retry(now, job, "the records cannot be read")
             }
-            _ => self.write(now, image, ticket, job, target, &Vec::from_iter(fetched.pieces.iter().map(|it| &it[..]))),
+            _ => self.write(now, image, ticket, job, target, &Vec::from_iter(fetched.chunks.iter().map(|it| &it[..]))),
         }
     }
 
@@ -130,7 +136,7 @@ impl DeadLetters {
         match Target::of(image, &job.key) {
             // Even without a copy, only the log tells which offsets have a record.
             Ok(target) => {
-                let ask = FetchAsk::of_leader(job.letters[0].offset, batch::BYTES_MAX, false);
+                let ask = FetchParams::of_leader(job.letters[0].offset, batch::BYTES_MAX, false);
                 self.outputs.push_back(Output::Read { ticket, source: job.key.partition, ask });
                 self.running.insert(ticket, (job, target));
             }

@@ -3,7 +3,7 @@
 use crate::PartitionKey;
 use crate::config::value::boolean;
 use crate::metadata::MetadataImage;
-use crate::partition::accept::AppendRules;
+use crate::partition::produce::validate::AppendRules;
 use crate::share_state::ShareKey;
 
 /// The topic setting that allows dead letters.

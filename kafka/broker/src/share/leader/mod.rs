@@ -11,7 +11,7 @@ use crate::counters::ShareCounters;
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
-use crate::partition::ask::{Ask, FetchAsk, Fetched, PartTicket, Tell};
+use crate::partition::request::{FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo};
 use crate::share_state::{Persister, ShareKey, StateResult};
 use crate::{Chunk, Now, PartitionKey, ShardId, Store};
 use partition::{Attempt, SharePartition};
@@ -55,7 +55,7 @@ enum Read<C> {
     /// For `share.auto.offset.reset`.
     StartOffset,
     /// The visit continues at its partition `index`. It is `None` once cancelled.
-    Records { ask: FetchAsk, index: usize, visit: Option<Box<Visit<C>>> },
+    Records { ask: FetchParams, index: usize, visit: Option<Box<Visit<C>>> },
 }
 
 impl<C: Chunk> Leader<C> {
@@ -101,7 +101,7 @@ impl<C: Chunk> Leader<C> {
     pub(crate) fn handle_acknowledge<S: Store<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
-        ticket: PartTicket,
+        ticket: ReplyTo,
         key: &ShareKey,
         member: &str,
         acks: &Acknowledgements,
@@ -136,18 +136,23 @@ impl<C: Chunk> Leader<C> {
         result: StateResult,
     ) {
         if let Some(lookup) = self.table.get_mut(key).and_then(|partition| partition.handle_persisted(cx, result)) {
-            self.read(cx, key, Ask::ListOffset(lookup), Read::StartOffset);
+            self.read(cx, key, PartitionRequest::ListOffsets(lookup), Read::StartOffset);
         }
         self.settle(cx, key);
     }
 
     /// The log has responded.
-    pub(crate) fn handle_read<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, ticket: u64, tell: Tell<C>) {
+    pub(crate) fn handle_read<S: Store<Chunk = C>>(
+        &mut self,
+        cx: &mut Context<'_, S>,
+        ticket: u64,
+        tell: PartitionResponse<C>,
+    ) {
         let Some((key, read)) = self.reads.remove(&ticket) else { return };
         let Some(partition) = self.table.get_mut(&key) else { unreachable!("{key} was dropped during a read") };
         match (read, tell) {
-            (Read::StartOffset, Tell::Listed(listed)) => partition.handle_start_offset(cx, listed),
-            (Read::Records { ask, index, visit }, Tell::Fetched(fetched)) => {
+            (Read::StartOffset, PartitionResponse::ListOffsets(listed)) => partition.handle_start_offset(cx, listed),
+            (Read::Records { ask, index, visit }, PartitionResponse::Fetch(fetched)) => {
                 partition.is_reading = false;
                 if let Some(visit) = visit {
                     self.visit(cx, visit, index, Some((ask, fetched)));
@@ -190,7 +195,7 @@ impl<C: Chunk> Leader<C> {
         cx: &mut Context<'_, S>,
         mut visit: Box<Visit<C>>,
         first: usize,
-        mut read: Option<(FetchAsk, Fetched<C>)>,
+        mut read: Option<(FetchParams, FetchResult<C>)>,
     ) {
         let group = Arc::clone(&visit.session.group);
         let key_of = |partition| ShareKey { partition, group: Arc::clone(&group) };
@@ -206,7 +211,7 @@ impl<C: Chunk> Leader<C> {
                 Ok(Attempt::NeedsDisk(ask)) => {
                     // Other fetches must not wait behind this one for the other partitions.
                     self.dequeue(cx, visit.request);
-                    self.read(cx, &key, Ask::Fetch(ask), Read::Records { ask, index, visit: Some(visit) });
+                    self.read(cx, &key, PartitionRequest::Fetch(ask), Read::Records { ask, index, visit: Some(visit) });
                     return self.settle(cx, &key);
                 }
                 Err(failure) => {
@@ -256,10 +261,16 @@ impl<C: Chunk> Leader<C> {
         Ok(self.table.entry(key.clone()).or_insert_with(new))
     }
 
-    fn read<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, key: &ShareKey, ask: Ask<C>, read: Read<C>) {
+    fn read<S: Store<Chunk = C>>(
+        &mut self,
+        cx: &mut Context<'_, S>,
+        key: &ShareKey,
+        ask: PartitionRequest<C>,
+        read: Read<C>,
+    ) {
         self.next_ticket += 1;
         self.reads.insert(self.next_ticket, (key.clone(), read));
-        cx.partitions.ask(cx.now, cx.me, self.next_ticket, vec![(SLOT, key.partition, ask)]);
+        cx.partitions.handle_requests(cx.now, cx.me, self.next_ticket, vec![(SLOT, key.partition, ask)]);
     }
 
     fn settle<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, key: &ShareKey) {

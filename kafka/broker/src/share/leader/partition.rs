@@ -5,8 +5,8 @@ use super::load::{Load, Log, Step};
 use crate::Store;
 use crate::group::memory::Charge;
 use crate::metadata::MetadataImage;
-use crate::partition::ask::{FetchAsk, Fetched, ListAsk, Listed, PartTicket};
-use crate::partition::shared::LeaderView;
+use crate::partition::fetch::share::LeaderView;
+use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo, TimestampAndOffset};
 use crate::share::acquire::{Acquisition, Delivery};
 use crate::share::config::{ShareConfig, reset_timestamp};
 use crate::share::dead_letters::Letter;
@@ -35,9 +35,9 @@ pub(super) struct SharePartition {
     wants_reload: bool,
 
     /// The acknowledgements in the write that is in flight, if one is.
-    writing: Option<Vec<PartTicket>>,
+    writing: Option<Vec<ReplyTo>>,
     /// Those that the next write covers, all together.
-    unwritten: Vec<PartTicket>,
+    unwritten: Vec<ReplyTo>,
     /// A fetch reads from disk. Others would read the same records, so they wait.
     pub(super) is_reading: bool,
     is_dead_lettering: bool,
@@ -68,7 +68,7 @@ enum Phase {
 pub(super) enum Attempt<C> {
     Done(Delivery<C>),
     /// Read this, and try again with the result.
-    NeedsDisk(FetchAsk),
+    NeedsDisk(FetchParams),
 }
 
 impl SharePartition {
@@ -125,7 +125,7 @@ impl SharePartition {
         cx: &mut Context<'_, S>,
         member: &Arc<str>,
         budget: &mut Budget,
-        mut read: Option<(FetchAsk, Fetched<S::Chunk>)>,
+        mut read: Option<(FetchParams, FetchResult<S::Chunk>)>,
     ) -> Result<Attempt<S::Chunk>, Failure> {
         let (log, now_ms) = (self.refresh(cx)?, cx.now.mono_ms);
         self.used_ms = now_ms;
@@ -148,9 +148,10 @@ impl SharePartition {
             let Budget { records, bytes_max, bytes_taken, .. } = *acquisition.budget;
             let estimate = self.record_bytes.saturating_mul(records.min(self.config.locks_max) as usize);
             let bytes = (estimate.min(READ_BYTES_MAX) + READ_SLACK_BYTES).min(bytes_max - bytes_taken);
-            let ask = FetchAsk::of_leader(offset, bytes, read_committed);
+            let ask = FetchParams::of_leader(offset, bytes, read_committed);
 
-            let Some((ask, mut fetched)) = read.take().or_else(|| Some((ask, cx.partitions.read_memory(key, &ask)?)))
+            let Some((ask, mut fetched)) =
+                read.take().or_else(|| Some((ask, cx.partitions.read_from_memory(key, &ask)?)))
             else {
                 if bytes_taken == 0 {
                     self.is_reading = true;
@@ -161,12 +162,12 @@ impl SharePartition {
                 break;
             };
             cx.partitions.prepare_for_sharing(key, &ask, &mut fetched);
-            let Some(Ok((first, _))) = fetched.pieces.first().map(|piece| BatchView::parse(piece)) else {
+            let Some(Ok((first, _))) = fetched.chunks.first().map(|piece| BatchView::parse(piece)) else {
                 (error, self.backoff_until_ms) = (fetched.code, now_ms + BACKOFF_MS);
                 break;
             };
             self.record_bytes = first.size_bytes() / first.record_count().max(1) as usize;
-            acquisition.take(ask.offset, &fetched.pieces, &fetched.aborted);
+            acquisition.take(ask.offset, &fetched.chunks, &fetched.aborted);
         }
 
         let delivery = acquisition.finish();
@@ -182,7 +183,7 @@ impl SharePartition {
     pub(super) fn acknowledge<S: Store>(
         &mut self,
         cx: &mut Context<'_, S>,
-        ticket: PartTicket,
+        ticket: ReplyTo,
         member: &str,
         acks: &Acknowledgements,
     ) -> Result<(), Failure> {
@@ -209,7 +210,7 @@ impl SharePartition {
         &mut self,
         cx: &mut Context<'_, S>,
         result: StateResult,
-    ) -> Option<ListAsk> {
+    ) -> Option<ListOffsetsParams> {
         if let Some(tickets) = self.writing.take() {
             let result = result.map(drop).map_err(|code| self.write_failed(cx, code));
             if let (Ok(()), Phase::Active(window)) = (result, &mut self.phase) {
@@ -246,7 +247,7 @@ impl SharePartition {
             Step::Loaded(state) => {
                 (self.phase, self.state_epoch) = (Phase::Resetting(view.high_watermark), state.state_epoch);
                 let timestamp = reset_timestamp(cx.image, &self.key.group, cx.now.wall_ms);
-                return Some(ListAsk {
+                return Some(ListOffsetsParams {
                     timestamp,
                     current_epoch: self.leader_epoch,
                     replica_id: -1,
@@ -257,11 +258,15 @@ impl SharePartition {
         None
     }
 
-    pub(super) fn handle_start_offset<S: Store>(&mut self, cx: &Context<'_, S>, listed: Result<Listed, ErrorCode>) {
+    pub(super) fn handle_start_offset<S: Store>(
+        &mut self,
+        cx: &Context<'_, S>,
+        listed: Result<TimestampAndOffset, ErrorCode>,
+    ) {
         let Phase::Resetting(end) = self.phase else { unreachable!("{} looks nothing up", self.key) };
         match listed {
             // No record is that recent. Kafka fails fetches until one is.
-            Ok(Listed::NONE) => self.phase = Phase::Active(Window::new(end)),
+            Ok(TimestampAndOffset::NONE) => self.phase = Phase::Active(Window::new(end)),
             Ok(listed) => self.phase = Phase::Active(Window::new(listed.offset)),
             Err(code) => self.load_failed(cx.now.mono_ms, code),
         }
@@ -423,6 +428,6 @@ fn fenced(code: ErrorCode) -> Option<Failure> {
     }
 }
 
-fn respond<C>(outbox: &mut Outbox<C>, tickets: Vec<PartTicket>, result: Result<(), Failure>) {
+fn respond<C>(outbox: &mut Outbox<C>, tickets: Vec<ReplyTo>, result: Result<(), Failure>) {
     outbox.extend(tickets.into_iter().map(|ticket| (ticket.shard, ShareMessage::Acknowledged(ticket, result))));
 }

@@ -1,7 +1,7 @@
 //! Completing a Produce request: results of its partitions, its timeout, its metrics and its response.
 
 use crate::cluster::NO_CONTROLLER;
-use crate::partition::ask::{Failure, PartTicket};
+use crate::partition::request::{ProduceError, ReplyTo};
 use crate::request::{Disconnect, Header};
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
@@ -21,10 +21,10 @@ const ABORTABLE_SINCE: i16 = 11;
 
 /// Takes the result of one partition, and responds if it was the request's last.
 #[inline(always)]
-pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, result: ProduceStatus) {
+pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: ReplyTo, result: ProduceStatus) {
     if ticket.slot == dead_letters::SLOT {
         broker.dead_letters_written(
-            ticket.gather,
+            ticket.request_id,
             if let ProduceStatus::Failed(failure) = result { failure.code } else { ErrorCode::None },
         );
     } else if let Some(complete) = broker.pending_produces.resolve(ticket, result) {
@@ -39,7 +39,8 @@ pub(crate) fn expire<S: Store>(broker: &mut Broker<S>) {
         let message =
             (!has_controller).then(|| format!("A replica is not responding, and stays in the ISR. {NO_CONTROLLER}"));
         for part in expired.parts.iter_mut().filter(|part| matches!(part, ProduceStatus::Waiting(_))) {
-            *part = ProduceStatus::failed(Failure { message: message.clone(), ..ErrorCode::RequestTimedOut.into() });
+            *part =
+                ProduceStatus::failed(ProduceError { message: message.clone(), ..ErrorCode::RequestTimedOut.into() });
         }
         finish(broker, expired);
     }

@@ -1,0 +1,180 @@
+//! The paths of release 0.1 that later releases renamed. The broker uses none of them.
+//!
+//! Each `in_*` module is re-exported by the module that had its items. Types are re-exported, because an alias cannot construct a
+//! tuple struct or import variants.
+#![allow(deprecated, reason = "the wrappers use each other")]
+
+pub(crate) mod partition;
+
+use crate::store::{LogId, Store};
+
+impl<S: Store> crate::Broker<S> {
+    /// Logs that were adopted and that no image has named so far.
+    #[doc(hidden)]
+    #[deprecated(note = "the broker sets stray logs aside itself")]
+    pub fn strays(&self) -> impl Iterator<Item = LogId> + '_ {
+        self.partitions.recovered_log_ids()
+    }
+}
+
+pub(crate) mod in_root {
+    pub use crate::connections::MovedState as Baggage;
+    pub use crate::partition::produce::internal::AppendCallback as Then;
+    pub use crate::request::Disconnect as Refusal;
+
+    #[deprecated(note = "use `broker::CallBack`")]
+    pub mod append_then {
+        pub use super::Then;
+    }
+
+    #[deprecated(note = "use `broker::connections`, `broker::partition::ask` and `broker::Message`")]
+    pub mod front {
+        pub use message::{Message, Ticket};
+        pub use traffic::Baggage;
+
+        pub mod message {
+            pub use crate::partition::ask::{
+                Ask, AskPart, Failure, FetchAsk, Fetched, ListAsk, Listed, PartTicket as Ticket, ProduceAsk, Produced,
+                Tell, TellPart,
+            };
+            pub use crate::serve::message::Message;
+        }
+
+        pub mod patience {
+            pub use crate::client::heartbeat_wait::Ending;
+        }
+
+        pub mod traffic {
+            pub use crate::connections::MovedState as Baggage;
+        }
+    }
+
+    #[deprecated(note = "use `broker::metadata::image`")]
+    pub mod image {
+        pub use crate::metadata::image::{
+            ApplyError, Change, INTERNAL_TOPICS, MetadataImage, PartitionChange, PartitionImage, TopicId, TopicImage,
+            cluster_id, diff, random_uuid, shard_of,
+        };
+    }
+
+    #[deprecated(note = "use `broker::config::LegacyClients`")]
+    pub mod legacy {
+        pub use crate::config::LegacyClients;
+    }
+
+    #[deprecated(note = "use `broker::partition::replay`")]
+    pub mod replay {
+        pub use crate::partition::replay::ReplayOf;
+    }
+}
+
+pub(crate) mod in_client {
+    #[deprecated(note = "use `broker::client::loopback`")]
+    pub mod door {
+        pub use crate::client::loopback::{Held, LoopbackListener as Door, LoopbackUser as Guest};
+    }
+}
+
+pub(crate) mod in_api {
+    use protocol::messages::keys::{ApiKey, VERSIONS};
+
+    /// The keys that a broker's listener serves.
+    #[deprecated(note = "use `protocol::messages::keys::VERSIONS`")]
+    pub const SERVED: &[ApiKey] = &{
+        let mut keys = [ApiKey::Produce; VERSIONS.len()];
+        let mut index = 0;
+        while index < keys.len() {
+            keys[index] = VERSIONS[index].key;
+            index += 1;
+        }
+        keys
+    };
+}
+
+pub(crate) mod in_config {
+    pub use crate::config::value::InvalidValue as Refusal;
+}
+
+pub(crate) mod in_controller {
+    pub use crate::controller::{ChangeTicket as Ticket, ControllerOutput as Output};
+    pub use crate::metadata::replay::ReplayError;
+
+    use crate::metadata::{MetadataImage, released};
+    use protocol::batch::BatchView;
+
+    #[deprecated(note = "use `broker::metadata::released::restore`")]
+    pub mod snapshot {
+        pub use crate::metadata::released::restore as decode;
+    }
+
+    /// The image of a metadata log in the format of release 0.1. `snapshot` is an end offset and the bytes that cover it.
+    #[deprecated(note = "use `broker::metadata::released`, or `broker::metadata::replay` for today's format")]
+    pub fn replay<'a>(
+        empty: MetadataImage,
+        snapshot: Option<(i64, &[u8])>,
+        batches: impl IntoIterator<Item = BatchView<'a>>,
+    ) -> Result<MetadataImage, ReplayError> {
+        let mut image = match snapshot {
+            Some((end, bytes)) => released::restore(empty, end, bytes)?,
+            None => empty,
+        };
+
+        for batch in batches {
+            // `released::replay` would take a corrupt batch for the end of the log.
+            batch.check_crc().map_err(|error| ReplayError::Batch { offset: batch.base_offset(), error })?;
+            released::replay(&mut image, batch.bytes())?;
+        }
+        Ok(image)
+    }
+}
+
+pub(crate) mod in_group {
+    pub use crate::group::ask::{GroupAsk, GroupTell};
+}
+
+pub(crate) mod in_io {
+    pub use crate::serve::effects::{Effect, Input};
+}
+
+pub(crate) mod in_limits {
+    /// The default of `producer.id.expiration.check.interval.ms`.
+    #[deprecated(note = "use `BrokerSettings::producer_id_expiration_check_interval_ms`")]
+    pub const PRODUCER_CHECK_INTERVAL_MS: u64 = 600_000;
+}
+
+pub(crate) mod in_request {
+    pub use crate::request::Disconnect as Refusal;
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::controller::{ReplayError, replay};
+    use crate::image::MetadataImage;
+    use protocol::batch::{BatchBuilder, iter_batches};
+
+    /// Release 0.1's record of the next producer id.
+    fn producer_ids(next: i64) -> Vec<u8> {
+        [&[1, 6, 0][..], &next.to_be_bytes()].concat()
+    }
+
+    #[test]
+    fn replay_reads_the_format_of_release_0_1_and_reports_corruption() {
+        let snapshot = [&11_i32.to_be_bytes()[..], &producer_ids(1000)].concat();
+        let read = |log: &[u8]| replay(MetadataImage::default(), Some((5, &snapshot)), iter_batches(log).flatten());
+        let mut builder = BatchBuilder::new().position(5, 0);
+        builder.append(0, None, Some(&producer_ids(2000)), &[]);
+        let mut log = builder.build();
+
+        assert_eq!(read(&[]).unwrap().next_producer_id(), 1000);
+        assert_eq!(read(&log).unwrap().next_producer_id(), 2000);
+        *log.last_mut().unwrap() ^= 1;
+        assert!(matches!(read(&log), Err(ReplayError::Batch { offset: 5, .. })));
+    }
+
+    #[test]
+    fn the_constants_describe_this_release() {
+        let interval_ms = crate::BrokerSettings::default().producer_id_expiration_check_interval_ms;
+        assert_eq!(crate::limits::PRODUCER_CHECK_INTERVAL_MS, interval_ms);
+        assert!(crate::api::SERVED.iter().eq(protocol::messages::keys::VERSIONS.iter().map(|row| &row.key)));
+    }
+}

@@ -1,0 +1,93 @@
+//! How far Produce looks into a compressed batch: `compression.validate` and `max.decompressed.message.bytes`.
+//!
+//! Unlike Kafka, only Produce enforces that limit on a record. Compaction and timestamp lookups bound their memory without it, and keep
+//! working after it is lowered.
+
+use crate::config::topic::{COMPRESSION_VALIDATE, MAX_DECOMPRESSED_MESSAGE_BYTES};
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::partition::produce::validate::{AppendRules, failure};
+use crate::partition::request::ProduceError;
+use protocol::ErrorCode;
+use protocol::batch::{BatchView, Depth, Limits};
+use protocol::compress::{Codec, Decoder};
+use std::io::{self, BufReader, Read};
+
+/// A topic's rules for compressed batches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CompressedRules {
+    /// The check decompresses a second time, so there is none where the bound on the whole batch is stricter.
+    pub(in crate::partition) record_bytes_max: Option<u32>,
+    trusts_producers: bool,
+}
+
+impl CompressedRules {
+    pub(crate) fn of(image: &MetadataImage, topic: &TopicImage) -> CompressedRules {
+        let (value, _) = image.layers().topic_value(&MAX_DECOMPRESSED_MESSAGE_BYTES, &topic.overrides);
+        let limits = Limits::for_batches_of(AppendRules::of(&topic.settings).batch_bytes_max);
+        let record_bytes_max = value.trim().parse::<u32>().ok();
+        let validates = topic.overrides.get(COMPRESSION_VALIDATE);
+        CompressedRules {
+            record_bytes_max: record_bytes_max.filter(|bytes| (*bytes as usize) < limits.decompressed_bytes_max),
+            trusts_producers: validates.is_some_and(|word| word.trim().eq_ignore_ascii_case("false")),
+        }
+    }
+
+    /// How far `records` are validated.
+    #[inline]
+    pub(in crate::partition) fn depth(self, records: &[u8], rules: &AppendRules) -> Depth {
+        let is_trusted =
+            self.trusts_producers && BatchView::parse(records).is_ok_and(|it| is_stored_as_is(&it.0, rules));
+        if is_trusted { Depth::Shallow } else { Depth::Deep }
+    }
+}
+
+/// Whether `batch` is compressed, nothing in the broker depends on its records, and its header is plausible. Some clients leave the
+/// largest timestamp unset, and share groups work through every offset that a batch claims.
+fn is_stored_as_is(batch: &BatchView<'_>, rules: &AppendRules) -> bool {
+    batch.codec() != Codec::None
+        && rules.codec.is_none_or(|(codec, _)| codec == batch.codec())
+        && !rules.keys_required
+        && batch.max_timestamp() >= batch.base_timestamp()
+        && usize::try_from(batch.record_count()).is_ok_and(|records| records <= batch.size_bytes())
+}
+
+/// Rejects a compressed batch with a larger record. Every other flaw is left to [`validate`](super::validate::validate).
+#[inline(never)]
+pub(in crate::partition) fn check_sizes(
+    records: &[u8],
+    record_bytes_max: u32,
+    rules: &AppendRules,
+) -> Result<(), ProduceError> {
+    let Some(size) = first_oversized(records, record_bytes_max.into(), rules) else { return Ok(()) };
+    let message = format!("a record of {size} bytes exceeds max.decompressed.message.bytes={record_bytes_max}");
+    Err(failure(ErrorCode::InvalidRecord, message))
+}
+
+fn first_oversized(records: &[u8], record_bytes_max: u64, rules: &AppendRules) -> Option<u64> {
+    let (batch, _) = BatchView::parse(records).ok().filter(|(batch, _)| batch.codec() != Codec::None)?;
+    batch.check_crc().ok()?;
+
+    let cap_bytes = Limits::for_batches_of(rules.batch_bytes_max).decompressed_bytes_max;
+    let mut plain = BufReader::new(Decoder::for_consumers(batch.codec(), batch.body(), cap_bytes).ok()?);
+    for _ in 0..batch.record_count() {
+        let size = read_size(&mut plain)?;
+        if size > record_bytes_max {
+            return Some(size);
+        }
+        io::copy(&mut plain.by_ref().take(size), &mut io::sink()).ok()?;
+    }
+    None
+}
+
+/// The zigzag varint before a record, if it is positive.
+fn read_size(plain: &mut impl Read) -> Option<u64> {
+    let (mut zigzag, mut byte) = (0_u32, [0]);
+    for shift in [0, 7, 14, 21, 28] {
+        plain.read_exact(&mut byte).ok()?;
+        zigzag |= u32::from(byte[0] & 0x7f) << shift;
+        if byte[0] < 0x80 {
+            return (zigzag > 0 && zigzag & 1 == 0).then_some(u64::from(zigzag >> 1));
+        }
+    }
+    None
+}

@@ -1,0 +1,351 @@
+//! Whether a partition takes a record set, and as which bytes: a pure decision, nothing is stored here.
+//!
+//! A batch goes into the log as it came, but for three named exceptions, each a copy: `message.timestamp.type` = LogAppendTime and
+//! a largest timestamp that is not the records' (a field of the header, and the checksum), and a `compression.type` that is not
+//! the producer's.
+
+use crate::config::TopicSettings;
+use crate::config::topic_settings::{CompressionType, TimestampType};
+use crate::limits::REFUSED_RECORDS_MAX;
+use crate::partition::producers::{BatchMetadata, BatchSequence, Producers, SequenceError};
+use crate::partition::request::ProduceError;
+use protocol::ErrorCode;
+use protocol::batch::{
+    BatchError, BatchView, Depth, Limits, NO_TIMESTAMP, ProduceRules, TimestampWindow, recompress, refused_records,
+    set_log_append_time, set_max_timestamp, validate_produce,
+};
+use protocol::compress::Codec;
+use std::borrow::Cow;
+
+/// What a topic's configuration says about appends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppendRules {
+    /// `max.message.bytes`.
+    pub batch_bytes_max: usize,
+    /// `segment.bytes`: no batch can be larger.
+    pub segment_bytes: usize,
+    /// `message.timestamp.before.max.ms`.
+    pub before_max_ms: i64,
+    /// `message.timestamp.after.max.ms`.
+    pub after_max_ms: i64,
+    /// `message.timestamp.type` is LogAppendTime.
+    pub log_append_time: bool,
+    /// Every record needs a key: the topic is compacted.
+    pub keys_required: bool,
+    /// `delete.retention.ms`: so long, at least, a leader keeps what a follower must not miss.
+    pub delete_retention_ms: i64,
+    /// Recompress to this codec and level; `None` keeps the producer's.
+    pub codec: Option<(Codec, Option<i32>)>,
+    /// It takes batches of a mirror, and none of producers.
+    pub is_mirrored: bool,
+}
+
+impl AppendRules {
+    /// What appends need of a topic's settings.
+    pub(crate) fn of(settings: &TopicSettings) -> AppendRules {
+        let codec = match settings.compression_type {
+            CompressionType::Producer => None,
+            CompressionType::Uncompressed => Some((Codec::None, None)),
+            CompressionType::Gzip => {
+                Some((Codec::Gzip, Some(settings.compression_gzip_level).filter(|level| *level >= 0)))
+            }
+            CompressionType::Snappy => Some((Codec::Snappy, None)),
+            CompressionType::Lz4 => Some((Codec::Lz4, Some(settings.compression_lz4_level))),
+            CompressionType::Zstd => Some((Codec::Zstd, Some(settings.compression_zstd_level))),
+        };
+        AppendRules {
+            batch_bytes_max: settings.max_message_bytes.unsigned_abs() as usize,
+            segment_bytes: settings.segment_bytes.unsigned_abs() as usize,
+            before_max_ms: settings.message_timestamp_before_max_ms,
+            after_max_ms: settings.message_timestamp_after_max_ms,
+            log_append_time: settings.message_timestamp_type == TimestampType::LogAppendTime,
+            keys_required: settings.cleanup_policy.compact,
+            delete_retention_ms: settings.delete_retention_ms,
+            codec,
+            is_mirrored: settings.is_mirrored,
+        }
+    }
+}
+
+impl Default for AppendRules {
+    fn default() -> Self {
+        AppendRules {
+            batch_bytes_max: 1_048_588,
+            segment_bytes: 1 << 30,
+            before_max_ms: i64::MAX,
+            after_max_ms: 3_600_000,
+            log_append_time: false,
+            keys_required: false,
+            delete_retention_ms: 86_400_000,
+            codec: None,
+            is_mirrored: false,
+        }
+    }
+}
+
+/// A record set that may be appended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ValidatedBatch<'a> {
+    /// One batch, base offset still 0.
+    pub bytes: Cow<'a, [u8]>,
+    /// Offset of the last record less that of the first.
+    pub last_offset_delta: i32,
+    /// Largest timestamp, milliseconds.
+    pub max_timestamp: i64,
+    /// The broker's time where the topic uses it, else -1.
+    pub append_time_ms: i64,
+    /// The idempotent producer's fields.
+    pub sequenced: Option<BatchSequence>,
+    /// It belongs to a transaction.
+    pub is_transactional: bool,
+}
+
+/// What becomes of a record set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Validation<'a> {
+    /// Append it.
+    Append(ValidatedBatch<'a>),
+    /// The producer sent it before; it is in the log already.
+    Duplicate(BatchMetadata),
+}
+
+/// Validates `records` as of `now_ms`.
+#[inline]
+pub(crate) fn validate<'a>(
+    records: &'a [u8],
+    depth: Depth,
+    zstd_allowed: bool,
+    rules: &AppendRules,
+    producers: &Producers,
+    now_ms: i64,
+) -> Result<Validation<'a>, ProduceError> {
+    let window = TimestampWindow::around(now_ms, rules.before_max_ms, rules.after_max_ms);
+    let checks = ProduceRules {
+        timestamp_window: (!rules.log_append_time).then_some(window),
+        keys_required: rules.keys_required,
+        zstd_allowed,
+        ..ProduceRules::new(rules.batch_bytes_max, depth)
+    };
+    let valid = validate_produce(records, &checks).map_err(|error| located(records, &error, &checks))?;
+    let batch = valid.batch;
+    if batch.size_bytes() > rules.segment_bytes {
+        let message = format!("a batch of {} bytes exceeds a segment of {}", batch.size_bytes(), rules.segment_bytes);
+        return Err(failure(ErrorCode::RecordListTooLarge, message));
+    }
+    let sequenced = batch_sequence(&batch);
+    if let Some(sequenced) = &sequenced
+        && let Some(earlier) = producers.check(sequenced).map_err(|error| misplaced(&error))?
+    {
+        return Ok(Validation::Duplicate(earlier));
+    }
+    let bytes = rebuilt(&batch, rules, valid.max_timestamp, now_ms)?;
+    let append_time_ms = if rules.log_append_time { now_ms } else { NO_TIMESTAMP };
+    Ok(Validation::Append(ValidatedBatch {
+        bytes,
+        last_offset_delta: batch.last_offset_delta(),
+        max_timestamp: if rules.log_append_time { now_ms } else { valid.max_timestamp },
+        append_time_ms,
+        sequenced,
+        is_transactional: batch.is_transactional(),
+    }))
+}
+
+/// The producer fields of a batch, if it has them.
+#[inline]
+pub fn batch_sequence(batch: &BatchView<'_>) -> Option<BatchSequence> {
+    batch.has_producer_id().then(|| BatchSequence {
+        producer_id: batch.producer_id(),
+        epoch: batch.producer_epoch(),
+        first: batch.base_sequence(),
+        last: batch.last_sequence(),
+    })
+}
+
+/// The bytes to store: the producer's own wherever the topic allows.
+#[inline]
+fn rebuilt<'a>(
+    batch: &BatchView<'a>,
+    rules: &AppendRules,
+    max_timestamp: i64,
+    now_ms: i64,
+) -> Result<Cow<'a, [u8]>, ProduceError> {
+    let mut bytes = match rules.codec {
+        Some((codec, level)) if codec != batch.codec() => {
+            let limits = Limits::for_batches_of(rules.batch_bytes_max);
+            let rebuilt = recompress(batch, codec, level, max_timestamp, rules.batch_bytes_max, &limits);
+            Cow::Owned(rebuilt.map_err(|error| invalid(&error))?)
+        }
+        _ => Cow::Borrowed(batch.bytes()),
+    };
+    if rules.log_append_time {
+        set_log_append_time(bytes.to_mut(), now_ms);
+    } else if batch.max_timestamp() != max_timestamp
+        && matches!(bytes, Cow::Borrowed(_))
+        && !marks::planted!("broker: believe a producer's largest timestamp")
+    {
+        set_max_timestamp(bytes.to_mut(), max_timestamp);
+    }
+    Ok(bytes)
+}
+
+#[cold]
+pub(in crate::partition) fn failure(code: ErrorCode, message: String) -> ProduceError {
+    ProduceError { code, message: Some(message), records: Vec::new() }
+}
+
+#[cold]
+fn invalid(error: &BatchError) -> ProduceError {
+    let code = ErrorCode::try_from(error.kafka_error()).unwrap_or(ErrorCode::CorruptMessage);
+    let records = match error {
+        BatchError::Record { index, .. } => vec![(*index, error.to_string())],
+        _ => Vec::new(),
+    };
+    ProduceError { code, message: Some(error.to_string()), records }
+}
+
+/// As [`invalid`], and names all records that the topic does not take. If it is for its timestamp with one of them, that is the
+/// code, as in Kafka.
+#[cold]
+fn located(records: &[u8], error: &BatchError, checks: &ProduceRules) -> ProduceError {
+    if !matches!(error, BatchError::Timestamp { .. } | BatchError::KeyMissing { .. }) {
+        return invalid(error);
+    }
+    let refused = refused_records(records, checks, REFUSED_RECORDS_MAX);
+    let by_time = refused.iter().map(|(_, error)| error).find(|error| matches!(error, BatchError::Timestamp { .. }));
+    let mut failure = invalid(by_time.unwrap_or(error));
+    failure.records = refused.iter().map(|(index, error)| (*index, error.to_string())).collect();
+    failure
+}
+
+#[cold]
+pub(in crate::partition) fn misplaced(error: &SequenceError) -> ProduceError {
+    let code = match error {
+        SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+        // Never DUPLICATE_SEQUENCE_NUMBER: clients report it as success, and some reuse sequences for new records.
+        SequenceError::OutOfOrder { .. } | SequenceError::Forgotten { .. } => ErrorCode::OutOfOrderSequenceNumber,
+    };
+    failure(code, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::batch::BatchBuilder;
+
+    const NOW_MS: i64 = 1_700_000_000_000;
+
+    fn batch(timestamps: &[i64], codec: Codec) -> Vec<u8> {
+        let mut builder = BatchBuilder::new().compression(codec, None).producer(7, 0, 0);
+        for timestamp in timestamps {
+            let headers = [protocol::batch::Header { key: b"h", value: Some(b"1") }; 2];
+            builder.append(*timestamp, Some(b"key"), Some(&[b'v'; 100]), &headers);
+        }
+        builder.build()
+    }
+
+    fn check(bytes: &[u8], rules: AppendRules) -> Result<Validation<'_>, ErrorCode> {
+        validate(bytes, Depth::Deep, true, &rules, &Producers::default(), NOW_MS).map_err(|failure| failure.code)
+    }
+
+    fn accepted(bytes: &[u8], rules: AppendRules) -> ValidatedBatch<'_> {
+        match check(bytes, rules) {
+            Ok(Validation::Append(accepted)) => accepted,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_batch_is_stored_as_it_came() {
+        let bytes = batch(&[NOW_MS - 5, NOW_MS], Codec::Lz4);
+        let accepted = accepted(&bytes, AppendRules::default());
+        assert!(matches!(accepted.bytes, Cow::Borrowed(_)));
+        assert_eq!((accepted.last_offset_delta, accepted.max_timestamp, accepted.append_time_ms), (1, NOW_MS, -1));
+    }
+
+    #[test]
+    fn the_largest_timestamp_is_the_records_whatever_the_producer_says() {
+        for codec in [Codec::None, Codec::Lz4] {
+            for claimed in [NO_TIMESTAMP, 0, NOW_MS - 7_200_000, NOW_MS - 4, i64::MAX] {
+                let mut bytes = batch(&[NOW_MS - 5, NOW_MS, NOW_MS - 3], codec);
+                set_max_timestamp(&mut bytes, claimed);
+                let accepted = accepted(&bytes, AppendRules::default());
+                let (stored, _) = BatchView::parse(&accepted.bytes).unwrap();
+                stored.check_crc().unwrap();
+                assert_eq!((stored.max_timestamp(), accepted.max_timestamp), (NOW_MS, NOW_MS), "{claimed}");
+                assert_eq!(stored.body(), BatchView::parse(&bytes).unwrap().0.body());
+            }
+        }
+    }
+
+    #[test]
+    fn every_record_that_is_refused_is_named() {
+        let late = NOW_MS + 3_600_001;
+        let bytes = batch(&[NOW_MS, late, NOW_MS, late + 1], Codec::Zstd);
+        let failure =
+            validate(&bytes, Depth::Deep, true, &AppendRules::default(), &Producers::default(), NOW_MS).unwrap_err();
+        let named: Vec<i32> = failure.records.iter().map(|(index, _)| *index).collect();
+        assert_eq!((failure.code, named), (ErrorCode::InvalidTimestamp, vec![1, 3]));
+        let mut builder = BatchBuilder::new();
+        [(NOW_MS, None), (NOW_MS, Some(&b"k"[..])), (late, Some(b"k"))].into_iter().for_each(|(timestamp, key)| {
+            builder.append(timestamp, key, Some(b"v"), &[]);
+        });
+        let rules = AppendRules { keys_required: true, ..AppendRules::default() };
+        let failure = validate(&builder.build(), Depth::Deep, true, &rules, &Producers::default(), NOW_MS).unwrap_err();
+        let named: Vec<i32> = failure.records.iter().map(|(index, _)| *index).collect();
+        assert_eq!((failure.code, named), (ErrorCode::InvalidTimestamp, vec![0, 2]));
+    }
+
+    #[test]
+    fn log_append_time_rewrites_a_copy() {
+        let bytes = batch(&[5, 6], Codec::None);
+        let rules = AppendRules { log_append_time: true, ..AppendRules::default() };
+        let accepted = accepted(&bytes, rules);
+        let (view, _) = BatchView::parse(&accepted.bytes).unwrap();
+        view.check_crc().unwrap();
+        let stamps: Vec<_> = view.records(&Limits::default()).unwrap().iter().map(|r| r.unwrap().timestamp).collect();
+        assert_eq!((stamps, accepted.append_time_ms), (vec![NOW_MS, NOW_MS], NOW_MS));
+    }
+
+    #[test]
+    fn recompression_keeps_records_headers_and_producer() {
+        let bytes = batch(&[NOW_MS - 7, NOW_MS], Codec::None);
+        let rules = AppendRules { codec: Some((Codec::Zstd, Some(3))), ..AppendRules::default() };
+        let accepted = accepted(&bytes, rules);
+        let (stored, _) = BatchView::parse(&accepted.bytes).unwrap();
+        stored.check_crc().unwrap();
+        let (sent, _) = BatchView::parse(&bytes).unwrap();
+        assert_eq!(stored.codec(), Codec::Zstd);
+        assert_eq!(batch_sequence(&stored), batch_sequence(&sent));
+        let limits = Limits::default();
+        assert_eq!(stored.records(&limits).unwrap().bytes(), sent.records(&limits).unwrap().bytes());
+    }
+
+    #[test]
+    fn what_is_refused() {
+        let good = batch(&[NOW_MS], Codec::None);
+        let size = good.len();
+        let mut crc = good.clone();
+        crc[size - 1] ^= 1;
+        let mut builder = BatchBuilder::new().producer(7, 0, 0).transactional();
+        builder.append(NOW_MS, None, Some(b"v"), &[]);
+        let transactional = builder.build();
+        let rules = AppendRules::default();
+        let table = [
+            (crc.as_slice(), rules, ErrorCode::CorruptMessage),
+            (&good, AppendRules { batch_bytes_max: size - 1, ..rules }, ErrorCode::MessageTooLarge),
+            (&good, AppendRules { segment_bytes: size - 1, ..rules }, ErrorCode::RecordListTooLarge),
+            (&batch(&[NOW_MS + 3_600_001], Codec::None), rules, ErrorCode::InvalidTimestamp),
+            (
+                &batch(&[NOW_MS - 11], Codec::None),
+                AppendRules { before_max_ms: 10, ..rules },
+                ErrorCode::InvalidTimestamp,
+            ),
+            (&transactional, AppendRules { keys_required: true, ..rules }, ErrorCode::InvalidRecord),
+            (&[], rules, ErrorCode::InvalidRecord),
+            (&[good.as_slice(), &good].concat(), rules, ErrorCode::InvalidRecord),
+        ];
+        for (bytes, rules, code) in table {
+            assert_eq!(check(bytes, rules).unwrap_err(), code);
+        }
+    }
+}

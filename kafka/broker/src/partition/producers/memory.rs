@@ -1,0 +1,146 @@
+//! Keeps the producer state of a shard's partitions within `producer.state.bytes.max`.
+//!
+//! | Share of the limit | What happens |
+//! |---|---|
+//! | 7/8 | Idle producers are evicted, oldest first, down to 3/4 |
+//! | 1 | A leader refuses producers that the partition does not know |
+//! | 9/8 | A leader refuses new transactions in a partition that has many aborted ones |
+//! | 3/2 | Markers cannot be refused, so producers are evicted even if they are not idle |
+//!
+//! An unknown producer may start at any sequence. So one whose retry could be stored twice is never evicted: see [`Cutoffs`].
+
+use crate::io::Now;
+use crate::limits::{FEW_ABORTED_MAX, PRODUCER_BYTES, PRODUCER_EVICTION_MS, PRODUCER_IDLE_MS};
+use crate::memory::{MemoryLimit, Pool};
+use crate::partition::produce::validate::failure;
+use crate::partition::producers::{BatchSequence, Cutoffs};
+use crate::partition::replica::Parked;
+use crate::partition::request::{ProduceParams, ReplyTo};
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::Store;
+use protocol::ErrorCode;
+
+#[derive(Debug, Default)]
+pub(crate) struct ProducerMemory {
+    pub(crate) pool: Pool,
+    /// `producer.id.expiration.ms`.
+    pub(crate) expiration_ms: Option<i64>,
+    /// No eviction is due before this, in monotonic milliseconds, unless the pool reaches `urgent_bytes`.
+    next_eviction_ms: u64,
+    urgent_bytes: usize,
+}
+
+impl ProducerMemory {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        ProducerMemory { pool: Pool::new(bytes_max), ..ProducerMemory::default() }
+    }
+
+    #[inline]
+    pub(in crate::partition) fn is_full(&self) -> bool {
+        self.pool.used() >= self.pool.max()
+    }
+
+    /// When [`Partitions::evict_producers`] is due, in monotonic milliseconds.
+    pub(in crate::partition) fn next_deadline(&self) -> u64 {
+        match self.pool.used() {
+            used if used < self.pool.max() / 8 * 7 => u64::MAX,
+            used if used < self.urgent_bytes => self.next_eviction_ms,
+            _ => 0,
+        }
+    }
+}
+
+impl<S: Store> Partitions<S> {
+    /// Appends a batch unless it needs memory that is used up. The error is fatal, because room may be hours away.
+    #[cold]
+    pub(in crate::partition) fn produce_at_limit(
+        &mut self,
+        now: Now,
+        ticket: ReplyTo,
+        key: PartitionKey,
+        ask: ProduceParams<S::Chunk>,
+        batch: &BatchSequence,
+    ) {
+        let Some(partition) = self.by_key.get_mut(&key) else { unreachable!("the caller has found the partition") };
+        let (producers, memory) = (&mut partition.producers, &mut self.producer_memory);
+
+        let is_new = !producers.knows(batch.producer_id);
+        let may_abort_more = producers.transactions.aborted.len() <= FEW_ABORTED_MAX || memory.pool.has_reserve(1);
+        let begins_transaction = ask.txn_verification.is_some()
+            && producers.transactions.open_of(batch.producer_id).is_none()
+            && producers.check(batch) == Ok(None);
+        let message = if is_new {
+            memory.pool.warn(now.mono_ms, MemoryLimit::Producers, "a new producer was refused");
+            "the broker has no memory for another producer: reuse producers, lower producer.id.expiration.ms, or raise \
+             producer.state.bytes.max"
+        } else if begins_transaction && !may_abort_more {
+            memory.pool.warn(now.mono_ms, MemoryLimit::Producers, "a partition refused a new transaction");
+            "the broker has no memory for more aborted transactions: delete this partition's old records, or raise \
+             producer.state.bytes.max"
+        } else {
+            producers.note_arrival(batch);
+            return self.submit(now, key, Parked::Produce(ticket, ask));
+        };
+
+        // Another broker may be the leader, and have room.
+        let refusal = partition.check_appends(ask.acks);
+        if refusal.is_err() {
+            // The batches in flight behind it must not overtake its retry.
+            self.early_batches.insert(key, batch, now.mono_ms);
+        }
+        self.tell_produced(
+            ticket,
+            Err(refusal.err().unwrap_or_else(|| failure(ErrorCode::PolicyViolation, message.to_owned()))),
+        );
+    }
+
+    /// Nothing counts as expired while the clock is in doubt, or was set within the expiration time.
+    fn cutoffs(&mut self, now: Now) -> Cutoffs {
+        let jump_age_ms = self.clock_jumps.note(now);
+        let is_trusted = |ms: &i64| {
+            self.permits_expiry
+                && self.baselines.permits_expiry()
+                && jump_age_ms.is_none_or(|age_ms| age_ms >= ms.unsigned_abs())
+        };
+        let expiration_ms = self.producer_memory.expiration_ms.filter(is_trusted);
+        Cutoffs {
+            expired_ms: expiration_ms.map_or(i64::MIN, |ms| now.wall_ms.saturating_sub(ms)),
+            fenced_ms: now.wall_ms - PRODUCER_IDLE_MS,
+        }
+    }
+
+    /// Evicts the oldest producers, if that is due.
+    pub(crate) fn evict_producers(&mut self, now: Now) {
+        if now.mono_ms < self.producer_memory.next_deadline() {
+            return;
+        }
+        let (used, max) = (self.producer_memory.pool.used(), self.producer_memory.pool.max());
+        let idle = self.cutoffs(now);
+        let (cutoffs, goal) =
+            if used >= max / 2 * 3 { (Cutoffs { fenced_ms: i64::MAX, ..idle }, max) } else { (idle, max / 4 * 3) };
+
+        let mut candidates = Vec::new();
+        let mut with_notes = Vec::new();
+        for (key, partition) in self.by_key.iter() {
+            candidates.extend(partition.producers.evictable(cutoffs).map(|(seen_ms, id)| (seen_ms, id, *key)));
+            with_notes.extend(partition.producers.has_notes().then_some(*key));
+        }
+        let count = (used - goal).div_ceil(PRODUCER_BYTES);
+        if count < candidates.len() {
+            candidates.select_nth_unstable(count);
+            candidates.truncate(count);
+        }
+
+        for (_, id, key) in candidates {
+            self.by_key.get_mut(&key).into_iter().for_each(|partition| partition.producers.evict(id));
+        }
+        for key in with_notes {
+            let Some(partition) = self.by_key.get_mut(&key) else { continue };
+            partition.producers.expire_notes(now.wall_ms, PRODUCER_IDLE_MS);
+        }
+
+        let memory = &mut self.producer_memory;
+        memory.next_eviction_ms = now.mono_ms + PRODUCER_EVICTION_MS;
+        memory.urgent_bytes = (max / 2 * 3).max(memory.pool.used() + max / 4);
+    }
+}

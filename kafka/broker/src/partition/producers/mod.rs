@@ -1,0 +1,427 @@
+//! What a partition remembers of its idempotent producers: the epoch, and the last five batches with their offsets.
+//!
+//! Here: telling a new batch from a repeated, an old and a misplaced one. Sequences count records and wrap from 2^31 - 1 to 0.
+//! The bytes of a snapshot are in `snapshot`, and the limit for all partitions is in `producer_memory`.
+
+mod eviction;
+pub mod kafka_snapshot;
+pub(crate) mod memory;
+mod retries;
+pub mod snapshot;
+pub mod transactions;
+
+#[doc(hidden)]
+pub use crate::compat::partition::in_producers::*;
+pub(in crate::partition) use eviction::Cutoffs;
+
+use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
+use crate::memory::Charge;
+use crate::partition::transactions::Transactions;
+use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch};
+use protocol::region::revoked_from;
+use retries::FirstBatch;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The producer fields of one batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchSequence {
+    /// Producer id, 0 or more.
+    pub producer_id: i64,
+    /// Its epoch.
+    pub epoch: i16,
+    /// Sequence of the first record.
+    pub first: i32,
+    /// Sequence of the last record.
+    pub last: i32,
+}
+
+impl BatchSequence {
+    /// Those of a batch that is stored; `None` unless its producer is idempotent.
+    pub fn of(header: &BatchHeader) -> Option<BatchSequence> {
+        (header.producer_id != NO_PRODUCER_ID && header.base_sequence >= 0).then(|| BatchSequence {
+            producer_id: header.producer_id,
+            epoch: header.producer_epoch,
+            first: header.base_sequence,
+            last: header.base_sequence.wrapping_add(header.last_offset_delta) & i32::MAX,
+        })
+    }
+
+    /// Those of a record set that has not been validated yet.
+    #[inline(always)]
+    pub(crate) fn peek(records: &[u8]) -> Option<BatchSequence> {
+        // An old message set has no producer, and other bytes in its place.
+        let header = records.first_chunk().map(BatchHeader::decode).filter(|header| header.magic == 2)?;
+        BatchSequence::of(&header)
+    }
+}
+
+/// A batch that was appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchMetadata {
+    /// Sequence of the first record.
+    pub first: i32,
+    /// Sequence of the last record.
+    pub last: i32,
+    /// Offset of the first record.
+    pub base_offset: i64,
+    /// Offset of the last record.
+    pub last_offset: i64,
+    /// Largest timestamp, milliseconds: the append time where the topic says so.
+    pub timestamp: i64,
+}
+
+/// What a client may know of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ActiveProducer {
+    /// The producer.
+    pub producer_id: i64,
+    /// Its epoch.
+    pub epoch: i16,
+    /// Sequence of its last record.
+    pub last_sequence: i32,
+    /// Largest timestamp of its last batch, milliseconds.
+    pub last_timestamp: i64,
+    /// Of its last marker, -1 before the first.
+    pub coordinator_epoch: i32,
+    /// First offset of its open transaction, -1 without one.
+    pub transaction_start: i64,
+}
+
+/// Why a sequenced batch is not appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SequenceError {
+    /// A newer incarnation of the producer wrote already (INVALID_PRODUCER_EPOCH).
+    #[error("producer {producer_id} has epoch {current}, got {got}")]
+    StaleEpoch {
+        /// The producer.
+        producer_id: i64,
+        /// The partition's epoch for it.
+        current: i16,
+        /// The batch's.
+        got: i16,
+    },
+    /// The batch is neither the next one nor a remembered one (OUT_OF_ORDER_SEQUENCE_NUMBER).
+    #[error("producer {producer_id}: expected sequence {expected}, got {got}")]
+    OutOfOrder {
+        /// The producer.
+        producer_id: i64,
+        /// The sequence that comes next.
+        expected: i32,
+        /// The batch's first.
+        got: i32,
+    },
+    /// Never returned. A sequence below the remembered batches is [`SequenceError::OutOfOrder`], since its records may be new.
+    #[error("producer {producer_id}: sequence {got} was appended before, its offset is no longer known")]
+    Forgotten {
+        /// The producer.
+        producer_id: i64,
+        /// The batch's first sequence.
+        got: i32,
+    },
+}
+
+/// One producer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::partition) struct Producer {
+    pub(in crate::partition) epoch: i16,
+    /// Wall clock of the last append, milliseconds.
+    pub(in crate::partition) seen_ms: i64,
+    /// Of that epoch, oldest first. Empty only beside a marker.
+    pub(in crate::partition) batches: VecDeque<BatchMetadata>,
+    pub(in crate::partition) marker: Option<LastMarker>,
+}
+
+/// The newest marker of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::partition) struct LastMarker {
+    pub(in crate::partition) offset: i64,
+    pub(in crate::partition) timestamp: i64,
+    pub(in crate::partition) coordinator_epoch: i32,
+}
+
+impl LastMarker {
+    /// The first offset that it revokes, if a region failover wrote it.
+    fn revoked_from(self) -> Option<i64> {
+        revoked_from(Marker { is_commit: false, coordinator_epoch: self.coordinator_epoch }, self.offset)
+    }
+}
+
+/// All producers of one partition.
+#[derive(Clone, Debug, Default, Eq)]
+pub struct Producers {
+    by_id: BTreeMap<i64, Producer>,
+    /// The eviction order: (`seen_ms`, producer id) for every entry of `by_id`. It would change with nearly every batch, so it is
+    /// built only when the table is full.
+    by_age: Option<BTreeSet<(i64, i64)>>,
+    /// Producers of which storage dropped everything that was remembered: when they were seen, their epoch, and the sequence
+    /// of the first batch dropped. What comes behind it must not be taken before it.
+    dropped: BTreeMap<i64, (i64, i16, i32)>,
+    /// Of producers without an appended batch.
+    first_batches: BTreeMap<i64, FirstBatch>,
+    /// Producers that were told to retry a batch, with how many more of their batches may have been in flight behind it.
+    retrying: BTreeMap<i64, usize>,
+    /// Batches below this offset may have been learned long after their append, so their producers are older than `seen_ms` says.
+    history_end: i64,
+    /// What they have begun and ended.
+    pub transactions: Transactions,
+    /// Follows the sizes of the maps. A known producer's batch does not touch it.
+    charge: Charge,
+}
+
+impl PartialEq for Producers {
+    fn eq(&self, other: &Self) -> bool {
+        let Producers {
+            by_id,
+            by_age: _,
+            retrying: _,
+            history_end: _,
+            charge: _,
+            dropped,
+            first_batches,
+            transactions,
+        } = self;
+        (by_id, dropped, first_batches, transactions)
+            == (&other.by_id, &other.dropped, &other.first_batches, &other.transactions)
+    }
+}
+
+/// The sequence after `last`.
+pub(in crate::partition) fn next(last: i32) -> i32 {
+    if last == i32::MAX { 0 } else { last + 1 }
+}
+
+/// How far `to` lies behind `from` on the ring of 2^31 sequences.
+fn distance(from: i32, to: i32) -> i32 {
+    to.wrapping_sub(from) & i32::MAX
+}
+
+/// Whether `sequence` comes after `other`, by less than half the ring.
+fn is_after(sequence: i32, other: i32) -> bool {
+    (1..i32::MAX / 2).contains(&distance(other, sequence))
+}
+
+impl Producers {
+    /// Number of producers.
+    pub fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Whether no producer is known.
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// Looks whether `batch` may be appended. `Some` is the earlier append of the very same batch.
+    ///
+    /// An unknown producer may start at any sequence: its state may have expired or been deleted with its records
+    /// (`ProducerAppendInfo.checkSequence` of Kafka 4.3.1).
+    pub fn check(&self, batch: &BatchSequence) -> Result<Option<BatchMetadata>, SequenceError> {
+        let producer_id = batch.producer_id;
+        let Some(known) = self.by_id.get(&producer_id) else { return self.check_dropped(batch).map(|()| None) };
+        if batch.epoch < known.epoch {
+            return Err(SequenceError::StaleEpoch { producer_id, current: known.epoch, got: batch.epoch });
+        }
+        if batch.epoch > known.epoch {
+            return match batch.first {
+                0 => Ok(None),
+                got => Err(SequenceError::OutOfOrder { producer_id, expected: 0, got }),
+            };
+        }
+        if known.batches.is_empty() {
+            return self.check_dropped(batch).map(|()| None);
+        }
+        if marks::planted!("broker: store a repeated batch again") {
+            return Ok(None);
+        }
+        if let Some(same) = known.batches.iter().find(|old| old.first == batch.first && old.last == batch.last) {
+            return Ok(Some(*same));
+        }
+        known.check_next(batch).map(|()| None)
+    }
+
+    /// Whether it is known which sequence a producer has to go on with.
+    pub(in crate::partition) fn has_batches(&self, producer_id: i64) -> bool {
+        self.by_id.get(&producer_id).is_some_and(|known| !known.batches.is_empty())
+    }
+
+    /// Whether a newer epoch of the producer is known.
+    pub(in crate::partition) fn is_fenced(&self, producer_id: i64, epoch: i16) -> bool {
+        self.by_id.get(&producer_id).is_some_and(|known| epoch < known.epoch)
+    }
+
+    /// Whether the producer has a transaction open in that epoch.
+    pub(in crate::partition) fn is_in_transaction(&self, producer_id: i64, epoch: i16) -> bool {
+        self.transactions.open_of(producer_id).is_some_and(|open| open.epoch == epoch)
+    }
+
+    /// That of a producer's last marker, -1 before the first.
+    pub(in crate::partition) fn coordinator_epoch(&self, producer_id: i64) -> i32 {
+        self.by_id.get(&producer_id).and_then(|known| known.marker).map_or(-1, |marker| marker.coordinator_epoch)
+    }
+
+    /// Whether a known producer is transactional.
+    pub(in crate::partition) fn has_transactions(&self) -> bool {
+        !self.transactions.is_empty() || self.by_id.values().any(|producer| producer.marker.is_some())
+    }
+
+    /// The first offset that a region failover has revoked of a known producer.
+    pub(in crate::partition) fn first_revoked(&self) -> Option<i64> {
+        self.by_id.values().filter_map(|producer| producer.marker?.revoked_from()).min()
+    }
+
+    /// Remembers an appended batch.
+    pub fn record(&mut self, batch: &BatchSequence, base_offset: i64, timestamp: i64, now_ms: i64) {
+        let remembered = BatchMetadata {
+            first: batch.first,
+            last: batch.last,
+            base_offset,
+            last_offset: base_offset + i64::from(distance(batch.first, batch.last)),
+            timestamp,
+        };
+        self.update(batch.producer_id, batch.epoch, now_ms, |producer| {
+            if producer.batches.len() == PRODUCER_BATCHES_MAX {
+                producer.batches.pop_front();
+            }
+            producer.batches.push_back(remembered);
+        });
+    }
+
+    /// Takes in the log's next batch, of whatever kind.
+    pub fn learn(&mut self, batch: &ProducerBatch, now_ms: i64) {
+        let BatchHeader { producer_id, producer_epoch: epoch, base_offset: offset, max_timestamp: timestamp, .. } =
+            batch.header;
+        if batch.marker.is_some() && producer_id == Marker::GAP_PRODUCER_ID {
+            let open: Vec<i64> = self.transactions.open().map(|(id, _)| id).collect();
+            return open.into_iter().for_each(|id| self.transactions.end(id, offset, true));
+        } else if let Some(marker) = batch.marker {
+            let last = LastMarker { offset, timestamp, coordinator_epoch: marker.coordinator_epoch };
+            self.update(producer_id, epoch, now_ms, |producer| producer.marker = Some(last));
+            match revoked_from(marker, offset) {
+                Some(first) => self.transactions.revoke(producer_id, first, offset),
+                None => self.transactions.end(producer_id, offset, marker.is_commit),
+            }
+            return self.recharge();
+        }
+        BatchSequence::of(&batch.header).into_iter().for_each(|batch| self.record(&batch, offset, timestamp, now_ms));
+        if batch.has_transactional_records() {
+            self.transactions.add(producer_id, epoch, offset);
+        }
+    }
+
+    /// Applies `change` to a producer that has just written in `epoch`. A known one stays in place, because a transactional
+    /// producer gets a new epoch with every commit.
+    fn update(&mut self, id: i64, epoch: i16, seen_ms: i64, change: impl FnOnce(&mut Producer)) {
+        let Some(known) = self.by_id.get_mut(&id) else {
+            let mut new = Producer { epoch, seen_ms, batches: VecDeque::new(), marker: None };
+            change(&mut new);
+            return self.put(id, new);
+        };
+
+        let had_no_batches = known.batches.is_empty();
+        if had_no_batches {
+            self.dropped.remove(&id);
+            self.first_batches.remove(&id);
+        } else if known.epoch != epoch {
+            known.batches.clear();
+        }
+        debug_assert!(!self.dropped.contains_key(&id) && !self.first_batches.contains_key(&id), "only without batches");
+
+        if let Some(by_age) = &mut self.by_age {
+            by_age.remove(&(known.seen_ms, id));
+            by_age.insert((seen_ms, id));
+        }
+        (known.epoch, known.seen_ms) = (epoch, seen_ms);
+        change(known);
+        if had_no_batches {
+            self.recharge();
+        }
+    }
+
+    /// Forgets the batches from offset `from` on: storage dropped them before they were acknowledged.
+    pub fn forget_from(&mut self, from: i64) {
+        self.transactions.cut(from);
+        self.history_end = self.history_end.min(from);
+        for (id, producer) in &mut self.by_id {
+            let Some(oldest) = producer.batches.front().map(|batch| batch.first) else { continue };
+            producer.batches.retain(|batch| batch.base_offset < from);
+            if producer.batches.is_empty() && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX {
+                self.dropped.insert(*id, (producer.seen_ms, producer.epoch, oldest));
+            }
+        }
+        self.by_id.retain(|_, producer| !producer.batches.is_empty() || producer.marker.is_some());
+        self.by_age = None;
+        self.recharge();
+    }
+
+    /// Whether a batch of the producer has arrived here before.
+    pub(in crate::partition) fn knows(&self, producer_id: i64) -> bool {
+        self.by_id.contains_key(&producer_id) || self.first_batches.contains_key(&producer_id)
+    }
+
+    /// Wall clock of a producer's last append, in milliseconds.
+    pub(in crate::partition) fn seen_ms(&self, producer_id: i64) -> Option<i64> {
+        self.by_id.get(&producer_id).map(|producer| producer.seen_ms)
+    }
+
+    /// Every producer, by id.
+    pub fn active(&self) -> impl Iterator<Item = ActiveProducer> + '_ {
+        let known = self.iter().map(|(producer_id, producer)| ActiveProducer {
+            producer_id,
+            epoch: producer.epoch,
+            last_sequence: producer.batches.back().map_or(-1, |batch| batch.last),
+            last_timestamp: producer.last().map_or(-1, |(_, timestamp)| timestamp),
+            coordinator_epoch: self.coordinator_epoch(producer_id),
+            transaction_start: self.transactions.open_of(producer_id).map_or(-1, |open| open.first),
+        });
+        let forgotten = self.transactions.open().filter(|(producer_id, _)| !self.by_id.contains_key(producer_id));
+        known.chain(forgotten.map(|(producer_id, open)| ActiveProducer {
+            producer_id,
+            epoch: open.epoch.max(0),
+            last_sequence: -1,
+            last_timestamp: -1,
+            coordinator_epoch: -1,
+            transaction_start: open.first,
+        }))
+    }
+
+    /// Last offset of each producer's last batch, or of its last marker where it has none.
+    pub fn last_offsets(&self) -> impl Iterator<Item = i64> + '_ {
+        let of_marker = |producer: &Producer| producer.marker.map(|marker| marker.offset);
+        self.by_id.values().filter_map(move |it| it.batches.back().map(|batch| batch.last_offset).or(of_marker(it)))
+    }
+
+    pub(in crate::partition) fn last_batch(&self, producer_id: i64) -> Option<BatchMetadata> {
+        self.by_id.get(&producer_id)?.batches.back().copied()
+    }
+
+    pub(in crate::partition) fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
+        self.by_id.iter().map(|(id, producer)| (*id, producer))
+    }
+
+    /// The highest of their ids.
+    pub fn highest_id(&self) -> Option<i64> {
+        self.iter().map(|(id, _)| id).max()
+    }
+}
+
+impl Producer {
+    /// Offset and timestamp of its last batch or marker.
+    fn last(&self) -> Option<(i64, i64)> {
+        let batch = self.batches.back().map(|batch| (batch.last_offset, batch.timestamp));
+        batch.max(self.marker.map(|marker| (marker.offset, marker.timestamp)))
+    }
+
+    /// Whether `batch`, of this epoch and none of the remembered ones, comes next.
+    fn check_next(&self, batch: &BatchSequence) -> Result<(), SequenceError> {
+        let producer_id = batch.producer_id;
+        let Some(newest) = self.batches.back() else { return Ok(()) };
+        let expected = next(newest.last);
+        if batch.first == expected {
+            return Ok(());
+        }
+        Err(SequenceError::OutOfOrder { producer_id, expected, got: batch.first })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,321 @@
+//! The transactions of one partition: which are open, which were aborted, and so how far a reader of committed records may go.
+//!
+//! All of it follows from the log's batches, in their order, on a leader, on a follower and in a recovery alike.
+
+#[doc(hidden)]
+pub use crate::compat::partition::in_transactions::*;
+
+use protocol::batch::{AbortedTransaction, ProducerBatch};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// A transaction without a marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenTransaction {
+    /// Offset of its first record.
+    pub first: i64,
+    /// Its producer's epoch; -1 where that is not known any more.
+    pub epoch: i16,
+}
+
+/// A transaction whose marker is not committed, and so may be cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::partition) struct Ended {
+    pub(in crate::partition) producer_id: i64,
+    pub(in crate::partition) was: OpenTransaction,
+    /// Offset of the marker.
+    pub(in crate::partition) last: i64,
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Transactions {
+    /// By producer id.
+    open: BTreeMap<i64, OpenTransaction>,
+    /// Their first offsets.
+    open_firsts: BTreeSet<i64>,
+    /// In the order of their markers.
+    ended: VecDeque<Ended>,
+    ended_firsts: BTreeSet<i64>,
+    /// In the order of their markers, each with an offset below which neither it nor a later one begins.
+    pub(in crate::partition) aborted: VecDeque<(AbortedTransaction, i64)>,
+    /// The offsets of revocations that are not committed. Snapshots omit them.
+    revocations: VecDeque<i64>,
+    /// Where the part that was never compacted began when that was last looked at.
+    pub(in crate::partition) first_dirty: i64,
+}
+
+impl Transactions {
+    /// The transaction that a producer has open.
+    pub fn open_of(&self, producer_id: i64) -> Option<OpenTransaction> {
+        self.open.get(&producer_id).copied()
+    }
+
+    /// All that are open, by producer id.
+    pub fn open(&self) -> impl ExactSizeIterator<Item = (i64, OpenTransaction)> + '_ {
+        self.open.iter().map(|(producer_id, open)| (*producer_id, *open))
+    }
+
+    /// All that were aborted and may still have records, by their markers.
+    pub fn aborted(&self) -> impl Iterator<Item = AbortedTransaction> + '_ {
+        self.aborted.iter().map(|(transaction, _)| *transaction)
+    }
+
+    pub(in crate::partition) fn ended(&self) -> impl ExactSizeIterator<Item = &Ended> {
+        self.ended.iter()
+    }
+
+    /// Whether nothing is known of any.
+    pub fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.ended.is_empty() && self.aborted.is_empty()
+    }
+
+    /// The first offset of the oldest transaction that is open, or whose marker is not committed.
+    pub fn first_unstable(&self) -> Option<i64> {
+        // An offset without its transaction would hold the last stable offset back for ever.
+        assert!(self.open_firsts.len() <= self.open.len(), "a first offset outlives its open transaction");
+        assert!(self.ended_firsts.len() <= self.ended.len(), "a first offset outlives its ended transaction");
+        self.open_firsts.first().into_iter().chain(self.ended_firsts.first()).min().copied()
+    }
+
+    /// The log has records of a transaction at `offset`.
+    pub(in crate::partition) fn add(&mut self, producer_id: i64, epoch: i16, offset: i64) {
+        let open = self.open.entry(producer_id).or_insert(OpenTransaction { first: offset, epoch });
+        open.epoch = epoch;
+        self.open_firsts.insert(open.first);
+    }
+
+    /// The log has a marker at `last`. One without records before it is allowed.
+    pub(in crate::partition) fn end(&mut self, producer_id: i64, last: i64, is_commit: bool) {
+        let Some(was) = self.open.remove(&producer_id) else { return };
+        if !is_commit {
+            let lowest = self.open_firsts.first().copied().unwrap_or(was.first);
+            self.aborted.push_back((AbortedTransaction { producer_id, first: was.first, last }, lowest));
+        }
+        self.open_firsts.remove(&was.first);
+        self.put_ended(Ended { producer_id, was, last });
+    }
+
+    /// The log has a [revocation](protocol::region::revocation) at `last`, which aborts the producer's records from `first` on.
+    pub(in crate::partition) fn revoke(&mut self, producer_id: i64, first: i64, last: i64) {
+        let lowest = self.open_firsts.first().map_or(first, |open| first.min(*open));
+        if let Some(was) = self.open.remove(&producer_id) {
+            self.open_firsts.remove(&was.first);
+            self.put_ended(Ended { producer_id, was, last });
+        }
+        self.revocations.push_back(last);
+        self.aborted.iter_mut().rev().take_while(|(_, bound)| *bound > lowest).for_each(|(_, bound)| *bound = lowest);
+        self.aborted.push_back((AbortedTransaction { producer_id, first, last }, lowest));
+    }
+
+    pub(in crate::partition) fn has_uncommitted_revocation(&self) -> bool {
+        !self.revocations.is_empty()
+    }
+
+    /// Compaction looks only at a record's next abort marker, so a transaction inside a revoked range is widened to its start.
+    pub(in crate::partition) fn aborted_for_compaction(&self) -> Vec<AbortedTransaction> {
+        let (mut all, mut firsts) = (Vec::from_iter(self.aborted()), BTreeMap::new());
+        for aborted in all.iter_mut().rev() {
+            let first = firsts.entry(aborted.producer_id).or_insert(aborted.first);
+            *first = aborted.first.min(*first);
+            aborted.first = *first;
+        }
+        all
+    }
+
+    pub(in crate::partition) fn put_ended(&mut self, ended: Ended) {
+        self.ended_firsts.insert(ended.was.first);
+        self.ended.push_back(ended);
+    }
+
+    /// Everything below the high watermark is committed.
+    pub fn settle(&mut self, high_watermark: i64) {
+        while self.revocations.pop_front_if(|last| *last < high_watermark).is_some() {}
+        while let Some(ended) = self.ended.pop_front_if(|ended| ended.last < high_watermark) {
+            self.ended_firsts.remove(&ended.was.first);
+        }
+    }
+
+    /// The log ends at `end` now: what began behind it is gone, and what ended there is open again. Only an unclean election cuts
+    /// a marker that was committed; if that was a COMMIT, its transaction stays committed.
+    pub(in crate::partition) fn cut(&mut self, end: i64) {
+        self.open.retain(|_, open| open.first < end);
+        self.open_firsts.split_off(&end);
+        while let Some((aborted, _)) = self.aborted.pop_back_if(|(aborted, _)| aborted.last >= end) {
+            // What a revocation aborted is committed again, except for the open transaction that `ended` has.
+            let is_revocation = self.revocations.pop_back_if(|last| *last == aborted.last).is_some();
+            if aborted.first < end && !is_revocation {
+                self.add(aborted.producer_id, -1, aborted.first);
+            }
+        }
+        while let Some(Ended { producer_id, was, .. }) = self.ended.pop_back_if(|ended| ended.last >= end) {
+            self.ended_firsts.remove(&was.first);
+            if was.first < end && !marks::planted!("partition: keep a transaction ended whose marker was cut") {
+                self.add(producer_id, was.epoch, was.first);
+            }
+        }
+
+        // Otherwise the next records at these offsets would be held back, or skipped as aborted.
+        assert!(self.open.values().all(|open| open.first < end), "a transaction is open beyond the log end {end}");
+        assert!(
+            self.open_firsts.last().is_none_or(|first| *first < end),
+            "an unstable offset beyond the log end {end}"
+        );
+        assert!(!self.has_aborted_from(end), "an abort marker beyond the log end {end}");
+    }
+
+    /// Forgets the aborted ones of which no record is left: below the log's `start`, and where a pass of compaction has been
+    /// since the last call, which shows in a `first_dirty` that has risen. Compaction may take their markers from then on.
+    pub fn trim(&mut self, start: i64, first_dirty: i64) {
+        let has_risen = std::mem::replace(&mut self.first_dirty, first_dirty) < first_dirty;
+        let gone_below = if has_risen { start.max(first_dirty) } else { start };
+        self.aborted.drain(..self.aborted.partition_point(|(aborted, _)| aborted.last < gone_below));
+    }
+
+    /// Whether a reader from `offset` on may meet aborted records.
+    pub fn has_aborted_from(&self, offset: i64) -> bool {
+        self.aborted.back().is_some_and(|(aborted, _)| aborted.last >= offset)
+    }
+
+    /// The aborted ones that a reader needs who gets the offsets `from..upto`, by their first offsets. One whose marker lies below
+    /// `from` is not among them: the reader would never meet the marker, and pass over what its producer committed later.
+    pub fn touching(&self, from: i64, upto: i64) -> Vec<AbortedTransaction> {
+        let begin = self.aborted.partition_point(|(aborted, _)| aborted.last < from);
+        let near = self.aborted.range(begin..).take_while(|(_, lowest)| *lowest < upto);
+        let mut found: Vec<_> = near.map(|(aborted, _)| *aborted).filter(|aborted| aborted.first < upto).collect();
+        found.sort_unstable_by_key(|aborted| aborted.first);
+        found
+    }
+
+    /// What [`Transactions::touching`] means for these `batches`: one entry at each batch where a consumer must begin to skip.
+    /// Revoked ranges overlap, and KafkaJS takes one entry per record, so it would apply the plain list too late.
+    pub(in crate::partition) fn runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
+        let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
+        let mut ranges = self.touching(from, upto).into_iter().peekable();
+        let (mut aborted_upto, mut skipped, mut runs) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        for batch in batches {
+            let (producer_id, first) = (batch.header.producer_id, batch.header.base_offset);
+            let last_offset = first.saturating_add(batch.header.last_offset_delta.into());
+            while let Some(range) = ranges.next_if(|range| range.first <= last_offset) {
+                let last = aborted_upto.entry(range.producer_id).or_insert(range.last);
+                *last = range.last.max(*last);
+            }
+
+            if batch.marker.is_some_and(|marker| !marker.is_commit) {
+                // Old versions of librdkafka take an entry for every abort marker, so one without its own would take the next run's.
+                if !skipped.remove(&producer_id) {
+                    runs.push(AbortedTransaction { producer_id, first, last: first });
+                }
+            } else if let Some(&last) = aborted_upto.get(&producer_id).filter(|last| first < **last)
+                && batch.has_transactional_records()
+                && skipped.insert(producer_id)
+            {
+                runs.push(AbortedTransaction { producer_id, first, last });
+            }
+        }
+        runs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 7 is aborted over 10..=14, 8 over 11..=12, 7 committed over 15..=16, and 9 is open since 13.
+    fn some() -> Transactions {
+        let mut all = Transactions::default();
+        all.add(7, 0, 10);
+        all.add(8, 0, 11);
+        all.end(8, 12, false);
+        all.add(9, 0, 13);
+        all.end(7, 14, false);
+        all.add(7, 1, 15);
+        all.end(7, 16, true);
+        all.end(6, 17, false);
+        all
+    }
+
+    fn firsts(all: &Transactions, from: i64, upto: i64) -> Vec<i64> {
+        all.touching(from, upto).iter().map(|aborted| aborted.first).collect()
+    }
+
+    #[test]
+    fn a_reader_hears_of_what_touches_its_records_in_order() {
+        let table =
+            [(0, 10, &[][..]), (0, 11, &[10]), (0, 18, &[10, 11]), (12, 13, &[10, 11]), (13, 18, &[10]), (15, 18, &[])];
+        for (from, upto, expected) in table {
+            assert_eq!(firsts(&some(), from, upto), expected, "{from}..{upto}");
+        }
+    }
+
+    #[test]
+    fn a_revocation_aborts_committed_records_for_readers_and_for_compaction() {
+        let mut all = some();
+        all.revoke(7, 15, 18);
+        all.revoke(7, 5, 19);
+        assert_eq!((firsts(&all, 0, 6), firsts(&all, 15, 16), firsts(&all, 20, 21)), (vec![5], vec![5, 15], vec![]));
+        let ranges: Vec<_> = all.aborted_for_compaction().iter().map(|it| (it.first, it.last)).collect();
+        assert_eq!(ranges, [(11, 12), (5, 14), (5, 18), (5, 19)]);
+    }
+
+    #[test]
+    fn truncating_a_revocation_reopens_only_what_was_open() {
+        let mut all = some();
+        all.settle(18);
+        all.revoke(7, 15, 18);
+        all.revoke(9, 3, 19);
+        all.cut(18);
+        assert_eq!(Vec::from_iter(all.open()), [(9, OpenTransaction { first: 13, epoch: 0 })]);
+    }
+
+    #[test]
+    fn a_consumer_gets_one_entry_for_each_run_of_revoked_batches() {
+        use protocol::batch::{BatchHeader, BatchView, Marker};
+        let bytes = Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(7, 0, 0);
+        let abort = ProducerBatch::of(&BatchView::parse(&bytes).unwrap().0).unwrap();
+        let marker = |base_offset| ProducerBatch { header: BatchHeader { base_offset, ..abort.header }, ..abort };
+        let attributes = protocol::batch::Attributes(protocol::batch::Attributes::TRANSACTIONAL);
+        let data = |base_offset| ProducerBatch {
+            header: BatchHeader { base_offset, attributes, ..abort.header },
+            marker: None,
+        };
+
+        let mut all = some();
+        all.revoke(7, 15, 18);
+        all.revoke(7, 5, 19);
+        let log = [data(4), data(5), data(10), marker(14), data(15), data(16), marker(18), marker(19), data(20)];
+        let listed = |from: usize| Vec::from_iter(all.runs(&log[from..], 21).iter().map(|it| it.first));
+        assert_eq!([0, 2, 5, 6].map(listed), [vec![5, 15, 19], vec![10, 15, 19], vec![16, 19], vec![18, 19]]);
+    }
+
+    #[test]
+    fn a_transaction_is_stable_once_its_marker_is_committed() {
+        let mut all = some();
+        for (high_watermark, unstable) in [(12, 10), (14, 10), (15, 13), (18, 13)] {
+            all.settle(high_watermark);
+            assert_eq!(all.first_unstable(), Some(unstable));
+        }
+    }
+
+    #[test]
+    fn a_cut_opens_again_what_ended_behind_it() {
+        let open_after = |end| {
+            let mut all = some();
+            all.cut(end);
+            (all.open().map(|(id, open)| (id, open.epoch, open.first)).collect::<Vec<_>>(), firsts(&all, 0, 99))
+        };
+        assert_eq!(open_after(16), (vec![(7, 1, 15), (9, 0, 13)], vec![10, 11]));
+        assert_eq!(open_after(14), (vec![(7, 0, 10), (9, 0, 13)], vec![11]));
+        assert_eq!(open_after(11), (vec![(7, 0, 10)], vec![]));
+    }
+
+    #[test]
+    fn only_a_pass_of_our_own_shows_that_aborted_records_are_gone() {
+        let mut all = Transactions { first_dirty: 13, ..some() };
+        all.trim(0, 13);
+        assert_eq!(firsts(&all, 0, 99), [10, 11]);
+        all.trim(0, 14);
+        assert_eq!(firsts(&all, 0, 99), [10]);
+        all.trim(15, 14);
+        assert_eq!(firsts(&all, 0, 99), [0; 0]);
+    }
+}

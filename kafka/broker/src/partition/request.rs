@@ -1,0 +1,304 @@
+//! The per-partition requests and responses that API handlers exchange with the shard that owns a partition.
+//!
+//! A handler splits a Kafka request into one [`PartitionRequest`] per partition. Each is answered by the [`PartitionResponse`]
+//! variant of the same name, addressed by a [`ReplyTo`].
+
+use super::PartitionKey;
+use super::producers::ActiveProducer;
+use crate::io::ShardId;
+use crate::log_dirs::DirId;
+use crate::store::Chunk;
+use protocol::ErrorCode;
+use protocol::batch::{AbortedTransaction, Marker};
+use std::sync::Arc;
+
+pub use crate::replication::leader::ReplicaFetch;
+
+/// The address of one partition's response within a pending request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReplyTo {
+    /// The shard that holds the pending request.
+    pub(crate) shard: ShardId,
+    /// Identifies the pending request on that shard.
+    pub(crate) request_id: u64,
+    /// The position of the partition in the request.
+    pub(crate) slot: u32,
+}
+
+/// A request with its [`ReplyTo::slot`] and its target partition.
+pub(crate) type RoutedRequest<C> = (u32, PartitionKey, PartitionRequest<C>);
+
+/// A response with its address.
+pub(crate) type RoutedResponse<C> = (ReplyTo, PartitionResponse<C>);
+
+/// The part of a Kafka request that concerns one partition.
+#[derive(Clone, Debug)]
+pub(crate) enum PartitionRequest<C> {
+    Produce(ProduceParams<C>),
+    /// The second field is the time of the coordinator's decision in milliseconds, if known. It becomes a commit marker's timestamp.
+    WriteTxnMarker(TxnMarkerParams, Option<i64>),
+    Fetch(FetchParams),
+    ListOffsets(ListOffsetsParams),
+    /// ListOffsets version 0, which returns the base offsets of segments.
+    ListSegments {
+        /// Milliseconds, or one of the sentinels -1 and -2.
+        timestamp: i64,
+        count_max: usize,
+    },
+    DeleteRecords {
+        /// The new log start offset; -1 stands for the high watermark.
+        offset: i64,
+    },
+    OffsetForLeaderEpoch {
+        /// The client's current leader epoch; -1 skips the check.
+        current_epoch: i32,
+        /// The epoch whose end offset is requested.
+        epoch: i32,
+    },
+    DescribeProducers,
+    AlterReplicaLogDir(DirId),
+}
+
+/// The result of the [`PartitionRequest`] of the same name.
+#[derive(Clone, Debug)]
+pub(crate) enum PartitionResponse<C> {
+    Produce(Result<ProduceResult, ProduceError>),
+    /// `Ok` once the marker is committed.
+    WriteTxnMarker(Result<(), ErrorCode>),
+    /// A delayed fetch gets a newer result whenever the partition has more to read.
+    Fetch(FetchResult<C>),
+    ListOffsets(Result<TimestampAndOffset, ErrorCode>),
+    /// Offsets, newest first.
+    ListSegments(Result<Vec<i64>, ErrorCode>),
+    /// The low watermark.
+    DeleteRecords(Result<i64, ErrorCode>),
+    /// The epoch and its end offset, both -1 if unknown.
+    OffsetForLeaderEpoch(Result<(i32, i64), ErrorCode>),
+    DescribeProducers(Result<Vec<ActiveProducer>, ErrorCode>),
+    /// `Ok` once the move has started.
+    AlterReplicaLogDir(Result<(), ErrorCode>),
+}
+
+/// One partition of a Produce request.
+#[derive(Clone, Debug)]
+pub(crate) struct ProduceParams<C> {
+    /// The record set. It shares the memory of the request frame.
+    pub(crate) records: C,
+    pub(crate) acks: Acks,
+    /// True from Produce version 7 on.
+    pub(crate) zstd_allowed: bool,
+    /// Up to Produce version 2, the records may be a legacy message set, which is up-converted before validation.
+    pub(crate) may_be_message_set: bool,
+    /// Present if the request has a transactional id.
+    pub(crate) txn_verification: Option<TxnVerification>,
+    /// Present in a request of `ringlog mirror`: the log end offset that the mirror expects.
+    pub(crate) mirror_end_offset: Option<i64>,
+}
+
+/// The check that a partition belongs to its producer's transaction, made before the transaction's first batch is appended (KIP-890).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TxnVerification {
+    pub(crate) transactional_id: Arc<str>,
+    /// With transaction version 2 the broker adds the partition to the transaction. Otherwise it verifies that the client has.
+    pub(crate) adds_partition: bool,
+    /// The coordinator has confirmed it, or verification is disabled.
+    pub(crate) is_verified: bool,
+}
+
+/// An AddPartitionsToTxn call that a partition leader needs to make to a transaction coordinator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct VerificationRequest {
+    pub(crate) key: PartitionKey,
+    /// Matches the coordinator's response to the batches that wait for it.
+    pub(crate) token: u64,
+    pub(crate) producer_id: i64,
+    /// The producer epoch.
+    pub(crate) epoch: i16,
+    pub(crate) txn_verification: TxnVerification,
+}
+
+/// One partition of a WriteTxnMarkers request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TxnMarkerParams {
+    /// The producer whose transaction ends.
+    pub producer_id: i64,
+    /// The producer epoch from this marker on.
+    pub epoch: i16,
+    /// Commit or abort, and the coordinator epoch.
+    pub marker: Marker,
+    /// `epoch` is above the transaction's epoch (KIP-890), so that a retried marker cannot end the next transaction.
+    pub bumps_epoch: bool,
+    /// The coordinator epoch must be checked. A single-node cluster has no newer coordinator, whatever epochs another broker has
+    /// left in the log.
+    pub may_be_stale: bool,
+}
+
+/// A Produce request's `acks`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acks {
+    /// `acks=0`.
+    None,
+    /// `acks=1`: the batch is durable on the leader.
+    Leader,
+    /// `acks=all`: the batch is durable on every in-sync replica.
+    All,
+}
+
+/// A successful append. For a duplicate batch, it describes the original append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProduceResult {
+    /// The offset of the first record.
+    pub base_offset: i64,
+    /// The log append time if the topic uses it, otherwise -1.
+    pub append_time_ms: i64,
+    /// The log start offset.
+    pub log_start: i64,
+}
+
+/// A failed append.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProduceError {
+    /// The error code.
+    pub code: ErrorCode,
+    /// The error message.
+    pub message: Option<String>,
+    /// The batch index and error message of each invalid record (KIP-467).
+    pub records: Vec<(i32, String)>,
+}
+
+impl From<ErrorCode> for ProduceError {
+    fn from(code: ErrorCode) -> Self {
+        ProduceError { code, message: None, records: Vec::new() }
+    }
+}
+
+/// One partition of a Fetch request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FetchParams {
+    /// The fetch offset.
+    pub(crate) offset: i64,
+    /// The request's `partition_max_bytes`.
+    pub(crate) bytes_max: usize,
+    /// The share of the request's `max_bytes` for all of its partitions on this shard. Each of them carries the same value.
+    pub(crate) shard_bytes_max: usize,
+    /// -1 skips the check.
+    pub(crate) current_leader_epoch: i32,
+    /// -1 skips the check for divergence.
+    pub(crate) last_fetched_epoch: i32,
+    /// The fetch is delayed if its partitions on this shard have fewer bytes in total. With 0 it is never delayed.
+    pub(crate) bytes_min: usize,
+    /// Return the first batch whatever its size, even if earlier partitions have returned records. Before Fetch version 3 a response
+    /// has no total limit.
+    pub(crate) min_one_batch: bool,
+    /// The isolation level is `read_committed`.
+    pub(crate) read_committed: bool,
+    pub(crate) client: FetchClient,
+}
+
+/// The kind of client that fetches, which decides the replicas that may serve it and how far it may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FetchClient {
+    /// A consumer that only the leader may serve.
+    LeaderOnlyConsumer,
+    /// A consumer that may also fetch from a follower (KIP-392).
+    Consumer {
+        /// An in-sync follower in the consumer's rack, to which the leader redirects it.
+        preferred_replica: Option<i32>,
+    },
+    Follower(ReplicaFetch),
+}
+
+/// One partition of a Fetch response. With an error, the offsets are -1.
+#[derive(Clone, Debug)]
+pub(crate) struct FetchResult<C> {
+    pub(crate) code: ErrorCode,
+    pub(crate) high_watermark: i64,
+    pub(crate) last_stable_offset: i64,
+    pub(crate) log_start: i64,
+    /// The client's log diverges from this one: the last epoch that they may share, and its end offset here.
+    pub(crate) diverging_epoch: Option<(i32, i64)>,
+    /// For `read_committed`: the aborted transactions that overlap the returned records.
+    pub(crate) aborted: Vec<AbortedTransaction>,
+    /// The records may predate this process, so they may include lz4 batches that [need recompression](super::legacy::recompress).
+    pub(crate) may_need_recompression: bool,
+    /// The broker that the consumer should fetch from instead.
+    pub(crate) preferred_replica: Option<i32>,
+    /// The client needs this result now, even without records: it has a newer high watermark for a follower, or a redirection.
+    pub(crate) is_urgent: bool,
+    /// Whole record batches.
+    pub(crate) chunks: Vec<C>,
+}
+
+impl<C> FetchResult<C> {
+    /// Whether this result completes a delayed fetch, however few bytes the fetch has.
+    pub(crate) fn ends_wait(&self) -> bool {
+        self.code != ErrorCode::None || self.diverging_epoch.is_some() || self.is_urgent
+    }
+}
+
+impl<C: Chunk> FetchResult<C> {
+    /// A result with this error code, and without offsets or records.
+    pub(crate) fn failed(code: ErrorCode) -> Self {
+        FetchResult {
+            code,
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start: -1,
+            diverging_epoch: None,
+            aborted: Vec::new(),
+            may_need_recompression: false,
+            preferred_replica: None,
+            is_urgent: false,
+            chunks: Vec::new(),
+        }
+    }
+
+    /// The size of the records.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.chunks.iter().map(|chunk| chunk.len()).sum()
+    }
+}
+
+/// The offsets that a client was last sent for a partition. An incremental fetch response includes the partition when they change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SentOffsets {
+    pub(crate) high_watermark: i64,
+    pub(crate) last_stable_offset: i64,
+    pub(crate) log_start: i64,
+}
+
+impl SentOffsets {
+    pub(crate) fn of<C>(result: &FetchResult<C>) -> SentOffsets {
+        let FetchResult { high_watermark, last_stable_offset, log_start, .. } = *result;
+        SentOffsets { high_watermark, last_stable_offset, log_start }
+    }
+}
+
+/// One partition of a ListOffsets request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListOffsetsParams {
+    /// Milliseconds, or one of Kafka's negative sentinels.
+    pub timestamp: i64,
+    /// The client's current leader epoch; -1 skips the check.
+    pub current_epoch: i32,
+    /// -1 for a consumer, -2 for a debugging tool that may query any replica, or a follower's broker id.
+    pub replica_id: i32,
+    /// The search ends at the last stable offset.
+    pub read_committed: bool,
+}
+
+/// One partition of a ListOffsets response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimestampAndOffset {
+    /// The record's timestamp, or -1 for a sentinel that names an offset.
+    pub timestamp: i64,
+    /// The record's offset.
+    pub offset: i64,
+    /// The record's leader epoch.
+    pub epoch: i32,
+}
+
+impl TimestampAndOffset {
+    /// No record matches.
+    pub const NONE: TimestampAndOffset = TimestampAndOffset { timestamp: -1, offset: -1, epoch: -1 };
+}

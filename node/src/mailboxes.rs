@@ -2,7 +2,8 @@
 //! engine's mailboxes.
 
 use crate::store::Mem;
-use broker::{Message, MovedState, ProduceBundle, ShardId};
+use broker::internal::{ProduceBundle, ShardMessage};
+use broker::{MovedState, ShardId};
 use engine::io::{Loose, Op, ShardId as EngineShard};
 use engine::mailbox::{self, Endpoint, Parking};
 use engine::shard::Io;
@@ -17,14 +18,10 @@ const BUNDLE_MAX: usize = 64;
 
 /// What is in a mailbox.
 pub(crate) enum MailboxItem {
-    Single(ShardMessage),
+    /// A message from broker to broker.
+    Message(ShardMessage<Mem>),
+    /// The appends and acknowledgements of several Produce requests.
     Bundle(ProduceBundle<Mem>),
-}
-
-/// What travels between shards.
-pub enum ShardMessage {
-    /// From broker to broker.
-    Message(Message<Mem>),
     /// A connection for the receiver.
     Connection(Box<MigratedConnection>),
     /// Datagrams of a connection that the receiver has.
@@ -48,8 +45,8 @@ pub struct Mailboxes {
     bundles: Vec<ProduceBundle<Mem>>,
     /// The receivers whose bundles were begun in this turn.
     bundled: Vec<ShardId>,
-    /// The rest of a bundle that [`Mailboxes::receive`] has opened.
-    unbundled: VecDeque<(ShardId, ShardMessage)>,
+    /// The rest of a bundle that the released `receive` has unpacked.
+    pub(crate) unbundled: VecDeque<(ShardId, ShardMessage<Mem>)>,
     /// Messages sent, ever.
     sent: u64,
     /// Batches of datagrams sent, ever.
@@ -74,17 +71,17 @@ pub fn mesh(shards: usize) -> Vec<Mailboxes> {
 
 impl Mailboxes {
     /// Sends a message; in order for each receiver.
-    pub fn send(&mut self, to: ShardId, msg: Message<Mem>) {
+    pub(crate) fn send_message(&mut self, to: ShardId, msg: ShardMessage<Mem>) {
         self.send_bundle(to);
-        self.send_item(to, MailboxItem::Single(ShardMessage::Message(msg)));
+        self.send_item(to, MailboxItem::Message(msg));
     }
 
-    /// As [`Mailboxes::send`], but appends and their acknowledgements may wait for others until [`Mailboxes::flush`].
-    pub(crate) fn send_bundled(&mut self, to: ShardId, msg: Message<Mem>) {
+    /// As [`Mailboxes::send_message`], but appends and their acknowledgements may wait for others until [`Mailboxes::flush`].
+    pub(crate) fn send_bundled(&mut self, to: ShardId, msg: ShardMessage<Mem>) {
         let bundle = &mut self.bundles[usize::from(to.0)];
         let was_empty = bundle.is_empty();
         match bundle.absorb(msg) {
-            Some(msg) => self.send(to, msg),
+            Some(msg) => self.send_message(to, msg),
             None if bundle.len() >= BUNDLE_MAX => self.send_bundle(to),
             None => self.bundled.extend(was_empty.then_some(to)),
         }
@@ -110,8 +107,8 @@ impl Mailboxes {
         connection: Box<MigratedConnection>,
     ) -> Result<(), Box<MigratedConnection>> {
         self.send_bundle(to);
-        match self.endpoint.send(EngineShard(to.0), MailboxItem::Single(ShardMessage::Connection(connection))) {
-            Err(MailboxItem::Single(ShardMessage::Connection(connection))) => Err(connection),
+        match self.endpoint.send(EngineShard(to.0), MailboxItem::Connection(connection)) {
+            Err(MailboxItem::Connection(connection)) => Err(connection),
             Ok(()) | Err(_) => Ok(()),
         }
     }
@@ -120,8 +117,7 @@ impl Mailboxes {
     pub fn forward_datagrams(&mut self, to: ShardId, stray: Stray) {
         if self.endpoint.pending_total() == 0 {
             self.forwarded_datagrams += 1;
-            let _ =
-                self.endpoint.send(EngineShard(to.0), MailboxItem::Single(ShardMessage::Datagrams(Box::new(stray))));
+            let _ = self.endpoint.send(EngineShard(to.0), MailboxItem::Datagrams(Box::new(stray)));
         }
     }
 
@@ -140,20 +136,7 @@ impl Mailboxes {
         self.sent
     }
 
-    /// The next piece of mail.
-    pub fn receive(&mut self) -> Option<(ShardId, ShardMessage)> {
-        while self.unbundled.is_empty() {
-            match self.receive_item()? {
-                (from, MailboxItem::Single(message)) => return Some((from, message)),
-                (from, MailboxItem::Bundle(bundle)) => {
-                    self.unbundled.extend(bundle.into_messages().map(|msg| (from, ShardMessage::Message(msg))));
-                }
-            }
-        }
-        self.unbundled.pop_front()
-    }
-
-    /// As [`Mailboxes::receive`], without opening bundles.
+    /// The next item from any shard.
     pub(crate) fn receive_item(&mut self) -> Option<(ShardId, MailboxItem)> {
         self.endpoint.recv().map(|(from, item)| (ShardId(from.0), item))
     }
@@ -182,31 +165,5 @@ impl Mailboxes {
     /// Permission to sleep, to be held meanwhile; `None` when there is mail.
     pub fn park(&mut self) -> Option<Parking> {
         self.endpoint.park()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use broker::partition::ask::{PartTicket, Produced, Tell};
-
-    fn acknowledgement(gather: u64) -> Message<Mem> {
-        let produced = Produced { base_offset: 0, append_time_ms: -1, log_start: 0 };
-        Message::Tell { parts: vec![(PartTicket { shard: ShardId(1), gather, slot: 0 }, Tell::Produced(Ok(produced)))] }
-    }
-
-    #[test]
-    fn acknowledgements_share_a_message_and_nothing_overtakes_them() {
-        let mut mailboxes = mesh(2);
-        (0..100).for_each(|gather| mailboxes[0].send_bundled(ShardId(1), acknowledgement(gather)));
-        mailboxes[0].send_bundled(ShardId(1), Message::Unwatch { gather: 100 });
-        assert_eq!(mailboxes[0].sent(), 3);
-
-        let gathers = std::iter::from_fn(|| mailboxes[1].receive()).map(|(_, message)| match message {
-            ShardMessage::Message(Message::Tell { parts }) => parts[0].0.gather,
-            ShardMessage::Message(Message::Unwatch { gather }) => gather,
-            _ => panic!("no such mail was sent"),
-        });
-        assert!(gathers.eq(0..=100));
     }
 }

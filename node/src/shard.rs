@@ -26,12 +26,13 @@ use crate::counters::ShardCounters;
 use crate::disk_reads::{DiskRead, DiskReadQueue, MAX_WAIT_MS, MEMORY_POLL_MS, WaitLimit};
 use crate::lifecycle::Lifecycle;
 use crate::log_throttle::LogThrottle;
-use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection, ShardMessage};
+use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
 use crate::reconfig::MainThreadTask;
 use crate::shards::MetadataCounts;
 use crate::store::{self, EngineStore, Mem};
 use crate::zero_copy;
 use broker::controller::plan::TakeOver;
+use broker::internal::ShardEffect;
 use broker::io::ReplyPart;
 use broker::store::LogId;
 use broker::{Broker, Effect, Input, Now, Responses};
@@ -298,7 +299,7 @@ impl Shard {
         if matches!(self.phase, Phase::Closing(_)) {
             return Turn::Again;
         }
-        self.broker.time_requests(now.0 / 1_000);
+        self.broker.set_request_clock(now.0 / 1_000);
         let overdrafts = self.transports.iter().map(|it| it.spent_bytes().saturating_sub(self.transport_budget_bytes));
         self.broker.note_network_overdraft(|| overdrafts.sum());
         self.serve_probes();
@@ -359,9 +360,9 @@ impl Shard {
         while let Some((from, item)) = self.mailboxes.receive_item() {
             match item {
                 MailboxItem::Bundle(bundle) => self.broker.handle_bundle(from, bundle, now),
-                MailboxItem::Single(ShardMessage::Message(msg)) => self.broker.handle(Input::Peer { from, msg }, now),
-                MailboxItem::Single(ShardMessage::Connection(migrated)) => self.pending_connections.push(*migrated),
-                MailboxItem::Single(ShardMessage::Datagrams(stray)) => self.receive_datagrams(*stray, mono),
+                MailboxItem::Message(msg) => self.broker.handle_message(from, msg, now),
+                MailboxItem::Connection(migrated) => self.pending_connections.push(*migrated),
+                MailboxItem::Datagrams(stray) => self.receive_datagrams(*stray, mono),
             }
         }
         if self.is_loaded() {
@@ -392,7 +393,7 @@ impl Shard {
         let now = self.clock(mono);
         loop {
             self.send_responses();
-            while let Some(effect) = self.broker.poll_effect() {
+            while let Some(effect) = self.broker.poll_shard_effect() {
                 self.apply_effect(effect);
                 self.send_responses();
             }
@@ -456,7 +457,7 @@ impl Shard {
         Now { mono_ms: mono.0 / 1_000_000, wall_ms: self.io.wall().0 }
     }
 
-    fn apply_effect(&mut self, effect: Effect<Mem>) {
+    fn apply_effect(&mut self, effect: ShardEffect<Mem>) {
         match effect {
             Effect::Reply { conn, seq, parts } => {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();

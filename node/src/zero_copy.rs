@@ -20,7 +20,9 @@ pub fn lease_buffers(transport: &mut dyn Transport, broker: &mut Broker<EngineSt
         if bytes < RECORDS_BYTES_MIN {
             continue;
         }
-        let Some(log) = broker.place_of(ConnId(conn.0), &large.topic, large.partition, bytes) else { continue };
+        let Some(log) = broker.log_for_in_place_receive(ConnId(conn.0), &large.topic, large.partition, bytes) else {
+            continue;
+        };
         // Room for what follows the records too, so that the frame ends with one receive; the log takes only the records.
         if let Some(lease) = broker.store_mut().logs.lease(crate::store::engine_id(log), len - at) {
             marks::reached!("node: a large batch was received in place");

@@ -35,7 +35,7 @@ fn produce(criterion: &mut Criterion) {
                     for event in broker.store_mut().take_events() {
                         broker.handle(Input::Store(event), now);
                     }
-                    assert!(matches!(broker.poll_effect(), Some(Effect::Reply { .. })));
+                    assert!(matches!(broker.poll_shard_effect(), Some(Effect::Reply { .. })));
                     world
                 },
                 BatchSize::SmallInput,

@@ -1,7 +1,7 @@
 //! Kafka's semantics as a state machine: one [`Broker`] per shard, driven by [`Input`]s, answering with [`Effect`]s.
 //!
 //! Calling order: build with `Broker::new`, adopt what recovery found, then for every turn call `Broker::handle` for
-//! each input, drain `Broker::poll_effect`, and wake it again at `Broker::next_deadline` with [`Input::Tick`].
+//! each input, drain `Broker::poll_shard_effect`, and wake it again at `Broker::next_deadline` with [`Input::Tick`].
 //! There is no clock, no I/O and no thread in here: time comes in with each call, effects go out as values, and storage
 //! is the synchronous [`Store`] trait. Sockets, files and mailboxes are the `node` crate's.
 
@@ -50,13 +50,13 @@ pub use partition::produce::internal::AppendCallback as CallBack;
 pub use request::{Disconnect, Header, Request};
 pub use serve::api;
 pub use serve::broker::Broker;
-pub use serve::bundle::ProduceBundle;
 pub use serve::effects::{Control, Effect, Input};
-pub use serve::message::Message;
 pub use serve::response_buffer::Responses;
-pub use serve::strays::StrayTask;
 pub use settings::BrokerSettings;
 pub use store::{Chunk, LogId, Store};
+
+#[doc(hidden)]
+pub mod internal;
 
 #[doc(hidden)]
 mod compat;

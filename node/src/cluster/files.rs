@@ -101,7 +101,7 @@ impl ClusterFiles {
                         disk_probe::read(io, &dir.path).await
                     });
                 }
-                broker.adopt_past(probe_contents, opened.committed());
+                broker.adopt_previous_run(probe_contents, opened.committed());
             }
             (log, metadata) = (Some(opened), found);
         }

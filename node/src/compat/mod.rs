@@ -3,6 +3,7 @@
 //! Each `in_*` module is re-exported by the module that had its items. Enums are re-exported, because variants cannot be
 //! imported through an alias.
 
+mod mail;
 mod methods;
 
 pub(crate) mod in_root {
@@ -33,7 +34,9 @@ pub(crate) mod in_root {
 
     #[deprecated(note = "use `node::internal`")]
     pub mod links {
-        pub use crate::mailboxes::{Mailboxes as Links, MigratedConnection as Arrival, ShardMessage as Mail, mesh};
+        #[allow(deprecated, reason = "a released type")]
+        pub use crate::compat::mail::Mail;
+        pub use crate::mailboxes::{Mailboxes as Links, MigratedConnection as Arrival, mesh};
     }
 
     #[deprecated(note = "use `node::internal`")]

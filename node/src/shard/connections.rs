@@ -1,7 +1,7 @@
 //! Connections that come, go, and move between shards; and what the log says of them.
 
 use super::Shard;
-use crate::mailboxes::{MigratedConnection, ShardMessage};
+use crate::mailboxes::MigratedConnection;
 use crate::store::{EngineStore, Mem};
 use crate::zero_copy;
 use broker::{Broker, Client, Input, Now, ShardId};
@@ -44,7 +44,7 @@ impl Shard {
             let leaving = self.transports.iter_mut().find_map(Transport::poll_leaving);
             let Some(Leaving { to, conn, socket, moving }) = leaving else { break };
             conn.into_iter().for_each(|conn| self.unidentified.forget(conn));
-            let state = conn.and_then(|conn| self.broker.depart(broker::ConnId(conn.0)));
+            let state = conn.and_then(|conn| self.broker.detach_connection(broker::ConnId(conn.0)));
             let Some(socket) = self.io.with_driver(|driver| driver.release_conn(socket)) else {
                 unreachable!("only a driver that hands over shares its connections")
             };
@@ -54,7 +54,7 @@ impl Shard {
             if let Err(migrated) =
                 self.mailboxes.send_connection(shard_id(to), Box::new(MigratedConnection { socket, moving, state }))
             {
-                self.discard(ShardMessage::Connection(migrated));
+                self.discard(*migrated);
             }
         }
     }
@@ -85,10 +85,8 @@ impl Shard {
     }
 
     /// Closes a connection that nobody will serve any more.
-    pub(super) fn discard(&mut self, mail: ShardMessage) {
-        if let ShardMessage::Connection(migrated) = mail
-            && let Ok(conn) = self.io.with_driver(|driver| driver.adopt_conn(migrated.socket))
-        {
+    pub(super) fn discard(&mut self, migrated: MigratedConnection) {
+        if let Ok(conn) = self.io.with_driver(|driver| driver.adopt_conn(migrated.socket)) {
             self.io.detach(Op::CloseConn { conn });
         }
     }
@@ -138,10 +136,10 @@ impl Shard {
 
     /// Serves a request, and charges `weight` times its duration to the connection's `request_percentage` quota, if it has one.
     fn timed(&mut self, conn: broker::ConnId, weight: u64, serve: impl FnOnce(&mut Broker<EngineStore>)) {
-        let begun = (weight > 0 && self.broker.counts_time(conn)).then(|| self.io.now());
+        let begun = (weight > 0 && self.broker.may_have_request_quota(conn)).then(|| self.io.now());
         serve(&mut self.broker);
         if let Some(begun) = begun {
-            self.broker.spent(conn, weight * self.io.now().0.saturating_sub(begun.0));
+            self.broker.charge_request_time(conn, weight * self.io.now().0.saturating_sub(begun.0));
         }
     }
 

@@ -40,7 +40,7 @@ impl Shard {
 
     fn update_supplement(&self) {
         let supplement = Supplement {
-            is_stranded: self.broker.is_stranded(),
+            is_stranded: self.broker.is_isolated(),
             records_set_aside: self.broker.records_set_aside(),
             repairs_completed: self.broker.repairs_completed(),
             job_stall: self.broker.job_stall(),

@@ -2,6 +2,7 @@
 
 use super::{Shard, Turn};
 use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
+use crate::mailboxes::MailboxItem;
 use broker::Input;
 use broker::cluster::ClusterInput;
 use engine::log::{Shutdown, ShutdownError};
@@ -63,7 +64,7 @@ impl Closing {
 impl Shard {
     /// Flushes everything, marks the logs clean, and ends the shard.
     pub(super) fn begin_close(&mut self, now: Mono) {
-        self.broker.keep_snapshots();
+        self.broker.snapshot_producer_state();
         tracing::debug!(target: LOGGER, "counters of shard {}: {}", self.mailboxes.shard_id().0, self.counters());
         let logs = self.broker.store_mut().take_logs(&self.io);
         let logs = logs.begin_shutdown(now.plus_millis(STALL_TIMEOUT_MS));
@@ -78,8 +79,10 @@ impl Shard {
 
     pub(super) fn turn_closing(&mut self, now: Mono) -> Turn {
         // What the others still say concerns nobody here any more.
-        while let Some((_, mail)) = self.mailboxes.receive() {
-            self.discard(mail);
+        while let Some((_, item)) = self.mailboxes.receive_item() {
+            if let MailboxItem::Connection(migrated) = item {
+                self.discard(*migrated);
+            }
         }
         let Phase::Closing(closing) = &mut self.phase else { return Turn::Finished };
         let store = self.broker.store();

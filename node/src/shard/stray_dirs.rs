@@ -1,7 +1,7 @@
 //! Lists and deletes stray directories for the broker.
 
 use super::Shard;
-use broker::StrayTask;
+use broker::internal::StrayTask;
 use engine::log::{list_strays, remove_stray};
 use engine::shard::Io;
 use protocol::strays::Stray;

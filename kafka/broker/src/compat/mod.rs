@@ -4,7 +4,9 @@
 //! tuple struct or import variants.
 #![allow(deprecated, reason = "the wrappers use each other")]
 
+mod message;
 pub(crate) mod partition;
+mod serve;
 
 use crate::store::{LogId, Store};
 
@@ -18,6 +20,7 @@ impl<S: Store> crate::Broker<S> {
 }
 
 pub(crate) mod in_root {
+    pub use super::message::Message;
     pub use crate::connections::MovedState as Baggage;
     pub use crate::partition::produce::internal::AppendCallback as Then;
     pub use crate::request::Disconnect as Refusal;
@@ -33,11 +36,11 @@ pub(crate) mod in_root {
         pub use traffic::Baggage;
 
         pub mod message {
+            pub use crate::compat::message::Message;
             pub use crate::partition::ask::{
                 Ask, AskPart, Failure, FetchAsk, Fetched, ListAsk, Listed, PartTicket as Ticket, ProduceAsk, Produced,
                 Tell, TellPart,
             };
-            pub use crate::serve::message::Message;
         }
 
         pub mod patience {
@@ -129,7 +132,7 @@ pub(crate) mod in_controller {
 }
 
 pub(crate) mod in_group {
-    pub use crate::group::ask::{GroupAsk, GroupTell};
+    pub use super::message::{GroupAsk, GroupTell};
 }
 
 pub(crate) mod in_io {
@@ -144,6 +147,17 @@ pub(crate) mod in_limits {
 
 pub(crate) mod in_request {
     pub use crate::request::Disconnect as Refusal;
+}
+
+pub(crate) mod in_serve {
+    #[deprecated(note = "the messages between shards are internal")]
+    pub mod message {
+        pub use crate::compat::message::Message;
+    }
+}
+
+pub(crate) mod in_txn_ask {
+    pub use super::message::{TxnAsk, TxnTell};
 }
 
 #[cfg(test)]

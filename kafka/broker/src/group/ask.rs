@@ -1,5 +1,8 @@
 //! What a coordinator is asked about groups by another shard, and what it answers.
 
+#[doc(hidden)]
+pub use crate::compat::in_group::*;
+
 use super::consumer::describe::DescribedConsumerGroup;
 use super::describe::{DescribedGroup, ListedGroup, Undescribed};
 use super::ids::{GroupId, MemberId};
@@ -10,14 +13,6 @@ use crate::io::Origin;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// What another shard's coordinator is asked.
-#[derive(Clone, Debug)]
-pub struct GroupAsk(pub(crate) GroupQuery);
-
-/// What a coordinator answers another shard.
-#[derive(Clone, Debug)]
-pub struct GroupTell(pub(crate) GroupResult);
 
 /// One question about one group, or about all groups of a shard.
 #[derive(Clone, Debug)]

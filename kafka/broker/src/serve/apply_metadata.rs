@@ -1,5 +1,6 @@
 //! Following the metadata image: which partitions a shard opens, configures and removes.
 
+use crate::Broker;
 use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
 use crate::controller::plan::rebuild::warn_of_disabled_retention;
@@ -13,8 +14,8 @@ use crate::partition::lifecycle::configs::{Retention, log_settings};
 use crate::partition::produce::compressed::CompressedRules;
 use crate::partition::produce::validate::AppendRules;
 use crate::serve::effects::Effect;
+use crate::serve::shard_message::ShardMessage;
 use crate::store::{Home, LogSpec, Store};
-use crate::{Broker, Message};
 use protocol::Uuid;
 use std::sync::Arc;
 
@@ -120,13 +121,13 @@ impl<S: Store> Broker<S> {
         let image = self.with_owners(image);
         self.apply_image(Arc::clone(&image));
         self.effects.push_back(Effect::Published);
-        self.broadcast(|| Message::Image(Arc::clone(&image)));
+        self.broadcast(|| ShardMessage::Image(Arc::clone(&image)));
     }
 
     /// Sends the first image to the other shards before this one applies it, so that all open their partitions in parallel.
     pub(super) fn send_first_image(&mut self, image: &Arc<MetadataImage>) {
         let image = self.with_owners(image);
-        self.broadcast(|| Message::Image(Arc::clone(&image)));
+        self.broadcast(|| ShardMessage::Image(Arc::clone(&image)));
         assert!(self.cluster.first_image.replace(image).is_none(), "there is one first image");
         self.cluster.wake_ms = 0;
     }

@@ -25,12 +25,12 @@ use crate::serve::effects::{Effect, Input};
 use crate::serve::group_queries::PendingGroupRequest;
 use crate::serve::hanging_transactions::HangingTransactions;
 use crate::serve::log_dirs::LogDirs;
-use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
 use crate::serve::pending_requests::PendingRequests;
 use crate::serve::producer_ids::ProducerIds;
 use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
+use crate::serve::shard_message::{ShardEffect, ShardMessage};
 use crate::serve::strays::StrayRequests;
 use crate::serve::transactions::TxnCaller;
 use crate::serve::{group_responses, response_memory, scram_users};
@@ -50,7 +50,7 @@ use std::sync::Arc;
 
 /// One shard's broker.
 ///
-/// Calling order: [`Broker::new`], then for every turn [`Broker::handle`] for each input, [`Broker::poll_effect`] until it is
+/// Calling order: [`Broker::new`], then for every turn [`Broker::handle`] for each input, [`Broker::poll_shard_effect`] until it is
 /// `None`, and a [`Input::Tick`] no later than [`Broker::next_deadline`]. Answers may leave in another order than their
 /// requests came: the transport puts them in order by `seq`.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ pub struct Broker<S: Store> {
     /// Administration.
     pub(crate) controller_host: ControllerHost<S::Chunk>,
     pub(crate) cluster: Cluster<S::Chunk>,
-    pub(crate) effects: VecDeque<Effect<S::Chunk>>,
+    pub(crate) effects: VecDeque<ShardEffect<S::Chunk>>,
     pub(super) responses: ResponseBuffer,
     pub(crate) response_memory: response_memory::ResponseMemory,
 }
@@ -187,7 +187,7 @@ impl<S: Store> Broker<S> {
             }
             Input::Frame { conn, seq, frame } => self.receive_frame(conn, seq, frame),
             Input::SplitFrame { conn, seq, frame, records } => self.receive_split_frame(conn, seq, frame, records),
-            Input::Peer { from, msg } => self.dispatch_message(from, msg),
+            Input::Peer { from, msg } => self.handle_released_message(from, msg),
             Input::Store(event) => self.handle_store_event(event),
             Input::ReadDone { ticket, result } => {
                 self.partitions.handle_disk_read(ticket, result);
@@ -233,6 +233,14 @@ impl<S: Store> Broker<S> {
         self.finish_input();
     }
 
+    /// Handles a message from another shard's broker.
+    #[doc(hidden)]
+    pub fn handle_message(&mut self, from: ShardId, message: ShardMessage<S::Chunk>, now: Now) {
+        self.begin_input(now);
+        self.dispatch_message(from, message);
+        self.finish_input();
+    }
+
     /// The log's [`Store::previous_start`] has risen or ended.
     pub fn handle_checkpointed_start(&mut self, log: crate::store::LogId, now: Now) {
         self.begin_input(now);
@@ -244,7 +252,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// A connection goes to another shard. None of its requests is under way; later answers to it would be lost.
-    pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
+    pub fn detach_connection(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.remove(conn)?;
         let session = known.session.and_then(|id| Some((id, Box::new(self.fetch_sessions.take_for_move(id)?))));
         let Conn { client, auth, software, share_identity, .. } = known;
@@ -268,7 +276,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// The next effect, until there is none.
-    pub fn poll_effect(&mut self) -> Option<Effect<S::Chunk>> {
+    pub fn poll_shard_effect(&mut self) -> Option<ShardEffect<S::Chunk>> {
         let effect = self.responses.pop(&mut self.effects);
         if let Some(Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect {
             self.record_latencies(conn, seq..seq + 1);
@@ -330,8 +338,7 @@ impl<S: Store> Broker<S> {
             self.complete_request(id);
         }
         while let Some((to, parts)) = self.outgoing_responses.pop_first() {
-            let parts = parts.into_iter().map(|(reply_to, response)| (reply_to.into(), response.into())).collect();
-            self.effects.push_back(Effect::Send { to, msg: Message::Tell { parts } });
+            self.effects.push_back(Effect::Send { to, msg: ShardMessage::PartitionResponses { parts } });
         }
     }
 
@@ -351,7 +358,13 @@ impl<S: Store> Broker<S> {
 
     /// The log that a connection's large batch for this partition would be appended to, if that is one of this shard which takes
     /// batches as they come, now: there, room may be made for it while it arrives.
-    pub fn place_of(&self, conn: ConnId, topic: &TopicRef<'_>, partition: i32, batch_bytes: usize) -> Option<LogId> {
+    pub fn log_for_in_place_receive(
+        &self,
+        conn: ConnId,
+        topic: &TopicRef<'_>,
+        partition: i32,
+        batch_bytes: usize,
+    ) -> Option<LogId> {
         let known = self.connections.by_id.get(&conn).filter(|known| known.is_authenticated(self.now))?;
         api::k00_produce::log_for_in_place_receive(self, &known.client, topic, partition, batch_bytes)
     }
@@ -445,7 +458,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Sends a message to a shard. This shard handles its own at once.
-    pub(super) fn send(&mut self, to: ShardId, msg: Message<S::Chunk>) {
+    pub(super) fn send(&mut self, to: ShardId, msg: ShardMessage<S::Chunk>) {
         if to == self.shard {
             self.dispatch_message(to, msg);
         } else {
@@ -454,82 +467,82 @@ impl<S: Store> Broker<S> {
     }
 
     /// Sends a message to every other shard.
-    pub(super) fn broadcast(&mut self, msg: impl Fn() -> Message<S::Chunk>) {
+    pub(super) fn broadcast(&mut self, msg: impl Fn() -> ShardMessage<S::Chunk>) {
         let others = (0..self.shard_count).map(ShardId).filter(|shard| *shard != self.shard);
         self.effects.extend(others.map(|to| Effect::Send { to, msg: msg() }));
     }
 
-    fn dispatch_message(&mut self, from: ShardId, msg: Message<S::Chunk>) {
+    pub(crate) fn dispatch_message(&mut self, from: ShardId, msg: ShardMessage<S::Chunk>) {
         match msg {
-            Message::Forward { origin, client, frame } => match Request::decode(origin, client, frame) {
+            ShardMessage::ForwardedRequest { origin, client, frame } => match Request::decode(origin, client, frame) {
                 Ok(request) => self.serve_request(&request),
                 Err(refusal) => self.close_connection(origin, &refusal),
             },
-            Message::EndHold { conn, ending } => {
+            ShardMessage::EndHeartbeatWait { conn, ending } => {
                 self.coordinators.groups.end_hold(self.now, from, conn, ending);
                 self.drain_groups();
             }
-            Message::Answer { origin, parts } => self.deliver_response(origin, parts),
-            Message::Close { origin, reason } => {
+            ShardMessage::ForwardedResponse { origin, parts } => self.deliver_response(origin, parts),
+            ShardMessage::CloseConnection { origin, reason } => {
                 self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
             }
-            Message::Ask { gather, parts } => self.handle_partition_requests(
-                from,
-                gather,
-                parts.into_iter().map(|(slot, key, request)| (slot, key, request.into())),
-            ),
-            Message::Tell { parts } => {
+            ShardMessage::PartitionRequests { request_id: gather, parts } => {
+                self.handle_partition_requests(from, gather, parts)
+            }
+            ShardMessage::PartitionResponses { parts } => {
                 for (ticket, tell) in parts {
-                    self.handle_partition_response(from, ticket.into(), tell.into());
+                    self.handle_partition_response(from, ticket, tell);
                 }
             }
-            Message::Unwatch { gather } => self.partitions.cancel_delayed_fetch(from, gather),
-            Message::Share(payload) => self.handle_share_message(from, *payload.0),
-            Message::Idle(message) => self.handle_idle_message(from, message),
-            Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket.into(), ask.0) {
-                Some(answer) => self.send_group_result(ticket.into(), answer),
-                None => self.drain_groups(),
-            },
-            Message::GroupTell { ticket, tell } => {
-                if let Some((gather, answers)) = self.group_queries.fill(ticket.into(), tell.0) {
+            ShardMessage::UnwatchFetch { request_id: gather } => self.partitions.cancel_delayed_fetch(from, gather),
+            ShardMessage::Share(payload) => self.handle_share_message(from, *payload.0),
+            ShardMessage::IdleFetch(message) => self.handle_idle_message(from, message),
+            ShardMessage::GroupQuery { reply_to: ticket, query } => {
+                match self.coordinators.groups.query(self.now, ticket, query) {
+                    Some(answer) => self.send_group_result(ticket, answer),
+                    None => self.drain_groups(),
+                }
+            }
+            ShardMessage::GroupResult { reply_to: ticket, result } => {
+                if let Some((gather, answers)) = self.group_queries.fill(ticket, result) {
                     group_responses::respond_to_queries(self, &gather, answers);
                 }
             }
-            Message::TxnAsk { ticket, ask } => {
-                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket.into(), ask.0) {
-                    self.send_txn_result(ticket.into(), Err(code));
+            ShardMessage::TxnQuery { reply_to: ticket, query } => {
+                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket, query) {
+                    self.send_txn_result(ticket, Err(code));
                 }
             }
-            Message::TxnTell { ticket, tell } => {
-                if let Some((asker, answers)) = self.txn_queries.fill(ticket.into(), tell.0) {
+            ShardMessage::TxnResult { reply_to: ticket, result } => {
+                if let Some((asker, answers)) = self.txn_queries.fill(ticket, result) {
                     self.complete_txn_queries(asker, &answers);
                 }
             }
-            Message::ShareState(message) => self.handle_state_message(message),
-            Message::DirsAsk { gather, wanted } => {
+            ShardMessage::ShareState(message) => self.handle_state_message(message),
+            ShardMessage::ListReplicas { request_id: gather, wanted } => {
                 let replicas = self.partitions.describe_log_dirs(&wanted);
-                self.send(from, Message::DirsTell { gather, replicas });
+                self.send(from, ShardMessage::ReplicasListed { request_id: gather, replicas });
             }
-            Message::DirsTell { gather, replicas } => {
+            ShardMessage::ReplicasListed { request_id: gather, replicas } => {
                 if let Some(complete) = self.log_dirs.handle_replicas(gather, replicas) {
                     api::k35_describe_log_dirs::finish(self, complete);
                 }
             }
-            Message::DirWish(wish) => self.log_dirs.wish(wish),
-            Message::Image(image) => {
+            ShardMessage::PreferredDir(wish) => self.log_dirs.wish(wish),
+            ShardMessage::Image(image) => {
                 let version = image.version();
                 self.apply_image(image);
-                self.effects.push_back(Effect::Send { to: from, msg: Message::ImageApplied { version } });
+                self.effects.push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version } });
             }
-            Message::ImageApplied { version } => self.cluster.shard_applied(from, version),
-            #[expect(deprecated, reason = "released variants")]
-            Message::AllLeft { .. } | Message::WantProducerIds | Message::ProducerIds { .. } => {}
-            Message::Left => self.cluster.leave(),
-            Message::Stranded => self.connections.disconnect_clients(connection_context!(self), self.request_clock_us),
-            Message::Damaged(is_damaged) => _ = self.cluster.faults.note_damage(from, is_damaged),
-            Message::LostVote(has_lost_vote) => self.cluster.faults.has_lost_vote = has_lost_vote,
-            Message::EnsureTopic { name } => self.ensure_topic(&name),
-            Message::StreamsTopics(message) => self.handle_streams_topics(message),
+            ShardMessage::ImageApplied { version } => self.cluster.shard_applied(from, version),
+            ShardMessage::ShutdownAllowed => self.cluster.leave(),
+            ShardMessage::DisconnectClients => {
+                self.connections.disconnect_clients(connection_context!(self), self.request_clock_us)
+            }
+            ShardMessage::Damaged(is_damaged) => _ = self.cluster.faults.note_damage(from, is_damaged),
+            ShardMessage::LostVote(has_lost_vote) => self.cluster.faults.has_lost_vote = has_lost_vote,
+            ShardMessage::EnsureTopic { name } => self.ensure_topic(&name),
+            ShardMessage::StreamsTopics(message) => self.handle_streams_topics(message),
         }
     }
 }

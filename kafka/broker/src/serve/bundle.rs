@@ -5,11 +5,11 @@
 
 use super::pending_produces::ProduceStatus;
 use crate::api::k00_produce;
-use crate::partition::ask::{Ask, Tell};
-use crate::partition::request::{ProduceParams, ProduceResult, ReplyTo};
-use crate::{Broker, Chunk, Message, Now, PartitionKey, ShardId, Store};
+use crate::partition::request::{PartitionRequest, PartitionResponse, ProduceParams, ProduceResult, ReplyTo};
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, Chunk, Now, PartitionKey, ShardId, Store};
 
-/// Consecutive [`Message`]s from one shard to another, in order.
+/// Consecutive [`ShardMessage`]s from one shard to another, in order.
 #[derive(Debug)]
 pub struct ProduceBundle<C> {
     entries: Vec<Entry<C>>,
@@ -40,17 +40,21 @@ impl<C: Chunk> ProduceBundle<C> {
 
     /// Adds a message that has only appends, or only their acknowledgements. Any other is returned, and must follow the bundle.
     #[inline]
-    pub fn absorb(&mut self, message: Message<C>) -> Option<Message<C>> {
+    pub fn absorb(&mut self, message: ShardMessage<C>) -> Option<ShardMessage<C>> {
         match message {
-            Message::Ask { gather, parts } if parts.iter().all(|(_, _, ask)| matches!(ask, Ask::Produce(_))) => {
+            ShardMessage::PartitionRequests { request_id: gather, parts }
+                if parts.iter().all(|(_, _, ask)| matches!(ask, PartitionRequest::Produce(_))) =>
+            {
                 self.entries.extend(parts.into_iter().map(|(slot, key, ask)| match ask {
-                    Ask::Produce(ask) => Entry::Append { gather, slot, key, ask: ask.into() },
+                    PartitionRequest::Produce(ask) => Entry::Append { gather, slot, key, ask },
                     _ => unreachable!("all parts are appends"),
                 }));
             }
-            Message::Tell { parts } if parts.iter().all(|(_, tell)| matches!(tell, Tell::Produced(Ok(_)))) => {
+            ShardMessage::PartitionResponses { parts }
+                if parts.iter().all(|(_, tell)| matches!(tell, PartitionResponse::Produce(Ok(_)))) =>
+            {
                 self.entries.extend(parts.into_iter().map(|(ticket, tell)| match tell {
-                    Tell::Produced(Ok(produced)) => Entry::Appended(ticket.into(), produced),
+                    PartitionResponse::Produce(Ok(produced)) => Entry::Appended(ticket, produced),
                     _ => unreachable!("all parts are acknowledgements"),
                 }));
             }
@@ -60,13 +64,14 @@ impl<C: Chunk> ProduceBundle<C> {
     }
 
     /// Messages that mean the same.
-    pub fn into_messages(self) -> impl Iterator<Item = Message<C>> {
+    pub fn into_messages(self) -> impl Iterator<Item = ShardMessage<C>> {
         self.entries.into_iter().map(|entry| match entry {
-            Entry::Append { gather, slot, key, ask } => {
-                Message::Ask { gather, parts: vec![(slot, key, Ask::Produce(ask.into()))] }
-            }
+            Entry::Append { gather, slot, key, ask } => ShardMessage::PartitionRequests {
+                request_id: gather,
+                parts: vec![(slot, key, PartitionRequest::Produce(ask))],
+            },
             Entry::Appended(ticket, produced) => {
-                Message::Tell { parts: vec![(ticket.into(), Tell::Produced(Ok(produced)))] }
+                ShardMessage::PartitionResponses { parts: vec![(ticket, PartitionResponse::Produce(Ok(produced)))] }
             }
         })
     }

@@ -8,6 +8,7 @@ use crate::connections::{Conn, ConnTimer, Connections, MovedState};
 use crate::counters::Counters;
 use crate::io::{ConnId, Now, ReplyPart};
 use crate::metadata::MetadataImage;
+use crate::serve::shard_message::ShardEffect;
 use crate::{BrokerSettings, Chunk};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub(super) struct Context<'a, C: Chunk> {
     pub(super) settings: &'a BrokerSettings,
     pub(super) users: &'a mut ScramState,
     pub(super) counters: &'a mut Counters,
-    pub(super) effects: &'a mut VecDeque<Effect<C>>,
+    pub(super) effects: &'a mut VecDeque<ShardEffect<C>>,
 }
 
 /// Lends the connections their [`Context`]. A method would borrow the whole broker, including them.

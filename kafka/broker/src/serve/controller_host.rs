@@ -13,7 +13,8 @@ use crate::loggers::Loggers;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
-use crate::{Broker, Chunk, Message, Origin, Store};
+use crate::serve::shard_message::{ShardEffect, ShardMessage};
+use crate::{Broker, Chunk, Origin, Store};
 use protocol::{ApiKey, ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
@@ -96,7 +97,7 @@ impl<C: Chunk> ControllerHost<C> {
         self.early.push(request.clone());
     }
 
-    fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<Effect<C>>) {
+    fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<ShardEffect<C>>) {
         if loggers != self.loggers {
             self.loggers = loggers.clone();
             effects.push_back(Effect::Loggers(loggers));
@@ -143,7 +144,7 @@ impl<S: Store> Broker<S> {
             return;
         }
         if self.shard != CONTROLLER {
-            let msg = Message::EnsureTopic { name: name.into() };
+            let msg = ShardMessage::EnsureTopic { name: name.into() };
             self.effects.push_back(Effect::Send { to: CONTROLLER, msg });
             return;
         }

@@ -1,6 +1,7 @@
 //! What goes into the machine and what comes out of it.
+#![allow(deprecated, reason = "`Input` and `Effect` are released types that name `Message`")]
 
-use super::message::Message;
+use crate::Message;
 use crate::cluster::{ClusterEffect, ClusterInput};
 use crate::connections::Client;
 use crate::connections::MovedState;
@@ -19,7 +20,7 @@ pub enum Input<C: Chunk> {
         /// Who it is.
         client: Client,
     },
-    /// A connection came from another shard, where [`Broker::depart`](crate::Broker::depart) gave its state.
+    /// A connection came from another shard, where [`Broker::detach_connection`](crate::Broker::detach_connection) gave its state.
     Arrived {
         /// Its id here.
         conn: ConnId,
@@ -109,7 +110,7 @@ pub enum Control {
 
 /// One effect on the world.
 #[derive(Debug)]
-pub enum Effect<C: Chunk> {
+pub enum Effect<C: Chunk, M = Message<C>> {
     /// Answer a request. The parts start with the four-byte frame length.
     Reply {
         /// The connection.
@@ -164,7 +165,7 @@ pub enum Effect<C: Chunk> {
         /// To whom.
         to: ShardId,
         /// The message.
-        msg: Message<C>,
+        msg: M,
     },
     /// Read batches that are not in memory.
     ReadDisk {

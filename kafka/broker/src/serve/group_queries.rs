@@ -1,12 +1,13 @@
 //! Requests about several groups: each group is asked on the shard that owns it, and the answers are put together on the
 //! shard of the connection. Requests about one group are forwarded whole instead; see `groups`.
 
-use crate::group::ask::{GroupAsk, GroupQuery, GroupResult, GroupTell};
+use crate::Broker;
+use crate::group::ask::{GroupQuery, GroupResult};
 use crate::io::{Origin, ShardId};
 use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};
+use crate::serve::shard_message::ShardMessage;
 use crate::store::Store;
-use crate::{Broker, Message};
 
 /// One request that waits for answers about groups.
 #[derive(Debug)]
@@ -47,13 +48,13 @@ impl<S: Store> Broker<S> {
             if let Some(Err(code)) = ask.group().map(|group| self.access(request).group(group.as_str())) {
                 self.send_group_result(ticket, ask.refused(code));
             } else {
-                self.send(owner, Message::GroupAsk { ticket: ticket.into(), ask: GroupAsk(ask) });
+                self.send(owner, ShardMessage::GroupQuery { reply_to: ticket, query: ask });
             }
         }
     }
 
     /// Hands an answer to the shard that gathers.
     pub(crate) fn send_group_result(&mut self, ticket: ReplyTo, tell: GroupResult) {
-        self.send(ticket.shard, Message::GroupTell { ticket: ticket.into(), tell: GroupTell(tell) });
+        self.send(ticket.shard, ShardMessage::GroupResult { reply_to: ticket, result: tell });
     }
 }

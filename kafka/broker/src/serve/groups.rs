@@ -1,13 +1,14 @@
 //! Routes requests about one group to its shard, and carries out what the group coordinator wants done.
 
+use crate::Broker;
 use crate::connections::heartbeat_wait::{Ending, HeartbeatWait, OpenHeartbeat};
 use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
 use crate::metadata::Coordinated;
 use crate::request::{Disconnect, Request};
+use crate::serve::shard_message::ShardMessage;
 use crate::share_state::Caller;
 use crate::store::Store;
-use crate::{Broker, Message};
 use protocol::ErrorCode;
 use std::net::IpAddr;
 
@@ -81,7 +82,7 @@ impl<S: Store> Broker<S> {
     /// Ends the wait of a connection's heartbeat, if one waits. Whoever holds it hears of this behind the heartbeat.
     pub(crate) fn end_heartbeat_wait(&mut self, conn: ConnId, ending: Ending) {
         if let Some(open) = self.connections.by_id.get_mut(&conn).and_then(|known| known.open_heartbeat.take()) {
-            self.send(open.owner, Message::EndHold { conn, ending });
+            self.send(open.owner, ShardMessage::EndHeartbeatWait { conn, ending });
         }
     }
 

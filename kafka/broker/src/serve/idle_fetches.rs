@@ -14,7 +14,8 @@ use crate::io::{ConnId, ShardId};
 use crate::metadata::MetadataImage;
 use crate::partition::fetch::idle::{IdleFetch, WatchCommand, WatchId};
 use crate::partition::request::{FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo};
-use crate::{Broker, Message, PartitionKey, Store};
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, PartitionKey, Store};
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -136,6 +137,6 @@ impl<S: Store> Broker<S> {
     }
 
     fn send_idle(&mut self, to: ShardId, body: Body) {
-        self.send(to, Message::Idle(IdleMessage(body)));
+        self.send(to, ShardMessage::IdleFetch(IdleMessage(body)));
     }
 }

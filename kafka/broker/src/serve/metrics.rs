@@ -9,7 +9,7 @@ use std::ops::Range;
 
 impl<S: Store> Broker<S> {
     /// Sets the clock by which requests are timed, once a turn.
-    pub fn time_requests(&mut self, mono_us: u64) {
+    pub fn set_request_clock(&mut self, mono_us: u64) {
         self.request_clock_us = mono_us;
     }
 

@@ -31,7 +31,6 @@ mod local_configs;
 pub(crate) mod log_dirs;
 mod lost_coordinator;
 mod memory_usage;
-pub mod message;
 mod metrics;
 mod partitions;
 pub(crate) mod pending_produces;
@@ -42,8 +41,12 @@ mod respond;
 pub(crate) mod response_buffer;
 mod response_memory;
 mod scram_users;
-mod share_state;
+pub(crate) mod shard_message;
+pub(crate) mod share_state;
 pub mod shares;
 pub(crate) mod strays;
 pub(crate) mod throttle;
 mod transactions;
+
+#[doc(hidden)]
+pub use crate::compat::in_serve::*;

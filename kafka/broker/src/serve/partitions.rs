@@ -153,7 +153,7 @@ impl<S: Store> Broker<S> {
 
     /// Before a clean end: keeps every partition's producer state, so that the next start need not read the
     /// logs.
-    pub fn keep_snapshots(&mut self) {
+    pub fn snapshot_producer_state(&mut self) {
         self.partitions.write_producer_snapshots();
     }
 }

@@ -13,10 +13,11 @@ use crate::partition::request::{
 };
 use crate::request::Header;
 use crate::serve::effects::Effect;
+use crate::serve::shard_message::ShardMessage;
 use crate::settings::Endpoint;
 use crate::share::{dead_letters, leader};
 use crate::store::{Chunk, Store};
-use crate::{Broker, Message, api};
+use crate::{Broker, api};
 use protocol::{ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
@@ -342,8 +343,8 @@ impl<S: Store> Broker<S> {
         // Ours last: with them the request may be complete.
         let ours = by_owner.remove(&self.shard);
         for (to, parts) in by_owner {
-            let parts = parts.into_iter().map(|(slot, key, request)| (slot, key, request.into())).collect();
-            self.effects.push_back(Effect::Send { to, msg: Message::Ask { gather, parts } });
+            self.effects
+                .push_back(Effect::Send { to, msg: ShardMessage::PartitionRequests { request_id: gather, parts } });
         }
         if let Some(parts) = ours {
             self.handle_partition_requests(self.shard, gather, parts);
@@ -429,7 +430,7 @@ impl<S: Store> Broker<S> {
             if owner == self.shard {
                 self.partitions.cancel_delayed_fetch(self.shard, id);
             } else {
-                self.effects.push_back(Effect::Send { to: owner, msg: Message::Unwatch { gather: id } });
+                self.effects.push_back(Effect::Send { to: owner, msg: ShardMessage::UnwatchFetch { request_id: id } });
             }
         }
     }

@@ -4,11 +4,11 @@
 use super::cluster::IN_PROCESS_CONN;
 use super::connections::connection_context;
 use super::effects::Effect;
-use super::message::Message;
 use crate::Broker;
 use crate::api::k58_envelope;
 use crate::io::{Origin, ReplyPart, ShardId};
 use crate::request::{Disconnect, Header, Request};
+use crate::serve::shard_message::ShardMessage;
 use crate::store::{Chunk, Store};
 use protocol::header::ResponseHeader;
 use protocol::writer::FrameStart;
@@ -59,7 +59,7 @@ impl<S: Store> Broker<S> {
     /// Sends a whole request to the shard that serves it.
     pub(super) fn forward(&mut self, to: ShardId, request: &Request<S::Chunk>) {
         let Request { origin, ref client, ref frame, .. } = *request;
-        let msg = Message::Forward { origin, client: client.clone(), frame: frame.clone() };
+        let msg = ShardMessage::ForwardedRequest { origin, client: client.clone(), frame: frame.clone() };
         self.effects.push_back(Effect::Send { to, msg });
     }
 
@@ -69,7 +69,8 @@ impl<S: Store> Broker<S> {
             let reason = "too many large responses at once for this core's share of responses.bytes.max";
             self.close_connection(origin, &Disconnect::Unanswerable(reason.to_owned()));
         } else if origin.shard != self.shard {
-            self.effects.push_back(Effect::Send { to: origin.shard, msg: Message::Answer { origin, parts } });
+            self.effects
+                .push_back(Effect::Send { to: origin.shard, msg: ShardMessage::ForwardedResponse { origin, parts } });
         } else if let Some(header) = self.controller_host.envelopes.remove(&origin) {
             k58_envelope::respond(self, origin, &header, Ok(&unframed(&parts)));
         } else if origin.conn == IN_PROCESS_CONN {
@@ -92,7 +93,7 @@ impl<S: Store> Broker<S> {
         if origin.conn == IN_PROCESS_CONN {
             return self.deliver_response(origin, Vec::new());
         }
-        self.send(origin.shard, Message::Close { origin, reason: refusal.to_string() });
+        self.send(origin.shard, ShardMessage::CloseConnection { origin, reason: refusal.to_string() });
     }
 }
 

@@ -4,6 +4,7 @@
 use super::effects::Effect;
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::limits::SPARE_RESPONSE_BYTES_MAX;
+use crate::serve::shard_message::ShardEffect;
 use crate::{Broker, Chunk, Store};
 use protocol::Writer;
 use protocol::writer::FRAME_LENGTH_BYTES;
@@ -40,7 +41,7 @@ struct Run {
 
 impl ResponseBuffer {
     /// The next effect in order, from the buffer or the effect queue.
-    pub(super) fn pop<C: Chunk>(&mut self, effects: &mut VecDeque<Effect<C>>) -> Option<Effect<C>> {
+    pub(super) fn pop<C: Chunk>(&mut self, effects: &mut VecDeque<ShardEffect<C>>) -> Option<ShardEffect<C>> {
         let Some(run) = self.runs.front_mut().filter(|run| run.effects_before == self.effects_polled) else {
             self.effects_polled += u64::from(!effects.is_empty());
             return effects.pop_front();
@@ -61,7 +62,7 @@ impl ResponseBuffer {
 }
 
 impl<S: Store> Broker<S> {
-    /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_effect`] returns the same
+    /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_shard_effect`] returns the same
     /// responses one by one. Call it until it is `None` before each call of that.
     #[inline]
     pub fn poll_responses(&mut self) -> Option<Responses<'_>> {

@@ -4,10 +4,11 @@ use super::cluster::context;
 use crate::api::{k83_share_group_state, k90_describe_share_group_offsets};
 use crate::coordinator::Coordinator;
 use crate::metadata::{Coordinated, SHARE_STATE_TOPIC};
+use crate::serve::shard_message::ShardMessage;
 use crate::share_state::coordinator::Output;
 use crate::share_state::persister::Job;
 use crate::share_state::{Caller, StateResult};
-use crate::{Broker, Message, PartitionKey, Store};
+use crate::{Broker, PartitionKey, Store};
 
 /// Between a persister and a share coordinator.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ impl<S: Store> Broker<S> {
             self.ensure_topic(SHARE_STATE_TOPIC);
         }
         for (shard, jobs) in routed.local {
-            self.send(shard, Message::ShareState(StateMessage(Payload::Jobs(jobs))));
+            self.send(shard, ShardMessage::ShareState(StateMessage(Payload::Jobs(jobs))));
         }
         self.drain_persister();
 
@@ -72,7 +73,7 @@ impl<S: Store> Broker<S> {
         while let Some(shard) = self.coordinators.share_state.completed.first().map(|(job, _)| job.shard) {
             let results =
                 self.coordinators.share_state.completed.extract_if(.., |(job, _)| job.shard == shard).collect();
-            self.send(shard, Message::ShareState(StateMessage(Payload::Results(results))));
+            self.send(shard, ShardMessage::ShareState(StateMessage(Payload::Results(results))));
         }
     }
 

@@ -6,11 +6,12 @@ use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::CONTROLLER;
 use crate::counters::ShareCounters;
 use crate::partition::request::{Acks, PartitionRequest, PartitionResponse, ProduceParams, ReplyTo};
+use crate::serve::shard_message::ShardMessage;
 use crate::share::dead_letters::{self, DeadLetterCall, Output};
 use crate::share::limits::DEAD_LETTER_PRODUCE_MS;
 use crate::share::message::ShareMessage;
 use crate::share::{Shares, leader, requests};
-use crate::{Broker, Chunk, Effect, Message, PartitionKey, ShardId, Store};
+use crate::{Broker, Chunk, Effect, PartitionKey, ShardId, Store};
 use protocol::flat_produce::TOPIC_IDS_SINCE;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 use protocol::{ApiKey, ErrorCode, Records, VersionRange, Writer};
@@ -46,7 +47,7 @@ impl<S: Store> Broker<S> {
             if to == self.shard {
                 self.handle_share_message(to, message);
             } else {
-                self.effects.push_back(Effect::Send { to, msg: Message::Share(SharePayload(Box::new(message))) });
+                self.effects.push_back(Effect::Send { to, msg: ShardMessage::Share(SharePayload(Box::new(message))) });
             }
         } else if let Some(partition) = self.partitions.poll_changed_for_sharing() {
             self.with_share_leader(|leader, cx| leader.handle_change(cx, partition));

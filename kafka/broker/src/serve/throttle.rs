@@ -23,8 +23,8 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Whether the time for this connection's next request may count, so that its host should tell of it by [`Broker::spent`].
-    pub fn counts_time(&self, conn: ConnId) -> bool {
+    /// Whether the time for this connection's next request may count, so that its host should tell of it by [`Broker::charge_request_time`].
+    pub fn may_have_request_quota(&self, conn: ConnId) -> bool {
         // The request itself looks the quotas up, if it is the connection's first or if they have changed.
         let quotas = &self.image.clients().quotas;
         let may_count = |it: &Throttle| it.request.is_some() || !Arc::ptr_eq(&it.quotas, quotas);
@@ -32,7 +32,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// The connection's last request has taken so many nanoseconds of this shard.
-    pub fn spent(&mut self, conn: ConnId, nanos: u64) {
+    pub fn charge_request_time(&mut self, conn: ConnId, nanos: u64) {
         if let Some(Throttle { request: Some(allowance), is_exempt: false, .. }) =
             self.connections.throttle_of(&self.image, conn)
         {

@@ -13,12 +13,13 @@ use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::produce::internal::AppendCallback;
 use crate::partition::request::{PartitionRequest, ReplyTo, TxnMarkerParams, TxnVerification};
 use crate::request::Request;
-use crate::txn::ask::{TxnAsk, TxnOutcome, TxnQuery, TxnRequest, TxnResult, TxnTell};
+use crate::serve::shard_message::ShardMessage;
+use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::txn::coordinator::{Markers, TxnOutput};
 use crate::txn::remote;
 use crate::txn::service::{Questions, Sent};
 use crate::txn::state::BUMPS_SINCE;
-use crate::{Broker, Message, ShardId, Store};
+use crate::{Broker, ShardId, Store};
 use protocol::batch::Marker;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
@@ -88,16 +89,16 @@ impl<S: Store> Broker<S> {
         let gather = self.pending_requests.next_id();
         self.txn_queries.open(gather, asker, asks.len());
         for (slot, (to, question)) in (0..).zip(asks) {
-            let (ticket, ask) = (ReplyTo { shard: self.shard, request_id: gather, slot }, TxnAsk(question));
+            let (ticket, ask) = (ReplyTo { shard: self.shard, request_id: gather, slot }, question);
             match denials[slot as usize] {
                 Some(code) => self.send_txn_result(ticket, Err(code)),
-                None => self.send(to, Message::TxnAsk { ticket: ticket.into(), ask }),
+                None => self.send(to, ShardMessage::TxnQuery { reply_to: ticket, query: ask }),
             }
         }
     }
 
     pub(super) fn send_txn_result(&mut self, ticket: ReplyTo, answer: TxnResult) {
-        self.send(ticket.shard, Message::TxnTell { ticket: ticket.into(), tell: TxnTell(answer) });
+        self.send(ticket.shard, ShardMessage::TxnResult { reply_to: ticket, result: answer });
     }
 
     /// `answers` are in the order of the questions.

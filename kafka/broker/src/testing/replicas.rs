@@ -6,6 +6,7 @@ use super::world::{Outcome, joined};
 use crate::cluster::{ClusterEffect, ClusterInput, LinkId};
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, features};
+use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
 use crate::{Broker, BrokerSettings, Chunk, Client, ConnId, Effect, Input, Now, ShardId};
 use protocol::messages::RegisterBrokerRecord;
@@ -31,7 +32,13 @@ pub struct Replicas {
     /// By [`ConnId`].
     conns: Vec<Conn>,
     links: BTreeMap<(usize, LinkId), ConnId>,
-    inputs: VecDeque<(usize, Input<MemoryChunk>)>,
+    inputs: VecDeque<(usize, Delivery)>,
+}
+
+#[derive(Debug)]
+enum Delivery {
+    Input(Input<MemoryChunk>),
+    Message(ShardId, ShardMessage<MemoryChunk>),
 }
 
 /// Like a transport, it hands out one fetch at a time, and delivers responses in order.
@@ -102,7 +109,7 @@ impl Replicas {
     pub fn connect(&mut self, broker: usize) -> ConnId {
         let (conn, address) = (ConnId(self.conns.len() as u64), SocketAddr::from(([127, 0, 0, 1], 9092)));
         self.conns.push(Conn { broker, ..Conn::default() });
-        self.inputs.push_back((broker, Input::Opened { conn, client: Client::new(address, address) }));
+        self.inputs.push_back((broker, Delivery::Input(Input::Opened { conn, client: Client::new(address, address) })));
         conn
     }
 
@@ -118,14 +125,17 @@ impl Replicas {
         let end_ms = self.now.mono_ms + ms;
         loop {
             while let Some((index, input)) = self.inputs.pop_front() {
-                self.brokers[index].handle(input, self.now);
+                match input {
+                    Delivery::Input(input) => self.brokers[index].handle(input, self.now),
+                    Delivery::Message(from, message) => self.brokers[index].handle_message(from, message, self.now),
+                }
                 self.drain(index);
             }
 
             let deadlines = Vec::from_iter(self.brokers.iter().map(|it| it.next_deadline().unwrap_or(u64::MAX)));
             self.now.mono_ms = deadlines.iter().copied().fold(end_ms, u64::min).max(self.now.mono_ms);
             let due = (0..deadlines.len()).filter(|index| deadlines[*index] <= self.now.mono_ms);
-            self.inputs.extend(due.map(|index| (index, Input::Tick)));
+            self.inputs.extend(due.map(|index| (index, Delivery::Input(Input::Tick))));
             if self.inputs.is_empty() {
                 return;
             }
@@ -134,11 +144,11 @@ impl Replicas {
 
     fn drain(&mut self, index: usize) {
         let shard = index % self.shards;
-        while let Some(effect) = self.brokers[index].poll_effect() {
+        while let Some(effect) = self.brokers[index].poll_shard_effect() {
             match effect {
                 Effect::Send { to, msg } => {
                     self.message_count += 1;
-                    let input = Input::Peer { from: ShardId(shard as u16), msg };
+                    let input = Delivery::Message(ShardId(shard as u16), msg);
                     self.inputs.push_back((index - shard + usize::from(to.0), input));
                 }
                 Effect::Reply { conn, seq, parts } => self.respond(conn, seq, joined(parts)),
@@ -154,14 +164,15 @@ impl Replicas {
                 }
                 Effect::Cluster(ClusterEffect::Close(link)) => {
                     let conn = self.links[&(index, link)];
-                    self.inputs.push_back((self.conns[conn.0 as usize].broker, Input::Closed { conn }));
+                    self.inputs
+                        .push_back((self.conns[conn.0 as usize].broker, Delivery::Input(Input::Closed { conn })));
                 }
                 Effect::Cluster(ClusterEffect::StoreHighWatermarks(_)) | Effect::Published | Effect::Reconfigured => {}
                 effect => unreachable!("{effect:?} is not modelled"),
             }
         }
         let events = self.brokers[index].store_mut().take_events();
-        self.inputs.extend(events.into_iter().map(|event| (index, Input::Store(event))));
+        self.inputs.extend(events.into_iter().map(|event| (index, Delivery::Input(Input::Store(event)))));
     }
 
     fn send(&mut self, conn: ConnId, frame: Vec<u8>) {
@@ -174,7 +185,7 @@ impl Replicas {
                 return;
             }
         }
-        self.inputs.push_back((state.broker, Input::Frame { conn, seq, frame }));
+        self.inputs.push_back((state.broker, Delivery::Input(Input::Frame { conn, seq, frame })));
     }
 
     fn respond(&mut self, conn: ConnId, seq: u64, frame: Vec<u8>) {
@@ -182,14 +193,18 @@ impl Replicas {
         if state.fetches.front().is_some_and(|(first, _)| *first == seq) {
             state.fetches.pop_front();
             let next = state.fetches.front().cloned();
-            self.inputs.extend(next.map(|(seq, frame)| (state.broker, Input::Frame { conn, seq, frame })));
+            self.inputs
+                .extend(next.map(|(seq, frame)| (state.broker, Delivery::Input(Input::Frame { conn, seq, frame }))));
         }
 
         state.responses.insert(seq, frame);
         let Some((peer, link)) = state.link else { return };
         while let Some(frame) = state.responses.remove(&state.next_response) {
             state.next_response += 1;
-            self.inputs.push_back((peer, Input::Cluster(ClusterInput::Frame(link, MemoryChunk::from_vec(frame)))));
+            self.inputs.push_back((
+                peer,
+                Delivery::Input(Input::Cluster(ClusterInput::Frame(link, MemoryChunk::from_vec(frame)))),
+            ));
         }
     }
 }

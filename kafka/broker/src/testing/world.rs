@@ -14,9 +14,10 @@ use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::lifecycle::RecoveredLog;
 use crate::random::Random;
 use crate::serve::effects::{Effect, Input};
+use crate::serve::shard_message::ShardMessage;
 use crate::settings::BrokerSettings;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreEvent};
-use crate::{Broker, CallBack, Client, Message, PartitionKey};
+use crate::{Broker, CallBack, Client, PartitionKey};
 use protocol::Uuid;
 use raft::DiskOp;
 use std::collections::{BTreeMap, VecDeque};
@@ -64,7 +65,7 @@ pub struct World {
     unflushed: (Vec<u8>, bool),
     settings: Arc<BrokerSettings>,
     image: Arc<MetadataImage>,
-    mail: BTreeMap<(ShardId, ShardId), VecDeque<Message<MemoryChunk>>>,
+    mail: BTreeMap<(ShardId, ShardId), VecDeque<ShardMessage<MemoryChunk>>>,
     events: Vec<VecDeque<StoreEvent>>,
     disk: Vec<VecDeque<Underway>>,
     outcomes: BTreeMap<(ConnId, u64), Outcome>,
@@ -350,17 +351,18 @@ impl World {
             return false;
         }
         let choice = choices[self.draw() as usize % choices.len()];
-        let (shard, input) = self.take(choice);
-        self.brokers[shard].handle(input, self.now);
+        let shard = self.deliver(choice);
         self.drain(shard);
         true
     }
 
-    fn take(&mut self, choice: Choice) -> (usize, Input<MemoryChunk>) {
-        match choice {
+    /// Returns the shard that has handled the chosen input.
+    fn deliver(&mut self, choice: Choice) -> usize {
+        let (shard, input) = match choice {
             Choice::Mail(from, to) => {
                 let msg = self.mail.get_mut(&(from, to)).and_then(VecDeque::pop_front).expect("there is mail");
-                (usize::from(to.0), Input::Peer { from, msg })
+                self.brokers[usize::from(to.0)].handle_message(from, msg, self.now);
+                return usize::from(to.0);
             }
             Choice::Tick(shard) => (shard, Input::Tick),
             Choice::Event(shard) => (shard, Input::Store(self.events[shard].pop_front().expect("there is an event"))),
@@ -384,12 +386,14 @@ impl World {
                 };
                 (shard, input)
             }
-        }
+        };
+        self.brokers[shard].handle(input, self.now);
+        shard
     }
 
     /// Takes what a shard wants done.
     fn drain(&mut self, shard: usize) {
-        while let Some(effect) = self.brokers[shard].poll_effect() {
+        while let Some(effect) = self.brokers[shard].poll_shard_effect() {
             match effect {
                 Effect::Reply { conn, seq, parts } => self.end(conn, seq, Outcome::Reply(joined(parts))),
                 Effect::NoReply { conn, seq } => self.end(conn, seq, Outcome::NoReply),

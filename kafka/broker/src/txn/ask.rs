@@ -1,19 +1,14 @@
 //! What a coordinator is asked, and what it answers.
 
+#[doc(hidden)]
+pub use crate::compat::in_txn_ask::*;
+
 use super::state::{State, Transaction, TxnId};
 use crate::group::consumer::pattern::Pattern;
 use crate::group::offsets::TopicPartition;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// What another shard's coordinator is asked.
-#[derive(Clone, Debug)]
-pub struct TxnAsk(pub(crate) TxnQuery);
-
-/// What a coordinator answers another shard.
-#[derive(Clone, Debug)]
-pub struct TxnTell(pub(crate) TxnResult);
 
 /// One question.
 #[derive(Clone, Debug)]

@@ -198,21 +198,21 @@ fn responses_leave_in_runs_or_singly_and_in_order_with_other_effects() {
     let broker = &mut world.brokers[0];
     broker.store_mut().instant = true;
     for (seq, acks) in (0..).zip([-1, -1, -1, -1, 0, -1]) {
-        broker.time_requests(if seq < 3 { 0 } else { 100 });
+        broker.set_request_clock(if seq < 3 { 0 } else { 100 });
         broker.handle_frame(conn, seq, Chunk::from_vec(produce_frame(9, acks, &[("t", Uuid::ZERO, 0, &set)])), now);
         for event in broker.store_mut().take_events() {
             broker.handle(Input::Store(event), now);
         }
     }
-    broker.time_requests(1000);
+    broker.set_request_clock(1000);
 
-    let Some(Effect::Reply { seq: 0, parts, .. }) = broker.poll_effect() else { panic!("the first response") };
+    let Some(Effect::Reply { seq: 0, parts, .. }) = broker.poll_shard_effect() else { panic!("the first response") };
     let [ReplyPart::Bytes(frame)] = &parts[..] else { panic!("{parts:?}") };
     assert_eq!(broker.poll_responses().map(|run| (run.seqs, run.frames.len())), Some((1..4, 3 * frame.len())));
     assert!(broker.poll_responses().is_none());
-    assert!(matches!(broker.poll_effect(), Some(Effect::NoReply { seq: 4, .. })));
+    assert!(matches!(broker.poll_shard_effect(), Some(Effect::NoReply { seq: 4, .. })));
     assert_eq!(broker.poll_responses().map(|run| run.seqs), Some(5..6));
-    assert!(broker.poll_effect().is_none());
+    assert!(broker.poll_shard_effect().is_none());
 
     let counters = broker.counters();
     let latency = counters.latencies[ApiKey::Produce as usize];

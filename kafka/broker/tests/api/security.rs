@@ -225,7 +225,7 @@ fn time_partitions_and_connections_have_quotas_too() {
     assert_eq!(world.controls.last(), Some(&(conn, Control::Mute(true))), "librdkafka does not wait by itself");
     world.advance(2_000);
     assert_eq!(create(&mut world, conn, "b", 1), (0, 0));
-    world.brokers[1].spent(conn, 103_000_000);
+    world.brokers[1].charge_request_time(conn, 103_000_000);
     assert_eq!(ask(&mut world, conn, &MetadataRequest::default()).throttle_time_ms, 300);
 
     set_quota(&mut world, &[("ip", None)], "connection_creation_rate", 1.0);

@@ -46,8 +46,9 @@ use crate::partition::request::{Acks, PartitionRequest, ProduceParams, ReplyTo, 
 use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
+use crate::serve::shard_message::ShardMessage;
 use crate::store::{Chunk, LogId};
-use crate::{Broker, Client, Message, PartitionKey, ShardId, Store};
+use crate::{Broker, Client, PartitionKey, ShardId, Store};
 use protocol::batch::iter_batches;
 use protocol::flat_produce::{FlatProduce, TOPIC_IDS_SINCE};
 use protocol::large_produce::TopicRef;
@@ -272,13 +273,14 @@ fn send<S: Store>(
     (slot, key, request): RoutedRequest<S::Chunk>,
 ) {
     for effect in broker.effects.range_mut(first_effect..) {
-        if let Effect::Send { to, msg: Message::Ask { parts, .. } } = effect
+        if let Effect::Send { to, msg: ShardMessage::PartitionRequests { parts, .. } } = effect
             && *to == owner
         {
-            return parts.push((slot, key, request.into()));
+            return parts.push((slot, key, request));
         }
     }
-    broker
-        .effects
-        .push_back(Effect::Send { to: owner, msg: Message::Ask { gather, parts: vec![(slot, key, request.into())] } });
+    broker.effects.push_back(Effect::Send {
+        to: owner,
+        msg: ShardMessage::PartitionRequests { request_id: gather, parts: vec![(slot, key, request)] },
+    });
 }

@@ -16,7 +16,8 @@ use crate::metadata::MetadataImage;
 use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
-use crate::{Broker, BrokerSettings, Message, Store};
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, BrokerSettings, Store};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
@@ -46,7 +47,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                     if place == Err(ErrorCode::UnknownTopicOrPartition) {
                         // Every shard remembers it, because the partition has no owner yet.
                         let wish = DirWish { topic: Arc::clone(&name), partition: index, dir };
-                        broker.broadcast(|| Message::DirWish(wish.clone()));
+                        broker.broadcast(|| ShardMessage::PreferredDir(wish.clone()));
                         broker.log_dirs.wish(wish);
                     }
                     Ok((place?, dir))

@@ -13,7 +13,8 @@ use crate::config::cordon;
 use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
 use crate::request::{Disconnect, Request};
 use crate::serve::log_dirs::PendingDescribe;
-use crate::{Broker, Effect, Message, Store};
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, Effect, Store};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
@@ -39,9 +40,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let gather = broker.log_dirs.open(request.origin, request.header.clone(), other_shards);
     broker.effects.push_back(Effect::MeasureDirs { ticket: gather });
     if has_others {
-        broker.broadcast(|| Message::DirsAsk { gather, wanted: wanted.clone() });
+        broker.broadcast(|| ShardMessage::ListReplicas { request_id: gather, wanted: wanted.clone() });
     }
-    broker.send(me, Message::DirsAsk { gather, wanted });
+    broker.send(me, ShardMessage::ListReplicas { request_id: gather, wanted });
     Ok(())
 }
 

@@ -19,7 +19,8 @@ use crate::group::streams::tasks;
 use crate::request::Request;
 use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::groups::{Unserved, java_host};
-use crate::{Broker, Message, Store};
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::streams_group_heartbeat_v1::{
     Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
@@ -67,7 +68,7 @@ fn serve<S: Store>(
 
     if !topics.is_empty() {
         let create = StreamsTopics::create(heartbeat.group, request.client.clone(), topics);
-        broker.send(CONTROLLER, Message::StreamsTopics(create));
+        broker.send(CONTROLLER, ShardMessage::StreamsTopics(create));
     }
     Ok(())
 }

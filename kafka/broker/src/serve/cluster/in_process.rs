@@ -5,7 +5,8 @@ use super::Cluster;
 use crate::client::{Identity, loopback};
 use crate::controller::CONTROLLER;
 use crate::io::ReplyPart;
-use crate::{Broker, Chunk, Client, ConnId, Message, Origin, Store};
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, Chunk, Client, ConnId, Origin, Store};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ impl<S: Store> Broker<S> {
             let client = Client { identity, ..Client::at_controller(address, address) };
 
             let origin = Origin { shard: self.shard, conn: IN_PROCESS_CONN, seq };
-            self.send(CONTROLLER, Message::Forward { origin, client, frame });
+            self.send(CONTROLLER, ShardMessage::ForwardedRequest { origin, client, frame });
         }
     }
 }

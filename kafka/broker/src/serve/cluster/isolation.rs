@@ -17,8 +17,8 @@ const CONNECTION_AGE_US: u64 = 2_000_000;
 
 impl<S: Store> Broker<S> {
     /// Whether this shard's partitions probably have other leaders than its metadata says.
-    pub fn is_stranded(&self) -> bool {
-        self.cluster.is_stranded
+    pub fn is_isolated(&self) -> bool {
+        self.cluster.is_isolated
     }
 }
 
@@ -38,8 +38,8 @@ impl<C> Cluster<C> {
         let is_replaced_for_disk =
             health.is_fenced_for_disk || (health.has(DirHealth::Hanging) && health.has_lost_controller);
         // Brokers that still replicate are not stranded by an outage of the controllers.
-        self.is_stranded = (health.has_lost_controller && is_silent()) || (is_replaced_for_disk && shares_isr());
-        self.is_stranded
+        self.is_isolated = (health.has_lost_controller && is_silent()) || (is_replaced_for_disk && shares_isr());
+        self.is_isolated
     }
 }
 

@@ -10,8 +10,9 @@ use crate::log_dirs::DirId;
 use crate::membership::{MemberEvent, Membership, Screened};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
+use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Effect, Message, ShardId, Store};
+use crate::{Broker, Effect, ShardId, Store};
 use protocol::ErrorCode;
 
 impl<C> Cluster<C> {
@@ -120,12 +121,12 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// What the probe of a log directory is to write. The next start passes it to [`Broker::adopt_past`]. On shard 0.
+    /// What the probe of a log directory is to write. The next start passes it to [`Broker::adopt_previous_run`]. On shard 0.
     pub fn probe_contents(&self, dir: DirId) -> Vec<u8> {
         self.cluster.membership.as_ref().map(|it| it.probe_contents(dir)).unwrap_or_default()
     }
 
-    /// How far the metadata log is known to be committed. The next start passes it to [`Broker::adopt_past`]. On shard 0.
+    /// How far the metadata log is known to be committed. The next start passes it to [`Broker::adopt_previous_run`]. On shard 0.
     pub fn committed_metadata(&self) -> Option<raft::OffsetAndEpoch> {
         Some(self.cluster.membership.as_ref()?.committed_end())
     }
@@ -216,7 +217,7 @@ impl<S: Store> Broker<S> {
                 }
                 MemberEvent::Left => {
                     self.cluster.leave();
-                    self.broadcast(|| Message::Left);
+                    self.broadcast(|| ShardMessage::ShutdownAllowed);
                 }
                 MemberEvent::Failed(reason) => self.fail_node(reason),
             }

@@ -28,12 +28,13 @@ use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::serve::producer_ids::granted_block;
+use crate::serve::shard_message::ShardMessage;
 use crate::serve::shares::produce_result;
 use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
-use crate::{Broker, Chunk, Effect, Message, Store};
+use crate::{Broker, Chunk, Effect, Store};
 use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 
@@ -80,7 +81,7 @@ pub(crate) struct Cluster<C> {
     restored: Option<Box<Replay>>,
     /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
     lost: (raft::OffsetAndEpoch, i16),
-    /// See [`Broker::adopt_past`]; until the start.
+    /// See [`Broker::adopt_previous_run`]; until the start.
     past: (Vec<Vec<u8>>, raft::OffsetAndEpoch),
     /// On shard 0, from the start on.
     membership: Option<Box<Membership>>,
@@ -92,7 +93,7 @@ pub(crate) struct Cluster<C> {
     pub(super) has_shard_map: bool,
     /// On shard 0, from when it is sent to the others until the next input.
     pub(super) first_image: Option<Arc<MetadataImage>>,
-    is_stranded: bool,
+    is_isolated: bool,
     pub(super) faults: faults::Faults,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(crate) wake_ms: u64,
@@ -117,7 +118,7 @@ impl<C: Chunk> Cluster<C> {
             review: Default::default(),
             has_shard_map: false,
             first_image: None,
-            is_stranded: false,
+            is_isolated: false,
             faults: Default::default(),
             wake_ms: 0,
             system_wall_ms: 0,
@@ -149,7 +150,7 @@ impl<S: Store> Broker<S> {
 
     /// Takes the last [`Broker::probe_contents`] of each log directory, empty where unreadable, and the last
     /// [`Broker::committed_metadata`] that was stored. On shard 0 of a node with a shared metadata log, before the start.
-    pub fn adopt_past(&mut self, probe_contents: Vec<Vec<u8>>, committed: raft::OffsetAndEpoch) {
+    pub fn adopt_previous_run(&mut self, probe_contents: Vec<Vec<u8>>, committed: raft::OffsetAndEpoch) {
         self.cluster.past = (probe_contents, committed);
     }
 
@@ -235,7 +236,7 @@ impl<S: Store> Broker<S> {
         if let Some(membership) = &self.cluster.membership
             && let Some(has_lost_vote) = self.cluster.faults.review_vote(membership.quorum(), &self.settings)
         {
-            self.broadcast(|| Message::LostVote(has_lost_vote));
+            self.broadcast(|| ShardMessage::LostVote(has_lost_vote));
         }
 
         let controller_epoch = self.controller_epoch().map(LeaderEpoch);

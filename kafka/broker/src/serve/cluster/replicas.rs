@@ -6,8 +6,9 @@ use crate::fetcher::repair;
 use crate::io::Timer;
 use crate::region::context::Context;
 use crate::region::{Region, RegionEvent};
+use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Effect, Message, PartitionKey, Store};
+use crate::{Broker, Effect, PartitionKey, Store};
 
 impl<S: Store> Broker<S> {
     pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
@@ -26,8 +27,8 @@ impl<S: Store> Broker<S> {
         self.partitions.review_idle_followers(cluster);
         if self.cluster.review_isolation(self.now, &self.image, &self.settings, &self.partitions) {
             marks::reached!("node: a stranded node sent its clients away");
-            self.broadcast(|| Message::Stranded);
-            self.send(self.shard, Message::Stranded);
+            self.broadcast(|| ShardMessage::DisconnectClients);
+            self.send(self.shard, ShardMessage::DisconnectClients);
         }
         if self.image.generation() > 0 {
             self.partitions.abort_transactions_of_old_primary(self.now.wall_ms);
@@ -45,7 +46,7 @@ impl<S: Store> Broker<S> {
     pub(super) fn announce_damage(&mut self) {
         let is_damaged = self.partitions.has_repairs() || self.cluster.faults.has_corrupt_log;
         if self.cluster.faults.note_damage(self.shard, is_damaged) {
-            self.broadcast(|| Message::Damaged(is_damaged));
+            self.broadcast(|| ShardMessage::Damaged(is_damaged));
         }
     }
 

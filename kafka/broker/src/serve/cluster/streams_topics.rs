@@ -5,7 +5,8 @@ use super::context;
 use crate::cluster::forward::{ForwardedFor, create_topics_frame, refused_topics};
 use crate::controller::plan::Rejection;
 use crate::group::ids::GroupId;
-use crate::{Broker, Chunk, Client, Message, Store};
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, Chunk, Client, Store};
 use protocol::ErrorCode;
 use protocol::messages::create_topics::CreatableTopic;
 
@@ -56,7 +57,7 @@ impl<S: Store> Broker<S> {
 
         if !errors.is_empty() {
             let owner = self.group_owner(group.as_str());
-            self.send(owner, Message::StreamsTopics(StreamsTopics { group, hop: Hop::Failed(errors) }));
+            self.send(owner, ShardMessage::StreamsTopics(StreamsTopics { group, hop: Hop::Failed(errors) }));
         }
     }
 }

@@ -37,7 +37,7 @@ fn a_reader_from_any_offset_gets_what_was_committed() {
             assert_eq!((all.values.len(), all.last_stable_offset, all.aborted), (5, 9, None));
             // First from the log's batches, then from a snapshot.
             if turn == 1 {
-                rig.world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
+                rig.world.brokers.iter_mut().for_each(broker::Broker::snapshot_producer_state);
             }
             rig.restart();
         }

@@ -3,9 +3,7 @@
 use crate::log::limits::{JOURNAL_BYTES_MAX, JOURNAL_BYTES_MIN, JOURNAL_UNIT};
 use std::path::{Path, PathBuf};
 
-/// One log of a [`LogSet`](super::LogSet). Never reused within a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct LogId(pub u32);
+pub use log_types::{Durability, LogConfig, LogId};
 
 /// Where a log lies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -18,93 +16,6 @@ impl LogName {
     /// The data folder that holds the log.
     pub fn data_dir(&self) -> &Path {
         self.dir.parent().unwrap_or(Path::new("."))
-    }
-}
-
-/// When an append counts as durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// The device has it.
-    Fsync,
-    /// The write completed; a flush follows within this many milliseconds.
-    Interval {
-        /// Longest time between a write and its flush, in milliseconds.
-        ms: u64,
-    },
-    /// The page cache has it: survives kill -9, not a power cut.
-    None,
-}
-
-/// The settings of a topic that its logs act on. Names and meaning are Kafka's.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogConfig {
-    /// A segment is rolled before it would grow past this many bytes; at most 2^31 - 1.
-    pub segment_bytes: u64,
-    /// A segment is rolled when an append is this much younger than its first batch, in milliseconds.
-    pub segment_ms: i64,
-    /// Upper bound of the random part taken off `segment_ms`, in milliseconds.
-    pub segment_jitter_ms: i64,
-    /// Segments whose newest record is older are deleted, in milliseconds; -1 keeps them.
-    pub retention_ms: i64,
-    /// The oldest segments are deleted while the log is larger than this many bytes; -1 keeps them.
-    pub retention_bytes: i64,
-    /// Whether retention deletes at all (`cleanup.policy` contains `delete`). DeleteRecords works either way.
-    pub delete_policy: bool,
-    /// Whether of all records with one key only the newest is kept (`cleanup.policy` contains `compact`).
-    pub compact_policy: bool,
-    /// How long a tombstone stays after the pass that first met it (`delete.retention.ms`), in milliseconds.
-    pub delete_retention_ms: i64,
-    /// Segments whose newest record is younger are not compacted yet, in milliseconds.
-    pub min_compaction_lag_ms: i64,
-    /// A log with a segment that waits longer for its first pass is compacted whatever the ratio says, in milliseconds.
-    pub max_compaction_lag_ms: i64,
-    /// A log is compacted once so much of it was never (`min.cleanable.dirty.ratio`), in millionths.
-    pub min_cleanable_ppm: u32,
-    /// Bytes between two index entries.
-    pub index_interval_bytes: u32,
-    /// A segment is rolled when one of Kafka's index files would be full with so many bytes (`segment.index.bytes`).
-    pub segment_index_bytes: u32,
-    /// When an append counts as durable.
-    pub durability: Durability,
-    /// Delay between taking a file out of service and removing it, in milliseconds.
-    pub file_delete_delay_ms: u64,
-    /// Reserve a whole segment at once (`preallocate`), when its first batch comes, instead of growing by rate. What is left
-    /// is given back when it is sealed.
-    pub preallocate: bool,
-    /// Small batches may become durable in the journal first. Without that the segments alone have all, after a kill too.
-    pub may_journal: bool,
-}
-
-impl Default for LogConfig {
-    /// Kafka 4.3's topic defaults, with our durability.
-    fn default() -> LogConfig {
-        LogConfig {
-            segment_bytes: 1 << 30,
-            segment_ms: 7 * 24 * 3_600_000,
-            segment_jitter_ms: 0,
-            retention_ms: 7 * 24 * 3_600_000,
-            retention_bytes: -1,
-            delete_policy: true,
-            compact_policy: false,
-            delete_retention_ms: 24 * 3_600_000,
-            min_compaction_lag_ms: 0,
-            max_compaction_lag_ms: i64::MAX,
-            min_cleanable_ppm: 500_000,
-            index_interval_bytes: 4096,
-            segment_index_bytes: 10 << 20,
-            durability: Durability::Fsync,
-            file_delete_delay_ms: 60_000,
-            preallocate: false,
-            may_journal: true,
-        }
-    }
-}
-
-impl LogConfig {
-    /// For a log whose settings are not known yet: nothing of it is deleted until they are. The log as a whole may be one that a crash
-    /// has left of a deleted topic: it goes at once, as everything does that a start removes.
-    pub fn unknown() -> LogConfig {
-        LogConfig { delete_policy: false, file_delete_delay_ms: 0, ..LogConfig::default() }
     }
 }
 

@@ -6,22 +6,7 @@ use crate::log::shortage::Shortage;
 use crate::mem::Lease;
 use std::path::PathBuf;
 
-/// One batch to append: exactly one, validated, in format v2.
-#[derive(Clone, Copy, Debug)]
-pub struct Append<'a> {
-    /// The batch. Its base offset and leader epoch are patched in the copy.
-    pub bytes: &'a [u8],
-    /// Offset of its first record: the log's end.
-    pub base_offset: i64,
-    /// Offset of its last record.
-    pub last_offset: i64,
-    /// Epoch of the leader that appends it.
-    pub leader_epoch: i32,
-    /// Largest timestamp in the batch, in milliseconds; -1 where it has none.
-    pub max_timestamp: i64,
-    /// Offset of the record with that timestamp where the caller knows it, else of the batch's last record.
-    pub offset_of_max_timestamp: i64,
-}
+pub use log_types::{Append, LogOffsets};
 
 /// One batch to append that was received into a lease of the log: as [`Append`], with the bytes in place.
 #[derive(Debug)]
@@ -42,7 +27,7 @@ pub struct LeasedAppend {
 
 /// What both kinds of append say of their batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Facts {
+pub(crate) struct BatchSummary {
     pub(crate) len: usize,
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
@@ -53,39 +38,39 @@ pub(crate) struct Facts {
 
 /// The bytes of a batch and where they lie.
 #[derive(Debug)]
-pub(crate) enum Body<'a> {
+pub(crate) enum BatchBytes<'a> {
     /// Somebody else's memory.
-    Elsewhere(&'a [u8]),
+    Borrowed(&'a [u8]),
     /// Memory that a log lent, not necessarily still the next bytes of it.
     Leased(Lease),
 }
 
-impl Body<'_> {
+impl BatchBytes<'_> {
     pub(crate) fn bytes(&self) -> &[u8] {
         match self {
-            Body::Elsewhere(bytes) => bytes,
-            Body::Leased(lease) => lease.as_slice(),
+            BatchBytes::Borrowed(bytes) => bytes,
+            BatchBytes::Leased(lease) => lease.as_slice(),
         }
     }
 }
 
-impl Append<'_> {
-    pub(crate) fn facts(&self) -> Facts {
-        let Append { bytes, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp } = *self;
+impl From<&Append<'_>> for BatchSummary {
+    fn from(append: &Append<'_>) -> BatchSummary {
+        let Append { bytes, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp } = *append;
         let len = bytes.len();
-        Facts { len, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp }
+        BatchSummary { len, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp }
     }
 }
 
-impl LeasedAppend {
-    pub(crate) fn facts(&self) -> Facts {
-        Facts {
-            len: self.lease.as_slice().len(),
-            base_offset: self.base_offset,
-            last_offset: self.last_offset,
-            leader_epoch: self.leader_epoch,
-            max_timestamp: self.max_timestamp,
-            offset_of_max_timestamp: self.offset_of_max_timestamp,
+impl From<&LeasedAppend> for BatchSummary {
+    fn from(append: &LeasedAppend) -> BatchSummary {
+        BatchSummary {
+            len: append.lease.as_slice().len(),
+            base_offset: append.base_offset,
+            last_offset: append.last_offset,
+            leader_epoch: append.leader_epoch,
+            max_timestamp: append.max_timestamp,
+            offset_of_max_timestamp: append.offset_of_max_timestamp,
         }
     }
 }
@@ -269,15 +254,4 @@ pub enum LogEvent {
         /// Which log.
         id: LogId,
     },
-}
-
-/// Where a log stands.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogOffsets {
-    /// First offset that can be read.
-    pub start: i64,
-    /// Exclusive end of what is durable.
-    pub durable: i64,
-    /// Next offset to be written.
-    pub end: i64,
 }

@@ -1,45 +1,17 @@
-//! Errors that pass: the system is short of something for the moment, and nothing that was stored depends on it. What is asked of a
-//! log meanwhile is refused; it goes on when there is enough again, without a restart.
+//! Transient errors, after which a log resumes without a restart.
 //!
-//! A failed flush is never one of them, whatever its reason: see [`FlushFailed`](crate::io::FlushFailed).
+//! A failed flush is never transient, whatever its cause: see [`FlushFailed`](crate::io::FlushFailed).
 
-use std::io;
-
-/// What the system has too little of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Shortage {
-    /// Space, inodes, or what a quota leaves of them.
-    #[error("the disk is full")]
-    Room,
-    /// Descriptors, of this process or of the whole system.
-    #[error("too many files are open")]
-    Files,
-    /// Memory, or whatever else a system call needs for itself.
-    #[error("the system is short of memory")]
-    Memory,
-}
-
-impl Shortage {
-    /// What `error` says is missing; none where it says something worse.
-    pub fn of(error: &io::Error) -> Option<Shortage> {
-        if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
-            return Some(Shortage::Room);
-        }
-        match error.raw_os_error()? {
-            libc::EMFILE | libc::ENFILE => Some(Shortage::Files),
-            libc::ENOMEM | libc::EAGAIN | libc::EINTR => Some(Shortage::Memory),
-            _ => None,
-        }
-    }
-}
+pub use log_types::Shortage;
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::io::flush_failed;
+    use std::io;
 
     #[test]
-    fn a_failed_flush_never_passes() {
+    fn a_failed_flush_is_never_transient() {
         for (code, shortage) in [
             (libc::ENOSPC, Some(Shortage::Room)),
             (libc::EDQUOT, Some(Shortage::Room)),

@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub use crate::compat::in_io::*;
 
+pub(crate) use log_types::{LeaderEpoch, Offset};
 use protocol::Uuid;
 
 /// One core of this process.
@@ -12,19 +13,6 @@ pub struct ShardId(pub u16);
 /// One client connection of one shard. Never reused within a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConnId(pub u64);
-
-/// An offset in a log. The wire and the storage interface have bare integers for this and for the epochs below.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Offset(pub(crate) i64);
-
-/// Rises with each leader election of a partition, or of the metadata quorum.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LeaderEpoch(pub(crate) i32);
-
-impl LeaderEpoch {
-    /// Unknown. In a request, it skips the leader's check.
-    pub(crate) const NONE: LeaderEpoch = LeaderEpoch(-1);
-}
 
 /// Rises with each change to a partition's leader, replicas or ISR.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

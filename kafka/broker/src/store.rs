@@ -4,7 +4,10 @@
 use crate::config::CleanerSettings;
 pub use crate::config::log::{Durability, LogSettings};
 use crate::log_dirs::DirId;
-use protocol::batch::{AbortedTransaction, BatchView, ProducerBatch};
+pub use log_types::{
+    CompactionTerms, KnownTransactions, LogId, LogOffsets, ReadRange, RepairError, RepairEvent, RepairPolicy,
+};
+use protocol::batch::BatchView;
 use protocol::strays::Label;
 use std::ops::{Deref, Range};
 
@@ -15,10 +18,6 @@ pub trait Chunk: Clone + Deref<Target = [u8]> + Send + std::fmt::Debug + 'static
     /// Owned bytes as a chunk, without copying where that is possible.
     fn from_vec(bytes: Vec<u8>) -> Self;
 }
-
-/// One open log of this shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct LogId(pub u32);
 
 /// A log to be made.
 #[derive(Clone, Debug)]
@@ -139,17 +138,6 @@ pub enum VerbatimRefused {
 #[error("the log or its new directory is offline")]
 pub struct MoveRefused;
 
-/// Where a log stands. Offsets are Kafka's: the next offset to be written is `end`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogOffsets {
-    /// First offset that can be read.
-    pub start: i64,
-    /// Everything below is durable by the topic's durability.
-    pub durable: i64,
-    /// Next offset to be written.
-    pub end: i64,
-}
-
 /// The answer to a read from memory.
 #[derive(Clone, Debug)]
 pub enum StoreRead<C> {
@@ -161,30 +149,6 @@ pub enum StoreRead<C> {
     End,
     /// Below the log's start or above its end.
     OutOfRange,
-}
-
-/// What to read. All bounds are honoured at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReadRange {
-    /// Offset that the first returned batch contains.
-    pub from: i64,
-    /// Exclusive end: no batch at or past it is returned.
-    pub upto: i64,
-    /// Most bytes to return.
-    pub max_bytes: usize,
-    /// Return the first batch whole even when it is larger than `max_bytes`.
-    pub at_least_one: bool,
-}
-
-/// What compaction has to go by.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CompactionTerms {
-    /// Nothing from this offset on is touched.
-    pub upto: i64,
-    /// Last offsets of batches that stay even without records.
-    pub last_batches: Vec<i64>,
-    /// Their records count for nothing, and their markers stay.
-    pub aborted: Vec<AbortedTransaction>,
 }
 
 /// Something that storage found out by itself.
@@ -259,63 +223,6 @@ impl StoreEvent {
         | Self::Uncompacted { log }) = self;
         *log
     }
-}
-
-/// What a repair may put in place of the lost batches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RepairPolicy {
-    /// Only the same bytes.
-    Identical,
-    /// In a compacted log, also what another replica's compaction has left of them.
-    AnyCompaction,
-}
-
-/// What a partition knows of its transactions, for the markers that [`Store::salvage`] may lose.
-#[derive(Clone, Debug)]
-pub struct KnownTransactions {
-    /// The lists are complete below this offset.
-    pub upto: i64,
-    /// Those that were aborted.
-    pub aborted: Vec<AbortedTransaction>,
-    /// The producer id and first offset of those that have not ended.
-    pub open: Vec<(i64, i64)>,
-}
-
-/// What a repair needs or reports.
-#[derive(Clone, Debug)]
-pub enum RepairEvent {
-    /// Respond with [`Store::supply`] or [`Store::supply_nothing`].
-    Wanted {
-        /// The offsets to fetch. Any prefix will do.
-        offsets: Range<i64>,
-        /// The leader epoch of the batch after them, or -1.
-        next_epoch: i32,
-    },
-    /// A log that was fenced since startup has been recovered again.
-    Reopened {
-        /// As in [`RecoveredLog`](crate::RecoveredLog).
-        snapshot: Option<(i64, Vec<u8>)>,
-        /// The producers' batches after the snapshot.
-        batches: Vec<ProducerBatch>,
-    },
-    /// A salvage has given up so many offsets.
-    GaveUp(u64),
-    /// The pass is over.
-    Ended(Result<(), RepairError>),
-}
-
-/// Why a repair pass has left damage.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RepairError {
-    /// The log was busy, or the system was short of a resource.
-    #[error("{0}")]
-    Interrupted(String),
-    /// Nothing was supplied for this offset.
-    #[error("no running replica has offset {0} intact")]
-    NoCopy(i64),
-    /// The supplied batches are not the lost ones, or the disk has failed.
-    #[error("{0}")]
-    Failed(String),
 }
 
 /// Storage of one shard.

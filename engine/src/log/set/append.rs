@@ -2,7 +2,7 @@
 
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
-use crate::log::event::{Append, AppendError, AppendInfo, Body, Facts, LeasedAppend};
+use crate::log::event::{Append, AppendError, AppendInfo, BatchBytes, BatchSummary, LeasedAppend};
 use crate::log::format::index::Indexed;
 use crate::log::limits::{BLOCK_BYTES, TAIL_BYTES_BASE, TAIL_BYTES_PER_LOG, TAIL_SECONDS};
 use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
@@ -16,17 +16,17 @@ impl LogSet {
     /// Copies one validated batch to the log's end and patches base offset and leader epoch in the copy. Synchronous;
     /// [`LogEvent::Durable`](crate::log::LogEvent::Durable) or `Rejected` follows.
     pub fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<AppendInfo, AppendError> {
-        let facts = batch.facts();
-        self.may_append(id, &facts)?;
-        Ok(self.take(id, &facts, Body::Elsewhere(batch.bytes)))
+        let summary = BatchSummary::from(&batch);
+        self.may_append(id, &summary)?;
+        Ok(self.take(id, &summary, BatchBytes::Borrowed(batch.bytes)))
     }
 
     /// As [`LogSet::append`], for a batch in a lease: nothing is copied if the lease is still the log's next bytes. A
     /// refused batch comes back.
     pub fn append_leased(&mut self, id: LogId, batch: LeasedAppend) -> Result<AppendInfo, (AppendError, LeasedAppend)> {
-        let facts = batch.facts();
-        match self.may_append(id, &facts) {
-            Ok(()) => Ok(self.take(id, &facts, Body::Leased(batch.lease))),
+        let summary = BatchSummary::from(&batch);
+        match self.may_append(id, &summary) {
+            Ok(()) => Ok(self.take(id, &summary, BatchBytes::Leased(batch.lease))),
             Err(error) => Err((error, batch)),
         }
     }
@@ -62,7 +62,7 @@ impl LogSet {
         self.edges
     }
 
-    fn may_append(&self, id: LogId, batch: &Facts) -> Result<(), AppendError> {
+    fn may_append(&self, id: LogId, batch: &BatchSummary) -> Result<(), AppendError> {
         let Some(log) = self.log(id) else { return Err(AppendError::Deleted) };
         log.accepts()?;
         assert!(batch.base_offset == log.end, "append at {} of a log that ends at {}", batch.base_offset, log.end);
@@ -76,7 +76,7 @@ impl LogSet {
         if busy { Err(AppendError::Busy) } else { Ok(()) }
     }
 
-    pub(super) fn take(&mut self, id: LogId, batch: &Facts, body: Body<'_>) -> AppendInfo {
+    pub(super) fn take(&mut self, id: LogId, batch: &BatchSummary, body: BatchBytes<'_>) -> AppendInfo {
         let (wall, now) = (self.wall, self.now);
         let Some(log) = self.log_mut(id) else { unreachable!("may_append found the log") };
         let rolled = log.make_room(batch, wall);
@@ -167,7 +167,7 @@ impl Log {
     }
 
     /// Makes sure that the active segment takes the batch; true when that meant a new one.
-    fn make_room(&mut self, batch: &Facts, wall: Wall) -> bool {
+    fn make_room(&mut self, batch: &BatchSummary, wall: Wall) -> bool {
         let Some(active) = self.segments.back() else {
             self.begin_segment(wall);
             return true;
@@ -203,7 +203,13 @@ impl Log {
         AppendInfo { segment: active.base, position: active.bytes, rolled }
     }
 
-    fn remember(&mut self, batch: &Facts, body: Body<'_>, info: &AppendInfo, chunk_len: usize) -> Appended {
+    fn remember(
+        &mut self,
+        batch: &BatchSummary,
+        body: BatchBytes<'_>,
+        info: &AppendInfo,
+        chunk_len: usize,
+    ) -> Appended {
         let mut header = [0; HEADER_LEN];
         header.copy_from_slice(&body.bytes()[..HEADER_LEN]);
         records::batch::patch(&mut header, batch.base_offset, batch.leader_epoch);

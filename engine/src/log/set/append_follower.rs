@@ -3,7 +3,7 @@
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::event::{AppendError, AppendInfo, Body, Facts, VerbatimError};
+use crate::log::event::{AppendError, AppendInfo, BatchBytes, BatchSummary, VerbatimError};
 use crate::log::format::gaps;
 use crate::log::state::Log;
 use crate::log::write::policy::Regroup;
@@ -18,18 +18,18 @@ impl LogSet {
         let log = self.log(id).ok_or(AppendError::Deleted)?;
         log.accepts()?;
         self.has_memory_for(batch.size_bytes())?;
-        let facts = log.check_verbatim(batch)?;
-        let (gap, body, wall) = (log.end..facts.base_offset, Body::Elsewhere(batch.bytes()), self.wall);
+        let summary = log.check_verbatim(batch)?;
+        let (gap, body, wall) = (log.end..summary.base_offset, BatchBytes::Borrowed(batch.bytes()), self.wall);
         if let Some(log) = self.log_mut(id) {
             log.has_followed = true;
             // A fetch response is a complete group.
             log.regroup = Regroup::default();
         }
         if gap.is_empty() {
-            return Ok(self.take(id, &facts, body));
+            return Ok(self.take(id, &summary, body));
         }
         let rolled = self.log_mut(id).is_some_and(|log| log.make_room_for_gap(gap.end, wall));
-        let info = self.take(id, &facts, body);
+        let info = self.take(id, &summary, body);
         let Some(log) = self.log_mut(id) else { unreachable!("the log took a batch") };
         log.tail.cover_gap(gap);
         if let Some(writer) = log.writers.back_mut().filter(|_| info.position == 0) {
@@ -45,7 +45,7 @@ impl LogSet {
 
 impl Log {
     /// Refuses what a start would take for the log's end, and what would make its list of epochs wrong.
-    fn check_verbatim(&self, batch: &BatchView<'_>) -> Result<Facts, VerbatimError> {
+    fn check_verbatim(&self, batch: &BatchView<'_>) -> Result<BatchSummary, VerbatimError> {
         batch.check_crc().map_err(|_| VerbatimError::Checksum)?;
         let base_offset = batch.base_offset();
         if base_offset < self.end {
@@ -59,7 +59,14 @@ impl Log {
             return Err(VerbatimError::OlderEpoch { got: leader_epoch, last });
         }
         let (len, max_timestamp) = (batch.size_bytes(), batch.largest_timestamp());
-        Ok(Facts { len, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp: last_offset })
+        Ok(BatchSummary {
+            len,
+            base_offset,
+            last_offset,
+            leader_epoch,
+            max_timestamp,
+            offset_of_max_timestamp: last_offset,
+        })
     }
 
     /// Makes sure that the active segment may go on at `base_offset`; true when that meant a new one.

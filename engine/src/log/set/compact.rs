@@ -28,7 +28,6 @@ use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
-use records::batch::AbortedTransaction;
 use records::btree::CollectBTree;
 use std::cell::Cell;
 use std::io;
@@ -62,17 +61,7 @@ pub struct CompactionPace {
     pub bytes_per_s: Option<u64>,
 }
 
-/// What the owner of a log says to its compaction.
-#[derive(Clone, Debug, Default)]
-pub struct CompactionTerms {
-    /// Nothing from this offset on is touched: the last stable offset.
-    pub upto: i64,
-    /// Last offset of each producer's last batch: these batches stay even without records, for their sequence numbers.
-    pub last_batches: Vec<i64>,
-    /// Their records go, and no other record goes for their sake. Their markers stay, since readers are told of them; the owner
-    /// forgets them once [`LogSet::first_dirty`] has risen past them.
-    pub aborted: Vec<AbortedTransaction>,
-}
+pub use log_types::CompactionTerms;
 
 /// How far a pass has come.
 pub(super) enum Step {

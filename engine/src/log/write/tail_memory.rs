@@ -10,7 +10,7 @@
 //! The room of the last chunk may be lent to the receive of one batch. Whatever else is appended meanwhile goes into a new
 //! chunk: the lent room is then no room of the log any more, and its batch is copied when it comes.
 
-use crate::log::event::{Body, Facts};
+use crate::log::event::{BatchBytes, BatchSummary};
 use crate::log::format::batch_header::Peek;
 use crate::log::limits::{
     BLOCK_BYTES, CHUNK_MARK_BYTES, CHUNK_MAX, CHUNK_MIN, CHUNK_SIZES, LEASE_PAUSE_APPENDS, WRITE_SLICES_MAX,
@@ -125,12 +125,12 @@ impl TailMemory {
         &mut self,
         segment: i64,
         position: u64,
-        batch: &Facts,
-        body: Body<'_>,
+        batch: &BatchSummary,
+        body: BatchBytes<'_>,
         chunk_len: usize,
     ) -> Appended {
         let last = self.chunks.back().filter(|chunk| chunk.segment == segment && chunk.end() == position);
-        let in_place = matches!((&body, last), (Body::Leased(lease), Some(chunk)) if chunk.tail.has_lent(lease));
+        let in_place = matches!((&body, last), (BatchBytes::Leased(lease), Some(chunk)) if chunk.tail.has_lent(lease));
         let fits = last.is_some_and(|chunk| chunk.tail.room() >= batch.len);
         let revokes = !in_place && last.is_some_and(|chunk| chunk.tail.is_leased());
         self.lease_pause = if revokes { LEASE_PAUSE_APPENDS } else { self.lease_pause.saturating_sub(1) };
@@ -140,7 +140,7 @@ impl TailMemory {
         }
         let Some(chunk) = self.chunks.back_mut() else { unreachable!("there is a chunk that fits now") };
         let (placed, copied) = match body {
-            Body::Leased(lease) if in_place => (chunk.tail.accept(lease), 0),
+            BatchBytes::Leased(lease) if in_place => (chunk.tail.accept(lease), 0),
             body => (chunk.tail.append(body.bytes()), batch.len),
         };
         records::batch::patch(chunk.tail.unpublished_mut(), batch.base_offset, batch.leader_epoch);

@@ -4,7 +4,7 @@
 
 use super::tail_memory::{Found, TailMemory};
 use crate::io::sim::Rng;
-use crate::log::event::{Body, Facts};
+use crate::log::event::{BatchBytes, BatchSummary};
 use crate::log::format::batch_header::Peek;
 use crate::log::limits::{BLOCK_BYTES, CHUNK_MIN};
 use crate::mem::{Buf, Lease, Slice};
@@ -110,8 +110,8 @@ impl World {
         let mut batch = self.batch();
         let received = if self.rng.coin() { self.receive(&batch.bytes) } else { None };
         let was_received = received.is_some();
-        let body = received.map_or(Body::Elsewhere(&batch.bytes), Body::Leased);
-        let facts = Facts {
+        let body = received.map_or(BatchBytes::Borrowed(&batch.bytes), BatchBytes::Leased);
+        let summary = BatchSummary {
             len: batch.bytes.len(),
             base_offset: batch.base,
             last_offset: batch.last,
@@ -120,11 +120,11 @@ impl World {
             offset_of_max_timestamp: batch.last,
         };
         let (position, chunk_len) = (self.position(), self.chunk_len());
-        let appended = self.memory.append(self.active, position, &facts, body, chunk_len);
+        let appended = self.memory.append(self.active, position, &summary, body, chunk_len);
         match (was_received, appended.copied) {
             (true, 0) => self.reach("appended in place"),
-            (true, copied) if copied == facts.len => self.reach("copied out of a revoked lease"),
-            (false, copied) if copied == facts.len => {}
+            (true, copied) if copied == summary.len => self.reach("copied out of a revoked lease"),
+            (false, copied) if copied == summary.len => {}
             other => panic!("a batch is copied whole or not at all: {other:?}"),
         }
         self.held += appended.grown;

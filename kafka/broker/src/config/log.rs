@@ -1,18 +1,6 @@
 //! The part of a topic's configuration that storage acts on.
 
-/// When an append counts as durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// The device has it.
-    Fsync,
-    /// The write completed; a flush follows within this many milliseconds.
-    Interval {
-        /// Longest time between write and flush, in milliseconds.
-        ms: u64,
-    },
-    /// The write completed: survives kill -9, not a power cut.
-    None,
-}
+pub use log_types::Durability;
 
 /// The settings of a log that storage acts on; the rest of a topic's configuration stays with the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,18 +14,9 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
-const ABORT: Marker = Marker { is_commit: false, coordinator_epoch: 0 };
+pub use log_types::KnownTransactions;
 
-/// What a log's owner knows of its transactions from a snapshot.
-#[derive(Clone, Debug, Default)]
-pub struct KnownTransactions {
-    /// The lists are complete below this offset: any other transaction that began there was committed.
-    pub upto: i64,
-    /// Those that were aborted.
-    pub aborted: Vec<AbortedTransaction>,
-    /// The producer id and first offset of those that have not ended.
-    pub open: Vec<(i64, i64)>,
-}
+const ABORT: Marker = Marker { is_commit: false, coordinator_epoch: 0 };
 
 /// Follows a log's batches in order.
 #[derive(Debug, Default)]

@@ -1,0 +1,19 @@
+//! The types that the storage engine and the broker share. Neither of those crates depends on the other.
+//!
+//! This crate is internal and unsupported. Use the paths that `engine::log` and `broker::store` re-export.
+
+mod batches;
+mod compaction;
+mod config;
+mod ids;
+mod offsets;
+mod repair;
+mod shortage;
+
+pub use batches::{Append, BatchMetadata, ReadRange};
+pub use compaction::CompactionTerms;
+pub use config::{Durability, LogConfig};
+pub use ids::{LeaderEpoch, LogId, Offset};
+pub use offsets::{LogBounds, LogOffsets};
+pub use repair::{KnownTransactions, RepairError, RepairEvent, RepairPolicy};
+pub use shortage::Shortage;

@@ -391,7 +391,8 @@ impl Store for EngineStore {
     }
 
     fn retain_from(&mut self, log: LogId, offset: i64) {
-        self.logs.retain_from(engine_id(log), offset);
+        self.logs.mark_replicated(engine_id(log));
+        self.logs.set_retention_hold(engine_id(log), log::RetentionHold::Replication, offset);
     }
 
     fn keep_tombstones(&mut self, log: LogId, on: bool) {

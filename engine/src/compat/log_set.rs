@@ -1,9 +1,17 @@
 //! The released names of methods of [`LogSet`] and [`Shutdown`].
 
-use crate::log::{AppendError, AppendInfo, FutureLog, LogId, LogSet, Shutdown, VerbatimError};
+use crate::log::{AppendError, AppendInfo, FutureLog, LogId, LogSet, RetentionHold, Shutdown, VerbatimError};
 use records::batch::BatchView;
 
 impl LogSet {
+    /// Sets the replication hold. The log counts as replicated unless `offset` is `i64::MAX`.
+    #[doc(hidden)]
+    #[deprecated(note = "use `mark_replicated` and `set_retention_hold`")]
+    pub fn retain_from(&mut self, id: LogId, offset: i64) {
+        self.set_replicated(id, offset != i64::MAX);
+        self.set_retention_hold(id, RetentionHold::Replication, offset);
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `append_as_follower`")]
     pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {

@@ -1,6 +1,7 @@
 //! What a log is told: its name, its topic's settings, and the shard's bounds.
 
 use crate::log::limits::{JOURNAL_BYTES_MAX, JOURNAL_BYTES_MIN, JOURNAL_UNIT};
+use log_types::Offset;
 use std::path::{Path, PathBuf};
 
 pub use log_types::{Durability, LogConfig, LogId};
@@ -16,6 +17,40 @@ impl LogName {
     /// The data folder that holds the log.
     pub fn data_dir(&self) -> &Path {
         self.dir.parent().unwrap_or(Path::new("."))
+    }
+}
+
+/// A reason to keep records that retention would delete. Each reason has its own offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RetentionHold {
+    /// Other replicas may still need the records.
+    Replication,
+    /// The records are not yet copied to remote storage.
+    Upload,
+}
+
+/// The offset from which each [`RetentionHold`] keeps a log's records.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RetentionHolds {
+    replication: Offset,
+    upload: Offset,
+}
+
+impl RetentionHolds {
+    /// Keeps nothing.
+    pub(crate) const NONE: RetentionHolds = RetentionHolds { replication: Offset::MAX, upload: Offset::MAX };
+
+    pub(crate) fn set(&mut self, hold: RetentionHold, from: Offset) {
+        match hold {
+            RetentionHold::Replication => self.replication = from,
+            RetentionHold::Upload => self.upload = from,
+        }
+    }
+
+    /// Retention may delete only records below this offset.
+    pub(crate) fn lowest(&self) -> Offset {
+        self.replication.min(self.upload)
     }
 }
 

@@ -35,7 +35,7 @@ mod offline;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use config::{Durability, LogConfig, LogId, LogLimits, LogName};
+pub use config::{Durability, LogConfig, LogId, LogLimits, LogName, RetentionHold};
 pub use device::Devices;
 pub use dirs::strays::{StrayLabel, list_strays, remove_stray};
 #[cfg(feature = "embedded")]

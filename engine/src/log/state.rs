@@ -1,6 +1,6 @@
 //! One log as the set holds it: its segments, writers, memory and health.
 
-use crate::log::config::{Durability, LogConfig, LogName};
+use crate::log::config::{Durability, LogConfig, LogName, RetentionHolds};
 use crate::log::disk::names;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::format::compaction_mark::Mark as CompactionMark;
@@ -116,8 +116,9 @@ pub(crate) struct Log {
     pub(crate) write_back: LogWriteBack,
     /// A truncation that was asked for and met a full disk, or a log that was changing its folder.
     pub(crate) truncate_to: Option<i64>,
-    /// Retention removes nothing from this offset on; `i64::MAX` for a log without other replicas.
-    pub(crate) retained_from: i64,
+    /// Whether other nodes have replicas, from which the log can be repaired.
+    pub(crate) is_replicated: bool,
+    pub(crate) retention_holds: RetentionHolds,
     /// Compaction removes no tombstone for its age.
     pub(crate) keeps_tombstones: bool,
     /// Every other replica has compacted the offsets below; `i64::MAX` for a log without other replicas.
@@ -270,7 +271,8 @@ impl Log {
             end: start,
             durable: start,
             chunk_len: CHUNK_MIN,
-            retained_from: i64::MAX,
+            is_replicated: false,
+            retention_holds: RetentionHolds::NONE,
             peers_first_dirty: i64::MAX,
             ..Log::default()
         }
@@ -413,11 +415,6 @@ impl Log {
     /// Gives up the files that were kept or prepared for later segments.
     pub(crate) fn take_spares(&mut self) -> Vec<PathBuf> {
         self.recycled.drain(..).chain(self.prepared.take().map(|made| made.path)).collect()
-    }
-
-    /// Whether it belongs to a cluster node, which can repair it from other replicas.
-    pub(crate) fn is_replicated(&self) -> bool {
-        self.retained_from != i64::MAX
     }
 
     /// Where the write side of `base` stands, if it has one.

@@ -3,7 +3,7 @@
 
 use crate::rig::{Rig, limits, new_log, small, world};
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{CompactionPace, LogConfig, LogId, LogLimits, ReadError};
+use engine::log::{CompactionPace, LogConfig, LogId, LogLimits, ReadError, RetentionHold};
 use engine::mem::Slice;
 use records::batch::{BatchBuilder, BatchView, Limits, iter_batches};
 use records::compress::Codec;
@@ -456,11 +456,18 @@ fn overwrite(rig: &mut Rig, id: LogId, count: usize) {
 #[test]
 fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_committed() {
     let (_world, mut rig, id) = new_log(6, LogConfig { delete_policy: true, retention_bytes: 1, ..config() }, often());
-    rig.set().retain_from(id, 0);
+    rig.set().mark_replicated(id);
+    rig.set().set_retention_hold(id, RetentionHold::Replication, 0);
     overwrite(&mut rig, id, 100);
     let seen = read_all(&mut rig, id);
     assert_eq!((seen.batches[0].0, seen.records.contains_key(&0)), (0, false));
-    rig.set().retain_from(id, 100);
+
+    // Retention waits for the lowest hold.
+    rig.set().set_retention_hold(id, RetentionHold::Upload, 0);
+    rig.set().set_retention_hold(id, RetentionHold::Replication, 100);
+    rig.pass(300);
+    assert_eq!(rig.set().offsets(id).start, 0);
+    rig.set().set_retention_hold(id, RetentionHold::Upload, i64::MAX);
     rig.pass(300);
     assert!(rig.set().offsets(id).start > 0);
 }

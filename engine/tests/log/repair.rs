@@ -2,7 +2,9 @@
 
 use crate::rig::{DATA, Rig, batch, limits, small, stored_batch, unscrubbed, world};
 use engine::io::sim::SimWorld;
-use engine::log::{KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy};
+use engine::log::{
+    KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy, RetentionHold,
+};
 use records::batch::{BatchBuilder, Marker, iter_batches};
 use std::ops::Range;
 use std::path::Path;
@@ -286,7 +288,7 @@ fn a_shutdown_restores_a_lost_active_segment() {
 fn a_replica_writes_on_without_its_file_and_a_restart_knows_of_the_damage() {
     let (world, mut rig, id) = written(&small());
     rig.tolerates_damage = true;
-    rig.set().retain_from(id, END);
+    rig.set().mark_replicated(id);
     world.remove_file(segment(195)).unwrap();
     rig.append(id, 1, 1000).unwrap();
     rig.pass(1_500);
@@ -342,7 +344,7 @@ fn an_idle_log_that_loses_its_active_segment_is_repaired_or_fenced() {
         let (world, mut rig, id) = written(&small());
         rig.tolerates_damage = true;
         if is_replicated {
-            rig.set().retain_from(id, END);
+            rig.set().mark_replicated(id);
         }
         replace(&world);
         rig.pass(1_500);
@@ -351,6 +353,34 @@ fn an_idle_log_that_loses_its_active_segment_is_repaired_or_fenced() {
         if is_replicated {
             heal(&mut rig, id);
         }
+    }
+}
+
+#[test]
+fn a_retention_hold_does_not_make_a_log_replicated() {
+    for hold in [RetentionHold::Replication, RetentionHold::Upload] {
+        let (world, mut rig, id) = written(&small());
+        rig.tolerates_damage = true;
+        rig.set().set_retention_hold(id, hold, 0);
+        REPLACEMENTS[0](&world);
+        rig.pass(1_500);
+
+        assert!(rig.set().is_fenced(id) && !rig.set().needs_repair(id), "{hold:?}");
+    }
+}
+
+#[test]
+#[expect(deprecated, reason = "tests a released method")]
+fn retain_from_marks_a_log_as_replicated_unless_it_retains_nothing() {
+    for (offset, is_replicated) in [(END, true), (i64::MAX, false)] {
+        let (world, mut rig, id) = written(&small());
+        rig.tolerates_damage = true;
+        rig.set().retain_from(id, 0);
+        rig.set().retain_from(id, offset);
+        REPLACEMENTS[0](&world);
+        rig.pass(1_500);
+
+        assert_eq!((rig.set().needs_repair(id), rig.set().is_fenced(id)), (is_replicated, !is_replicated));
     }
 }
 

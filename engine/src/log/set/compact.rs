@@ -179,7 +179,7 @@ impl LogSet {
         let aborted = terms.aborted.iter().map(|it| ((it.producer_id, it.last), it.first)).collect_map();
         let mut filter = Filter::new(keys, dirty.from, wall, log.config.delete_retention_ms, last_batches, aborted);
         filter.expires_below = if log.keeps_tombstones { i64::MIN } else { log.peers_first_dirty };
-        if log.is_replicated() {
+        if log.is_replicated {
             // A new replica learns from the batches alone where each epoch began, and cuts other replicas by that when it leads.
             filter.first_batches.extend(log.epochs.entries().iter().map(|(_, offset)| *offset));
         }

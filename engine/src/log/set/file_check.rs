@@ -92,7 +92,7 @@ impl LogSet {
             return;
         }
         log.writer_mut(base).into_iter().for_each(|writer| writer.has_lost_file = true);
-        let is_replicated = log.is_replicated();
+        let is_replicated = log.is_replicated;
         let Some(writer) = log.writer_to_check().filter(|writer| writer.base == base && !is_closing) else { return };
 
         if !is_replicated && !matches!(writer.file, WriterFile::Open(_)) {

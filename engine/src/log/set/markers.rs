@@ -102,7 +102,7 @@ impl LogSet {
 impl Log {
     /// The marker that a new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.
     pub(super) fn marker_path(&self, base: i64) -> Option<PathBuf> {
-        (self.is_replicated() && self.flushes()).then(|| path(self.name.data_dir(), self.uid, self.partition, base))
+        (self.is_replicated && self.flushes()).then(|| path(self.name.data_dir(), self.uid, self.partition, base))
     }
 }
 

@@ -3,7 +3,7 @@
 use super::LogSet;
 use super::outcome::Result;
 use crate::io::Op;
-use crate::log::config::LogId;
+use crate::log::config::{LogId, RetentionHold};
 use crate::log::disk::file_ops::SharedCheckpoint;
 use crate::log::disk::{file_ops, names};
 use crate::log::limits::{CHUNK_MIN, SHORT_RETRY_MS};
@@ -15,6 +15,7 @@ use crate::log::write::writer::{Writer, WriterFile};
 use crate::mem;
 use crate::shard::Io;
 use crate::time::Wall;
+use log_types::Offset;
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
@@ -54,10 +55,22 @@ impl Log {
 pub(super) type Checkpoints = HashMap<PathBuf, SharedCheckpoint>;
 
 impl LogSet {
-    /// Keeps retention away from `offset` and all behind it: other replicas have yet to get these records. From now on compaction
-    /// leaves the first batch of each leader epoch, even without records.
-    pub fn retain_from(&mut self, id: LogId, offset: i64) {
-        self.log_mut(id).into_iter().for_each(|log| log.retained_from = offset);
+    /// Declares that the log has replicas on other nodes, from which it can be repaired.
+    ///
+    /// From now on, a lost segment file is left to repair instead of fencing the log, each new segment gets a marker file, and
+    /// compaction keeps the first batch of each leader epoch.
+    pub fn mark_replicated(&mut self, id: LogId) {
+        self.set_replicated(id, true);
+    }
+
+    pub(crate) fn set_replicated(&mut self, id: LogId, is_replicated: bool) {
+        self.log_mut(id).into_iter().for_each(|log| log.is_replicated = is_replicated);
+    }
+
+    /// Keeps retention from deleting the records at and above `offset`, and has no other effect. It replaces the previous offset of
+    /// the same `hold`; `i64::MAX` releases the hold.
+    pub fn set_retention_hold(&mut self, id: LogId, hold: RetentionHold, offset: i64) {
+        self.log_mut(id).into_iter().for_each(|log| log.retention_holds.set(hold, Offset(offset)));
     }
 
     /// Not while the set ends: its last checkpoint says what is there, so nothing leaves beside it.
@@ -87,7 +100,7 @@ impl LogSet {
         let candidate = |segment: &Segment| Candidate {
             bytes: segment.bytes,
             max_timestamp: segment.max_timestamp,
-            durable: segment.end <= log.durable.min(log.retained_from),
+            durable: segment.end <= log.durable.min(log.retention_holds.lowest().0),
         };
         let candidates: Vec<_> = log.segments.iter().map(candidate).collect();
         let choice = choose(&candidates, wall, &log.config);

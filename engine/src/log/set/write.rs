@@ -154,7 +154,7 @@ impl LogSet {
         if self.leaving.contains(&log.name.dir) {
             return;
         }
-        let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.is_replicated());
+        let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.is_replicated);
         let is_cached = self.wants_cache(log, at);
         let writer = &mut log.writers[at];
         (writer.file, writer.is_cached) = (WriterFile::Opening, is_cached);

@@ -25,20 +25,6 @@ const IMAGES_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Whether the node starts from a private metadata log: it has one, was formatted with `--standalone`, or `--controller` is all that it
-/// knows of a quorum.
-pub(crate) fn is_first_node(config: &Config, args: &StartArgs) -> bool {
-    let knows_only_itself = args.controller.is_some()
-        && args.join.is_none()
-        && config.statics.get("controller.quorum.bootstrap.servers") == args.controller.as_ref();
-    let opens_listener = args.join_address().is_none() && (args.join.is_some() || args.controller.is_some());
-    match Past::of(&config.data_dirs) {
-        Past::Alone => true,
-        Past::Unused => knows_only_itself || (opens_listener && super::standalone::is_marked(&config.data_dirs)),
-        Past::Member | Past::Joined | Past::Newer => false,
-    }
-}
-
 /// A first node becomes the only voter. Beside a running quorum it would be a second leader, perhaps under the same cluster id.
 pub(crate) fn check_no_quorum(config: &Config) -> Result<(), String> {
     match config.cluster.as_ref().and_then(|cluster| ask_controllers(cluster, &config.security.to_controllers)) {

@@ -1,6 +1,7 @@
-//! Moves partitions between a shard's fetchers as their leaders and ISRs change.
+//! Assigns each partition to a fetcher, and moves it to another as its leader or ISR changes.
 
-use super::{AssignedEpoch, Context, FetcherKey, Fetchers, Step};
+use super::state::AssignedEpoch;
+use super::{Context, FetcherKey, Fetchers};
 use crate::cluster::links::Lane;
 use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 use crate::partition::Partitions;
@@ -10,7 +11,7 @@ use crate::{PartitionKey, Store};
 use raft::Address;
 use std::collections::BTreeMap;
 
-/// A partition's fetcher, and its value in `Fetcher::partitions`.
+/// A partition's fetcher, and the epoch under which it was chosen.
 type Assignment = (FetcherKey, AssignedEpoch);
 
 impl Fetchers {
@@ -19,27 +20,29 @@ impl Fetchers {
         self.to_assign.insert(key);
     }
 
+    /// The leaders in the primary region have changed.
     pub(crate) fn reassign_all(&mut self) {
-        self.is_outdated = true;
+        self.needs_full_reassignment = true;
     }
 
+    /// Applies the changes that were reported since the last call.
     pub(super) fn assign_fetchers(
         &mut self,
         cx: &mut Context<'_>,
         partitions: &mut Partitions<impl Store>,
-        peer: Option<&Peer>,
+        primary: Option<&Peer>,
         cluster: &ClusterSettings,
     ) {
         let mut keys = std::mem::take(&mut self.to_assign);
-        if partitions.has_peers && std::mem::take(&mut self.is_outdated) {
+        if partitions.has_peers && std::mem::take(&mut self.needs_full_reassignment) {
             keys.extend(partitions.keys());
         } else if keys.is_empty() {
             return;
         }
 
-        // Numbers are freed first, so that the partitions that need one fill the gaps.
+        // Fetcher numbers are freed first, so that the partitions that need one fill the gaps.
         for key in &keys {
-            let (followed, observed) = (followed_leader(cx, *key), observed_leader(cx, peer, *key));
+            let (followed, observed) = (followed_leader(cx, *key), observed_leader(cx, primary, *key));
             self.numbers.retain(key, followed);
             for (leader, scheduler) in &mut self.schedulers {
                 if observed.is_none_or(|(current, _)| current != *leader) {
@@ -47,42 +50,49 @@ impl Fetchers {
                 }
             }
         }
+
         let mut reachable = BTreeMap::new();
         for key in keys {
-            let assignment = self.choose_fetcher(cx, partitions, peer, key, cluster).filter(|(fetcher, _)| {
-                *reachable.entry(*fetcher).or_insert_with(|| self.check_listener(cx, peer, *fetcher, cluster))
+            let assignment = self.choose_fetcher(cx, partitions, primary, key, cluster).filter(|(fetcher, _)| {
+                *reachable.entry(*fetcher).or_insert_with(|| self.check_listener(cx, primary, *fetcher, cluster))
             });
             self.assign(key, assignment);
         }
+
         for key in Vec::from_iter(self.by_key.keys().copied()) {
-            self.update_link(cx, peer, key);
+            self.update_connection(cx, primary, key);
         }
         self.prune_schedulers(cx);
 
+        // Debug builds compare the incremental updates with a full scan.
         if partitions.is_cross_checked() {
             for key in partitions.keys() {
-                let expected = followed_leader(cx, *key).or(observed_leader(cx, peer, *key).map(|(leader, _)| leader));
+                let expected =
+                    followed_leader(cx, *key).or(observed_leader(cx, primary, *key).map(|(leader, _)| leader));
                 let actual = self.by_partition.get(key).map(|(leader, _)| *leader);
-                let is_unreachable = expected.is_some_and(|it| self.unreachable.contains(&it));
+                let is_unreachable = expected.is_some_and(|it| self.without_listener.contains(&it));
                 assert!(actual == expected || is_unreachable, "{key:?} is fetched from {actual:?}, not {expected:?}");
             }
         }
     }
 
+    /// `None` if the partition is not fetched from anywhere.
     fn choose_fetcher(
         &mut self,
         cx: &mut Context<'_>,
         partitions: &mut Partitions<impl Store>,
-        peer: Option<&Peer>,
+        primary: Option<&Peer>,
         key: PartitionKey,
         cluster: &ClusterSettings,
     ) -> Option<Assignment> {
         let (me, leader) = (cx.settings.node_id, leader_of_replica(cx, key)?);
         let image = cx.image;
+
+        // In a follower region, the local leader replicates from the primary region's leader.
         if leader == me {
-            let peer = peer?;
-            let Some((leader, epoch)) = peer.leader(key) else {
-                partitions.clear_source_leader(&key, peer.has(key.topic));
+            let primary = primary?;
+            let Some((leader, epoch)) = primary.leader(key) else {
+                partitions.clear_source_leader(&key, primary.has(key.topic));
                 return None;
             };
             partitions.set_source_leader_epoch(&key, epoch);
@@ -104,16 +114,16 @@ impl Fetchers {
         })
     }
 
-    /// Whether the leader has an address. If not, that is logged once.
+    /// Whether the leader has an inter-broker address. If not, an error is logged once.
     fn check_listener(
         &mut self,
         cx: &mut Context<'_>,
-        peer: Option<&Peer>,
+        primary: Option<&Peer>,
         key @ (leader, _): FetcherKey,
         cluster: &ClusterSettings,
     ) -> bool {
-        let has_address = leader_address(cx, peer, key).is_some();
-        if !has_address && self.unreachable.insert(leader) {
+        let has_address = leader_address(cx, primary, key).is_some();
+        if !has_address && self.without_listener.insert(leader) {
             let listener = &cluster.inter_broker_listener_name;
             tracing::error!(
                 "broker {leader} has no listener {listener}, so nothing is replicated from it; see inter.broker.listener.name"
@@ -123,24 +133,27 @@ impl Fetchers {
     }
 
     /// Points a fetcher at its leader's current process, and closes the connections that it no longer needs.
-    fn update_link(&mut self, cx: &mut Context<'_>, peer: Option<&Peer>, key @ (leader, lane): FetcherKey) {
-        let to = leader_address(cx, peer, key).unwrap_or_default();
+    fn update_connection(&mut self, cx: &mut Context<'_>, primary: Option<&Peer>, key @ (leader, lane): FetcherKey) {
+        let address = leader_address(cx, primary, key).unwrap_or_default();
         let Some(fetcher) = self.by_key.get_mut(&key) else { return };
-        let is_observing = matches!(lane, Lane::Observing(_));
-        let broker_epoch = BrokerEpoch(if is_observing { 0 } else { cx.image.broker_epoch(leader) });
+        let is_region = matches!(lane, Lane::Observing(_));
+        let broker_epoch = BrokerEpoch(if is_region { 0 } else { cx.image.broker_epoch(leader) });
 
-        // A machine that lost its power closes no connection.
-        let is_gone =
-            !(is_observing || cx.image.is_alive(leader)) || (fetcher.broker_epoch, &fetcher.to) != (broker_epoch, &to);
+        // A machine that has lost power does not close its connections, so the metadata has to show that its process is gone.
+        let is_gone = !(is_region || cx.image.is_alive(leader))
+            || (fetcher.leader_broker_epoch, &fetcher.leader_address) != (broker_epoch, &address);
         let is_unwanted = |of| {
             (of == lane && (is_gone || fetcher.partitions.is_empty())) || (of == Lane::Acknowledgements && is_gone)
         };
-        cx.links.hang_up(&|at, of| *at == fetcher.to && is_unwanted(of));
-        (fetcher.to, fetcher.broker_epoch) = (to, broker_epoch);
+        cx.links.hang_up(&|to, of| *to == fetcher.leader_address && is_unwanted(of));
+        (fetcher.leader_address, fetcher.leader_broker_epoch) = (address, broker_epoch);
     }
 
+    /// Moves a partition from its current fetcher, if it has one, to that of `assignment`.
     fn assign(&mut self, key: PartitionKey, assignment: Option<Assignment>) {
         let old = self.by_partition.remove(&key).filter(|old| assignment.is_none_or(|(new, _)| new != *old));
+
+        // A move between two WAN queues of one leader is frequent, and must not drain their pipelines.
         let changes_queue = old
             .zip(assignment)
             .is_some_and(|(old, (new, _))| old.0 == new.0 && old.1.queue().is_some() && new.1.queue().is_some());
@@ -150,7 +163,7 @@ impl Fetchers {
             if changes_queue && !fetcher.partitions.is_empty() {
                 fetcher.session.leave(key);
             } else {
-                fetcher.session.want(key, None);
+                fetcher.session.set_position(key, None);
             }
         }
 
@@ -162,30 +175,32 @@ impl Fetchers {
         if changes_queue {
             fetcher.join(key);
         } else if old_epoch != Some(epoch) {
-            (fetcher.pause_ms, fetcher.paused_until_ms) = (0, 0);
-            fetcher.step = fetcher.step.max(Step::Outdated);
+            // The new metadata may have removed the cause of earlier failures.
+            (fetcher.backoff_ms, fetcher.backoff_until_ms) = (0, 0);
+            fetcher.mark_outdated();
         }
     }
 }
 
-/// The leader of a partition that has a replica here.
+/// The leader of a partition that has a replica on this broker.
 fn leader_of_replica(cx: &Context<'_>, key: PartitionKey) -> Option<i32> {
     let state = cx.image.partition(key)?;
     (state.leader >= 0 && state.replicas.contains(&cx.settings.node_id)).then_some(state.leader)
 }
 
+/// The leader of a partition of which this broker is a follower.
 fn followed_leader(cx: &Context<'_>, key: PartitionKey) -> Option<i32> {
     leader_of_replica(cx, key).filter(|leader| *leader != cx.settings.node_id)
 }
 
-/// The leader and leader epoch in the other region, if this broker copies the partition from there.
-fn observed_leader(cx: &Context<'_>, peer: Option<&Peer>, key: PartitionKey) -> Option<(i32, LeaderEpoch)> {
-    peer?.leader(key).filter(|_| leader_of_replica(cx, key) == Some(cx.settings.node_id))
+/// The leader and leader epoch in the primary region, if this broker replicates the partition from there.
+fn observed_leader(cx: &Context<'_>, primary: Option<&Peer>, key: PartitionKey) -> Option<(i32, LeaderEpoch)> {
+    primary?.leader(key).filter(|_| leader_of_replica(cx, key) == Some(cx.settings.node_id))
 }
 
-fn leader_address(cx: &Context<'_>, peer: Option<&Peer>, (leader, lane): FetcherKey) -> Option<Address> {
+fn leader_address(cx: &Context<'_>, primary: Option<&Peer>, (leader, lane): FetcherKey) -> Option<Address> {
     if let Lane::Observing(_) = lane {
-        return peer?.address(leader).cloned();
+        return primary?.address(leader).cloned();
     }
     cx.image.inter_broker_address(leader)
 }

@@ -1,22 +1,25 @@
 //! Sends the fetches that [repairs](crate::partition::repair) need. They are ordinary Fetch requests with a reserved replica id.
 
-use super::{Context, FetchCall, answers, fetch_call};
+use super::{Context, FetchCall, fetch_call, partition_data};
 use crate::cluster::links::{Lane, Outcome};
 use crate::limits::{REPAIR_FETCH_BYTES, REPAIR_FETCH_MS};
 use crate::partition::Partitions;
 use crate::partition::repair::{FetchPurpose, RepairFetch};
 use crate::replication::repair::REPAIRING_REPLICA;
-use crate::replication::session;
+use crate::replication::session::fetch_topics;
 use crate::{Chunk, Store};
 use protocol::messages::fetch::{FetchPartition, ReplicaState};
 use protocol::messages::{FetchRequest, FetchResponse};
 
+/// Sends the fetch, or fails it at once if the peer has no address.
 pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Store>, fetch: RepairFetch) {
     let Some(to) = cx.image.inter_broker_address(fetch.peer) else {
         partitions.handle_repair_response(fetch, None);
         cx.wake();
         return;
     };
+
+    // The peer tells the three purposes apart by these epochs and the fetch offset.
     let (current_leader_epoch, last_fetched_epoch) = match fetch.purpose {
         FetchPurpose::Range { next_epoch, .. } => (-1, next_epoch),
         FetchPurpose::SourceCheck { leader_epoch } => (leader_epoch, -1),
@@ -32,11 +35,12 @@ pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Store>
     };
     let request = FetchRequest {
         replica_state: ReplicaState { replica_id: REPAIRING_REPLICA, replica_epoch: -1 },
-        // READ_COMMITTED only adds the list of aborted transactions here.
+        // For a repair, READ_COMMITTED only adds the list of aborted transactions.
         isolation_level: 1,
-        topics: session::topics([(fetch.key, partition)]),
+        topics: fetch_topics([(fetch.key, partition)]),
         ..FetchRequest::default()
     };
+
     let deadline_ms = cx.now.mono_ms + REPAIR_FETCH_MS;
     cx.links.call(&to, Lane::Repairs, fetch_call(request), FetchCall::Repair(fetch), deadline_ms);
 }
@@ -47,6 +51,8 @@ pub(super) fn handle_response(
     outcome: &Outcome<impl Chunk>,
 ) {
     let response = outcome.read(FetchResponse::decode).unwrap_or_default();
-    partitions
-        .handle_repair_response(fetch, answers(&response).find(|(key, _)| *key == fetch.key).map(|(_, data)| data));
+    partitions.handle_repair_response(
+        fetch,
+        partition_data(&response).find(|(key, _)| *key == fetch.key).map(|(_, data)| data),
+    );
 }

@@ -1,13 +1,16 @@
-//! Connects a follower region's fetchers to their [schedulers](crate::replication::wan): responses, moves and round-trip probes.
+//! Connects a follower region's fetchers to their [schedulers](crate::replication::wan): it reports responses, moves partitions between
+//! queues, and probes the round-trip time.
 
-use super::{Context, FetchCall, Fetcher, Fetchers, Step, ping};
+use super::state::Fetcher;
+use super::{Context, FetchCall, Fetchers, ping};
 use crate::cluster::links::{Lane, Outcome};
 use crate::replication::wan::{Delivery, Queue};
 use crate::settings::ClusterSettings;
 use crate::{Chunk, PartitionKey};
 
 impl Fetchers {
-    pub(super) fn schedule_response(
+    /// Reports a response to the leader's scheduler, which may move partitions to other queues.
+    pub(super) fn update_scheduler(
         &mut self,
         cx: &mut Context<'_>,
         leader: i32,
@@ -21,15 +24,16 @@ impl Fetchers {
         let bulk_count = cluster.bulk_queues(cx.image.layers());
         self.to_assign.extend(scheduler.handle_response(queue, deliveries, bulk_count, sent_ms, now_ms));
 
+        // Only the windows of bulk queues depend on the round-trip time.
         let has_bulk_traffic = deliveries.iter().any(|it| it.is_behind || queue != Queue::Quiet);
         if has_bulk_traffic && scheduler.round_trip.poll_probe(now_ms) {
-            let to = &self.by_key[&(leader, Lane::Observing(queue))].to;
+            let to = &self.by_key[&(leader, Lane::Observing(queue))].leader_address;
             let deadline_ms = now_ms + cluster.replica_socket_timeout_ms;
-            cx.links.call(to, Lane::RegionProbes, ping(), FetchCall::RoundTrip(leader), deadline_ms);
+            cx.links.call(to, Lane::RegionProbes, ping(), FetchCall::RoundTrip { leader }, deadline_ms);
         }
     }
 
-    pub(super) fn round_trip_measured(&mut self, cx: &mut Context<'_>, leader: i32, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn handle_round_trip(&mut self, cx: &mut Context<'_>, leader: i32, outcome: &Outcome<impl Chunk>) {
         let Some(scheduler) = self.schedulers.get_mut(&leader) else { return };
         match outcome.read(|_, _| Ok(())) {
             Ok(()) => scheduler.round_trip.handle_response(cx.now.mono_ms),
@@ -41,17 +45,18 @@ impl Fetchers {
     pub(super) fn prune_schedulers(&mut self, cx: &mut Context<'_>) {
         let used = self.by_key.iter().filter(|((_, lane), it)| lane.queue().is_some() && !it.partitions.is_empty());
         self.schedulers.retain(|leader, _| used.clone().any(|((id, _), _)| id == leader));
-        cx.links.hang_up(&|at, lane| lane == Lane::RegionProbes && !used.clone().any(|(_, it)| it.to == *at));
+        cx.links
+            .hang_up(&|to, lane| lane == Lane::RegionProbes && !used.clone().any(|(_, it)| it.leader_address == *to));
     }
 }
 
 impl Fetcher {
     /// Takes over a partition from another queue, if possible without draining the pipeline.
     pub(super) fn join(&mut self, key: PartitionKey) {
-        if self.session.asked(&key).is_some() {
-            // The leader has not heard that it left, and does not repeat what was ignored meanwhile.
-            self.session.missed();
-            self.step = self.step.max(Step::Outdated);
+        if self.session.is_in_last_request(&key) {
+            // The partition is still in the leader's session, so the leader will not resend the data that was ignored while it was away.
+            self.session.force_full_fetch();
+            self.mark_outdated();
         } else {
             self.session.join(key);
         }

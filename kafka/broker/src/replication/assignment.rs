@@ -1,4 +1,5 @@
-//! Which of its leader's fetchers each partition uses. A partition keeps its fetcher, so that no change to others interrupts it.
+//! Spreads the partitions of each leader over `num.replica.fetchers` fetchers. A partition keeps its fetcher, so that changes to other
+//! partitions do not interrupt it.
 
 use crate::PartitionKey;
 use rustc_hash::FxHashMap;
@@ -6,9 +7,9 @@ use rustc_hash::FxHashMap;
 /// The fetcher numbers of one shard, for the leaders of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct FetcherNumbers {
-    /// The leader and the number.
+    /// The leader and the fetcher number of each partition.
     by_partition: FxHashMap<PartitionKey, (i32, u8)>,
-    /// How many partitions have each of those.
+    /// The number of partitions for each leader and fetcher number.
     loads: FxHashMap<(i32, u8), usize>,
 }
 
@@ -21,7 +22,7 @@ impl FetcherNumbers {
         }
     }
 
-    /// The number that the partition has, or else the least used of its leader's `count`.
+    /// The partition's fetcher number. A new partition gets the least used of its leader's `count` fetchers.
     pub(crate) fn assign(&mut self, key: PartitionKey, leader: i32, count: u8) -> u8 {
         let (known, number) = *self.by_partition.entry(key).or_insert_with(|| {
             let number = (0..count).min_by_key(|it| self.loads.get(&(leader, *it)).unwrap_or(&0)).unwrap_or(0);

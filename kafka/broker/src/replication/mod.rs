@@ -1,7 +1,16 @@
-//! The rules of replication, without logs and connections; `kafka/broker/design/cluster.md` has the reasons.
+//! The replication protocol's state machines, without logs or connections. `partition` applies them to logs, and `fetcher` sends a
+//! follower's requests. `kafka/broker/design/cluster.md` explains the design.
 //!
-//! [`leader`] knows a partition's followers, its high watermark and what its ISR should be. [`session`] is what a follower has told
-//! one leader. `partition::replication::leader` and `partition::replication::follower` apply them to logs, and `serve::cluster` sends the requests.
+//! | Module | Contents |
+//! |---|---|
+//! | `leader` | A leader's view of its followers, the high watermark rule, and ISR proposals |
+//! | `session` | A follower's side of a fetch session |
+//! | `assignment` | Which of a leader's fetchers a partition uses |
+//! | `throttle` | Replication quotas |
+//! | [`checkpoint`] | The format of the high watermark checkpoint |
+//! | `repair` | The repair of a damaged replica from its peers |
+//! | `report` | The state of replicas, as reported to the controller for elections |
+//! | `wan` | The fetch queues of a follower region |
 
 pub(crate) mod assignment;
 pub mod checkpoint;

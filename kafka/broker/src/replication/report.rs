@@ -1,4 +1,4 @@
-//! Replica reports: what a Ringlog broker tells a Ringlog controller about its replicas, beyond Kafka's protocol.
+//! Replica reports: what a Ringlog broker reports to a Ringlog controller about its replicas, beyond Kafka's protocol.
 //!
 //! They travel in tagged field 7000 of an AssignReplicasToDirs request that assigns nothing. Other controllers ignore the field.
 //!
@@ -13,7 +13,7 @@ use protocol::{DecodeError, Reader, Writer};
 
 const TAG: u32 = 7000;
 
-/// One replica's report. It is void in any other leader epoch.
+/// One replica's report. It is valid only in `leader_epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) key: PartitionKey,
@@ -23,27 +23,28 @@ pub(crate) struct Report {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The partition has no leader, and this is the replica's log.
+    /// The partition has no leader. The controller compares these log states to elect one.
     Log(LogState),
     /// The replica cannot write, and asks to leave the ISR.
     LeaveIsr,
-    /// This leader asks for a successor: no follower reaches it, or it cannot repair its log.
+    /// This leader asks to resign, because no follower reaches it or it cannot repair its log.
     HandOver,
     /// This replica has verified its whole log, so a reassignment may remove the others.
     Intact,
 }
 
-/// What an election compares.
+/// The state of a replica's log, which an election compares with the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogState {
     pub(crate) condition: Condition,
     /// The leader epoch of the last batch; -1 for an empty log.
     pub(crate) last_epoch: i32,
+    /// The log end offset.
     pub(crate) end: i64,
     pub(crate) high_watermark: i64,
-    /// Its oldest segment files are missing.
+    /// The log's oldest segment files are missing.
     pub(crate) lacks_start: bool,
-    /// It replaces a log that was set aside, and has not been in sync since.
+    /// The log replaces one that was set aside, and has not been in sync since.
     pub(crate) is_partial_copy: bool,
     /// How many offsets a [`Condition::Damaged`] log would give up.
     pub(crate) unreadable: i64,
@@ -54,14 +55,14 @@ pub(crate) struct LogState {
 pub(crate) enum Condition {
     /// The replica has been in the ISR since its broker started.
     Verified = 0,
-    /// It was read from disk after a clean shutdown, and recovery found nothing wrong.
+    /// The log was read from disk after a clean shutdown, and recovery found nothing wrong.
     Recovered = 1,
-    /// Its end may be missing: it was not shut down cleanly, recovery truncated it, it ends below its high watermark, or its
+    /// The log's tail may be missing: it was not shut down cleanly, recovery truncated it, it ends below its high watermark, or its
     /// durability is not `fsync`.
     Suspect = 2,
-    /// It cannot lead.
+    /// The replica cannot lead.
     Unavailable = 3,
-    /// Recovery found damage that no running replica can repair. It can lead only by giving those records up.
+    /// Recovery found damage that no running replica can repair. This replica can lead only by giving those records up.
     Damaged = 4,
 }
 

@@ -1,93 +1,100 @@
-//! A follower's side of a fetch session (KIP-227): what the leader was told, so that a request has only what changed since.
+//! The follower's side of a fetch session (KIP-227), like Kafka's `FetchSessionHandler`. It remembers the fetch position that the leader
+//! has for each partition, so that an incremental fetch lists only what changed. The leader's side is `connections::sessions`.
 //!
-//! A request that is sent while others are in flight continues them. Both sides then reckon by [`end_of_batches`] which offset its answer is for.
+//! Fetches to a Ringlog leader can be pipelined. A request that is sent while others are in flight has the tagged field `Continues`,
+//! and the leader reads each partition from where its previous response ended. Both sides find that offset with [`end_of_batches`].
 
 use crate::PartitionKey;
-use protocol::ErrorCode;
-use protocol::Uuid;
+use crate::io::{LeaderEpoch, Offset};
 use protocol::batch::iter_batches;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData};
+use protocol::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is asked of each partition, in the order of their keys.
+/// The fetch positions of one request, sorted by partition.
 pub(crate) type Positions = Vec<(PartitionKey, FetchPartition)>;
 
-/// The offset of a partition that has had an error: the answers in flight behind that one are of no use.
-const NOWHERE: i64 = -1;
-/// The number of a request that has yet to be sent.
-const NOT_YET: u64 = u64::MAX;
+/// The expected fetch offset of a partition after an error. Its responses that are still in flight are ignored.
+const INVALID_OFFSET: i64 = -1;
+/// The sequence number of a request that has not been sent yet.
+const UNSENT: u64 = u64::MAX;
 
-/// The positions of one partition; `None` where it is left out.
+/// The fetch positions of one partition. `None` means that the partition is not fetched.
 #[derive(Debug, Default)]
 struct Entry {
-    /// For the next request.
-    wanted: Option<FetchPartition>,
-    /// What the leader has from the last request.
-    asked: Option<FetchPartition>,
-    /// What the next response is for. Only its [`fetch_point`] is kept current.
-    answering: Option<FetchPartition>,
-    /// The number of the request with which it [joined](Session::join); otherwise 0.
+    /// The position for the next request.
+    desired: Option<FetchPartition>,
+    /// The position that the leader has from the last request.
+    sent: Option<FetchPartition>,
+    /// The position from which the next response was read. Only its [`fetch_point`] is kept up to date.
+    expected: Option<FetchPartition>,
+    /// The sequence number of the request with which the partition [joined](FetchSessionHandler::join) the pipeline; otherwise 0.
     joined_at: u64,
 }
 
 impl Entry {
-    fn is_in_step(&self) -> bool {
-        self.joined_at == NOT_YET || self.wanted.as_ref().map(fetch_point) == self.answering.as_ref().map(fetch_point)
+    fn expects_desired_position(&self) -> bool {
+        self.joined_at == UNSENT || self.desired.as_ref().map(fetch_point) == self.expected.as_ref().map(fetch_point)
     }
 }
 
-/// The session with one leader.
+/// One fetch session with one leader.
+///
+/// Calling order: [`set_position`](Self::set_position) for the partitions that changed, then [`build_request`](Self::build_request).
+/// Requests end in the order in which they were built, each with [`handle_failure`](Self::handle_failure), or with
+/// [`handle_response`](Self::handle_response) followed by [`advance`](Self::advance) for each partition in the response.
 #[derive(Debug, Default)]
-pub(crate) struct Session {
-    /// 0 while the leader keeps none.
+pub(crate) struct FetchSessionHandler {
+    /// The session id; 0 while the leader keeps no session.
     id: i32,
-    /// 0 makes the next request a full one.
+    /// The session epoch of the next request; 0 makes it a full fetch.
     epoch: i32,
     entries: BTreeMap<PartitionKey, Entry>,
-    /// Includes every entry whose positions differ from each other. An incremental request visits only these.
+    /// Invariant: includes every entry whose three positions differ. An incremental fetch visits only these.
     dirty: BTreeSet<PartitionKey>,
-    /// The number of entries with a wanted position.
-    wanted_count: usize,
-    /// The responses in flight follow one that failed.
+    /// The number of entries with a desired position.
+    desired_count: usize,
+    /// A request has failed, so the responses to those pipelined behind it are ignored.
     has_failed: bool,
+    /// The number of requests in flight.
     in_flight: usize,
-    /// Requests that have ended. They are numbered from 1.
+    /// The number of requests that have ended. Sequence numbers start at 1, so it is also that of the last one.
     ended_count: u64,
     /// The highest `Entry::joined_at`.
     last_joined_at: u64,
-    /// The request in flight is a full one.
-    is_opening: bool,
-    /// The last answer had records.
-    is_flowing: bool,
-    /// Full requests so far: each begins with another partition, so that none starves where the leader keeps no session.
-    full_count: usize,
+    /// The last request was a full fetch.
+    is_full_fetch: bool,
+    last_response_had_records: bool,
+    /// The number of full fetches so far. Each starts with a different partition, so that none starves if the leader keeps no session.
+    full_fetch_count: usize,
 }
 
-impl Session {
-    /// Further requests fetch the partition from this position, or leave it out.
-    pub(crate) fn want(&mut self, key: PartitionKey, position: Option<FetchPartition>) {
-        if self.wanted(&key) == position.as_ref() {
+impl FetchSessionHandler {
+    /// Sets the position from which further requests fetch the partition. `None` removes it from the session.
+    pub(crate) fn set_position(&mut self, key: PartitionKey, position: Option<FetchPartition>) {
+        if self.position(&key) == position.as_ref() {
             return;
         }
         let entry = self.entries.entry(key).or_default();
-        self.wanted_count = self.wanted_count + usize::from(position.is_some()) - usize::from(entry.wanted.is_some());
-        entry.wanted = position;
+        self.desired_count =
+            self.desired_count + usize::from(position.is_some()) - usize::from(entry.desired.is_some());
+        entry.desired = position;
         self.dirty.insert(key);
     }
 
-    /// Lets the next request add this partition even if it continues others.
+    /// Lets the next request add the partition even if it is pipelined, so that the pipeline need not drain first.
     pub(crate) fn join(&mut self, key: PartitionKey) {
         let entry = self.entries.entry(key).or_default();
-        assert!(entry.asked.is_none(), "{key:?} is still in the leader's session");
-        (entry.joined_at, self.last_joined_at) = (NOT_YET, NOT_YET);
+        assert!(entry.sent.is_none(), "{key:?} is still in the leader's session");
+        (entry.joined_at, self.last_joined_at) = (UNSENT, UNSENT);
         self.dirty.insert(key);
     }
 
-    /// Likewise for removing one. Its responses in flight are ignored.
+    /// Lets the next request remove the partition even if it is pipelined. The partition's responses in flight are ignored.
     pub(crate) fn leave(&mut self, key: PartitionKey) {
-        self.want(key, None);
-        self.entries.entry(key).and_modify(|entry| entry.answering = None);
+        self.set_position(key, None);
+        self.entries.entry(key).and_modify(|entry| entry.expected = None);
     }
 
     /// Whether a partition has joined behind a request that is still in flight.
@@ -95,170 +102,193 @@ impl Session {
         self.in_flight > 0 && self.last_joined_at > self.ended_count + 1
     }
 
-    /// Whether the partition has joined after the request of the last response.
+    /// Whether the partition has joined after the request that was answered last.
     pub(crate) fn is_joining(&self, key: &PartitionKey) -> bool {
         self.entries.get(key).is_some_and(|entry| entry.joined_at > self.ended_count)
     }
 
-    pub(crate) fn wanted(&self, key: &PartitionKey) -> Option<&FetchPartition> {
-        self.entries.get(key)?.wanted.as_ref()
+    /// The partition's position for the next request.
+    pub(crate) fn position(&self, key: &PartitionKey) -> Option<&FetchPartition> {
+        self.entries.get(key)?.desired.as_ref()
     }
 
-    pub(crate) fn wants_nothing(&self) -> bool {
-        self.wanted_count == 0
+    /// Whether the last request fetched the partition, by listing it or by leaving it in the session.
+    pub(crate) fn is_in_last_request(&self, key: &PartitionKey) -> bool {
+        self.entries.get(key).is_some_and(|entry| entry.sent.is_some())
     }
 
-    /// The request for the wanted positions. The caller adds the replica id and the limits.
-    pub(crate) fn request(&mut self) -> FetchRequest<'static> {
-        let (continues, session_epoch) = (self.in_flight > 0, self.epoch);
-        assert!(!(continues && self.has_failed), "a request continues one that has failed");
-        (self.in_flight, self.is_opening, self.has_failed) = (self.in_flight + 1, self.epoch == 0, false);
-
-        let number = self.ended_count + self.in_flight as u64;
-        self.last_joined_at = self.last_joined_at.min(number);
-
-        let (mut changed, mut gone) = (Positions::new(), Vec::new());
-        for key in std::mem::take(&mut self.dirty) {
-            let Some(entry) = self.entries.get_mut(&key) else { unreachable!("{key:?} is dirty without an entry") };
-            match &entry.wanted {
-                _ if self.is_opening || entry.wanted == entry.asked => {}
-                Some(position) => changed.push((key, position.clone())),
-                None => gone.push((key, key.index)),
-            }
-            entry.asked.clone_from(&entry.wanted);
-            if !continues || entry.joined_at == NOT_YET {
-                entry.answering.clone_from(&entry.wanted);
-            }
-            entry.joined_at = entry.joined_at.min(number);
-            assert!(entry.is_in_step(), "{key:?}: a request continues others that were for another position");
-            if entry.wanted.is_none() {
-                self.entries.remove(&key);
-            }
-        }
-
-        if self.is_opening {
-            changed.extend(self.entries.iter().filter_map(|(key, entry)| Some((*key, entry.wanted.clone()?))));
-            self.full_count += 1;
-            changed.rotate_left(self.full_count.checked_rem(self.wanted_count).unwrap_or(0));
-        } else {
-            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-        }
-        FetchRequest {
-            session_id: self.id,
-            session_epoch,
-            continues,
-            topics: topics(changed),
-            forgotten_topics_data: by_topic(gone, |topic_id, partitions| ForgottenTopic {
-                topic_id,
-                partitions,
-                ..Default::default()
-            }),
-            ..FetchRequest::default()
-        }
+    /// The offset at which the partition's next response starts, unless it has had an error.
+    pub(crate) fn next_offset(&self, key: &PartitionKey) -> Option<Offset> {
+        let offset = self.entries.get(key)?.expected.as_ref()?.fetch_offset;
+        (offset != INVALID_OFFSET).then_some(Offset(offset))
     }
 
-    /// What the last request asked of a partition, in words or by leaving it as it was.
-    pub(crate) fn asked(&self, key: &PartitionKey) -> Option<&FetchPartition> {
-        self.entries.get(key)?.asked.as_ref()
+    /// Whether there is no partition to fetch.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.desired_count == 0
     }
 
-    /// The offset at which the next response continues, unless the partition has had an error.
-    pub(crate) fn next_offset(&self, key: &PartitionKey) -> Option<i64> {
-        Some(self.entries.get(key)?.answering.as_ref()?.fetch_offset).filter(|offset| *offset != NOWHERE)
-    }
-
+    /// Whether no request is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.in_flight == 0
     }
 
-    /// Whether one more request in flight is worth it, where so many may be.
-    pub(crate) fn has_room(&self, in_flight_max: usize) -> bool {
-        self.is_flowing && self.epoch != 0 && self.in_flight < in_flight_max
+    /// Whether to pipeline another request. That needs an open session, and is useful only while records arrive.
+    pub(crate) fn can_pipeline(&self, in_flight_max: usize) -> bool {
+        self.last_response_had_records && self.epoch != 0 && self.in_flight < in_flight_max
     }
 
-    /// Whether the next response is for exactly the wanted positions.
-    pub(crate) fn is_in_step(&self) -> bool {
-        !self.has_failed && self.dirty.iter().all(|key| self.entries[key].is_in_step())
+    /// Whether the next response will be for exactly the desired positions. Only then may another request be pipelined.
+    pub(crate) fn expects_desired_positions(&self) -> bool {
+        !self.has_failed && self.dirty.iter().all(|key| self.entries[key].expects_desired_position())
     }
 
-    /// The leader has answered the oldest request, with this session id. Its parts follow by [`Session::advance`].
-    pub(crate) fn answered(&mut self, id: i32) {
-        (self.in_flight, self.is_flowing) = (self.in_flight - 1, false);
-        self.ended_count += 1;
-        if self.is_opening || id == 0 {
-            (self.id, self.epoch) = (id, i32::from(id != 0));
+    /// Builds the request for the desired positions. The caller adds the replica id and the limits.
+    pub(crate) fn build_request(&mut self) -> FetchRequest<'static> {
+        let (continues, session_epoch) = (self.in_flight > 0, self.epoch);
+        assert!(!(continues && self.has_failed), "a request is pipelined behind one that has failed");
+        self.in_flight += 1;
+        self.is_full_fetch = session_epoch == 0;
+        self.has_failed = false;
+
+        let sequence = self.ended_count + self.in_flight as u64;
+        self.last_joined_at = self.last_joined_at.min(sequence);
+
+        let (mut listed, mut forgotten) = (Positions::new(), Vec::new());
+        for key in std::mem::take(&mut self.dirty) {
+            let Some(entry) = self.entries.get_mut(&key) else { unreachable!("{key:?} is dirty without an entry") };
+            match &entry.desired {
+                _ if self.is_full_fetch || entry.desired == entry.sent => {}
+                Some(position) => listed.push((key, position.clone())),
+                None => forgotten.push((key, key.index)),
+            }
+            entry.sent.clone_from(&entry.desired);
+
+            // A pipelined request is read from where the previous response ends, except for a partition that it adds.
+            if !continues || entry.joined_at == UNSENT {
+                entry.expected.clone_from(&entry.desired);
+            }
+            entry.joined_at = entry.joined_at.min(sequence);
+            assert!(entry.expects_desired_position(), "{key:?}: a request is pipelined behind another position");
+            if entry.desired.is_none() {
+                self.entries.remove(&key);
+            }
+        }
+
+        if self.is_full_fetch {
+            listed.extend(self.entries.iter().filter_map(|(key, entry)| Some((*key, entry.desired.clone()?))));
+            self.full_fetch_count += 1;
+            listed.rotate_left(self.full_fetch_count.checked_rem(self.desired_count).unwrap_or(0));
+        } else {
+            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        }
+
+        let forgotten_topic = |topic_id, partitions| ForgottenTopic { topic_id, partitions, ..Default::default() };
+        FetchRequest {
+            session_id: self.id,
+            session_epoch,
+            continues,
+            topics: fetch_topics(listed),
+            forgotten_topics_data: by_topic(forgotten, forgotten_topic),
+            ..FetchRequest::default()
         }
     }
 
-    /// What a part of that answer is for, unless it is to be ignored.
-    pub(crate) fn advance(&mut self, key: &PartitionKey, answer: &PartitionData<'_>) -> Option<FetchPartition> {
+    /// The oldest request has succeeded, with this session id in its response.
+    pub(crate) fn handle_response(&mut self, session_id: i32) {
+        self.in_flight -= 1;
+        self.ended_count += 1;
+        self.last_response_had_records = false;
+        if self.is_full_fetch || session_id == 0 {
+            (self.id, self.epoch) = (session_id, i32::from(session_id != 0));
+        }
+    }
+
+    /// Moves a partition's expected position past the records in `data`. Returns the position from which they were read, or `None` if
+    /// `data` must be ignored.
+    pub(crate) fn advance(&mut self, key: &PartitionKey, data: &PartitionData<'_>) -> Option<FetchPartition> {
         let entry =
             self.entries.get_mut(key).filter(|entry| !self.has_failed && entry.joined_at <= self.ended_count)?;
-        let next = entry.answering.as_mut().filter(|next| next.fetch_offset != NOWHERE)?;
+        let expected = entry.expected.as_mut().filter(|expected| expected.fetch_offset != INVALID_OFFSET)?;
         self.dirty.insert(*key);
-        let asked = next.clone();
-        if has_error_or_divergence(answer) {
-            next.fetch_offset = NOWHERE;
-        } else if let Some(records) = answer.records.bytes().filter(|it| !it.is_empty()) {
-            // The leader goes on behind what it has sent. Behind bytes that cannot be read, that would leave a gap in the log.
-            (next.fetch_offset, next.last_fetched_epoch) = end_of_batches(records).unwrap_or((NOWHERE, -1));
-            self.is_flowing = true;
+        let read_from = expected.clone();
+
+        if has_error_or_divergence(data) {
+            expected.fetch_offset = INVALID_OFFSET;
+        } else if let Some(records) = data.records.bytes().filter(|bytes| !bytes.is_empty()) {
+            // The leader continues after what it has sent. If that cannot be parsed to its end, appending the next response would leave
+            // a gap in the log.
+            (expected.fetch_offset, expected.last_fetched_epoch) =
+                end_of_batches(records).map_or((INVALID_OFFSET, -1), |end| (end.offset.0, end.epoch.0));
+            self.last_response_had_records = true;
         }
-        Some(asked)
+        Some(read_from)
     }
 
-    /// A part of an answer was not taken, and within a session the leader does not say it again: the next request opens another.
-    pub(crate) fn missed(&mut self) {
+    /// Makes the next request a full fetch. It is needed after a partition's data was discarded, because within a session the leader
+    /// does not repeat it.
+    pub(crate) fn force_full_fetch(&mut self) {
         self.epoch = 0;
     }
 
-    /// The oldest request has failed, so what the leader knows is unknown. Later answers are ignored, and the next request closes the
-    /// session and opens another.
-    pub(crate) fn failed(&mut self) {
-        (self.in_flight, self.epoch) = (self.in_flight - 1, 0);
+    /// The oldest request has failed, so the state of the leader's session is unknown. The responses in flight are ignored, and the next
+    /// request is a full fetch, which replaces the session.
+    pub(crate) fn handle_failure(&mut self) {
+        self.in_flight -= 1;
         self.ended_count += 1;
+        self.epoch = 0;
         self.has_failed = true;
     }
 }
 
-/// Whether the follower cannot go on from where it asked.
-pub(crate) fn has_error_or_divergence(answer: &PartitionData<'_>) -> bool {
-    answer.error_code != ErrorCode::None.code() || answer.diverging_epoch.epoch >= 0
+/// The end of a sequence of batches: the offset after the last batch, and that batch's leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OffsetAndEpoch {
+    pub(crate) offset: Offset,
+    pub(crate) epoch: LeaderEpoch,
 }
 
-/// The offset behind these batches, and the epoch of the last; `None` unless all are whole.
-pub(crate) fn end_of_batches(batches: &[u8]) -> Option<(i64, i32)> {
-    iter_batches(batches).last()?.ok().map(|last| (last.next_offset(), last.leader_epoch()))
+/// `None` if there are no batches, or the last is incomplete.
+pub(crate) fn end_of_batches(batches: &[u8]) -> Option<OffsetAndEpoch> {
+    let last = iter_batches(batches).last()?.ok()?;
+    Some(OffsetAndEpoch { offset: Offset(last.next_offset()), epoch: LeaderEpoch(last.leader_epoch()) })
 }
 
-/// What of a position decides which records the answer has.
-pub(crate) fn fetch_point(at: &FetchPartition) -> (i32, i64, i32) {
-    (at.current_leader_epoch, at.fetch_offset, at.last_fetched_epoch)
+/// Whether the leader returned an error or a diverging epoch, so that the follower cannot continue from its fetch offset.
+pub(crate) fn has_error_or_divergence(data: &PartitionData<'_>) -> bool {
+    data.error_code != ErrorCode::None.code() || data.diverging_epoch.epoch >= 0
 }
 
-/// What is asked of one partition.
-pub(crate) fn find<'a>(positions: &'a Positions, key: &PartitionKey) -> Option<&'a FetchPartition> {
-    positions.binary_search_by_key(key, |(key, _)| *key).ok().map(|at| &positions[at].1)
+/// The fields of a position that decide which records the response has: current leader epoch, fetch offset and last fetched epoch.
+pub(crate) fn fetch_point(position: &FetchPartition) -> (LeaderEpoch, Offset, LeaderEpoch) {
+    let FetchPartition { current_leader_epoch, fetch_offset, last_fetched_epoch, .. } = *position;
+    (LeaderEpoch(current_leader_epoch), Offset(fetch_offset), LeaderEpoch(last_fetched_epoch))
 }
 
-/// Positions as a request lists them.
-pub(crate) fn topics(positions: impl IntoIterator<Item = (PartitionKey, FetchPartition)>) -> Vec<FetchTopic<'static>> {
+pub(crate) fn find_position<'a>(positions: &'a Positions, key: &PartitionKey) -> Option<&'a FetchPartition> {
+    positions.binary_search_by_key(key, |(key, _)| *key).ok().map(|index| &positions[index].1)
+}
+
+/// Groups positions into the topics of a Fetch request.
+pub(crate) fn fetch_topics(
+    positions: impl IntoIterator<Item = (PartitionKey, FetchPartition)>,
+) -> Vec<FetchTopic<'static>> {
     by_topic(positions, |topic_id, partitions| FetchTopic { topic_id, partitions, ..FetchTopic::default() })
 }
 
-/// Makes one `topic` of each run of partitions of the same topic.
+/// Groups consecutive partitions of the same topic, and calls `topic` for each group.
 pub(crate) fn by_topic<P, T>(
     partitions: impl IntoIterator<Item = (PartitionKey, P)>,
     topic: impl Fn(Uuid, Vec<P>) -> T,
 ) -> Vec<T> {
-    let mut runs: Vec<(Uuid, Vec<P>)> = Vec::new();
+    let mut groups: Vec<(Uuid, Vec<P>)> = Vec::new();
     for (key, partition) in partitions {
-        match runs.last_mut() {
-            Some((id, run)) if *id == key.topic => run.push(partition),
-            _ => runs.push((key.topic, vec![partition])),
+        match groups.last_mut() {
+            Some((id, group)) if *id == key.topic => group.push(partition),
+            _ => groups.push((key.topic, vec![partition])),
         }
     }
-    runs.into_iter().map(|(id, run)| topic(id, run)).collect()
+    groups.into_iter().map(|(id, group)| topic(id, group)).collect()
 }
 
 #[cfg(test)]
@@ -269,54 +299,58 @@ mod tests {
 
     const KEY: PartitionKey = PartitionKey { topic: Uuid::ZERO, index: 0 };
 
+    fn at(fetch_offset: i64) -> Option<FetchPartition> {
+        Some(FetchPartition { fetch_offset, ..Default::default() })
+    }
+
     fn batch(offset: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new().position(offset, 3);
         builder.append(0, None, Some(b"x"), &[]);
         builder.build()
     }
 
-    /// The offset that an answer with these bytes is taken to be for.
-    fn answer(session: &mut Session, bytes: &[u8]) -> Option<i64> {
-        session.answered(7);
-        let answer = PartitionData { records: Records::Bytes(bytes), ..Default::default() };
-        session.advance(&KEY, &answer).map(|asked| asked.fetch_offset)
+    /// Delivers a response with these records, and returns the fetch offset that the session attributes it to.
+    fn respond(session: &mut FetchSessionHandler, records: &[u8]) -> Option<i64> {
+        session.handle_response(7);
+        let data = PartitionData { records: Records::Bytes(records), ..Default::default() };
+        session.advance(&KEY, &data).map(|position| position.fetch_offset)
     }
 
     #[test]
     fn a_partition_that_leaves_and_rejoins_ignores_its_earlier_responses() {
-        let session = &mut Session::default();
-        let at = |fetch_offset| Some(FetchPartition { fetch_offset, ..Default::default() });
-        session.want(KEY, at(0));
-        session.request();
-        answer(session, &[]);
-        session.request();
+        let session = &mut FetchSessionHandler::default();
+        session.set_position(KEY, at(0));
+        session.build_request();
+        respond(session, &[]);
+        session.build_request();
 
         session.leave(KEY);
-        assert_eq!(session.request().forgotten_topics_data.len(), 1);
+        assert_eq!(session.build_request().forgotten_topics_data.len(), 1);
         session.join(KEY);
-        session.want(KEY, at(5));
-        assert!(session.is_in_step() && session.request().continues && session.has_queued_join());
+        session.set_position(KEY, at(5));
+        assert!(session.expects_desired_positions() && session.build_request().continues && session.has_queued_join());
 
-        assert_eq!([answer(session, &batch(0)), answer(session, &[])], [None, None]);
+        assert_eq!([respond(session, &batch(0)), respond(session, &[])], [None, None]);
         assert!(!session.has_queued_join());
-        assert_eq!(answer(session, &batch(5)), Some(5));
+        assert_eq!(respond(session, &batch(5)), Some(5));
     }
 
     #[test]
-    fn answers_go_on_behind_each_other_until_one_cannot_be_read_to_its_end() {
-        let session = &mut Session::default();
-        let at = |fetch_offset| Some(FetchPartition { fetch_offset, ..Default::default() });
-        session.want(KEY, at(0));
-        session.request();
-        assert_eq!(answer(session, &batch(0)), Some(0));
-        session.want(KEY, at(1));
-        assert_eq!([(); 3].map(|()| session.request().continues), [false, true, true]);
-        assert_eq!(answer(session, &batch(1)), Some(1));
-        assert_eq!(answer(session, &[&batch(2)[..], &batch(3)[..30]].concat()), Some(2));
-        session.want(KEY, at(3));
-        assert!(!session.is_in_step());
-        assert_eq!(answer(session, &batch(4)), None, "offset 3 would be missing");
-        session.missed();
-        assert_eq!(session.request().session_epoch, 0);
+    fn pipelined_responses_are_contiguous_until_one_ends_in_a_partial_batch() {
+        let session = &mut FetchSessionHandler::default();
+        session.set_position(KEY, at(0));
+        session.build_request();
+        assert_eq!(respond(session, &batch(0)), Some(0));
+
+        session.set_position(KEY, at(1));
+        assert_eq!([(); 3].map(|()| session.build_request().continues), [false, true, true]);
+        assert_eq!(respond(session, &batch(1)), Some(1));
+        assert_eq!(respond(session, &[&batch(2)[..], &batch(3)[..30]].concat()), Some(2));
+
+        session.set_position(KEY, at(3));
+        assert!(!session.expects_desired_positions());
+        assert_eq!(respond(session, &batch(4)), None, "offset 3 would be missing");
+        session.force_full_fetch();
+        assert_eq!(session.build_request().session_epoch, 0);
     }
 }

@@ -1,21 +1,22 @@
-//! How fast replicas outside the ISR may be copied (KIP-73). The rate is the node's: its shards share one meter per direction.
+//! Replication quotas for replicas outside the ISR (KIP-73). The rate applies to the whole broker: its shards share one meter for each
+//! direction.
 
 use crate::config::topic_settings::ThrottledReplicas;
 use crate::metadata::MetadataImage;
 use crate::quota::{Allowance, Kind};
 
-/// A fetch takes this much of the rate in advance. Producers' flushes queue behind its write, so many small ones delay them less.
+/// A fetch may use the quota of this many milliseconds in advance. Producers' flushes queue behind its write, so many small fetches delay them less.
 const FETCH_INTERVAL_MS: u64 = 10;
 
-/// The bytes of one direction.
+/// The replication quota for one direction: as leader or as follower.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Throttle {
-    /// `None`: no limit.
+    /// `None` if there is no limit.
     allowance: Option<Allowance>,
 }
 
 impl Throttle {
-    /// Takes the broker's configured rate or that of the running job, whichever is lower.
+    /// Applies the broker's configured rate or that of the running balancer job, whichever is lower.
     pub(crate) fn configure(&mut self, image: &MetadataImage, direction: Kind, now_ms: u64) {
         let configured = image.layers().broker_parsed(direction.key()).filter(|rate| *rate < i64::MAX.unsigned_abs());
         let rate = configured.into_iter().chain(image.job_throttle()).min();
@@ -24,7 +25,7 @@ impl Throttle {
         });
     }
 
-    /// When more may go, in monotonic milliseconds.
+    /// When the quota allows the next transfer, in monotonic milliseconds.
     pub(crate) fn throttled_until_ms(&self) -> u64 {
         self.allowance.as_ref().map_or(0, Allowance::free_ms)
     }
@@ -34,7 +35,7 @@ impl Throttle {
         self.allowance.as_ref().map_or(i32::MAX, |it| it.saved(now_ms + FETCH_INTERVAL_MS) as i32).max(1)
     }
 
-    /// So many bytes went.
+    /// Counts transferred bytes against the quota.
     pub(crate) fn charge(&self, bytes: usize, now_ms: u64) {
         if let Some(allowance) = &self.allowance {
             allowance.charge(bytes as f64, now_ms);
@@ -78,7 +79,7 @@ mod tests {
             let mut shards = [Throttle::default(), Throttle::default()];
             shards.iter_mut().for_each(|shard| shard.configure(&image, Kind::ReplicationOut, 10_000));
 
-            // One second was saved up.
+            // The first second of the quota was unused, and covers a third of these bytes.
             shards[0].charge(3000, 10_000);
             assert_eq!(shards.map(|shard| shard.throttled_until_ms()), [12_000; 2]);
         }

@@ -1,5 +1,5 @@
 //! How one shard of a follower region fetches from one leader of the primary: which queue each partition is in, and how many fetches
-//! each queue has in flight. `serve::cluster::fetchers` sends them, and `api::observer_fetch` is the primary's side.
+//! each queue has in flight. `fetcher` sends them, and `api::observer_fetch` is the primary's side.
 //!
 //! ```text
 //!               a response leaves it behind, or the queue exceeds its allowance
@@ -23,7 +23,9 @@ use window::Window;
 /// A sequence of pipelined fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Queue {
+    /// For the partitions with little traffic, which need low latency.
     Quiet,
+    /// For busy or backlogged partitions, which need throughput.
     Bulk(u8),
 }
 
@@ -31,10 +33,10 @@ pub(crate) enum Queue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FetchLimits {
     pub(crate) in_flight: usize,
-    /// Of one response.
+    /// The size limit of an incremental fetch.
     pub(crate) bytes: usize,
-    /// Of one that opens a session, and so cannot be pipelined.
-    pub(crate) opening_bytes: usize,
+    /// The size limit of a full fetch, which opens a session and so cannot be pipelined.
+    pub(crate) full_fetch_bytes: usize,
 }
 
 /// One partition of a response.
@@ -42,19 +44,19 @@ pub(crate) struct FetchLimits {
 pub(crate) struct Delivery {
     pub(crate) key: PartitionKey,
     pub(crate) bytes: usize,
-    /// The primary has more.
+    /// The primary has further committed records.
     pub(crate) is_behind: bool,
 }
 
 #[derive(Debug, Default)]
 struct BulkQueue {
     partition_count: usize,
-    /// Since when each has been behind.
+    /// The backlogged partitions, each with the time since which it has been behind.
     behind: BTreeMap<PartitionKey, u64>,
     window: Window,
 }
 
-/// The traffic since the last review.
+/// The traffic of one period of `WAN_REVIEW_MS`. Partitions are promoted and rebalanced at its end.
 #[derive(Debug, Default)]
 struct Period {
     start_ms: u64,
@@ -68,7 +70,7 @@ struct Period {
 #[derive(Clone, Copy, Debug, Default)]
 struct Traffic {
     bytes: usize,
-    /// Its last records reached the high watermark, and it is still in the queue that delivered them.
+    /// The partition's last records reached the high watermark, and it is still in the queue that delivered them.
     has_caught_up: bool,
 }
 
@@ -76,7 +78,7 @@ struct Traffic {
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
     pub(crate) round_trip: RoundTrip,
-    /// All other partitions are in the quiet queue.
+    /// The bulk queue of each partition that is in one. All others are in the quiet queue.
     bulk_numbers: FxHashMap<PartitionKey, u8>,
     bulk: FxHashMap<u8, BulkQueue>,
     period: Period,
@@ -97,7 +99,7 @@ impl Scheduler {
                 let in_flight =
                     if self.period.is_overloaded || self.last_period.is_overloaded { 1 } else { QUIET_IN_FLIGHT };
                 let bytes = (self.allowance() / 4).clamp(QUIET_BYTES, BULK_FETCH_BYTES_MAX);
-                FetchLimits { in_flight, bytes, opening_bytes: bytes }
+                FetchLimits { in_flight, bytes, full_fetch_bytes: bytes }
             }
         }
     }
@@ -149,7 +151,7 @@ impl Scheduler {
         std::mem::take(&mut self.moved)
     }
 
-    /// The next connection may take another path.
+    /// Resets a queue's window after its connection has failed, because the next one may take another route.
     pub(crate) fn handle_failure(&mut self, queue: Queue) {
         if let Queue::Bulk(number) = queue {
             self.bulk_mut(number).window = Window::default();
@@ -186,6 +188,7 @@ impl Scheduler {
         [light, heavy]
     }
 
+    /// Moves the heaviest partitions out of a quiet queue that has exceeded its allowance.
     fn shed(&mut self, bulk_count: u8) {
         let [light, heavy] = self.split_by_traffic(|queue, _| queue == Queue::Quiet);
         self.period.quiet_bytes = light.iter().map(|(bytes, _)| bytes).sum();
@@ -193,7 +196,8 @@ impl Scheduler {
         heavy.into_iter().for_each(|(_, key)| self.demote(key, bulk_count));
     }
 
-    /// Only a delivery qualifies a partition, so it makes progress however often it moves.
+    /// Moves light partitions that have caught up to the quiet queue. Only one that has received records qualifies, so a partition makes
+    /// progress however often it moves.
     fn promote(&mut self) {
         let [light, _] = self.split_by_traffic(|queue, traffic| {
             queue == Queue::Quiet || (traffic.has_caught_up && traffic.bytes <= QUIET_BYTES)
@@ -203,6 +207,7 @@ impl Scheduler {
         }
     }
 
+    /// Moves a partition to the bulk queue with the fewest partitions.
     fn demote(&mut self, key: PartitionKey, bulk_count: u8) {
         let number = (0..bulk_count).min_by_key(|number| self.bulk.get(number).map_or(0, |it| it.partition_count));
         self.move_to(key, Queue::Bulk(number.unwrap_or(0)));

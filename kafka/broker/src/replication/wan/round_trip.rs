@@ -5,7 +5,7 @@ use crate::limits::{HORIZON_MS_MAX, HORIZON_MS_MIN, HORIZON_ROUND_TRIPS};
 use std::collections::VecDeque;
 
 const PROBE_INTERVAL_MS: u64 = 1_000;
-/// The estimate is the minimum of so many samples, so it follows a longer route after a minute of traffic.
+/// The estimate is the minimum of this many samples, so it follows a longer route after a minute of traffic.
 const SAMPLES_MAX: usize = 60;
 /// The estimate before the first sample.
 const INITIAL_MS: u64 = 100;
@@ -13,15 +13,15 @@ const INITIAL_MS: u64 = 100;
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrip {
     samples_ms: VecDeque<u64>,
-    /// Of the probe in flight.
+    /// When the probe in flight was sent.
     sent_ms: Option<u64>,
     due_ms: u64,
-    /// The first probe on a connection includes the handshake, and is no sample.
+    /// The first probe on a connection includes the handshake, so it is not a sample.
     is_connected: bool,
 }
 
 impl RoundTrip {
-    /// The time for which a window's fetches last.
+    /// The horizon: a window keeps in flight what its queue delivers in this time.
     pub(super) fn horizon_ms(&self) -> u64 {
         let round_trip_ms = self.samples_ms.iter().min().unwrap_or(&INITIAL_MS);
         (HORIZON_ROUND_TRIPS * round_trip_ms).clamp(HORIZON_MS_MIN, HORIZON_MS_MAX)

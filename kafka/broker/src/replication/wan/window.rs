@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 /// Fetches among which the bytes are divided. The primary serves them one at a time. If its disk or CPU allowed fewer within the
 /// horizon, they would shrink, and the rate with them.
 const FETCHES: usize = 4;
-/// If one response takes so many horizons, pipelining gains nothing, and the second fetch might time out.
+/// If one response takes this many horizons, pipelining gains nothing, and the second fetch might time out.
 const SLOW_HORIZONS: u64 = 8;
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Window {
         // responses end at batch boundaries.
         let mut in_flight = self.in_flight.min(OBSERVING_IN_FLIGHT);
         let shares = if self.is_saturated { FETCHES } else { FETCHES.max(in_flight * 3 / 4) };
-        let [bytes, opening_bytes] =
+        let [bytes, full_fetch_bytes] =
             [shares, 2].map(|n| (self.bytes / n).clamp(BULK_FETCH_BYTES_MIN, BULK_FETCH_BYTES_MAX));
         if self.is_saturated {
             // A partition's own limit or short segments can keep responses far smaller than their fetches. The mean would
@@ -55,14 +55,14 @@ impl Window {
             let expected_bytes = bytes.min(3 * largest_bytes);
             in_flight = in_flight.min((self.bytes * 4 / 3).div_ceil(expected_bytes).max(2));
         }
-        FetchLimits { in_flight, bytes, opening_bytes }
+        FetchLimits { in_flight, bytes, full_fetch_bytes }
     }
 
     pub(super) fn is_backlogged(&self) -> bool {
         self.backlogged_since_ms.is_some()
     }
 
-    /// A response had so many bytes of records, and so many partitions are still behind.
+    /// Updates the window for a response with `bytes` of records, after which `behind_count` partitions are still backlogged.
     pub(super) fn handle_response(
         &mut self,
         bytes: usize,

@@ -568,7 +568,11 @@ fn settle<S: Store>(
 ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
     let news = wait.positions.iter().zip(fetched).zip(records).map(|(((place, want), fetched), records)| {
         let told = SentOffsets::of(fetched);
-        let end = records.last().filter(|_| wait.is_replica).and_then(|piece| end_of_batches(piece));
+        let end = records
+            .last()
+            .filter(|_| wait.is_replica)
+            .and_then(|piece| end_of_batches(piece))
+            .map(|end| (end.offset.0, end.epoch.0));
         let news = FetchOutcome { told, end, has_records: !records.is_empty(), is_trouble: fetched.ends_wait() };
         (place.clone(), *want, news)
     });

@@ -50,6 +50,6 @@ pub(super) fn trim_bulk<C: Chunk>(
 
 /// Whether the partition has committed records beyond `pieces`.
 pub(super) fn is_behind<C: Chunk>(want: &FetchPosition, fetched: &FetchResult<C>, pieces: &[C]) -> bool {
-    pieces.last().and_then(|piece| end_of_batches(piece)).map_or(want.fetch_offset, |(end, _)| end)
+    pieces.last().and_then(|piece| end_of_batches(piece)).map_or(want.fetch_offset, |end| end.offset.0)
         < fetched.high_watermark
 }

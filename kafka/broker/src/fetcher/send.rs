@@ -1,0 +1,231 @@
+//! Sends a fetcher's requests, with one function for each kind of leader.
+//!
+//! A delayed fetch waits only for the partitions that it has. When a fetcher gets a new partition, or a position changes, its fetches
+//! in flight are outdated, and each kind of leader needs a different way to end them early.
+
+use super::plan::{FetchConfig, FetchPlan, Source};
+use super::state::{Fetcher, Pipeline};
+use super::{Context, FetchCall, FetcherKey, fetch_call, ping};
+use crate::cluster::health::DirHealth;
+use crate::cluster::links::Lane;
+use crate::connections::sender::OBSERVER;
+use crate::io::Timer;
+use crate::limits::KAFKA_ANSWERS_MS;
+use crate::partition::Partitions;
+use crate::replication::session::{Positions, fetch_topics};
+use crate::replication::throttle::Throttle;
+use crate::replication::wan::{Queue, Scheduler};
+use crate::settings::ClusterSettings;
+use crate::{PartitionKey, Store};
+use protocol::messages::FetchRequest;
+use protocol::messages::fetch::ReplicaState;
+use raft::Address;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The flushes that have to be reported to Ringlog leaders.
+#[derive(Debug, Default)]
+pub(super) struct FlushAcks {
+    /// For each leader: its address, and the partitions that have flushed more than it knows.
+    unsent: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
+    /// The leaders with an acknowledgement in flight. Further flushes are batched until it completes.
+    in_flight: BTreeSet<i32>,
+}
+
+impl FlushAcks {
+    /// The acknowledgement in flight has ended. If it failed it is not resent, because the next fetch has the same offsets.
+    pub(super) fn handle_completion(&mut self, leader: i32) {
+        self.in_flight.remove(&leader);
+    }
+}
+
+/// What all fetchers share during one [`Fetchers::drive`](super::Fetchers::drive).
+pub(super) struct FetchRound<'a, 'cx, S: Store> {
+    cx: &'a mut Context<'cx>,
+    partitions: &'a mut Partitions<S>,
+    timer: &'a mut Timer,
+    throttle: &'a Throttle,
+    /// The replicas that have progressed since the last round, such as by a flush, a finished truncation or a higher log start offset.
+    progressed: &'a BTreeSet<PartitionKey>,
+    config: FetchConfig,
+    this_replica: ReplicaState,
+    has_full_disk: bool,
+}
+
+impl<'a, 'cx, S: Store> FetchRound<'a, 'cx, S> {
+    pub(super) fn new(
+        cx: &'a mut Context<'cx>,
+        partitions: &'a mut Partitions<S>,
+        timer: &'a mut Timer,
+        throttle: &'a Throttle,
+        progressed: &'a BTreeSet<PartitionKey>,
+        cluster: &ClusterSettings,
+    ) -> Self {
+        let replica_id = cx.settings.node_id;
+        let this_replica = ReplicaState { replica_id, replica_epoch: cx.image.broker_epoch(replica_id) };
+        let has_full_disk = cx.image.health().has(DirHealth::Full);
+        let config = FetchConfig::of(cluster);
+        FetchRound { cx, partitions, timer, throttle, progressed, config, this_replica, has_full_disk }
+    }
+
+    pub(super) fn is_ringlog(&self, broker: i32) -> bool {
+        self.cx.image.is_ringlog(broker)
+    }
+
+    /// Fetches from an Apache Kafka leader, one request at a time.
+    pub(super) fn fetch_from_kafka(&mut self, key @ (_, lane): FetcherKey, fetcher: &mut Fetcher) {
+        if self.is_ready_to_start(lane, fetcher) {
+            let plan = self.local_plan(Source::Kafka, lane);
+            return self.send_fetches(key, fetcher, &plan);
+        }
+
+        // No request ends Kafka's wait for records of the old partitions, and the producers of a new partition would wait just as long.
+        // So the fetch is abandoned by closing its connection.
+        if matches!(lane, Lane::InSync(_))
+            && fetcher.has_outdated_fetches()
+            && fetcher.abandon_from_ms.is_some_and(|ms| self.timer.is_due(ms))
+        {
+            self.cx.links.hang_up(&|address, of| *address == fetcher.leader_address && of == lane);
+            fetcher.pipeline = Pipeline::Interrupted;
+        }
+    }
+
+    /// Fetches from a Ringlog leader, with pipelining, and queues the acknowledgements of new flushes.
+    pub(super) fn fetch_from_ringlog(&mut self, key: FetcherKey, fetcher: &mut Fetcher, acks: &mut FlushAcks) {
+        let (leader, lane) = key;
+        let plan = self.local_plan(Source::Ringlog, lane);
+        if self.is_ready_to_start(lane, fetcher) {
+            // The leader reads this fetch at once, so its flushed offsets are the acknowledgement.
+            return self.send_fetches(key, fetcher, &plan);
+        }
+        if fetcher.can_pipeline(plan.in_flight_max) {
+            self.send_fetches(key, fetcher, &plan);
+        }
+
+        // The leader reads a pipelined fetch only after those ahead of it, so flushes are also reported on a separate connection.
+        for partition in self.progressed.iter().filter(|partition| fetcher.partitions.contains_key(partition)) {
+            let first = || (fetcher.leader_address.clone(), BTreeSet::new());
+            acks.unsent.entry(leader).or_insert_with(first).1.insert(*partition);
+        }
+        self.interrupt_if_outdated(lane, fetcher, &plan);
+    }
+
+    /// Fetches one queue from a leader in the primary region, as an observer.
+    pub(super) fn fetch_from_region(
+        &mut self,
+        key @ (_, lane): FetcherKey,
+        fetcher: &mut Fetcher,
+        queue: Queue,
+        scheduler: Option<&Scheduler>,
+    ) {
+        let mut plan = FetchPlan::new(Source::Region(queue), &self.config);
+        if let Some(scheduler) = scheduler {
+            plan = plan.with_window(scheduler.limits(queue));
+            // The fetches ahead of a partition that has joined must not wait for records. With a backlog they never do.
+            if fetcher.session.has_queued_join() && !scheduler.is_backlogged(queue) {
+                fetcher.mark_outdated();
+            }
+        }
+
+        if self.is_ready_to_start(lane, fetcher) {
+            return self.send_fetches(key, fetcher, &plan);
+        }
+        if fetcher.can_pipeline(plan.in_flight_max) {
+            self.send_fetches(key, fetcher, &plan);
+        }
+        self.interrupt_if_outdated(lane, fetcher, &plan);
+    }
+
+    /// Sends each Ringlog leader one fetch with the new flushed offsets, unless the previous one is still in flight. It requests no
+    /// records, and does not wait.
+    pub(super) fn send_flush_acks(&mut self, acks: &mut FlushAcks) {
+        let deadline_ms = self.timer.now_ms + self.config.timeout_ms();
+        for (leader, (address, keys)) in acks.unsent.extract_if(.., |leader, _| acks.in_flight.insert(*leader)) {
+            let positions: Positions =
+                keys.into_iter().filter_map(|key| Some((key, self.partitions.next_fetch(&key, self.timer)?))).collect();
+            let request = FetchRequest {
+                replica_state: self.this_replica.clone(),
+                topics: fetch_topics(positions.iter().cloned()),
+                ..FetchRequest::default()
+            };
+            let purpose = FetchCall::FlushAck { leader, positions };
+            self.cx.links.call(&address, Lane::Acknowledgements, fetch_call(request), purpose, deadline_ms);
+        }
+    }
+
+    /// The plan for a leader of this cluster.
+    fn local_plan(&self, source: Source, lane: Lane) -> FetchPlan {
+        let plan = FetchPlan::new(source, &self.config);
+        if lane == Lane::Throttled { plan.throttled(self.throttle.fetch_bytes(self.timer.now_ms)) } else { plan }
+    }
+
+    /// Whether the fetcher has nothing in flight, and neither a backoff nor the throttle delays its next fetch.
+    fn is_ready_to_start(&mut self, lane: Lane, fetcher: &Fetcher) -> bool {
+        let throttled_until_ms = if lane == Lane::Throttled { self.throttle.throttled_until_ms() } else { 0 };
+        fetcher.session.is_idle() && self.timer.is_due(fetcher.backoff_until_ms.max(throttled_until_ms))
+    }
+
+    /// Updates the fetch positions, and sends as many fetches as the plan allows.
+    fn send_fetches(&mut self, key @ (_, lane): FetcherKey, fetcher: &mut Fetcher, plan: &FetchPlan) {
+        let (now_ms, is_first, has_full_disk) = (self.timer.now_ms, fetcher.session.is_idle(), self.has_full_disk);
+        let mut backoffs = Timer::new(self.cx.now);
+        let may_send = fetcher.refresh_positions(self.partitions, &mut backoffs, |partitions, partition, position| {
+            let is_ready = plan.adapt(position);
+            // A replica on a full disk fetches no records. The response still raises its log start offset, which frees space.
+            if has_full_disk && partitions.stays_out_of_isr(partition) {
+                position.partition_max_bytes = 0;
+            }
+            is_ready
+        });
+        self.timer.is_due(backoffs.wake_ms);
+        if is_first && !may_send {
+            return;
+        }
+
+        // Two consecutive fetches are never abandoned, or frequent changes could keep any from being answered.
+        let may_abandon = plan.source == Source::Kafka && fetcher.pipeline != Pipeline::Interrupted;
+        fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_ANSWERS_MS);
+        fetcher.unanswered_since_ms.get_or_insert(now_ms);
+        let is_current = is_first || fetcher.session.expects_desired_positions();
+        fetcher.pipeline = if is_current { Pipeline::Current } else { Pipeline::Outdated };
+
+        let replica_state = match plan.source {
+            Source::Kafka | Source::Ringlog => self.this_replica.clone(),
+            Source::Region(_) => ReplicaState { replica_id: OBSERVER, replica_epoch: -1 },
+        };
+        // The fetch must return by the time that a partition which is backing off can be fetched again.
+        let max_wait_ms = plan.wait_ms_max.min(backoffs.wake_ms - now_ms) as i32;
+        while fetcher.session.is_idle() || fetcher.can_pipeline(plan.in_flight_max) {
+            let request = fetcher.session.build_request();
+            let request = FetchRequest {
+                replica_state: replica_state.clone(),
+                max_wait_ms,
+                min_bytes: 1,
+                max_bytes: plan.response_bytes_max(request.session_epoch),
+                rack_id: plan.rack_id().into(),
+                ..request
+            };
+            let purpose = FetchCall::Fetch { fetcher: key, sent_ms: now_ms };
+            self.cx.links.call(&fetcher.leader_address, lane, fetch_call(request), purpose, now_ms + plan.timeout_ms);
+        }
+    }
+
+    /// Makes a Ringlog leader complete the fetches in flight if they are outdated. Any other request on their connection has that effect
+    /// (`connections::follower_wait`).
+    fn interrupt_if_outdated(&mut self, lane: Lane, fetcher: &mut Fetcher, plan: &FetchPlan) {
+        // A partition that was left out of these fetches, such as during a truncation, can be fetched again once it has progressed.
+        let is_left_out = |partition: &PartitionKey| {
+            fetcher.partitions.contains_key(partition)
+                && !fetcher.session.is_in_last_request(partition)
+                && !fetcher.session.is_joining(partition)
+        };
+        if self.progressed.iter().any(is_left_out) {
+            fetcher.mark_outdated();
+        }
+
+        if fetcher.has_outdated_fetches() {
+            let deadline_ms = self.timer.now_ms + plan.timeout_ms;
+            self.cx.links.call(&fetcher.leader_address, lane, ping(), FetchCall::Interrupt, deadline_ms);
+            fetcher.pipeline = Pipeline::Interrupted;
+        }
+    }
+}

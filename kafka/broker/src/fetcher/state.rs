@@ -1,0 +1,102 @@
+//! The state of one replica fetcher: its partitions, its fetch session, and whether its fetches in flight are still useful.
+
+use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch, Timer};
+use crate::partition::Partitions;
+use crate::replication::session::FetchSessionHandler;
+use crate::{PartitionKey, Store};
+use protocol::messages::fetch::FetchPartition;
+use raft::Address;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Whether the fetches in flight still request what the fetcher needs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Pipeline {
+    /// They do, so more may be pipelined behind them.
+    #[default]
+    Current,
+    /// A partition was added, or its position has changed. The pipeline must drain before the next fetch.
+    Outdated,
+    /// They are outdated, and the fetcher has made the leader complete them or has closed the connection.
+    Interrupted,
+}
+
+/// The epoch under which a partition was assigned. When it changes, the leader needs a new fetch at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AssignedEpoch {
+    Leader(LeaderEpoch),
+    /// For a replica outside the ISR, which the leader admits only after a fetch with the current partition epoch.
+    Partition(PartitionEpoch),
+}
+
+/// Fetches a set of partitions from one leader over one connection, like a `ReplicaFetcherThread`. Times are monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct Fetcher {
+    pub(super) leader_address: Address,
+    pub(super) leader_broker_epoch: BrokerEpoch,
+    pub(super) partitions: BTreeMap<PartitionKey, AssignedEpoch>,
+    /// The partitions whose position in `session` may be outdated.
+    pub(super) stale: BTreeSet<PartitionKey>,
+    pub(super) session: FetchSessionHandler,
+    pub(super) pipeline: Pipeline,
+    /// The last backoff after a failed fetch; 0 after a successful one.
+    pub(super) backoff_ms: u64,
+    pub(super) backoff_until_ms: u64,
+    /// From when the fetch in flight to a Kafka leader may be abandoned if it is outdated. `None` if it may not.
+    pub(super) abandon_from_ms: Option<u64>,
+    /// When the first fetch since the last response was sent.
+    pub(super) unanswered_since_ms: Option<u64>,
+}
+
+impl Fetcher {
+    /// Stops pipelining until the fetches in flight have ended.
+    pub(super) fn mark_outdated(&mut self) {
+        if self.pipeline == Pipeline::Current {
+            self.pipeline = Pipeline::Outdated;
+        }
+    }
+
+    /// Whether outdated fetches are in flight, and have not been interrupted yet.
+    pub(super) fn has_outdated_fetches(&self) -> bool {
+        self.pipeline == Pipeline::Outdated && !self.session.is_idle()
+    }
+
+    /// Whether to send another fetch behind those in flight.
+    pub(super) fn can_pipeline(&self, in_flight_max: usize) -> bool {
+        !self.session.is_idle() && self.pipeline == Pipeline::Current && self.session.can_pipeline(in_flight_max)
+    }
+
+    /// Copies the positions of the stale partitions from their logs into the session. Returns whether a fetch may be sent.
+    ///
+    /// `adapt` adjusts a position for the leader, and returns false if no fetch may be sent with it yet. `backoffs` learns when the first
+    /// backoff of a partition ends.
+    pub(super) fn refresh_positions<S: Store>(
+        &mut self,
+        partitions: &mut Partitions<S>,
+        backoffs: &mut Timer,
+        adapt: impl Fn(&Partitions<S>, &PartitionKey, &mut FetchPartition) -> bool,
+    ) -> bool {
+        let mut are_all_ready = true;
+        self.stale.retain(|key| {
+            let mut backoff = Timer { now_ms: backoffs.now_ms, wake_ms: u64::MAX };
+            let mut position = partitions.next_fetch(key, &mut backoff);
+            let is_ready = position.as_mut().is_none_or(|position| adapt(partitions, key, position));
+            self.session.set_position(*key, position);
+            partitions.track_fetch_position(key);
+            are_all_ready &= is_ready;
+            backoffs.is_due(backoff.wake_ms);
+
+            // A partition that is backing off stays stale, because the end of a backoff is not reported as a change.
+            !is_ready || backoff.wake_ms != u64::MAX
+        });
+
+        // Debug builds compare the incremental updates with a full scan.
+        if partitions.is_cross_checked() {
+            for key in self.partitions.keys() {
+                let mut position = partitions.next_fetch(key, &mut Timer { ..*backoffs });
+                position.iter_mut().for_each(|position| _ = adapt(partitions, key, position));
+                assert_eq!(self.session.position(key), position.as_ref(), "{key:?}: the fetcher has missed a change");
+            }
+        }
+        are_all_ready && !self.session.is_empty()
+    }
+}

@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn both_kinds_of_sockets() {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let path = temp.path().join("notify").display().to_string();
         let name = format!("ringlog-test-{}", std::process::id());
         let abstract_name = SocketAddr::from_abstract_name(&name).expect("a short name");

@@ -7,7 +7,7 @@
 
 use super::bitnami::{self, Bitnami};
 use super::listener_security::Security;
-use super::{Config, ConfigError, DEFAULTS_WITHOUT_FILE, Level, Notice, Origin, RawConfig, listeners, shown};
+use super::{Config, ConfigError, Level, Notice, Origin, RawConfig, listeners, redacted};
 use crate::args::StartArgs;
 use crate::{initial_topics, initial_users};
 use broker::config::Values;
@@ -16,6 +16,11 @@ use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use security::Protocol;
 use std::path::Path;
+
+/// What holds where nobody wrote a file, and is not what it is in one that leaves the key out: whoever tries a broker out
+/// has one consumer and waits for it, who runs one has many that start together; and nobody else is to come in.
+const DEFAULTS_WITHOUT_FILE: &[(&str, &str)] =
+    &[("group.initial.rebalance.delay.ms", "0"), ("listeners", "PLAINTEXT://127.0.0.1:9092")];
 
 const PREFIX: &str = "KAFKA_";
 /// Bitnami's prefix; mostly the stronger one where both are there.

@@ -106,13 +106,13 @@ mod tests {
     fn used(parent: &Path) -> (PathBuf, usize) {
         let text = format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}/für", parent.display());
         let file = Some((Path::new("server.properties"), text.as_bytes()));
-        let config = Config::from_parts(&crate::args::StartArgs::default(), file).expect("a start");
+        let config = Config::from_parts(&crate::args::StartArgs::default(), file).expect("valid settings");
         (config.data_dirs[0].clone(), config.notices.len())
     }
 
     #[test]
     fn a_file_without_folders_finds_kafkas_data() {
-        let parent = tempfile::tempdir().expect("a temporary folder");
+        let parent = tempfile::tempdir().expect("a temporary directory");
         let (kafkas, ours) = (parent.path().join("kafka-logs"), parent.path().join("ringlog-data"));
         let mut raw = RawConfig::default();
         let used = |raw: &RawConfig| default_dir(raw, &kafkas, &ours, &mut Vec::new());
@@ -129,9 +129,9 @@ mod tests {
 
     #[test]
     fn of_two_readings_of_a_name_the_one_that_exists_counts() {
-        let parent = tempfile::tempdir().expect("a temporary folder");
+        let parent = tempfile::tempdir().expect("a temporary directory");
         let (written, kafkas) = (parent.path().join("für"), parent.path().join("fÃ¼r"));
-        assert_eq!(used(parent.path()), (written.clone(), 0), "a new folder");
+        assert_eq!(used(parent.path()), (written.clone(), 0), "a new directory");
         fs::create_dir(&kafkas).expect("new");
         assert_eq!(used(parent.path()), (kafkas, 1), "Kafka made it");
         fs::create_dir(&written).expect("new");

@@ -192,13 +192,13 @@ mod tests {
 
     #[test]
     fn what_a_tutorial_does_before_the_first_start() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let data = folder.path().join("data");
         let id = storage("random-uuid", &data).expect("random bytes").0;
         let id = id.trim_end();
         assert_eq!(id.len(), 22);
         assert!(storage("info -c FILE", &data).is_err());
-        let (out, _) = storage(&format!("format --standalone -t {id} -c FILE"), &data).expect("a new folder");
+        let (out, _) = storage(&format!("format --standalone -t {id} -c FILE"), &data).expect("a new directory");
         assert!(out.ends_with("Nothing has to be formatted: start the broker.\n"), "{out}");
         let stored = identity::stored(&data).expect("readable").expect("written");
         assert_eq!((stored.cluster_id.as_str(), stored.node_id), (id, 7));
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn what_cannot_be_followed_is_refused() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let data = folder.path().join("data");
         for line in
             ["format -t a=b -c FILE", "format -t x -S SCRAM-SHA-256=[name=a] -c FILE", "format -t x -c /nowhere"]

@@ -1,6 +1,5 @@
 //! Environments as compose files give them to Kafka's images: each starts the broker that its author meant.
 
-use super::tests::args;
 use super::*;
 
 fn environment(text: &str) -> Environment {
@@ -94,7 +93,7 @@ const WURSTMEISTER: &str = "
     KAFKA_CREATE_TOPICS=orders:1:1";
 
 #[test]
-fn compose_files_start_what_they_mean() {
+fn compose_files_of_kafkas_images_start_the_same_broker() {
     for (image, node, cluster, listeners, wrong) in [
         (
             APACHE,
@@ -136,19 +135,19 @@ fn compose_files_start_what_they_mean() {
             assert!(warning.contains(part), "{image}: {warning} lacks {part}");
         }
     }
-    assert_eq!(start(APACHE).expect("a start").data_dirs, [PathBuf::from("/tmp/kraft-combined-logs")]);
+    assert_eq!(start(APACHE).expect("valid settings").data_dirs, [PathBuf::from("/tmp/kraft-combined-logs")]);
 }
 
 #[test]
-fn without_a_word_about_listeners_only_this_machine_is_served() {
+fn without_listener_variables_only_loopback_is_served() {
     for text in ["KAFKA_NUM_PARTITIONS=3", "KAFKA_PORT=9093", "KAFKA_LISTENERS=\nKAFKA_ADVERTISED_LISTENERS="] {
-        let config = start(text).expect("a start");
+        let config = start(text).expect("valid settings");
         assert_eq!(served(&config), ["PLAINTEXT 127.0.0.1:9092"], "{text}");
         assert_eq!(config.statics["group.initial.rebalance.delay.ms"], "0", "{text}");
         assert!(!config.is_set_up, "{text}");
     }
-    assert_eq!(start("KAFKA_NUM_PARTITIONS=3").expect("a start").statics["num.partitions"], "3");
-    assert!(!start("KAFKA_LOG_RETENTION_HOURS=1").expect("a start").is_retention_unknown);
+    assert_eq!(start("KAFKA_NUM_PARTITIONS=3").expect("valid settings").statics["num.partitions"], "3");
+    assert!(!start("KAFKA_LOG_RETENTION_HOURS=1").expect("valid settings").is_retention_unknown);
 }
 
 #[test]
@@ -193,7 +192,7 @@ fn messages_name_the_variable() {
 }
 
 #[test]
-fn of_two_variables_the_one_counts_that_bitnamis_image_takes() {
+fn duplicate_variables_follow_bitnamis_precedence() {
     for (key, with_cfg, plain, expect) in [
         ("num.partitions", "KAFKA_CFG_NUM_PARTITIONS=3", "KAFKA_NUM_PARTITIONS=4", "4"),
         ("log.retention.hours", "KAFKA_CFG_LOG_RETENTION_HOURS=3", "KAFKA_LOG_RETENTION_HOURS=4", "4"),
@@ -201,29 +200,29 @@ fn of_two_variables_the_one_counts_that_bitnamis_image_takes() {
         ("compression.type", "KAFKA_CFG_COMPRESSION_TYPE=lz4", "KAFKA_COMPRESSION_TYPE=zstd", "lz4"),
     ] {
         for text in [format!("{with_cfg}\n{plain}"), format!("{plain}\n{with_cfg}")] {
-            assert_eq!(start(&text).expect("a start").statics[key], expect, "{text}");
+            assert_eq!(start(&text).expect("valid settings").statics[key], expect, "{text}");
         }
     }
 }
 
 #[test]
-fn overrides_and_flags_are_stronger() {
+fn overrides_and_flags_take_precedence() {
     let start = StartArgs {
         listen: Some("127.0.0.1:1".to_owned()),
         data_dir: Some("/c".into()),
         ..args(&["log.retention.hours=24", "node.id=5"])
     };
     let environment = environment(&format!("{APACHE}\nKAFKA_LOG_RETENTION_MS=5\nKAFKA_BROKER_ID=1"));
-    let config = Config::from_sources(&start, None, &environment, &mut None).expect("a start");
+    let config = Config::from_sources(&start, None, &environment, &mut None).expect("valid settings");
     assert_eq!(served(&config), ["PLAINTEXT 127.0.0.1:1"]);
     assert_eq!((config.data_dirs, config.node_id), (vec![PathBuf::from("/c")], Some(5)));
     assert_eq!(config.statics.get("log.retention.ms"), None);
 }
 
 #[test]
-fn beside_a_file_they_are_named_and_not_read() {
+fn with_a_file_variables_are_reported_and_ignored() {
     let file = Some((Path::new("server.properties"), b"listeners=PLAINTEXT://127.0.0.1:7".as_slice()));
-    let load = |text| Config::from_sources(&args(&[]), file, &environment(text), &mut None).expect("a start");
+    let load = |text| Config::from_sources(&args(&[]), file, &environment(text), &mut None).expect("valid settings");
     let config = load("KAFKA_NODE_ID=7\nKAFKA_CFG_LISTENERS=PLAINTEXT://:9092\nKAFKA_HEAP_OPTS=x\nKAFKA_TOPIC=t");
     assert_eq!((served(&config), config.node_id), (vec!["PLAINTEXT 127.0.0.1:7".to_owned()], None));
     let [warning] = &warnings(&config)[..] else { panic!("{:?}", config.notices) };
@@ -238,10 +237,10 @@ fn in_container(file: &str, variables: &str) -> Result<Config, ConfigError> {
 }
 
 #[test]
-fn in_a_container_they_override_a_mounted_file() {
+fn in_a_container_variables_override_a_mounted_file() {
     const FILE: &str = "listeners=PLAINTEXT://127.0.0.1:7\nlog.retention.hours=1\nnum.partitions=2";
     let variables = "KAFKA_LOG_RETENTION_HOURS=-1\nKAFKA_NODE_ID=7\nCLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qg";
-    let config = in_container(FILE, variables).expect("a start");
+    let config = in_container(FILE, variables).expect("valid settings");
     assert_eq!([&config.statics["log.retention.hours"], &config.statics["num.partitions"]], ["-1", "2"]);
     assert_eq!((config.node_id, config.cluster_id.as_deref()), (Some(7), Some("MkU3OEVBNTcwNTJENDM2Qg")));
     let expected = "KAFKA_LOG_RETENTION_HOURS: log.retention.hours: server.properties:2 has 1; this value overrides it";
@@ -249,29 +248,30 @@ fn in_a_container_they_override_a_mounted_file() {
     assert!(matches!(in_container(FILE, "KAFKA_AUTHORIZER_CLASS_NAME=a.B"), Err(ConfigError::Refused { .. })));
 
     let config =
-        in_container(&format!("{FILE}\nlog.retention.ms=-1"), "KAFKA_LOG_RETENTION_MINUTES=1").expect("a start");
+        in_container(&format!("{FILE}\nlog.retention.ms=-1"), "KAFKA_LOG_RETENTION_MINUTES=1").expect("valid settings");
     assert_eq!(config.statics["log.retention.ms"], "-1");
     let expected = "KAFKA_LOG_RETENTION_MINUTES: log.retention.minutes: no effect: log.retention.ms in server.properties:4 takes precedence";
     assert_eq!(warnings(&config), [expected]);
 
-    let config = in_container("advertised.listeners=PLAINTEXT://kafka:7", "").expect("a start");
+    let config = in_container("advertised.listeners=PLAINTEXT://kafka:7", "").expect("valid settings");
     assert_eq!(served(&config), ["PLAINTEXT [::]:9092 as kafka:7"], "only a variable implies listeners");
 }
 
 #[test]
 fn an_empty_variable_is_a_value_where_the_setting_can_be_empty() {
     const FILE: &str = "listeners=PLAINTEXT://127.0.0.1:7\nlog.dirs=/a\nnum.partitions=2";
-    let config =
-        start("KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM=\nKAFKA_METRICS_LISTENER=\nKAFKA_MY_OWN=").expect("a start");
+    let config = start("KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM=\nKAFKA_METRICS_LISTENER=\nKAFKA_MY_OWN=")
+        .expect("valid settings");
     assert_eq!(config.statics["ssl.endpoint.identification.algorithm"], "");
     assert!(config.console.metrics.is_none() && warnings(&config).is_empty(), "{:?}", config.notices);
 
-    let config = in_container(FILE, "KAFKA_LISTENERS=\nKAFKA_LOG_DIRS=\nKAFKA_NUM_PARTITIONS=").expect("a start");
+    let config =
+        in_container(FILE, "KAFKA_LISTENERS=\nKAFKA_LOG_DIRS=\nKAFKA_NUM_PARTITIONS=").expect("valid settings");
     assert_eq!(served(&config), ["PLAINTEXT 127.0.0.1:7"]);
     assert_eq!((&config.data_dirs[..], config.statics["num.partitions"].as_str()), (&[PathBuf::from("/a")][..], "2"));
     assert_eq!(warnings(&config).iter().filter(|it| it.contains("the variable is empty")).count(), 3);
 
-    let config = start("KAFKA_CFG_BROKER_RACK=\nKAFKA_BROKER_RACK=a").expect("a start");
+    let config = start("KAFKA_CFG_BROKER_RACK=\nKAFKA_BROKER_RACK=a").expect("valid settings");
     assert_eq!(config.statics["broker.rack"], "a");
 }
 
@@ -318,7 +318,7 @@ fn a_placeholder_never_becomes_a_password() {
         .expect("writable");
     let with_file = format!("{SASL}\nKAFKA_OPTS=-Djava.security.auth.login.config={}", jaas.display());
 
-    let config = start(&format!("{with_file} -Dadmin.password=a=b")).expect("a start");
+    let config = start(&format!("{with_file} -Dadmin.password=a=b")).expect("valid settings");
     let check = &config.security.listeners["SASL_PLAINTEXT"].offers[0].check;
     assert!(matches!(check, security::sasl::server::Check::Plain(users) if users.0["admin"] == "a=b"));
     assert!(start(&with_file).expect_err("it is not set").to_string().contains("user_admin: its ${…} placeholder"));
@@ -329,10 +329,10 @@ fn a_placeholder_never_becomes_a_password() {
 }
 
 #[test]
-fn whitespace_around_a_value_does_not_void_it() {
+fn values_are_trimmed() {
     let variables = [("KAFKA_NODE_ID", " 7"), ("KAFKA_SOCKET_REQUEST_MAX_BYTES", "5000\n")];
     let environment = Environment::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let config = Config::from_sources(&args(&[]), None, &environment, &mut None).expect("a start");
+    let config = Config::from_sources(&args(&[]), None, &environment, &mut None).expect("valid settings");
     assert_eq!((config.node_id, config.request_bytes_max), (Some(7), 5_000));
 }
 
@@ -341,7 +341,7 @@ fn bitnamis_users_fill_in_what_is_not_configured() {
     const SASL: &str = "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://127.0.0.1:7\nKAFKA_CLIENT_USERS=a,b@c";
     let users = |variables: &str| {
         let variables = format!("{SASL}\nKAFKA_CLIENT_PASSWORDS=x;y\"\\z\n{variables}");
-        let config = start(&variables).expect("a start");
+        let config = start(&variables).expect("valid settings");
         let check = &config.security.listeners["SASL_PLAINTEXT"].offers[0].check;
         let security::sasl::server::Check::Plain(plain) = check else { panic!("{check:?}") };
         let plain = Vec::from_iter(plain.0.iter().map(|(name, password)| format!("{name}:{password}")));
@@ -361,7 +361,7 @@ fn bitnamis_users_fill_in_what_is_not_configured() {
         let error = start(&format!("{SASL}\n{variables}")).expect_err(variables).to_string();
         assert!(error.contains(message) && !error.contains("s3cret"), "{error}");
     }
-    assert!(warnings(&start("KAFKA_CLIENT_USERS=a").expect("a start"))[0].contains("no listener uses SASL"));
+    assert!(warnings(&start("KAFKA_CLIENT_USERS=a").expect("valid settings"))[0].contains("no listener uses SASL"));
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn bitnamis_certificate_directory_brings_its_default_of_mtls() {
 
     let base = format!("KAFKA_CFG_LISTENERS=SSL://127.0.0.1:7\nKAFKA_MOUNTED_CONF_DIR={}", dir.path().display());
     let authenticates =
-        |more| start(&format!("{base}\n{more}")).expect("a start").security.listeners["SSL"].has_login();
+        |more| start(&format!("{base}\n{more}")).expect("valid settings").security.listeners["SSL"].has_login();
     assert_eq!(["", "KAFKA_TLS_CLIENT_AUTH=none"].map(authenticates), [true, false]);
 }
 
@@ -383,7 +383,7 @@ fn bitnamis_certificate_directory_brings_its_default_of_mtls() {
 fn a_container_opens_its_probes_and_with_a_token_its_console() {
     const TOKEN: &str = "KAFKA_ADMIN_TOKEN=0123456789abcdef";
     let open = |config: Result<Config, ConfigError>| {
-        let plan = config.expect("a start").console;
+        let plan = config.expect("valid settings").console;
         [plan.metrics, plan.admin].map(|port| port.expect("enabled").bind.ip().is_unspecified())
     };
     assert_eq!(open(start(TOKEN)), [false, false]);

@@ -1,0 +1,66 @@
+//! Checks each setting against the `broker` crate's table of keys: it is used, reported as having no effect, or refused.
+
+use super::{
+    ConfigError, Level, Notice, RawConfig, console, expected, is_tls_or_sasl_key, listener_security, listeners,
+};
+use broker::config::broker::{self as table, Standing};
+
+impl RawConfig {
+    /// Checks every setting. Those that nobody here knows stay: clients are shown that they were set.
+    pub(super) fn validate(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
+        let plaintext = listeners::are_plaintext(self) && !console::has_tls(self);
+        for (key, (value, place)) in &self.settings {
+            let mut notify = |level, text: String| {
+                notices.push(Notice { level, place: place.clone(), key: key.clone(), text });
+            };
+            let of_tls = table::base(key).filter(|known| known.name.starts_with("ssl."));
+            let has_tls = self.transports.quic || (self.has_quic_links() && !key.ends_with("ssl.client.auth"));
+            let is_default =
+                table::find(key).is_some_and(|known| known.default.unwrap_or_default().eq_ignore_ascii_case(value));
+            let nearest = || cli::suggest::nearest(key, table::keys().map(|known| known.name));
+            let hint =
+                || nearest().map(|nearest| format!("; did you mean {}?", place.spell(nearest))).unwrap_or_default();
+
+            match table::judge(key, value) {
+                Err(refusal) => {
+                    let expected = table::find(key).map_or(refusal.allowed, expected::values_of);
+                    return Err(self.unexpected(key, expected));
+                }
+                Ok(Standing::Refused(_)) if plaintext && has_tls && of_tls.is_some() => {
+                    notify(
+                        Level::WithoutEffect,
+                        "accepted, without effect: QUIC has TLS 1.3 with its own ciphers".to_owned(),
+                    );
+                }
+                Ok(Standing::Used | Standing::Refused(_))
+                    if plaintext && is_tls_or_sasl_key(key) && !(has_tls && of_tls.is_some()) && !is_default =>
+                {
+                    notify(Level::WithoutEffect, "accepted, without effect: every listener is plaintext".to_owned());
+                }
+                Ok(Standing::Refused(why)) if table::base(key).is_none() => {
+                    return Err(self.refused(key, why.to_owned() + &hint()));
+                }
+                Ok(Standing::Refused(why)) => return Err(self.refused(key, why)),
+                Ok(Standing::Used) => {}
+                Ok(Standing::Notice(why)) => notify(Level::WithoutEffect, format!("accepted, without effect: {why}")),
+                Ok(Standing::Historic(_)) if listeners::is_legacy_key_in_use(self, key) => {}
+                Ok(Standing::Historic(why)) => notify(Level::WithoutEffect, format!("ignored: {why}")),
+                // Bitnami's image reads the value of a variable that ends in `_FILE` from that file.
+                Ok(Standing::Unknown) if key.strip_suffix(".file") == Some(listener_security::AUTHORIZER) => {
+                    return Err(self.refused(
+                        key,
+                        "ignoring it would leave access unrestricted; give the value itself, without _FILE",
+                    ));
+                }
+                Ok(Standing::Unknown) if !plaintext && nearest() == Some(listener_security::AUTHORIZER) => {
+                    return Err(self.refused(
+                        key,
+                        format!("it is unknown, and ignoring it would leave access unrestricted{}", hint()),
+                    ));
+                }
+                Ok(Standing::Unknown) => notify(Level::Warning, format!("unknown and ignored{}", hint())),
+            }
+        }
+        Ok(())
+    }
+}

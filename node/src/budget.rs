@@ -2,8 +2,8 @@
 //! logs, and how many connections leave enough for files.
 
 use broker::config::CleanerSettings;
-use broker::config::broker::dynamic::per_ip_default;
-use broker::memory::MemoryLimit;
+use broker::internal::MemoryLimit;
+use broker::internal::per_ip_default;
 use engine::io::DiskThreads;
 use engine::log::{CompactionPace, LogLimits};
 use std::path::PathBuf;

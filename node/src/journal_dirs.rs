@@ -1,8 +1,9 @@
 //! What the settings and the feature level decide of the journals: their place (`log.journal.dirs`) and their format.
 
 use broker::config::Values;
+use broker::internal::{EXTERNAL_JOURNALS_SINCE, JOURNALED_CREATION_SINCE};
 use broker::metadata::MetadataImage;
-use broker::metadata::features::{EXTERNAL_JOURNALS_SINCE, JOURNALED_CREATION_SINCE, RINGLOG_VERSION};
+use broker::metadata::features::RINGLOG_VERSION;
 use engine::log::LogSet;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use std::collections::BTreeSet;

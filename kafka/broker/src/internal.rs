@@ -1,6 +1,36 @@
 //! What the other crates of this workspace need from the broker. **Unsupported**: anything here may change or disappear in any
 //! release.
+//!
+//! The same holds for the methods of public types that are hidden from the documentation.
 
+pub use crate::cluster::tiered::{refuse as refuse_tiered_topics, topics as tiered_topics};
+pub use crate::controller::plan::rebuild::rebuilt_image;
+pub use crate::memory::{MemoryLimit, MemoryUsage};
+pub use crate::metadata::recovery::{KEY as RECOVERY_KEY, Recovery};
 pub use crate::serve::bundle::ProduceBundle;
 pub use crate::serve::shard_message::{ShardEffect, ShardMessage};
 pub use crate::serve::strays::StrayTask;
+
+// The items below belong to public modules, where `pub` would offer them to users. So they are forwarded, not re-exported.
+
+use crate::metadata::replay::Replay;
+use crate::metadata::{MetadataImage, features};
+use crate::{config, controller, metadata};
+
+pub const HOST_DEFAULT_PREFIX: &str = config::broker::HOST_DEFAULT_PREFIX;
+pub const REGION_LOCAL_PRINCIPALS: &str = config::region::LOCAL_PRINCIPALS;
+pub const REGION_REPLICATE: &str = config::region::REPLICATE;
+pub const EXTERNAL_JOURNALS_SINCE: i16 = features::EXTERNAL_JOURNALS_SINCE;
+pub const JOURNALED_CREATION_SINCE: i16 = features::JOURNALED_CREATION_SINCE;
+
+pub fn per_ip_default(connections_max: usize) -> usize {
+    config::broker::dynamic::per_ip_default(connections_max)
+}
+
+pub fn unfinished_recovery_batches(replay: &Replay, recovery: &Recovery, end: raft::OffsetAndEpoch) -> Vec<u8> {
+    controller::recovery::unfinished_batches(replay, recovery, end)
+}
+
+pub fn encode_snapshot_with_origin(image: &MetadataImage, origin: Option<u64>) -> Vec<u8> {
+    metadata::snapshot::encode_with_origin(image, origin)
+}

@@ -25,7 +25,7 @@ pub mod hand_back;
 pub mod log_dirs;
 pub mod loggers;
 mod membership;
-pub mod memory;
+mod memory;
 pub mod metadata;
 pub mod partition;
 pub mod quota;

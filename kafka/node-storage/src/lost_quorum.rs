@@ -2,8 +2,8 @@
 
 use super::quorum_log::{Inspected, Membership, QuorumLog};
 use broker::controller::recovery;
+use broker::internal::Recovery;
 use broker::metadata::MetadataImage;
-use broker::metadata::recovery::Recovery;
 use broker::metadata::replay::Replay;
 use engine::shard::Io;
 use raft::{DiskOp, OffsetAndEpoch, ReplicaKey, Voter, VoterSet};
@@ -123,7 +123,7 @@ impl Survivor {
             batches.extend(match unfinished {
                 Some(mut unfinished) => {
                     unfinished.first_epoch = unfinished.first_epoch.min(end.epoch);
-                    recovery::unfinished_batches(&self.replay, &unfinished, end)
+                    broker::internal::unfinished_recovery_batches(&self.replay, &unfinished, end)
                 }
                 None => recovery::batches(&self.replay, lost, end),
             });

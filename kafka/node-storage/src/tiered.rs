@@ -1,11 +1,10 @@
 //! Finds tiered topics in Kafka's log directories before a start locks or changes them.
-//! [`broker::cluster::tiered`] says why they are refused, and covers a node that joins with empty directories.
+//! The broker's `cluster/tiered.rs` says why they are refused, and covers a node that joins with empty directories.
 
 use crate::checkpoints::PRIVATE;
 use crate::member::Past;
 use crate::metadata_log::{FOLDER, segment_base};
 use crate::{kafka_folder, stopped};
-use broker::cluster::tiered;
 use engine::log;
 use std::path::{Path, PathBuf};
 use std::{fs, io, slice};
@@ -24,7 +23,7 @@ pub fn check(dirs: &[PathBuf], metadata_dir: Option<&Path>) -> Result<(), String
     let metadata_dir = metadata_dir.filter(|_| Past::of(dirs) == Past::Unused);
 
     let by_metadata = metadata_dir.iter().chain(&foreign).find_map(|dir| by_metadata(&dir.join(FOLDER)));
-    tiered::refuse(&by_metadata.unwrap_or_else(|| by_log_starts(&foreign)))
+    broker::internal::refuse_tiered_topics(&by_metadata.unwrap_or_else(|| by_log_starts(&foreign)))
 }
 
 fn was_served(dir: &PathBuf) -> bool {
@@ -36,7 +35,7 @@ fn by_metadata(folder: &Path) -> Option<Vec<String>> {
     let folder = folder.is_dir().then(|| folder.to_owned())?;
     let replay =
         stopped::run(async move |io| kafka_folder::read_log(io, &folder, None).await.map_err(io::Error::other));
-    replay.ok()?.filter(|it| it.next_offset() > 0).map(|it| tiered::topics(it.image()))
+    replay.ok()?.filter(|it| it.next_offset() > 0).map(|it| broker::internal::tiered_topics(it.image()))
 }
 
 /// Without metadata, as in ZooKeeper mode: the topics with a partition that starts below its first local segment.

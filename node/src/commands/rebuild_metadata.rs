@@ -7,7 +7,7 @@ use crate::log_dirs::Places;
 use crate::metadata_log::rebuild::{self, Diagnosis, Partitions, REBUILT};
 use crate::{identity, stopped};
 use broker::BrokerSettings;
-use broker::controller::plan::rebuild::rebuilt_image;
+use broker::internal::rebuilt_image;
 use broker::metadata::MetadataImage;
 use clap::Args;
 use cli::failure::{Failure, Outcome};

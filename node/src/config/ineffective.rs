@@ -233,7 +233,7 @@ impl Node<'_> {
             REGION_JAAS | REGION_MECHANISM => {
                 (!self.raw.is_set(REGION_JAAS)).then(|| format!("{REGION_JAAS} is not set"))
             }
-            region::REPLICATE | region::LOCAL_PRINCIPALS => None,
+            broker::internal::REGION_REPLICATE | broker::internal::REGION_LOCAL_PRINCIPALS => None,
             _ if key.starts_with(region::PREFIX) => Some("`ringlog region` sets it for the whole cluster".to_owned()),
             "ssl.principal.mapping.rules" if !self.raw.has_quic_links() => listeners
                 .all(|(_, it)| it.certificates == Certificates::None)

@@ -1,7 +1,7 @@
 //! The series of the memory that clients can claim.
 
 use super::probe::Readings;
-use broker::memory::MemoryUsage;
+use broker::internal::MemoryUsage;
 use console::exposition::Exposition;
 use console::exposition::Kind::Gauge;
 

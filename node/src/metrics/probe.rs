@@ -64,7 +64,7 @@ pub(crate) struct Supplement {
     pub(crate) region_skipped_records: u64,
     pub(crate) replication: ReplicationCounters,
     pub(crate) shares: ShareCounters,
-    pub(crate) client_memory: Vec<broker::memory::MemoryUsage>,
+    pub(crate) client_memory: Vec<broker::internal::MemoryUsage>,
     pub(crate) commits: engine::log::CommitStats,
     pub(crate) turn_times: engine::time::LatencyHistogram,
     /// To other shards.

@@ -26,6 +26,7 @@ const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
 impl Volume {
     /// With less free space, the volume's partitions refuse producers.
+    #[doc(hidden)]
     pub fn reserve_bytes(&self) -> u64 {
         (self.total_bytes / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX)
     }

@@ -1,10 +1,11 @@
-//! The paths of release 0.1 that later releases renamed. The broker uses none of them.
+//! The names and forms of releases 0.1 to 0.3 that have been replaced. The broker uses none of them.
 //!
 //! Each `in_*` module is re-exported by the module that had its items. Types are re-exported, because an alias cannot construct a
 //! tuple struct or import variants.
 #![allow(deprecated, reason = "the wrappers use each other")]
 
 mod message;
+mod metadata;
 pub(crate) mod partition;
 mod serve;
 
@@ -30,7 +31,7 @@ pub(crate) mod in_root {
         pub use super::Then;
     }
 
-    #[deprecated(note = "use `broker::connections`, `broker::partition::ask` and `broker::Message`")]
+    #[deprecated(note = "use `broker::connections`; the messages between shards are internal")]
     pub mod front {
         pub use message::{Message, Ticket};
         pub use traffic::Baggage;
@@ -80,6 +81,9 @@ pub(crate) mod in_client {
 
 pub(crate) mod in_api {
     use protocol::messages::keys::{ApiKey, VERSIONS};
+
+    #[deprecated(note = "`raft::Quorum` serves DescribeQuorum")]
+    pub mod k55_describe_quorum {}
 
     /// The keys that a broker's listener serves.
     #[deprecated(note = "use `protocol::messages::keys::VERSIONS`")]

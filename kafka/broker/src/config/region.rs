@@ -19,9 +19,9 @@ pub const TROUBLE: &str = "region.trouble";
 /// The progress or outcome of a failover's consistent cut.
 pub const CUT: &str = "region.cut";
 /// Which of ACLs, users and quotas are replicated. It is static, so that ALTER_CONFIGS is not enough to read or replace them.
-pub const REPLICATE: &str = "region.replicate";
+pub(crate) const REPLICATE: &str = "region.replicate";
 /// The principals that are exempt from that.
-pub const LOCAL_PRINCIPALS: &str = "region.local.principals";
+pub(crate) const LOCAL_PRINCIPALS: &str = "region.local.principals";
 /// The words of [`REPLICATE`].
 pub(crate) const REPLICATED_KINDS: [&str; 3] = ["acls", "users", "quotas"];
 

@@ -128,8 +128,7 @@ impl Controller {
     }
 
     /// Publishes the image, and registers the broker of a single node.
-    #[deprecated(note = "a controller is activated when its node is elected")]
-    pub fn start(&mut self) {
+    pub(crate) fn start_without_quorum(&mut self) {
         self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
         let mut plan = self.plan();
         if self.newest.cluster_id().is_none() {

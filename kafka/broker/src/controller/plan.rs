@@ -15,7 +15,7 @@ mod leaders;
 mod manual_moves;
 mod place;
 mod reassign;
-pub mod rebuild;
+pub(crate) mod rebuild;
 mod region;
 mod region_clients;
 mod reports;

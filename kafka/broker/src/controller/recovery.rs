@@ -47,7 +47,7 @@ pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
 }
 
 /// As [`batches`], for a recovery that looks for newer metadata and that the operator has to finish.
-pub fn unfinished_batches(replay: &Replay, recovery: &Recovery, end: OffsetAndEpoch) -> Vec<u8> {
+pub(crate) fn unfinished_batches(replay: &Replay, recovery: &Recovery, end: OffsetAndEpoch) -> Vec<u8> {
     let recovery = Recovery { last_epoch: end.epoch, ..recovery.clone() };
     encode(replay, &Vec::from_iter(recovery.lost.iter().copied()), Some(recovery.record()), end)
 }

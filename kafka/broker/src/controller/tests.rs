@@ -1,7 +1,5 @@
 //! The controller against a log that exists in the test alone.
 
-#![expect(deprecated, reason = "`Controller::start` stands in for the quorum")]
-
 use super::plan::{Layout, NewTopic, auto_topic};
 use super::*;
 use crate::metadata::replay::{Replay, ReplayError};
@@ -22,7 +20,7 @@ fn image_of<'a>(
 
 fn started(shards: u16) -> Controller {
     let mut controller = Controller::new(Arc::default(), shards, 7);
-    controller.start();
+    controller.start_without_quorum();
     settle(&mut controller, shards);
     controller
 }
@@ -75,7 +73,7 @@ fn the_first_start_names_the_cluster_and_later_ones_keep_it() {
     assert_eq!(begin(first.clone(), 8 << 64), first);
 
     let mut again = Controller::new(Arc::clone(started(1).newest()), 1, 8);
-    again.start();
+    again.start_without_quorum();
     assert_eq!(settle(&mut again, 1).1, Vec::<Vec<u8>>::new(), "nothing to write");
 }
 
@@ -136,7 +134,7 @@ fn overlapping_changes_see_each_other_and_fail_together() {
 #[test]
 fn replay_makes_the_same_image_with_and_without_a_snapshot() {
     let mut controller = Controller::new(Arc::default(), 1, 7);
-    controller.start();
+    controller.start_without_quorum();
     let mut log = settle(&mut controller, 1).1;
     stage(&mut controller, &counted("a", Some(2), None));
     log.extend(settle(&mut controller, 1).1);

@@ -53,6 +53,7 @@ impl ForwardJumps {
 impl MetadataImage {
     /// The time to act on, given the system's clocks. The system's time counts unless it is far from the cluster's.
     #[inline]
+    #[doc(hidden)]
     pub fn time(&self, system: Now) -> Now {
         let ClockHealth { time: ClusterTime::Known { offset_ms }, is_skewed, .. } = self.health().clock else {
             return system;

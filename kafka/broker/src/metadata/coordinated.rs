@@ -20,10 +20,6 @@ impl Coordinated {
     /// Every kind.
     pub const KINDS: &[Coordinated] = &[Coordinated::Groups, Coordinated::Transactions, Coordinated::ShareState];
 
-    /// The kinds that clients talk to.
-    #[deprecated(note = "use `KINDS`")]
-    pub const ALL: [Coordinated; 2] = [Coordinated::Groups, Coordinated::Transactions];
-
     /// Where its records are.
     pub fn topic(self) -> &'static str {
         match self {

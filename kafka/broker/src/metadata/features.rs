@@ -29,9 +29,9 @@ pub const RINGLOG_QUIC: &str = "ringlog.quic";
 pub const RINGLOG_VERSION: &str = "ringlog.version";
 pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 2);
 /// The first [`RINGLOG_VERSION`] in which a journal may be outside its log directory.
-pub const EXTERNAL_JOURNALS_SINCE: i16 = 2;
+pub(crate) const EXTERNAL_JOURNALS_SINCE: i16 = 2;
 /// The first in which a journal may hold the creation of logs and segments.
-pub const JOURNALED_CREATION_SINCE: i16 = 2;
+pub(crate) const JOURNALED_CREATION_SINCE: i16 = 2;
 /// A cluster-wide default that the controller sets from an upgrade until [`RINGLOG_VERSION`] is finalized.
 pub const UPGRADE_PENDING: &str = "ringlog.upgrade.pending";
 

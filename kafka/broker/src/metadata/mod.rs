@@ -16,7 +16,7 @@ pub(crate) mod health;
 pub mod image;
 pub mod quorum;
 pub mod record;
-pub mod recovery;
+pub(crate) mod recovery;
 pub mod region;
 pub mod released;
 pub mod replay;

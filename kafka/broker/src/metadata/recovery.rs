@@ -96,11 +96,13 @@ impl fmt::Display for Recovery {
 
 impl MetadataImage {
     /// Whether the quorum was recovered, and the operator has yet to confirm that this metadata is right.
+    #[doc(hidden)]
     pub fn is_recovering(&self) -> bool {
         self.layers().cluster.contains_key(KEY)
     }
 
     /// That recovery.
+    #[doc(hidden)]
     pub fn recovery(&self) -> Option<Recovery> {
         Recovery::parse(self.layers().cluster.get(KEY)?)
     }

@@ -4,9 +4,7 @@
 //! ids, so that what two regions write at the same time is never taken for the same.
 
 use super::MetadataImage;
-pub use crate::config::region::{
-    CUT, GENERATION, LOCAL_PRINCIPALS, PEER, PEER_BROKERS, PEER_ID, PREFIX, REPLICATE, ROLE, RegionRole, TROUBLE,
-};
+pub use crate::config::region::{CUT, GENERATION, PEER, PEER_BROKERS, PEER_ID, PREFIX, ROLE, RegionRole, TROUBLE};
 use raft::Address;
 
 /// Leader epochs of a generation, as a power of two.

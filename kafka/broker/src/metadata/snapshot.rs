@@ -55,7 +55,7 @@ pub fn encode(image: &MetadataImage) -> Vec<u8> {
 }
 
 /// The same, with a number that is equal in all replicas of one metadata log, and tells it from other logs.
-pub fn encode_with_origin(image: &MetadataImage, origin: Option<u64>) -> Vec<u8> {
+pub(crate) fn encode_with_origin(image: &MetadataImage, origin: Option<u64>) -> Vec<u8> {
     let mut out = Batches::new(0, image.quorum().epoch, NO_TIMESTAMP);
     let tagged = origin.map(|origin| [&HEADER_WITH_ORIGIN[..], &origin.to_be_bytes()].concat());
     let mut header = image.quorum().header(NO_TIMESTAMP);
@@ -69,7 +69,7 @@ pub fn encode_with_origin(image: &MetadataImage, origin: Option<u64>) -> Vec<u8>
     out.bytes
 }
 
-/// What [`encode_with_origin`] was given.
+/// What `encode_with_origin` was given.
 pub(crate) fn origin(bytes: &[u8]) -> Option<u64> {
     let (batch, _) = BatchView::parse(bytes).ok()?;
     let records = batch.records(&Limits::default()).ok()?;

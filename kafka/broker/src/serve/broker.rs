@@ -242,6 +242,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// The log's [`Store::previous_start`] has risen or ended.
+    #[doc(hidden)]
     pub fn handle_checkpointed_start(&mut self, log: crate::store::LogId, now: Now) {
         self.begin_input(now);
         if let Some(key) = self.partitions.key_of(log) {

@@ -79,6 +79,7 @@ impl<C: Chunk> ProduceBundle<C> {
 
 impl<S: Store> Broker<S> {
     /// Equivalent to [`Broker::handle`] with each of the bundle's messages.
+    #[doc(hidden)]
     pub fn handle_bundle(&mut self, from: ShardId, bundle: ProduceBundle<S::Chunk>, now: Now) {
         let now = self.begin_input(now);
         for entry in bundle.entries {

@@ -5,6 +5,7 @@ use crate::{Broker, Store};
 
 impl<S: Store> Broker<S> {
     /// What this shard holds of each memory limit. The first shard reports the members and offsets of the whole node.
+    #[doc(hidden)]
     pub fn memory_usage(&self) -> Vec<MemoryUsage> {
         let [members, offsets] = self.coordinators.groups.coordinator.pools();
         let sessions = &self.fetch_sessions;

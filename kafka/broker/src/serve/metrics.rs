@@ -84,6 +84,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// On the active controller: why the balancer's job makes no progress, if that has lasted.
+    #[doc(hidden)]
     pub fn job_stall(&self) -> Option<String> {
         self.controller_host.controller.as_ref()?.job_stall(self.now.mono_ms)
     }

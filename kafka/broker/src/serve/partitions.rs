@@ -34,6 +34,7 @@ impl<S: Store> Broker<S> {
 
     /// Says that the log directories were not shut down cleanly. A restored snapshot of a running broker looks the same, so any
     /// log may lack its end. Call it as [`Broker::adopt`].
+    #[doc(hidden)]
     pub fn note_crash(&mut self) {
         self.partitions.has_crashed = !marks::planted!("follower: trust a log after a crash");
     }

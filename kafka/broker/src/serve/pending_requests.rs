@@ -245,7 +245,7 @@ pub(crate) struct SplitRequest<C> {
 
 impl<C> SplitRequest<C> {
     pub(crate) fn new() -> Self {
-        Parts { topics: SmallVec::new(), slots: SmallVec::new(), asks: SmallVec::new() }
+        SplitRequest { topics: SmallVec::new(), slots: SmallVec::new(), asks: SmallVec::new() }
     }
 
     /// Begins the next topic.

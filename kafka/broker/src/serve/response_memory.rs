@@ -55,6 +55,7 @@ impl<S: Store> Broker<S> {
     /// Tells by how many bytes the transports exceed their budgets, once a turn. Without it, only the responses that are queued
     /// here count against `responses.bytes.max`.
     #[inline]
+    #[doc(hidden)]
     pub fn note_network_overdraft(&mut self, overdraft_bytes: impl FnOnce() -> usize) {
         let memory = &mut self.response_memory;
         let bytes = memory.overdrawn_bytes.saturating_add(std::mem::take(&mut memory.taken_bytes));

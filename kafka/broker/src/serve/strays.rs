@@ -92,6 +92,7 @@ impl<S: Store> Broker<S> {
 
     /// The next task, unless one is running.
     #[inline]
+    #[doc(hidden)]
     pub fn poll_stray_task(&mut self) -> Option<StrayTask> {
         let next = self.strays.pending.front().filter(|_| !self.strays.is_running)?;
         self.strays.is_running = true;
@@ -99,6 +100,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Ends the running task with the directories that it has listed, or with its error.
+    #[doc(hidden)]
     pub fn stray_task_done(&mut self, result: Result<Vec<Stray>, String>) {
         self.strays.is_running = false;
         let Some(Pending { origin, header, task, requester }) = self.strays.pending.pop_front() else { return };

@@ -8,15 +8,18 @@ use std::net::SocketAddr;
 
 impl ControllerListener {
     /// Followed by a listener's name, among the static settings: its bound address, then its advertised port and host.
+    #[doc(hidden)]
     pub const PREFIX: &'static str = "internal.controller.listener.";
 
     /// The static setting that makes this the additional listener `name`.
+    #[doc(hidden)]
     pub fn setting(&self, name: &str) -> (String, String) {
         let Address { host, port } = &self.advertised;
         ([Self::PREFIX, name].concat(), format!("{} {port} {host}", self.bind))
     }
 
     /// The additional listeners among `statics`, with their names.
+    #[doc(hidden)]
     pub fn additional(statics: &Values) -> impl Iterator<Item = (&str, ControllerListener)> {
         let from_prefix = statics.range(Self::PREFIX.to_owned()..);
         let named = from_prefix.map_while(|(key, value)| Some((key.strip_prefix(Self::PREFIX)?, value)));
@@ -31,6 +34,7 @@ impl ControllerListener {
 
 impl BrokerSettings {
     /// This node's controller listeners with their names, the first of `controller.listener.names` first.
+    #[doc(hidden)]
     pub fn controller_listeners(&self) -> impl Iterator<Item = (&str, ControllerListener)> {
         let cluster = self.cluster();
         let first = cluster.controller.clone().map(|first| (cluster.controller_listener_name.as_str(), first));

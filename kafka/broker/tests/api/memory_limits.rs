@@ -5,7 +5,7 @@
 
 use crate::calls::{Calls, code, consumer_join, encoded};
 use broker::config::resource::ResourceType;
-use broker::memory::MemoryLimit;
+use broker::internal::MemoryLimit;
 use broker::metadata::record;
 use broker::testing::{Outcome, World, produce, settings_with};
 use broker::{ConnId, Control};

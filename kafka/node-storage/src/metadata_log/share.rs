@@ -18,7 +18,7 @@ use crate::quorum_log::{FLUSHED, Inspected, QuorumLog};
 use broker::BrokerSettings;
 use broker::controller::plan::{min_isr_batch, shared_image};
 use broker::metadata::replay::Replay;
-use broker::metadata::snapshot::{self, SnapshotId};
+use broker::metadata::snapshot::SnapshotId;
 use broker::metadata::{MetadataImage, first_segment};
 use engine::io::{DirEntry, Op};
 use engine::log;
@@ -115,7 +115,7 @@ async fn stage(io: &Io, data: &Path, image: MetadataImage) -> Result<(), Metadat
     }
     let id = SnapshotId { end_offset: image.version(), epoch: image.quorum().epoch };
     let origin = io.with_driver(|driver| driver.random());
-    let bytes = snapshot::encode_with_origin(&image, Some(origin));
+    let bytes = broker::internal::encode_snapshot_with_origin(&image, Some(origin));
     log::replace(io, &staging.join(id.file_name()), bytes).await.map_err(at(&staging))?;
 
     let member = data.join(MEMBER);

@@ -2,7 +2,8 @@
 
 use crate::actor::Actor;
 use crate::checks::Checked;
-use broker::metadata::features::{JOURNALED_CREATION_SINCE, RINGLOG_VERSION};
+use broker::internal::JOURNALED_CREATION_SINCE;
+use broker::metadata::features::RINGLOG_VERSION;
 use protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 const UPGRADE: i8 = 1;

@@ -217,7 +217,7 @@ pub(crate) async fn recover_on(me: &mut Actor, survivor: i32) -> Checked {
 async fn finish(me: &mut Actor) -> Checked {
     const BROKER: i8 = 4;
     const DELETE: i8 = 1;
-    let mut request = requests::set_configs(BROKER, "", &[(broker::metadata::recovery::KEY, "")]);
+    let mut request = requests::set_configs(BROKER, "", &[(broker::internal::RECOVERY_KEY, "")]);
     request.resources[0].configs[0].config_operation = DELETE;
 
     ensure!(me.scene.image().is_recovering(), "retention is not suspended");

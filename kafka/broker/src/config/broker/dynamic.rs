@@ -19,7 +19,7 @@ pub enum Whose {
 }
 
 /// The default of `max.connections.per.ip`: one address leaves a tenth of the connections to others.
-pub fn per_ip_default(connections_max: usize) -> usize {
+pub(crate) fn per_ip_default(connections_max: usize) -> usize {
     connections_max - connections_max / 10
 }
 

@@ -16,8 +16,8 @@ use super::value::{InvalidValue, Kind, Rule, check};
 use std::str::FromStr;
 
 /// Followed by a key, among the static settings: its default, where that depends on the host. DescribeConfigs and the
-/// [memory limits](crate::memory) read these.
-pub const HOST_DEFAULT_PREFIX: &str = "internal.host.default.";
+/// memory limits read these.
+pub(crate) const HOST_DEFAULT_PREFIX: &str = "internal.host.default.";
 
 /// Whether and for whom a key can be changed at run time, as Kafka has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,12 +32,6 @@ pub(crate) fn was_in_sync(partition: &PartitionImage, broker: i32) -> bool {
 }
 
 impl MetadataImage {
-    /// Whether the node has no controller listener and no configured quorum.
-    #[deprecated(note = "negate `BrokerSettings::has_inter_broker_listener`, or `has_peers` for the current state")]
-    pub fn is_alone(&self) -> bool {
-        !self.settings.has_inter_broker_listener()
-    }
-
     /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
     pub fn has_peers(&self) -> bool {
         self.has_local_peers() || (self.settings.has_inter_broker_listener() && self.names_other_region())
@@ -91,6 +85,7 @@ impl MetadataImage {
     }
 
     /// The processes that were refused because a broker had their id, oldest first.
+    #[doc(hidden)]
     pub fn duplicates(&self) -> Vec<Duplicate> {
         self.layers().cluster.get(duplicate::KEY).map(|list| Duplicate::parse_list(list)).unwrap_or_default()
     }

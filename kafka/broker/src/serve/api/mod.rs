@@ -49,9 +49,6 @@ pub mod k48_describe_client_quotas;
 pub mod k49_alter_client_quotas;
 pub mod k50_describe_user_scram_credentials;
 pub mod k51_alter_user_scram_credentials;
-/// The quorum serves DescribeQuorum.
-#[deprecated(note = "see `raft::Quorum`")]
-pub mod k55_describe_quorum {}
 pub mod k56_alter_partition;
 pub mod k57_update_features;
 pub mod k58_envelope;

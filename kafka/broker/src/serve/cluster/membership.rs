@@ -122,11 +122,13 @@ impl<S: Store> Broker<S> {
     }
 
     /// What the probe of a log directory is to write. The next start passes it to [`Broker::adopt_previous_run`]. On shard 0.
+    #[doc(hidden)]
     pub fn probe_contents(&self, dir: DirId) -> Vec<u8> {
         self.cluster.membership.as_ref().map(|it| it.probe_contents(dir)).unwrap_or_default()
     }
 
     /// How far the metadata log is known to be committed. The next start passes it to [`Broker::adopt_previous_run`]. On shard 0.
+    #[doc(hidden)]
     pub fn committed_metadata(&self) -> Option<raft::OffsetAndEpoch> {
         Some(self.cluster.membership.as_ref()?.committed_end())
     }

@@ -150,6 +150,7 @@ impl<S: Store> Broker<S> {
 
     /// Takes the last [`Broker::probe_contents`] of each log directory, empty where unreadable, and the last
     /// [`Broker::committed_metadata`] that was stored. On shard 0 of a node with a shared metadata log, before the start.
+    #[doc(hidden)]
     pub fn adopt_previous_run(&mut self, probe_contents: Vec<Vec<u8>>, committed: raft::OffsetAndEpoch) {
         self.cluster.past = (probe_contents, committed);
     }

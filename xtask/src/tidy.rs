@@ -1,5 +1,6 @@
 //! Rules about the text of our sources that no compiler checks.
 
+mod compat;
 mod deviations;
 
 use std::fs;
@@ -14,6 +15,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
         if !text.starts_with("//!") && !text.starts_with("// @generated") {
             wrong.push(format!("{name}: starts without `//!`: say what is here, and what is deliberately elsewhere"));
         }
+        wrong.extend(compat::violations(&name, &text));
         for (number, line) in text.lines().enumerate() {
             if line.split(|c: char| !c.is_alphanumeric()).any(|word| LATER.contains(&word))
                 && !name.starts_with("xtask/")

@@ -16,6 +16,45 @@ mod log_set;
 
 pub(crate) mod in_log {
     pub use crate::log::{CheckpointEntry as FloorEntry, CheckpointFile as FloorFile};
+
+    use crate::log;
+    use crate::shard::Io;
+    use std::io;
+    use std::path::{Path, PathBuf};
+
+    /// An alias of [`log::CheckpointedLog`].
+    #[deprecated(note = "use `CheckpointedLog`")]
+    pub type Promised = log::CheckpointedLog;
+
+    /// Calls [`log::create_partition_dir`].
+    #[deprecated(note = "use `create_partition_dir`")]
+    pub async fn make_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
+        log::create_partition_dir(io, dir, uid, partition).await
+    }
+
+    /// Calls [`log::remove_private_dir`].
+    #[deprecated(note = "use `remove_private_dir`")]
+    pub async fn remove_private_folder(io: &Io, data: &Path) -> io::Result<()> {
+        log::remove_private_dir(io, data).await
+    }
+
+    /// Calls [`log::is_partition_dir`].
+    #[deprecated(note = "use `is_partition_dir`")]
+    pub fn is_log_folder(name: &str) -> bool {
+        log::is_partition_dir(name)
+    }
+
+    /// Calls [`log::parse_partition_dir`].
+    #[deprecated(note = "use `parse_partition_dir`")]
+    pub fn log_of_folder(name: &str) -> Option<(&str, i32)> {
+        log::parse_partition_dir(name)
+    }
+
+    /// Calls [`log::stray_dir`].
+    #[deprecated(note = "use `stray_dir`")]
+    pub fn stray_folder(dir: &Path, unique: &[u8; 16]) -> PathBuf {
+        log::stray_dir(dir, unique)
+    }
 }
 
 #[cfg(feature = "testing")]

@@ -15,7 +15,7 @@ use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
 use engine::io::Op;
-use engine::log::{self, CommitPolicy, Devices, FoundLog, LogSet, Promised, ShardDir};
+use engine::log::{self, CheckpointedLog, CommitPolicy, Devices, FoundLog, LogSet, ShardDir};
 use engine::shard::{Io, side_by_side};
 pub use node_storage::RecoverError;
 use node_storage::journal;
@@ -51,7 +51,7 @@ pub struct ScanResult {
     /// Logs that were being moved, by topic id and partition, and the folder that they were on their way to.
     moves: Vec<([u8; 16], i32, PathBuf)>,
     /// What checkpoints promise of logs without a folder: most are of deleted topics.
-    promised: Vec<Promised>,
+    promised: Vec<CheckpointedLog>,
     /// Folders that do not say whose logs they hold, and whether they cannot be read.
     unidentified: BTreeMap<PathBuf, bool>,
     /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints require.
@@ -128,9 +128,9 @@ fn owner(map: &ShardMap, uid: Option<[u8; 16]>, partition: i32, shards: usize) -
 
 /// What was promised of logs that lie in none of the folders. Of several promises the highest counts: a log that was moved left one
 /// behind.
-fn missing_logs(dirs: &[log::DataDir]) -> Vec<Promised> {
+fn missing_logs(dirs: &[log::DataDir]) -> Vec<CheckpointedLog> {
     let found: HashSet<_> = dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.uid, log.partition)).collect();
-    let mut missing: BTreeMap<([u8; 16], i32), &Promised> = BTreeMap::new();
+    let mut missing: BTreeMap<([u8; 16], i32), &CheckpointedLog> = BTreeMap::new();
     for lost in
         dirs.iter().flat_map(|dir| &dir.unclaimed).filter(|lost| !found.contains(&(Some(lost.uid), lost.partition)))
     {

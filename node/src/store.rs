@@ -12,7 +12,7 @@ use broker::store::{
     LogOffsets, LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent,
     StoreRead, VerbatimRefused,
 };
-use engine::log::{self, AppendError, LeasedAppend, LogConfig, LogEvent, LogLimits, LogName, LogSet, Promised};
+use engine::log::{self, AppendError, CheckpointedLog, LeasedAppend, LogConfig, LogEvent, LogLimits, LogName, LogSet};
 use engine::mem::{Buf, Gauge, Lease, Slice};
 use engine::shard::Io;
 use protocol::batch::BatchView;
@@ -97,7 +97,7 @@ pub struct EngineStore {
     /// Logs that may lie in a folder that cannot be read.
     hidden: BTreeSet<LogId>,
     /// What checkpoints promise of logs that recovery did not find.
-    promised: Vec<Promised>,
+    promised: Vec<CheckpointedLog>,
     /// In a cluster: the partitions that had a log here which is gone, and its data folder. A replica may come back.
     earlier: BTreeMap<([u8; 16], i32), Option<DirId>>,
     /// Folders that have a partition's name and do not say whose they are, and those among them that cannot be read.
@@ -154,7 +154,7 @@ impl EngineStore {
 
     /// Notes what checkpoints promise of logs that recovery did not find, and the folders that may be theirs, with whether they cannot
     /// be read. Which of the logs should be there the metadata says, by having them made.
-    pub fn miss(&mut self, promised: Vec<Promised>, nameless: BTreeMap<PathBuf, bool>) {
+    pub fn miss(&mut self, promised: Vec<CheckpointedLog>, nameless: BTreeMap<PathBuf, bool>) {
         (self.promised, self.nameless) = (promised, nameless);
     }
 
@@ -219,8 +219,8 @@ impl EngineStore {
     /// The log of a partition that has no folder any more although a checkpoint knows better. Where records are missing, it refuses
     /// appends and says so; where none are, its offsets go on.
     fn missed(&mut self, spec: &LogSpec) -> Option<LogId> {
-        let is_it = |lost: &Promised| lost.uid == spec.topic_id && lost.partition == spec.partition;
-        let Promised { data, uid, partition, offsets } =
+        let is_it = |lost: &CheckpointedLog| lost.uid == spec.topic_id && lost.partition == spec.partition;
+        let CheckpointedLog { data, uid, partition, offsets } =
             self.promised.iter().position(is_it).map(|at| self.promised.swap_remove(at))?;
         let name = LogName { dir: data.join(format!("{}-{}", spec.topic, spec.partition)) };
         self.count(&data);

@@ -1,7 +1,7 @@
 //! What a log set answers and reports: results of calls, errors by cause, and events.
 
 use crate::log::config::LogId;
-use crate::log::format::scan::Damage;
+use crate::log::damage::Damage;
 use crate::log::shortage::Shortage;
 use crate::mem::Lease;
 use std::path::PathBuf;

@@ -31,7 +31,7 @@ pub(crate) const TAIL_BYTES_PER_LOG: usize = 2 * CHUNK_MIN;
 pub(crate) const LEASE_PAUSE_APPENDS: u32 = 16;
 
 /// Batches closer together than this share an entry of a chunk's index, in bytes: finding one walks at most that far.
-pub(crate) const CHUNK_MARK_BYTES: usize = 2048;
+pub(crate) const CHUNK_INDEX_INTERVAL_BYTES: usize = 2048;
 
 /// The smallest step in which a segment preallocates space, in bytes.
 pub(crate) const GROW_MIN: u64 = 16 << 10;
@@ -73,12 +73,12 @@ pub(crate) const RELOCATE_BYTES: usize = 1 << 20;
 pub(crate) const MISSING_MS_MAX: u64 = 1024;
 
 /// Logs that create their directories side by side, over all shards and on each at least. Each has three files open meanwhile.
-pub(crate) const BEGIN_AT_ONCE: usize = 32;
-pub(crate) const BEGIN_AT_ONCE_MIN: usize = 2;
+pub(crate) const CREATE_CONCURRENCY: usize = 32;
+pub(crate) const CREATE_CONCURRENCY_MIN: usize = 2;
 
 /// New logs that are flushed side by side after the journal has taken their first batches, over all shards, while nothing waits for that.
 /// Commits queue behind them.
-pub(crate) const NAME_AT_ONCE: usize = 8;
+pub(crate) const CREATE_FLUSH_CONCURRENCY: usize = 8;
 
 /// Bytes of one zero-write that prepares a journal.
 pub(crate) const ZERO_BYTES: usize = 1 << 20;
@@ -145,18 +145,18 @@ pub(crate) const PLAN_SEGMENTS_MAX: usize = 8;
 pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// Milliseconds between two tries of what met a shortage: too many open files, a full disk.
-pub(crate) const SHORT_RETRY_MS: u64 = 1000;
+pub(crate) const SHORTAGE_RETRY_MS: u64 = 1000;
 
 /// Pauses between attempts to rename a removed log's directory after an I/O error. After the last, its name is taken until a restart.
 pub(crate) const RENAME_BACKOFF_MS: [u64; 4] = [10, 100, 1000, 10_000];
 
 /// How long appends and reads wait for a file that cannot be opened while others are closed for it, in milliseconds, before they fail,
 /// and the pause between two tries.
-pub(crate) const OPEN_PATIENCE_MS: u64 = 1000;
-pub(crate) const OPEN_PAUSE_MS: u64 = 20;
+pub(crate) const OPEN_TIMEOUT_MS: u64 = 1000;
+pub(crate) const OPEN_RETRY_MS: u64 = 20;
 
 /// How long a step of the startup or the shutdown waits for a descriptor in all, in milliseconds.
-pub(crate) const DESCRIPTOR_PATIENCE_MS: u64 = 10_000;
+pub(crate) const DESCRIPTOR_TIMEOUT_MS: u64 = 10_000;
 
 /// Free bytes that end a log's "disk full", beyond what its next step needs.
 pub(crate) const FULL_RESERVE_BYTES: u64 = 1 << 20;
@@ -205,7 +205,7 @@ pub(crate) const SNAPSHOTS_KEPT: usize = 2;
 
 /// Room behind the end in which recovery of a recycled file must find zeros, in bytes: less would let old bytes
 /// complete a header.
-pub(crate) const STOPPER_BYTES: u64 = HEADER_LEN as u64;
+pub(crate) const ZERO_TERMINATOR_BYTES: u64 = HEADER_LEN as u64;
 
 const _: () = assert!(CHUNK_MIN >= 2 * BLOCK, "a chunk holds a carried block and something new");
 const _: () = assert!(CHUNK_MIN.is_power_of_two() && CHUNK_MAX.is_power_of_two(), "chunks double from min to max");
@@ -214,5 +214,5 @@ const _: () = assert!(READ_BYTES.is_multiple_of(BLOCK) && ZERO_BYTES.is_multiple
 const _: () =
     assert!(JOURNAL_BYTES_MIN / JOURNAL_REGIONS as u64 >= 4 * BLOCK_BYTES, "a region holds some and a marker");
 const _: () = assert!(JOURNAL_REGIONS >= 4, "a lap leaves slack beside the region being written");
-const _: () = assert!(CHUNK_MARK_BYTES < BLOCK, "a mark a block at least");
-const _: () = assert!(STOPPER_BYTES < BLOCK_BYTES, "one more block is always enough");
+const _: () = assert!(CHUNK_INDEX_INTERVAL_BYTES < BLOCK, "a mark a block at least");
+const _: () = assert!(ZERO_TERMINATOR_BYTES < BLOCK_BYTES, "one more block is always enough");

@@ -3,7 +3,9 @@
 //! [`LogSet`] holds all logs of one shard. Its owner decides offsets, leader epochs and producer state; nothing here
 //! knows a Kafka request. The modules are declared from the bottom up.
 
+mod damage;
 mod limits;
+mod sharing;
 mod shortage;
 
 mod config;
@@ -36,21 +38,24 @@ mod offline;
 pub mod testing;
 
 pub use config::{Durability, LogConfig, LogId, LogLimits, LogName, RetentionHold};
+pub use damage::Damage;
 pub use device::Devices;
+pub use dirs::partition_dir::create_partition_dir;
+pub use dirs::recover_hints::RecoverHints;
 pub use dirs::strays::{StrayLabel, list_strays, remove_stray};
 #[cfg(feature = "embedded")]
 pub(crate) use disk::file_ops::free_bytes;
-pub use disk::file_ops::{make_folder, read_through, read_whole, replace, unlink};
+pub use disk::file_ops::{read_through, read_whole, replace, unlink};
 pub(crate) use disk::names;
-pub use disk::names::{CATALOG, COPY, is_log_folder, log_of_folder, stray_folder};
+pub use disk::names::{CATALOG, COPY, is_partition_dir, parse_partition_dir, stray_dir};
 pub use event::{Append, AppendError, AppendInfo, LeasedAppend, LogEvent, LogOffsets, ReadError, VerbatimError};
 pub use format::checkpoint::{CheckpointEntry, CheckpointFile};
-pub use format::envelope::EnvelopeError;
+pub use format::envelope::{EnvelopeError, first_difference};
 pub use format::epochs::Epochs;
 pub use format::index::{IndexEntry, SegmentIndex};
-pub use format::scan::{Damage, Stop};
+pub use format::scan::Stop;
 pub use format::versions::check_version;
-pub use kafka::checksum_files::{TopicSeal, first_difference, open_copy, seal_copy};
+pub use kafka::checksum_files::{TopicSeal, open_copy, seal_copy};
 pub use kafka::text_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
 pub use limits::REPLAY_WINDOW_BYTES;
 pub use maintenance::repair::lost_markers::KnownTransactions;
@@ -59,13 +64,13 @@ pub use offline::accept_corruption::{accept_corruption, preview_corruption_and_l
 pub use offline::accept_journal_loss::{accept_journal_loss, preview_journal_loss};
 pub use offline::accept_loss::{accept_loss, preview_loss};
 pub use offline::dump::{DumpEnd, DumpError, UNDERSTOOD, dump};
-pub use offline::hand_back::{remove_at_once, remove_our_files, remove_private_folder};
+pub use offline::hand_back::{remove_at_once, remove_our_files, remove_private_dir};
 pub use offline::snapshot::read_snapshot;
 pub use offline::verify::{Advice, Finding, Verified, verify};
 pub use read::reader::{Read, ReadPlan, TimeHit};
 pub use recovery::journal::orphans::LogKey;
 pub use recovery::{
-    Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,
+    Action, CheckpointedLog, DataDir, DataDirError, FoundLog, RecoverError, RecoveredLog, Repair, recover,
     recover_each, scan_data_dir, scan_data_dir_keeping, scan_data_dir_within, settle_moves,
 };
 pub use set::{

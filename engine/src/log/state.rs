@@ -1,23 +1,23 @@
 //! One log as the set holds it: its segments, writers, memory and health.
 
 use crate::log::config::{Durability, LogConfig, LogName, RetentionHolds};
+use crate::log::damage::Damage;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::disk::names;
 use crate::log::disk::open_file::OpenFile;
-use crate::log::format::compaction_mark::Mark as CompactionMark;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::epochs::Epochs;
 use crate::log::format::index::SegmentIndex;
-use crate::log::format::scan::Damage;
 use crate::log::kafka::index_files::KafkaIndexes;
 use crate::log::limits::CHUNK_MIN;
 use crate::log::read::read_ahead::ReadHistory;
-use crate::log::recovery::RecoverHints;
 use crate::log::set::{LogJournal, LogWriteBack, Relocation, RepairPass};
 use crate::log::shortage::Shortage;
-use crate::log::write::new_segment::NewSegment;
-use crate::log::write::policy::{Regroup, Stagger};
+use crate::log::write::new_segment::{NewSegment, SpareFile};
+use crate::log::write::policy::{Linger, Stagger};
 use crate::log::write::rate::Rate;
-use crate::log::write::tail_memory::TailMemory;
-use crate::log::write::writer::{Writer, WriterFile};
+use crate::log::write::tail_cache::TailCache;
+use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::time::{Mono, Wall};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -46,15 +46,15 @@ pub(crate) struct Log {
     /// Oldest first; consecutive in offsets. Empty until the first append.
     pub(crate) segments: VecDeque<Segment>,
     /// Write sides of the youngest segments; the last one is the active segment's.
-    pub(crate) writers: VecDeque<Writer>,
-    pub(crate) tail: TailMemory,
+    pub(crate) writers: VecDeque<SegmentWriter>,
+    pub(crate) tail: TailCache,
     /// Bytes of its next chunk.
     pub(crate) chunk_len: usize,
     pub(crate) epochs: Epochs,
     /// The file of its oldest unnamed segment, between the tasks that allocate and name it.
     pub(crate) new_segment: Option<Box<NewSegment>>,
     /// A file made ahead for the next segment.
-    pub(crate) prepared: Option<Prepared>,
+    pub(crate) prepared: Option<SpareFile>,
     /// Files of ours that retention took out of service, to be written again.
     pub(crate) recycled: Vec<PathBuf>,
     /// Segments that left the log and still have their files.
@@ -64,7 +64,7 @@ pub(crate) struct Log {
     /// Since when its files cannot be opened.
     pub(crate) unopened: Option<Mono>,
     /// Its file system cannot reserve space, so none of it is certain.
-    pub(crate) hollow: bool,
+    pub(crate) lacks_fallocate: bool,
     pub(crate) preparing: bool,
     /// After a failure. A log that retried at once would never be quiet enough for a truncation.
     pub(crate) prepare_retry_at: Mono,
@@ -76,7 +76,7 @@ pub(crate) struct Log {
     pub(crate) is_dirty: bool,
     pub(crate) last_used: Mono,
     pub(crate) rate: Rate,
-    pub(crate) regroup: Regroup,
+    pub(crate) linger: Linger,
     /// When the next interval flush is due.
     pub(crate) flush_at: Option<Mono>,
     /// Bad batches that recovery found below what was durable.
@@ -166,7 +166,7 @@ pub(crate) enum Leaves {
 #[derive(Default)]
 pub(crate) struct Compaction {
     /// As on disk, but for a first dirty offset that came down since.
-    pub(crate) mark: CompactionMark,
+    pub(crate) mark: CleanerCheckpoint,
     /// Not looked at before.
     pub(crate) retry_at: Mono,
     /// Attempts in a row that failed.
@@ -231,7 +231,7 @@ pub(crate) struct Segment {
     /// False once the file is out of service; readers look before they believe what they read.
     pub(crate) alive: Rc<Cell<bool>>,
     /// True for a file that we wrote from its first byte on and never cut: it may be recycled.
-    pub(crate) ours: bool,
+    pub(crate) is_native: bool,
     /// Complete, flushed, cut to its length, and indexed in a file of its own.
     pub(crate) is_sealed: bool,
     /// What the scrub found in it; shared with reads that are under way.
@@ -248,16 +248,6 @@ pub(crate) enum SegmentIndexState {
     Memory(Rc<SegmentIndex>),
     /// In its own file, loaded when wanted.
     File,
-}
-
-/// An open file under a private name.
-pub(crate) struct Prepared {
-    pub(crate) path: PathBuf,
-    pub(crate) file: Rc<OpenFile>,
-    pub(crate) reserved: u64,
-    pub(crate) stale: bool,
-    /// The space is not reserved, only the length is there.
-    pub(crate) hollow: bool,
 }
 
 impl Log {
@@ -294,7 +284,10 @@ impl Log {
 
     /// True when nothing of the log is in flight and no task touches its files.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.tasks == 0 && !self.is_copied() && self.journal.in_flight == 0 && self.writers.iter().all(Writer::is_quiet)
+        self.tasks == 0
+            && !self.is_copied()
+            && self.journal.in_flight == 0
+            && self.writers.iter().all(SegmentWriter::is_quiet)
     }
 
     /// True while a step of its move to another data folder is under way.
@@ -345,7 +338,7 @@ impl Log {
         if let Some((recovery_point, proof)) = self.unconfirmed_proof() {
             return (recovery_point == durable).then_some(proof);
         }
-        let ends_there = |writer: &&Writer| writer.base < durable && writer.durable().offset == durable;
+        let ends_there = |writer: &&SegmentWriter| writer.base < durable && writer.durable().offset == durable;
         self.writers.iter().find(ends_there).map(|writer| (writer.base, writer.durable().header_crc))
     }
 
@@ -378,7 +371,7 @@ impl Log {
     /// True when a suffix may be removed now: nothing is in flight, and what stays is on the device.
     pub(crate) fn may_cut(&self) -> bool {
         let asked = matches!(self.health, Health::Truncating { why: Cut::Asked, .. });
-        self.is_quiet() && (!asked || self.writers.iter().all(Writer::is_written))
+        self.is_quiet() && (!asked || self.writers.iter().all(SegmentWriter::is_written))
     }
 
     /// Bytes of all segments.
@@ -400,14 +393,14 @@ impl Log {
             self.writers.reserve_exact(1);
         }
         let index = Rc::new(SegmentIndex::new(base));
-        self.segments.push_back(Segment { ours: true, ..Segment::new(&self.name.dir, index, wall) });
-        self.writers.push_back(Writer::without_file(base));
+        self.segments.push_back(Segment { is_native: true, ..Segment::new(&self.name.dir, index, wall) });
+        self.writers.push_back(SegmentWriter::without_file(base));
     }
 
     /// Begins a new segment. The active one takes no more batches and is sealed once it is flushed.
     pub(crate) fn roll(&mut self, wall: Wall) {
         if let Some(writer) = self.writers.back_mut() {
-            writer.closed = true;
+            writer.is_rolled = true;
         }
         self.begin_segment(wall);
     }
@@ -418,13 +411,13 @@ impl Log {
     }
 
     /// Where the write side of `base` stands, if it has one.
-    pub(crate) fn writer_mut(&mut self, base: i64) -> Option<&mut Writer> {
+    pub(crate) fn writer_mut(&mut self, base: i64) -> Option<&mut SegmentWriter> {
         self.writers.iter_mut().find(|writer| writer.base == base)
     }
 
     /// Gives back what a log needs only while it is written to: files, and the room of its lists.
     pub(crate) fn rest(&mut self) {
-        self.writers.iter_mut().for_each(Writer::shrink);
+        self.writers.iter_mut().for_each(SegmentWriter::shrink);
         for writer in self.writers.iter_mut().filter(|writer| writer.is_quiet() && writer.is_synced()) {
             writer.file = WriterFile::Closed;
         }
@@ -446,7 +439,7 @@ impl Segment {
             kafka_indexes: KafkaIndexes::of(&index),
             index: SegmentIndexState::Memory(index),
             alive: Rc::new(Cell::new(true)),
-            ours: false,
+            is_native: false,
             is_sealed: false,
             damage: Rc::default(),
             is_surveyed: false,

@@ -5,12 +5,12 @@
 pub use crate::compat::in_testing::*;
 
 use crate::log::disk::names::{self, FileKind};
-use crate::log::format::batch_header::Peek;
+use crate::log::format::batch_header::BatchSummary;
 use crate::log::format::checkpoint::CheckpointFile;
 use crate::log::format::envelope::{self, EnvelopeError, Kind};
 use crate::log::format::epochs::Epochs;
 use crate::log::format::index::SegmentIndex;
-use crate::log::format::scan::{self, Next, Stop};
+use crate::log::format::scan::{self, Parsed, Stop};
 use crate::log::kafka::checksum_files::TopicSeal;
 use crate::log::kafka::text_files;
 
@@ -49,7 +49,7 @@ pub fn checkpoint_file(checkpoint: &CheckpointFile) -> Vec<u8> {
 
 /// A snapshot's payload: eight bytes of offset, then the owner's state.
 pub fn snapshot(file: &[u8]) -> Result<&[u8], EnvelopeError> {
-    envelope::open(Kind::Snapshot, file)
+    envelope::decode(Kind::Snapshot, file)
 }
 
 /// What seals a `partition.metadata`, read and written again; `None` in an empty file.
@@ -61,7 +61,7 @@ pub fn topic_seal(file: &[u8]) -> Result<Option<Vec<u8>>, EnvelopeError> {
 /// copy, in this kind's version or an older one.
 pub fn sealed(kind: u8, version: Option<u16>, payload: &[u8]) -> Vec<u8> {
     let kinds = [Kind::Index, Kind::Snapshot, Kind::Checkpoint, Kind::Topic, Kind::Copy];
-    let mut file = envelope::seal(kinds[usize::from(kind) % kinds.len()], payload);
+    let mut file = envelope::encode(kinds[usize::from(kind) % kinds.len()], payload);
     if let Some(version) = version {
         envelope::set_version(&mut file, version);
     }
@@ -101,20 +101,20 @@ pub fn named_offset(name: &str) -> Option<(i64, String)> {
 
 /// Topic and partition in a folder's name.
 pub fn topic_partition(folder: &str) -> Option<(&str, i32)> {
-    names::topic_partition(folder)
+    names::parse_partition_dir(folder)
 }
 
 /// Base offset, last offset, largest timestamp and bytes of the batch at the front, as the hot path reads them from
 /// batches that were validated before.
 pub fn peek(bytes: &[u8]) -> Option<(i64, i64, i64, usize)> {
-    Peek::at(bytes).map(|peek| (peek.base_offset, peek.last_offset, peek.max_timestamp, peek.len))
+    BatchSummary::at(bytes).map(|peek| (peek.base_offset, peek.last_offset, peek.max_timestamp, peek.len))
 }
 
 /// What recovery takes the bytes for, `remaining` bytes before the end of the file.
 pub fn judge(bytes: &[u8], remaining: u64, expected: i64, gaps: bool) -> Judged {
-    match scan::judge(bytes, remaining, expected, gaps) {
-        Next::Batch(view) => Judged::Batch(view.size_bytes()),
-        Next::Partial(needed) => Judged::Partial(needed),
-        Next::Bad(stop) => Judged::Bad(stop),
+    match scan::parse_batch(bytes, remaining, expected, gaps) {
+        Parsed::Batch(view) => Judged::Batch(view.size_bytes()),
+        Parsed::Partial(needed) => Judged::Partial(needed),
+        Parsed::Bad(stop) => Judged::Bad(stop),
     }
 }

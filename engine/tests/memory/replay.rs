@@ -4,7 +4,7 @@
 use crate::counting::peak_of;
 use crate::rig::{Rig, UID, block_on, small, stored_batch};
 use engine::io::posix::PosixDriver;
-use engine::log::{LogLimits, make_folder, scan_data_dir_within};
+use engine::log::{LogLimits, create_partition_dir, scan_data_dir_within};
 use engine::shard::Io;
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -32,7 +32,7 @@ fn block(offset: u64) -> Vec<u8> {
 /// A log whose records are all in a full journal.
 fn write_crashed(io: &Io, data: &Path) {
     let (task_io, dir) = (io.clone(), data.join("t-0"));
-    let create = async move { make_folder(&task_io, &dir, &UID, 0).await.map_err(|error| error.to_string()) };
+    let create = async move { create_partition_dir(&task_io, &dir, &UID, 0).await.map_err(|error| error.to_string()) };
     block_on(io, usize::MAX, create).unwrap();
     fs::write(data.join("t-0/00000000000000000000.log"), b"").unwrap();
 

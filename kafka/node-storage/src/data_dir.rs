@@ -257,7 +257,7 @@ pub fn orphans(data: &Path) -> io::Result<Vec<String>> {
 
 /// Whether a broker has ever had the folder.
 pub fn is_data_folder(path: &Path) -> bool {
-    let is_log = |entry: fs::DirEntry| engine::log::is_log_folder(&entry.file_name().to_string_lossy());
+    let is_log = |entry: fs::DirEntry| engine::log::is_partition_dir(&entry.file_name().to_string_lossy());
     let has_logs = || fs::read_dir(path).into_iter().flatten().flatten().any(is_log);
     path.join("meta.properties").exists() || path.join(PRIVATE).exists() || has_logs()
 }
@@ -268,7 +268,7 @@ fn marked(data: &Path) -> io::Result<Vec<String>> {
     for entry in fs::read_dir(data)? {
         let entry = entry?;
         let (dir, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-        if engine::log::is_log_folder(&name) && [ORIGIN, ADOPTED].iter().any(|mark| dir.join(mark).exists()) {
+        if engine::log::is_partition_dir(&name) && [ORIGIN, ADOPTED].iter().any(|mark| dir.join(mark).exists()) {
             names.push(name);
         }
     }

@@ -244,7 +244,7 @@ async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Resu
         dir.logs = kept;
         for log in &strays {
             // As Kafka, with an id of its own each time: the same folder may have come here before.
-            let to = log::stray_folder(&log.name.dir, &random_id(io).to_be_bytes());
+            let to = log::stray_dir(&log.name.dir, &random_id(io).to_be_bytes());
             let renamed = io.call(Op::Rename { from: log.name.dir.clone(), to: to.clone() }).await.result;
             renamed.map_err(|error| RecoverError::Home { path: log.name.dir.clone(), error })?;
             names.push(to.display().to_string());

@@ -326,7 +326,7 @@ impl Known {
 
 fn holds_partitions(dir: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(dir)? {
-        if engine::log::is_log_folder(&entry?.file_name().to_string_lossy()) {
+        if engine::log::is_partition_dir(&entry?.file_name().to_string_lossy()) {
             return Ok(true);
         }
     }

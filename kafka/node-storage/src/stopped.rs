@@ -7,7 +7,7 @@ use crate::quorum_log::Inspected;
 use crate::{identity, journal, log_dirs};
 use broker::metadata::MetadataImage;
 use engine::io::posix::PosixDriver;
-use engine::log::{Advice, Finding, Promised, REPLAY_WINDOW_BYTES, base64_url};
+use engine::log::{Advice, CheckpointedLog, Finding, REPLAY_WINDOW_BYTES, base64_url};
 use engine::shard::Io;
 use protocol::Uuid;
 use std::path::{Path, PathBuf};
@@ -104,10 +104,10 @@ fn has_journal(dir: &Path) -> bool {
 }
 
 /// Partitions that the metadata assigns to this node and of which records were acknowledged, without a folder anywhere.
-pub fn missing_folders(data: &Path, unclaimed: &[Promised]) -> Vec<Finding> {
+pub fn missing_folders(data: &Path, unclaimed: &[CheckpointedLog]) -> Vec<Finding> {
     let Some((node_id, image)) = node_of(data).filter(|_| !unclaimed.is_empty()) else { return Vec::new() };
     let others = log_dirs::remembered(data);
-    let finding = |lost: &Promised| {
+    let finding = |lost: &CheckpointedLog| {
         let topic = image.topic_by_id(Uuid(lost.uid))?;
         topic.partition(lost.partition).filter(|partition| partition.replicas.contains(&node_id))?;
         let folder = format!("{}-{}", topic.name, lost.partition);

@@ -5,8 +5,8 @@
 use crate::Outcome;
 use cli::progress::{Progress, Signs};
 use engine::log::{
-    Advice, Finding, TopicSeal, Verified, accept_journal_loss, accept_loss, log_of_folder, preview_corruption_and_loss,
-    preview_journal_loss, preview_loss, verify,
+    Advice, Finding, TopicSeal, Verified, accept_journal_loss, accept_loss, parse_partition_dir,
+    preview_corruption_and_loss, preview_journal_loss, preview_loss, verify,
 };
 use node_storage::member::is_member;
 use node_storage::metadata_log;
@@ -164,7 +164,7 @@ fn accept_journal(journal: &Path, mode: Mode) -> Result<(), String> {
 fn accept_one(folder: &Path, mode: Mode) -> Result<(), String> {
     let folder = std::path::absolute(folder).map_err(|error| error.to_string())?;
     let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let Some((topic, partition)) = log_of_folder(&name) else {
+    let Some((topic, partition)) = parse_partition_dir(&name) else {
         return Err("not the directory of a partition; expected LOG-DIR/TOPIC-PARTITION".to_owned());
     };
     if topic == metadata_log::TOPIC {

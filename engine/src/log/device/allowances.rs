@@ -1,6 +1,6 @@
 //! Limits that apply to a whole process, and go to whichever shard has work.
 
-use super::lock;
+use crate::log::sharing::lock;
 use crate::time::Mono;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

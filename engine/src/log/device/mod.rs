@@ -19,14 +19,13 @@ use crate::io::Waker;
 use crate::log::config::LogLimits;
 use crate::log::disk::descriptors::Descriptors;
 use crate::log::disk::scheduler::DiskScheduler;
+use crate::log::sharing::{Member, lock};
 use crate::log::write::journal::Journal;
 use crate::log::write::policy::CommitPolicy;
-use release::Release;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use write_backs::WriteBacks;
+use std::sync::{Arc, Mutex};
 
 /// The disks of one process, for [`LogSet::sharing`](super::LogSet::sharing). Clones are the same.
 ///
@@ -44,13 +43,13 @@ struct Shared {
     key_memory: Arc<KeyMemory>,
     scrubbing: Arc<Pacer>,
     moving: Arc<Pacer>,
-    /// Each [`Vacating`] holds a clone.
+    /// Each [`PendingRename`] holds a clone.
     vacating: Arc<()>,
     descriptors: Arc<Descriptors>,
 }
 
 /// Lives while a log's directory is being renamed away, until that is durable.
-pub(crate) struct Vacating {
+pub(crate) struct PendingRename {
     _count: Arc<()>,
 }
 
@@ -108,17 +107,17 @@ impl Devices {
         &self.0.descriptors
     }
 
-    pub(crate) fn vacate_name(&self) -> Vacating {
-        Vacating { _count: Arc::clone(&self.0.vacating) }
+    pub(crate) fn begin_rename(&self) -> PendingRename {
+        PendingRename { _count: Arc::clone(&self.0.vacating) }
     }
 
     /// Whether a name that is free may not be so durably.
-    pub(crate) fn is_vacating_a_name(&self) -> bool {
+    pub(crate) fn has_pending_rename(&self) -> bool {
         Arc::strong_count(&self.0.vacating) > 1
     }
 
     /// Adds a shard to the device of the log directory `data`.
-    pub(crate) fn join(&self, data: &Path, limits: &LogLimits, waker: Arc<dyn Waker>) -> Seat {
+    pub(crate) fn join(&self, data: &Path, limits: &LogLimits, waker: Arc<dyn Waker>) -> DeviceHandle {
         let create = || {
             let journal = Journal::new(limits.journal(self.0.shards), limits.journal_flushes_min, self.0.policy);
             let (write_backs, release, doorbells) = Default::default();
@@ -127,7 +126,7 @@ impl Devices {
         };
         let device = Arc::clone(lock(&self.0.by_dir).entry(data.to_owned()).or_insert_with(create));
 
-        let doorbell = Arc::new(Doorbell { has_news: AtomicBool::new(true), waker });
+        let doorbell = Arc::new(Doorbell { is_notified: AtomicBool::new(true), waker });
         let mut state = lock(&device.state);
         let member = Member(state.doorbells.len());
         state.doorbells.push(Arc::clone(&doorbell));
@@ -135,7 +134,7 @@ impl Devices {
         state.write_backs.join(member);
         state.release.join(member);
         drop(state);
-        Seat { device, member, doorbell }
+        DeviceHandle { device, member, doorbell }
     }
 }
 
@@ -157,29 +156,25 @@ struct Device {
 pub(crate) struct State {
     pub(crate) journal: Journal,
     pub(crate) write_backs: WriteBacks,
-    pub(crate) release: Release,
+    pub(crate) release: SpaceRelease,
     /// By member.
     doorbells: Vec<Arc<Doorbell>>,
 }
 
-/// A shard as one device knows it: they are numbered in the order in which they joined.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Member(pub(crate) usize);
-
 struct Doorbell {
     /// Set after the state has changed, and cleared before it is read, so that no change is missed.
-    has_news: AtomicBool,
+    is_notified: AtomicBool,
     waker: Arc<dyn Waker>,
 }
 
 /// One shard's access to a device.
-pub(crate) struct Seat {
+pub(crate) struct DeviceHandle {
     device: Arc<Device>,
     member: Member,
     doorbell: Arc<Doorbell>,
 }
 
-impl Seat {
+impl DeviceHandle {
     /// Runs `change` under the device's lock, and then wakes the shards that it concerns.
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut State, Member) -> T) -> T {
         let mut guard = lock(&self.device.state);
@@ -190,7 +185,7 @@ impl Seat {
         let mut sleepers = Vec::new();
         for member in notified.chain(release.notified.drain(..)) {
             let doorbell = &doorbells[member.0];
-            if !doorbell.has_news.swap(true, Ordering::AcqRel) && member != self.member {
+            if !doorbell.is_notified.swap(true, Ordering::AcqRel) && member != self.member {
                 sleepers.push(Arc::clone(doorbell));
             }
         }
@@ -200,13 +195,13 @@ impl Seat {
         result
     }
 
-    pub(crate) fn has_news(&self) -> bool {
-        self.doorbell.has_news.load(Ordering::Acquire)
+    pub(crate) fn is_notified(&self) -> bool {
+        self.doorbell.is_notified.load(Ordering::Acquire)
     }
 
     /// Whether the state has changed for this shard since the last call.
-    pub(crate) fn take_news(&self) -> bool {
-        self.has_news() && self.doorbell.has_news.swap(false, Ordering::AcqRel)
+    pub(crate) fn take_notification(&self) -> bool {
+        self.is_notified() && self.doorbell.is_notified.swap(false, Ordering::AcqRel)
     }
 
     pub(crate) fn scheduler(&self) -> &DiskScheduler {
@@ -217,13 +212,13 @@ impl Seat {
         self.device.overdue_bytes.load(Ordering::Relaxed)
     }
 
-    /// This shard's part of [`Seat::overdue_bytes`] has changed.
+    /// This shard's part of [`DeviceHandle::overdue_bytes`] has changed.
     pub(crate) fn change_overdue_bytes(&self, from: u64, to: u64) {
         self.device.overdue_bytes.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
     }
 }
 
-impl Drop for Seat {
+impl Drop for DeviceHandle {
     /// Other shards must not wait for one that has ended, however it did.
     fn drop(&mut self) {
         self.with(|state, me| {
@@ -232,9 +227,4 @@ impl Drop for Seat {
             state.release.leave(me);
         });
     }
-}
-
-/// A panic under a lock ends the broker. In a library it ends one shard, and the others must still be able to shut down.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,10 +2,10 @@
 //!
 //! A shard that runs out of space begins a round, or joins the one in progress. It tries again once every shard has finished.
 
-use super::Member;
+use crate::log::sharing::Member;
 
 #[derive(Default)]
-pub(crate) struct Release {
+pub(crate) struct SpaceRelease {
     /// By member.
     duties: Vec<Duty>,
     /// How many of them are due or begun.
@@ -22,7 +22,7 @@ enum Duty {
     Exempt,
 }
 
-impl Release {
+impl SpaceRelease {
     pub(super) fn join(&mut self, member: Member) {
         assert_eq!(member.0, self.duties.len(), "members join in order");
         self.duties.push(Duty::Done);
@@ -44,8 +44,8 @@ impl Release {
         self.notify_all();
     }
 
-    /// True once per round: the member has to release its space, and then call [`Release::finish`].
-    pub(crate) fn take_duty(&mut self, me: Member) -> bool {
+    /// True once per round: the member has to release its space, and then call [`SpaceRelease::finish`].
+    pub(crate) fn begin(&mut self, me: Member) -> bool {
         let is_due = self.duties[me.0] == Duty::Due;
         if is_due {
             self.duties[me.0] = Duty::Begun;
@@ -78,15 +78,15 @@ mod tests {
 
     #[test]
     fn a_round_ends_when_every_running_shard_has_finished() {
-        let (mut release, [a, b, c]) = (Release::default(), [0, 1, 2].map(Member));
+        let (mut release, [a, b, c]) = (SpaceRelease::default(), [0, 1, 2].map(Member));
         [a, b, c].into_iter().for_each(|member| release.join(member));
         release.leave(c);
 
         release.request();
-        assert_eq!([a, a, c].map(|member| release.take_duty(member)), [true, false, false]);
+        assert_eq!([a, a, c].map(|member| release.begin(member)), [true, false, false]);
         release.finish(a);
         release.request();
-        assert!(release.is_in_progress() && !release.take_duty(a), "a second request joins the round");
+        assert!(release.is_in_progress() && !release.begin(a), "a second request joins the round");
 
         release.notified.clear();
         release.leave(b);

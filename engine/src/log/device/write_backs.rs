@@ -2,8 +2,8 @@
 //!
 //! Commits queue behind write-backs, so there are two as long as that keeps up. The limit rises with the most urgent backlog.
 
-use super::Member;
 use crate::log::limits::WRITE_BACKS;
+use crate::log::sharing::Member;
 use std::collections::VecDeque;
 
 #[derive(Default)]

@@ -3,7 +3,6 @@
 use super::partition_dir;
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
-use crate::log::set;
 use crate::shard::Io;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,14 +16,14 @@ pub(crate) fn new_path(io: &Io, dir: &Path, label: Option<StrayLabel>) -> PathBu
     if let Some(label) = label {
         id[..label.len()].copy_from_slice(&label);
     }
-    names::stray_folder(dir, &id)
+    names::stray_dir(dir, &id)
 }
 
 /// The `-stray` directories in a log directory, each with the size of its segments in bytes.
 pub async fn list_strays(io: &Io, log_dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let mut strays = Vec::new();
     for entry in file_ops::list(io, log_dir).await? {
-        if !entry.is_dir || !entry.name.ends_with(names::STRAY_FOLDER) {
+        if !entry.is_dir || !entry.name.ends_with(names::STRAY_SUFFIX) {
             continue;
         }
         let path = log_dir.join(entry.name);
@@ -39,12 +38,12 @@ pub async fn list_strays(io: &Io, log_dir: &Path) -> io::Result<Vec<(PathBuf, u6
 pub async fn remove_stray(io: &Io, path: &Path) -> io::Result<()> {
     let (log_dir, name) = (names::parent(path), path.file_name().unwrap_or_default().to_string_lossy());
     let entries = file_ops::list(io, log_dir).await?;
-    match entries.iter().find(|entry| entry.is_dir && entry.name == name && name.ends_with(names::STRAY_FOLDER)) {
+    match entries.iter().find(|entry| entry.is_dir && entry.name == name && name.ends_with(names::STRAY_SUFFIX)) {
         None => Err(io::Error::new(io::ErrorKind::NotFound, "no such stray directory")),
         Some(entry) if entry.is_link => {
             file_ops::unlink(io, path).await?;
             file_ops::sync_dir(io, log_dir).await
         }
-        Some(_) => set::remove_folder(io, path).await,
+        Some(_) => file_ops::remove_dir_all(io, path).await,
     }
 }

@@ -1,7 +1,7 @@
 //! Descriptors belong to the process, but each shard keeps its own files open. One that finds none asks all to close their idle files.
 
 use crate::io::Waker;
-use crate::log::device::lock;
+use crate::log::sharing::lock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 

@@ -4,16 +4,12 @@
 use super::names;
 use super::open_file::OpenFile;
 use crate::io::{DirEntry, Op, OpenMode};
-use crate::log::dirs::partition_dir;
-use crate::log::format::index::SegmentIndex;
-use crate::log::kafka::checksum_files::TopicSeal;
-use crate::log::limits::{DESCRIPTOR_PATIENCE_MS, INDEX_BYTES_MAX, OPEN_PAUSE_MS};
+use crate::log::limits::{BLOCK_BYTES, DESCRIPTOR_TIMEOUT_MS, OPEN_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::mem::{Buf, Slice};
-use crate::shard::{Class, Io, OpFuture, side_by_side};
-use std::cell::{Cell, RefCell};
+use crate::shard::{Io, OpFuture, side_by_side};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 
 /// Files up to this size are read in one go, in bytes.
@@ -24,16 +20,16 @@ pub(crate) async fn make_dir(io: &Io, path: &Path) -> io::Result<()> {
 }
 
 pub(crate) async fn sync_dir(io: &Io, path: &Path) -> io::Result<()> {
-    all(start_sync_dir(io, path)).await
+    join_all(start_sync_dir(io, path)).await
 }
 
-fn start_sync_dir(io: &Io, path: &Path) -> Option<OpFuture> {
+pub(crate) fn start_sync_dir(io: &Io, path: &Path) -> Option<OpFuture> {
     let skipped = marks::planted!("engine: skip the folder sync");
     (!skipped).then(|| io.call(Op::SyncDir { path: path.to_owned() }))
 }
 
 /// Waits for ops that run side by side; the first error counts.
-async fn all(ops: impl IntoIterator<Item = OpFuture>) -> io::Result<()> {
+pub(crate) async fn join_all(ops: impl IntoIterator<Item = OpFuture>) -> io::Result<()> {
     let mut ended = Ok(());
     for op in ops {
         let result = op.await.result;
@@ -43,12 +39,16 @@ async fn all(ops: impl IntoIterator<Item = OpFuture>) -> io::Result<()> {
 }
 
 /// As [`sync_dir`], where there is no way back: waits as long as the folder cannot even be opened.
-pub(crate) async fn sync_dir_surely(io: &Io, path: &Path) -> io::Result<()> {
-    persist(io, OPEN_PAUSE_MS, async || sync_dir(io, path).await).await
+pub(crate) async fn sync_dir_with_retry(io: &Io, path: &Path) -> io::Result<()> {
+    retry_on_shortage(io, OPEN_RETRY_MS, async || sync_dir(io, path).await).await
 }
 
 /// Does `step` until the system has what it needs for it, every `pause_ms`. It must bear to be begun again.
-pub(crate) async fn persist<T>(io: &Io, pause_ms: u64, mut step: impl AsyncFnMut() -> io::Result<T>) -> io::Result<T> {
+pub(crate) async fn retry_on_shortage<T>(
+    io: &Io,
+    pause_ms: u64,
+    mut step: impl AsyncFnMut() -> io::Result<T>,
+) -> io::Result<T> {
     loop {
         match step().await {
             Err(error) if Shortage::of(&error).is_some() => io.sleep_until(io.now().plus_millis(pause_ms)).await,
@@ -69,13 +69,13 @@ pub(crate) async fn for_each_file<I, T, E>(
     let lacks_descriptor = |error: &E| cause(error).and_then(Shortage::of) == Some(Shortage::Files);
     let mut results = side_by_side(at_once, items.iter().map(|item| step(item))).await;
 
-    let mut pauses_left = DESCRIPTOR_PATIENCE_MS / OPEN_PAUSE_MS;
+    let mut pauses_left = DESCRIPTOR_TIMEOUT_MS / OPEN_RETRY_MS;
     for (item, result) in items.iter().zip(&mut results) {
         while pauses_left > 0 && result.as_ref().is_err_and(lacks_descriptor) {
             *result = Box::pin(step(item)).await;
             if result.as_ref().is_err_and(lacks_descriptor) {
                 pauses_left -= 1;
-                io.sleep_until(io.now().plus_millis(OPEN_PAUSE_MS)).await;
+                io.sleep_until(io.now().plus_millis(OPEN_RETRY_MS)).await;
             }
         }
     }
@@ -195,11 +195,6 @@ pub async fn read_whole(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A sealed index; `None` if it is missing, unreadable or corrupt.
-pub(crate) async fn read_index(io: &Io, path: &Path) -> Option<SegmentIndex> {
-    SegmentIndex::from_file(&read_whole(io, path, INDEX_BYTES_MAX).await.ok()?).ok()
-}
-
 /// Shows a file to `visit` from front to back, `piece` bytes at a time. It says how many bytes it is done with; what it leaves comes
 /// again in front of the next ones. The answer is how many bytes it left at the end. `InvalidData` where it is done with none of a piece.
 pub async fn read_through(
@@ -229,64 +224,6 @@ pub async fn read_through(
     }
 }
 
-/// Makes the folder of a log with its `partition.metadata` and the mark that it is ours, durably. What is there under its name is
-/// never written to.
-pub async fn make_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
-    own_folder(io, dir, uid, partition).await?;
-    flush_identity(io, dir, uid, partition, None).await?;
-    name_identity(io, dir).await?;
-    sync_dir(io, dir).await
-}
-
-/// Makes a log's folder, or finds the one that is there.
-pub(crate) async fn own_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
-    partition_dir::clear(io, dir, uid, partition).await?;
-    match make_dir(io, dir).await {
-        // A link that leads nowhere.
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            partition_dir::put_aside(io, dir).await?;
-            make_dir(io, dir).await
-        }
-        made => made,
-    }
-}
-
-/// Writes a log's identity files, without a flush. `partition.metadata` has a temporary name, and recovery rewrites a torn origin.
-pub(crate) async fn write_identity(
-    io: &Io,
-    dir: &Path,
-    uid: &[u8; 16],
-    partition: i32,
-) -> io::Result<[Rc<OpenFile>; 2]> {
-    let origin = write_new(io, &dir.join(names::ORIGIN), TopicSeal::of(*uid, partition).to_file()).await?;
-    let text = crate::log::kafka::text_files::partition_metadata(uid).into_bytes();
-    Ok([origin, write_new(io, &temporary_metadata(dir), text).await?])
-}
-
-/// Writes those files, and flushes them concurrently with their directory, its parent and the log's first `segment`. An earlier write
-/// does not count, because Linux may forget a write-back error once a file is closed.
-pub(crate) async fn flush_identity(
-    io: &Io,
-    dir: &Path,
-    uid: &[u8; 16],
-    partition: i32,
-    segment: Option<Rc<OpenFile>>,
-) -> io::Result<()> {
-    let files = Vec::from_iter(write_identity(io, dir, uid, partition).await?.into_iter().chain(segment));
-    let dirs = [dir, names::parent(dir)].into_iter().filter_map(|dir| start_sync_dir(io, dir));
-    let flushes = Vec::from_iter(files.iter().map(|file| io.call(Op::SyncData { file: file.id })).chain(dirs));
-    all(flushes).await
-}
-
-/// Gives the flushed `partition.metadata` its name, without a flush.
-pub(crate) async fn name_identity(io: &Io, dir: &Path) -> io::Result<()> {
-    rename(io, &temporary_metadata(dir), &dir.join(names::PARTITION_METADATA)).await
-}
-
-pub(crate) fn temporary_metadata(dir: &Path) -> PathBuf {
-    names::temporary(&dir.join(names::PARTITION_METADATA))
-}
-
 /// Writes a small file from its beginning, without a flush.
 pub(crate) async fn write_new(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<Rc<OpenFile>> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
@@ -307,85 +244,12 @@ pub(crate) fn create_mode(io: &Io) -> OpenMode {
 pub(crate) async fn create_allocated(io: &Io, path: &Path, reserved: u64) -> io::Result<(Rc<OpenFile>, bool)> {
     let file = OpenFile::open(io, path, create_mode(io)).await?;
     match allocate(io, &file, reserved).await {
-        Ok(is_hollow) => Ok((file, is_hollow)),
+        Ok(lacks_fallocate) => Ok((file, lacks_fallocate)),
         Err(error) => {
             drop(file);
             // The first error is the one to report; a leftover is found at the next start.
             let _ = unlink(io, path).await;
             Err(error)
-        }
-    }
-}
-
-/// A checkpoint to be made durable: whose turn it is, and what to write where.
-#[derive(Clone)]
-pub(crate) struct CheckpointJob {
-    pub(crate) lock: Class,
-    pub(crate) data: PathBuf,
-    pub(crate) path: PathBuf,
-    pub(crate) bytes: Vec<u8>,
-}
-
-impl CheckpointJob {
-    pub(crate) async fn run(self, io: &Io) -> io::Result<()> {
-        let _turn = self.lock.acquire().await;
-        self.write(io).await
-    }
-
-    async fn write(self, io: &Io) -> io::Result<()> {
-        make_private(io, &self.data).await?;
-        replace(io, &self.path, self.bytes).await
-    }
-}
-
-/// A checkpoint that several tasks wait for: the first one writes it, and the others find it done. It holds an entry for each log,
-/// so one for each of thousands of tasks would be gigabytes.
-#[derive(Clone)]
-pub(crate) struct SharedCheckpoint(Rc<Shared>);
-
-struct Shared {
-    turn: Class,
-    /// Absent once it is being written.
-    job: RefCell<Option<CheckpointJob>>,
-    is_durable: Cell<bool>,
-    /// The system's reason why it was not written.
-    refused: Cell<Option<i32>>,
-}
-
-impl SharedCheckpoint {
-    pub(crate) fn new(io: &Io, job: CheckpointJob) -> SharedCheckpoint {
-        let turn = Class::new(io, 1);
-        SharedCheckpoint(Rc::new(Shared {
-            turn,
-            job: RefCell::new(Some(job)),
-            is_durable: Cell::new(false),
-            refused: Cell::default(),
-        }))
-    }
-
-    /// Replaces its contents with those of a newer `job`, or returns that if it is too late. No other checkpoint may lie between them.
-    pub(crate) fn update(&self, job: CheckpointJob) -> Result<(), CheckpointJob> {
-        match &mut *self.0.job.borrow_mut() {
-            Some(waiting) => *waiting = job,
-            None => return Err(job),
-        }
-        Ok(())
-    }
-
-    /// Returns once it is durable; fails for everybody when it cannot be written.
-    pub(crate) async fn run(&self, io: &Io) -> io::Result<()> {
-        let _turn = self.0.turn.acquire().await;
-        let lock = self.0.job.borrow().as_ref().map(|job| job.lock.clone());
-        if let Some(lock) = lock {
-            let _file = lock.acquire().await;
-            let Some(job) = self.0.job.take() else { unreachable!("only the task whose turn it is takes the job") };
-            job.write(io).await.inspect_err(|error| self.0.refused.set(error.raw_os_error()))?;
-            self.0.is_durable.set(true);
-        }
-        match self.0.refused.get() {
-            _ if self.0.is_durable.get() => Ok(()),
-            Some(code) => Err(io::Error::from_raw_os_error(code)),
-            None => Err(io::Error::other("the checkpoint before it was not written")),
         }
     }
 }
@@ -405,9 +269,40 @@ async fn sync_parents(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Makes the private folders of a data folder.
-pub(crate) async fn make_private(io: &Io, data: &Path) -> io::Result<()> {
+pub(crate) async fn create_private_dirs(io: &Io, data: &Path) -> io::Result<()> {
     make_dir(io, &names::private(data)).await?;
     make_dir(io, &names::spares(data)).await?;
     sync_dir(io, &names::private(data)).await?;
     sync_dir(io, data).await
+}
+
+/// Cuts a segment to `len` bytes, durably. A file that ends there already is lengthened within its block first: the length
+/// that a crash took back may have left its bytes in that block, where growing would show them again.
+pub(crate) async fn truncate(io: &Io, path: &Path, len: u64) -> io::Result<()> {
+    let file = OpenFile::open(io, path, OpenMode::Write).await?;
+    let block_end = len.next_multiple_of(BLOCK_BYTES);
+    if file.len <= len && len < block_end {
+        set_len(io, &file, block_end).await?;
+    }
+    set_len(io, &file, len).await?;
+    sync_data(io, &file).await
+}
+
+/// Removes a folder and all that is in it; one that is not there is fine.
+pub(crate) async fn remove_dir_all(io: &Io, folder: &Path) -> io::Result<()> {
+    let mut folders = vec![folder.to_owned()];
+    while let Some(inner) = folders.last().cloned() {
+        let Some(entries) = if_exists(list(io, &inner).await)? else { return Ok(()) };
+        for entry in entries {
+            let path = inner.join(entry.name);
+            // A link goes, and what it leads to stays: that may be anybody's.
+            if entry.is_dir && !entry.is_link { folders.push(path) } else { unlink(io, &path).await? }
+        }
+        if folders.last() == Some(&inner) {
+            // Two logs of one partition leave under the same name, and both make room for it.
+            if_exists(io.call(Op::RemoveDir { path: inner }).await.result)?;
+            folders.pop();
+        }
+    }
+    sync_dir(io, names::parent(folder)).await
 }

@@ -21,7 +21,7 @@ const SWAP: &str = ".swap";
 /// A file that waits for its removal, as Kafka calls it.
 const DELETED: &str = ".deleted";
 /// What ends the name of a folder that waits for its removal, as Kafka calls it.
-pub(crate) const DELETE_FOLDER: &str = "-delete";
+pub(crate) const DELETE_SUFFIX: &str = "-delete";
 
 /// What Kafka knows of the producers of a log.
 const KAFKA_SNAPSHOT: &str = ".snapshot";
@@ -50,11 +50,11 @@ pub(crate) const ADOPTED: &str = "ringlog.adopted";
 /// A file in a log folder: the copy of a move to another data folder that has not ended.
 pub(crate) const MOVED: &str = "ringlog.moved";
 /// What ends the name of a folder that was in the way of another topic's, as Kafka calls it.
-pub(crate) const STRAY_FOLDER: &str = "-stray";
+pub(crate) const STRAY_SUFFIX: &str = "-stray";
 /// Bytes of a file's name at most, on every file system that logs lie on.
 const NAME_BYTES_MAX: usize = 255;
 /// What ends the name of the folder of such a copy while it is being filled, as Kafka calls it.
-pub(crate) const FUTURE_FOLDER: &str = "-future";
+pub(crate) const FUTURE_SUFFIX: &str = "-future";
 /// A file in a log folder: what is remembered of its compaction.
 pub(crate) const COMPACTED: &str = "ringlog.compacted";
 /// A file in a log folder: its segments may begin with a gap, and then have more.
@@ -227,23 +227,23 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 /// `<dir>.<topic id>-delete`.
-pub(crate) fn deleted_folder(dir: &Path, uid: &[u8; 16]) -> PathBuf {
-    folder_with(dir, uid, DELETE_FOLDER)
+pub(crate) fn deleted_dir(dir: &Path, uid: &[u8; 16]) -> PathBuf {
+    dir_with_suffix(dir, uid, DELETE_SUFFIX)
 }
 
 /// `<dir>.<topic id>-future`.
-pub(crate) fn future_folder(dir: &Path, uid: &[u8; 16]) -> PathBuf {
-    folder_with(dir, uid, FUTURE_FOLDER)
+pub(crate) fn future_dir(dir: &Path, uid: &[u8; 16]) -> PathBuf {
+    dir_with_suffix(dir, uid, FUTURE_SUFFIX)
 }
 
 /// `<dir>.<32 hex>-stray`; `unique` is the topic id where it is known, and random otherwise.
-pub fn stray_folder(dir: &Path, unique: &[u8; 16]) -> PathBuf {
-    folder_with(dir, unique, STRAY_FOLDER)
+pub fn stray_dir(dir: &Path, unique: &[u8; 16]) -> PathBuf {
+    dir_with_suffix(dir, unique, STRAY_SUFFIX)
 }
 
 /// The folder's name with an id and a suffix. Where that would be longer than a name may be, the topic's part is cut, as Kafka
 /// does it: the id makes the name unique all the same.
-fn folder_with(dir: &Path, id: &[u8; 16], suffix: &str) -> PathBuf {
+fn dir_with_suffix(dir: &Path, id: &[u8; 16], suffix: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let (topic, partition) = name.rsplit_once('-').unwrap_or((&name, ""));
     let rest = format!("-{partition}.{}{suffix}", hex(id));
@@ -252,9 +252,9 @@ fn folder_with(dir: &Path, id: &[u8; 16], suffix: &str) -> PathBuf {
 }
 
 /// Topic, partition and topic id of a folder of that form.
-pub(crate) fn future_of(folder: &str) -> Option<(&str, i32, [u8; 16])> {
-    let (log, digits) = folder.strip_suffix(FUTURE_FOLDER)?.rsplit_once('.')?;
-    let (topic, partition) = topic_partition(log)?;
+pub(crate) fn parse_future_dir(folder: &str) -> Option<(&str, i32, [u8; 16])> {
+    let (log, digits) = folder.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
+    let (topic, partition) = parse_partition_dir(log)?;
     let mut uid = [0; 16];
     if digits.len() != 2 * uid.len() || !digits.is_ascii() {
         return None;
@@ -298,17 +298,12 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 }
 
 /// Whether a folder of this name in a data folder is a log.
-pub fn is_log_folder(name: &str) -> bool {
-    topic_partition(name).is_some()
-}
-
-/// Topic and partition of a log's folder, by its name.
-pub fn log_of_folder(name: &str) -> Option<(&str, i32)> {
-    topic_partition(name)
+pub fn is_partition_dir(name: &str) -> bool {
+    parse_partition_dir(name).is_some()
 }
 
 /// Topic and partition of a folder's name: split at the last dash, as Kafka does.
-pub(crate) fn topic_partition(folder: &str) -> Option<(&str, i32)> {
+pub fn parse_partition_dir(folder: &str) -> Option<(&str, i32)> {
     let (topic, partition) = folder.rsplit_once('-')?;
     let plain = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
     (plain && !topic.is_empty()).then(|| partition.parse().ok().map(|partition| (topic, partition))).flatten()
@@ -346,27 +341,27 @@ mod tests {
 
     #[test]
     fn a_folder_that_leaves_has_a_name_of_allowed_length() {
-        let short = deleted_folder(Path::new("/d/a-b-7"), &[1; 16]);
+        let short = deleted_dir(Path::new("/d/a-b-7"), &[1; 16]);
         assert_eq!(short, Path::new("/d/a-b-7.01010101010101010101010101010101-delete"));
         let long = format!("{}-12", "x".repeat(249));
         for (folder, suffix) in [
-            (deleted_folder(&Path::new("/d").join(&long), &[1; 16]), "-delete"),
-            (future_folder(&Path::new("/d").join(&long), &[1; 16]), "-future"),
-            (stray_folder(&Path::new("/d").join(&long), &[1; 16]), "-stray"),
+            (deleted_dir(&Path::new("/d").join(&long), &[1; 16]), "-delete"),
+            (future_dir(&Path::new("/d").join(&long), &[1; 16]), "-future"),
+            (stray_dir(&Path::new("/d").join(&long), &[1; 16]), "-stray"),
         ] {
             let name = folder.file_name().unwrap().to_string_lossy().into_owned();
             assert!(name.len() == 255 && name.ends_with(&format!("x-12.{}{suffix}", "01".repeat(16))), "{name}");
         }
-        let future = future_folder(&Path::new("/d").join(&long), &[1; 16]);
+        let future = future_dir(&Path::new("/d").join(&long), &[1; 16]);
         let name = future.file_name().unwrap().to_string_lossy().into_owned();
-        assert_eq!(future_of(&name).map(|(_, partition, uid)| (partition, uid)), Some((12, [1; 16])));
+        assert_eq!(parse_future_dir(&name).map(|(_, partition, uid)| (partition, uid)), Some((12, [1; 16])));
     }
 
     #[test]
     fn a_folder_names_its_partition_behind_the_last_dash() {
-        assert_eq!(topic_partition("a-b-7"), Some(("a-b", 7)));
+        assert_eq!(parse_partition_dir("a-b-7"), Some(("a-b", 7)));
         for bad in ["lost+found", "a-", "-7", "a--x", "a-+1", "a-99999999999", "a-1.abc-delete"] {
-            assert_eq!(topic_partition(bad), None, "{bad}");
+            assert_eq!(parse_partition_dir(bad), None, "{bad}");
         }
     }
 }

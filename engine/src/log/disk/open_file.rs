@@ -66,15 +66,15 @@ pub(crate) enum Route {
 }
 
 /// Segments open for reading, least recently used first out.
-pub(crate) struct ReadFiles {
+pub(crate) struct ReadFileCache {
     max: usize,
     clock: u64,
     open: BTreeMap<(LogId, i64, Route), (u64, Rc<OpenFile>)>,
 }
 
-impl ReadFiles {
-    pub(crate) fn new(max: usize) -> ReadFiles {
-        ReadFiles { max, clock: 0, open: BTreeMap::new() }
+impl ReadFileCache {
+    pub(crate) fn new(max: usize) -> ReadFileCache {
+        ReadFileCache { max, clock: 0, open: BTreeMap::new() }
     }
 
     pub(crate) fn find(&mut self, log: LogId, segment: i64, route: Route) -> Option<Rc<OpenFile>> {
@@ -84,7 +84,7 @@ impl ReadFiles {
         Some(Rc::clone(file))
     }
 
-    pub(crate) fn keep(&mut self, log: LogId, segment: i64, route: Route, file: &Rc<OpenFile>) {
+    pub(crate) fn put(&mut self, log: LogId, segment: i64, route: Route, file: &Rc<OpenFile>) {
         self.clock += 1;
         if self.open.len() >= self.max {
             let oldest = self.open.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key);

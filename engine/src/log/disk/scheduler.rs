@@ -6,8 +6,8 @@
 //!
 //! All shards share the scheduler of a log directory, so their pauses follow each other instead of overlapping.
 
-use crate::log::device::lock;
 use crate::log::limits::BLOCK_BYTES;
+use crate::log::sharing::lock;
 use crate::shard::Io;
 use crate::time::Mono;
 use std::sync::{Arc, Mutex};

@@ -6,7 +6,7 @@ use records::batch::layout::{
 
 /// One batch inside memory that holds whole, validated batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Peek {
+pub(crate) struct BatchSummary {
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) max_timestamp: i64,
@@ -14,9 +14,9 @@ pub(crate) struct Peek {
     pub(crate) len: usize,
 }
 
-impl Peek {
+impl BatchSummary {
     /// The batch at the front of `bytes`; `None` where they are too short for the batch, or it is none.
-    pub(crate) fn at(bytes: &[u8]) -> Option<Peek> {
+    pub(crate) fn at(bytes: &[u8]) -> Option<BatchSummary> {
         let header: &[u8; HEADER_LEN] = bytes.first_chunk()?;
         let base_offset = i64::from_be_bytes(field(header, BASE_OFFSET));
         let rest = usize::try_from(i32::from_be_bytes(field(header, BATCH_LENGTH))).ok()?;
@@ -24,7 +24,12 @@ impl Peek {
         let delta = i32::from_be_bytes(field(header, LAST_OFFSET_DELTA));
         let max_timestamp = i64::from_be_bytes(field(header, MAX_TIMESTAMP));
         let last_offset = base_offset.checked_add(i64::from(delta))?;
-        (len >= HEADER_LEN && len <= bytes.len()).then_some(Peek { base_offset, last_offset, max_timestamp, len })
+        (len >= HEADER_LEN && len <= bytes.len()).then_some(BatchSummary {
+            base_offset,
+            last_offset,
+            max_timestamp,
+            len,
+        })
     }
 }
 

@@ -2,8 +2,9 @@
 //! the header bytes that no batch's checksum covers. Unlike a scan it does not look for the end, it knows where that is;
 //! so what it finds on the way is damage, and it goes on behind it. Pure: whoever drives it reads.
 
-use super::index::{HeaderRule, IndexEntry, SegmentIndex, Start, chain};
-use super::scan::{Damage, Next, judge, read_at};
+use super::index::{HeaderRule, IndexEntry, ScanStart, SegmentIndex, chain_header_crc};
+use super::scan::{Parsed, parse_batch, read_at};
+use crate::log::damage::Damage;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::limits::{BLOCK_BYTES, READ_BYTES};
 use crate::shard::Io;
@@ -13,7 +14,7 @@ use std::io;
 
 /// What a segment must hold.
 #[derive(Clone, Debug)]
-pub(crate) struct Known {
+pub(crate) struct ExpectedSegment {
     /// Bytes of batches.
     pub(crate) bytes: u64,
     /// Exclusive end of their offsets.
@@ -24,15 +25,15 @@ pub(crate) struct Known {
     chain: Option<(u32, u64)>,
 }
 
-impl Known {
+impl ExpectedSegment {
     /// A part of a segment that still grows.
-    pub(crate) fn part(bytes: u64, end_offset: i64) -> Known {
-        Known { bytes, end_offset, marks: Vec::new(), chain: None }
+    pub(crate) fn part(bytes: u64, end_offset: i64) -> ExpectedSegment {
+        ExpectedSegment { bytes, end_offset, marks: Vec::new(), chain: None }
     }
 
-    fn of(index: &SegmentIndex) -> Known {
+    fn of(index: &SegmentIndex) -> ExpectedSegment {
         let mark = |entry: &IndexEntry| (u64::from(entry.position), index.offset_at(entry));
-        Known {
+        ExpectedSegment {
             bytes: index.bytes,
             end_offset: index.end_offset,
             marks: index.entries.iter().map(mark).collect(),
@@ -41,9 +42,9 @@ impl Known {
     }
 }
 
-/// See the module. Feed it the bytes at [`Check::position`] until it is done.
-pub(crate) struct Check {
-    known: Known,
+/// See the module. Feed it the bytes at [`SegmentCheck::position`] until it is done.
+pub(crate) struct SegmentCheck {
+    known: ExpectedSegment,
     base: i64,
     position: u64,
     rule: HeaderRule,
@@ -54,28 +55,28 @@ pub(crate) struct Check {
 
 /// What a check wants next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fed {
+pub(crate) enum CheckProgress {
     /// At least this many bytes from its position on.
     More(usize),
     Done,
 }
 
-impl Check {
+impl SegmentCheck {
     /// All of a segment that `index` covers.
-    pub(crate) fn whole(index: &SegmentIndex) -> Check {
+    pub(crate) fn whole(index: &SegmentIndex) -> SegmentCheck {
         let rule = HeaderRule { next: index.base_offset, epochs: index.exact_epochs() };
-        Check::new(Known::of(index), index.base_offset, Start { position: 0, rule, epochs: None })
+        SegmentCheck::new(ExpectedSegment::of(index), index.base_offset, ScanStart { position: 0, rule, epochs: None })
     }
 
     /// From the last batch that `index` has an entry for.
-    pub(crate) fn tail(index: &SegmentIndex) -> Check {
-        let known = Known { chain: None, ..Known::of(index) };
-        Check::new(known, index.base_offset, index.start_of_last())
+    pub(crate) fn tail(index: &SegmentIndex) -> SegmentCheck {
+        let known = ExpectedSegment { chain: None, ..Known::of(index) };
+        SegmentCheck::new(known, index.base_offset, index.start_of_last())
     }
 
-    pub(crate) fn new(known: Known, base: i64, start: Start) -> Check {
-        let Start { position, rule, .. } = start;
-        Check { known, base, position, rule, chain: 0, batches: 0, damage: Vec::new() }
+    pub(crate) fn new(known: ExpectedSegment, base: i64, start: ScanStart) -> SegmentCheck {
+        let ScanStart { position, rule, .. } = start;
+        SegmentCheck { known, base, position, rule, chain: 0, batches: 0, damage: Vec::new() }
     }
 
     /// Where the next bytes are wanted from.
@@ -110,25 +111,25 @@ impl Check {
     }
 
     /// Takes the bytes at the position: as many as were wanted, or up to the end.
-    pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> Fed {
+    pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> CheckProgress {
         loop {
             let remaining = self.left();
             if remaining == 0 {
-                return Fed::Done;
+                return CheckProgress::Done;
             }
             if bytes.len() < HEADER_LEN && (bytes.len() as u64) < remaining {
-                return Fed::More(HEADER_LEN);
+                return CheckProgress::More(HEADER_LEN);
             }
-            let step = match judge(bytes, remaining, self.rule.next, !self.rule.is_exact()) {
-                Next::Partial(needed) => return Fed::More(needed),
-                Next::Batch(view) => {
+            let step = match parse_batch(bytes, remaining, self.rule.next, !self.rule.is_exact()) {
+                Parsed::Partial(needed) => return CheckProgress::More(needed),
+                Parsed::Batch(view) => {
                     let (header, size) = (*view.header(), view.size_bytes() as u64);
                     self.pass(bytes, &header, size);
                     size
                 }
-                Next::Bad(stop) => match self.step_over(bytes, &stop.to_string()) {
+                Parsed::Bad(stop) => match self.step_over(bytes, &stop.to_string()) {
                     Ok(step) => step,
-                    Err(needed) => return Fed::More(needed),
+                    Err(needed) => return CheckProgress::More(needed),
                 },
             };
             self.position += step;
@@ -141,10 +142,10 @@ impl Check {
             self.note(size, header.next_offset(), reason);
         }
         if let Some(raw) = bytes.first_chunk() {
-            self.chain = chain(self.chain, raw);
+            self.chain = chain_header_crc(self.chain, raw);
         }
         self.batches += 1;
-        self.rule.passed(header.next_offset());
+        self.rule.advance_to(header.next_offset());
     }
 
     /// Passes bytes that are not what was written: to the batch that follows by their length, else to the next one that
@@ -184,7 +185,7 @@ impl Check {
     fn skip(&mut self, bytes: u64, next: i64, reason: &str) {
         self.note(bytes, next, reason.to_owned());
         self.batches += 1;
-        self.rule.passed(next);
+        self.rule.advance_to(next);
     }
 
     fn note(&mut self, bytes: u64, end_offset: i64, reason: String) {
@@ -193,7 +194,7 @@ impl Check {
     }
 
     /// The file has no bytes at the position.
-    pub(crate) fn cut_short(&mut self) {
+    pub(crate) fn handle_end_of_file(&mut self) {
         let reason = format!("the file ends at byte {}, expected {}", self.position, self.known.bytes);
         self.note(self.left(), self.known.end_offset, reason);
         self.position = self.known.bytes;
@@ -222,9 +223,9 @@ pub(crate) trait Pace {
 }
 
 /// At once and to the end.
-pub(crate) struct AtOnce;
+pub(crate) struct Unthrottled;
 
-impl Pace for AtOnce {
+impl Pace for Unthrottled {
     async fn turn(&mut self, _: &Io, _: usize, bytes: usize) -> Option<usize> {
         Some(bytes)
     }
@@ -234,7 +235,7 @@ impl Pace for AtOnce {
 pub(crate) async fn check_segment(
     io: &Io,
     file: &OpenFile,
-    mut check: Check,
+    mut check: SegmentCheck,
     pace: &mut impl Pace,
 ) -> io::Result<Option<Vec<Damage>>> {
     let mut wanted = HEADER_LEN;
@@ -249,9 +250,9 @@ pub(crate) async fn check_segment(
         let bytes = buf.as_slice().get(skip..).unwrap_or_default();
         let before = check.position();
         match check.feed(bytes) {
-            Fed::Done => return Ok(Some(check.finish())),
-            Fed::More(_) if buf.len() < len && check.position() == before => check.cut_short(),
-            Fed::More(needed) => wanted = needed,
+            CheckProgress::Done => return Ok(Some(check.finish())),
+            CheckProgress::More(_) if buf.len() < len && check.position() == before => check.handle_end_of_file(),
+            CheckProgress::More(needed) => wanted = needed,
         }
     }
 }
@@ -259,7 +260,7 @@ pub(crate) async fn check_segment(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::log::format::index::Indexed;
+    use crate::log::format::index::IndexedBatch;
     use records::batch::layout::{ATTRIBUTES, BASE_OFFSET, BATCH_LENGTH, CRC, LEADER_EPOCH, MAGIC};
 
     const BATCHES: i64 = 40;
@@ -285,22 +286,24 @@ pub(crate) mod tests {
             let base = 100 + if gap { 2 * n } else { n };
             let bytes = batch(base, if n < 20 { 3 } else { 5 }, 150);
             let raw = bytes.first_chunk().unwrap();
-            index.note(&Indexed::of(raw, &BatchHeader::decode(raw), bytes.len()), 1000);
+            index.add_batch(&IndexedBatch::of(raw, &BatchHeader::decode(raw), bytes.len()), 1000);
             file.extend(bytes);
         }
         (file, index)
     }
 
     fn check(file: &[u8], index: &SegmentIndex, piece: usize) -> Vec<Damage> {
-        let mut check = Check::whole(index);
+        let mut check = SegmentCheck::whole(index);
         let mut wanted = piece;
         loop {
             let at = check.position() as usize;
             let end = (at + wanted.max(piece)).min(file.len());
             match check.feed(file.get(at..end).unwrap_or_default()) {
-                Fed::Done => return check.finish(),
-                Fed::More(_) if end == file.len() && check.position() as usize == at => check.cut_short(),
-                Fed::More(needed) => wanted = needed,
+                CheckProgress::Done => return check.finish(),
+                CheckProgress::More(_) if end == file.len() && check.position() as usize == at => {
+                    check.handle_end_of_file()
+                }
+                CheckProgress::More(needed) => wanted = needed,
             }
         }
     }

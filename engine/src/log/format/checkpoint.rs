@@ -2,8 +2,7 @@
 //! recovery point a bad checksum is rot; above it, tearing. Of a log whose segments are all gone it is the only memory, so a file
 //! holds everything twice.
 
-use super::envelope::{self, EnvelopeError, Kind};
-use crate::log::kafka::checksum_files::first_difference;
+use super::envelope::{self, EnvelopeError, Kind, first_difference};
 
 /// Bytes of the payload's head: incarnation, clean flag and count.
 const HEAD_LEN: usize = 16;
@@ -63,7 +62,7 @@ impl CheckpointFile {
             payload.extend_from_slice(&header_crc.to_le_bytes());
             payload.extend_from_slice(&[0; 4]);
         }
-        let mut file = envelope::seal(Kind::Checkpoint, &payload);
+        let mut file = envelope::encode(Kind::Checkpoint, &payload);
         file.resize(file.len().next_multiple_of(COPY_ALIGN), 0);
         file.extend_from_within(..);
         file
@@ -92,7 +91,7 @@ impl CheckpointFile {
 
     /// Reads one copy; nothing is believed that the envelope's checksum does not cover.
     fn from_copy(file: &[u8]) -> Result<CheckpointFile, EnvelopeError> {
-        let (version, payload) = envelope::open_version(Kind::Checkpoint, file)?;
+        let (version, payload) = envelope::decode_versioned(Kind::Checkpoint, file)?;
         let entry_len = if version == 1 { ENTRY_LEN_V1 } else { ENTRY_LEN };
         let bad = || EnvelopeError::Payload(format!("{} bytes are no whole number of entries", payload.len()));
         let (head, rest) = payload.split_first_chunk::<HEAD_LEN>().ok_or_else(bad)?;
@@ -173,7 +172,7 @@ mod tests {
         for field in [-1, 1i64 << 40, 99] {
             payload.extend(field.to_le_bytes());
         }
-        let mut file = envelope::seal(Kind::Checkpoint, &payload);
+        let mut file = envelope::encode(Kind::Checkpoint, &payload);
         envelope::set_version(&mut file, 1);
         let entries = vec![CheckpointEntry { header_proof: None, ..checkpoint.entries[0] }];
         assert_eq!(CheckpointFile::from_file(&file), Ok((CheckpointFile { entries, ..checkpoint }, None)));
@@ -182,6 +181,6 @@ mod tests {
     #[test]
     fn a_wrong_count_is_refused() {
         let payload = [&1u64.to_le_bytes()[..], &0u32.to_le_bytes(), &u32::MAX.to_le_bytes()].concat();
-        assert!(CheckpointFile::from_file(&envelope::seal(Kind::Checkpoint, &payload)).is_err());
+        assert!(CheckpointFile::from_file(&envelope::encode(Kind::Checkpoint, &payload)).is_err());
     }
 }

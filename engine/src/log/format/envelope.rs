@@ -1,6 +1,6 @@
 //! The envelope around every private file that is written whole: magic, version, kind, length, checksum.
 //!
-//! Bytes from disk are `&[u8]` until [`open`] has proven them; only then does anybody look inside.
+//! Bytes from disk are `&[u8]` until [`decode`] has proven them; only then does anybody look inside.
 
 use records::crc::crc32c;
 
@@ -93,7 +93,7 @@ pub enum EnvelopeError {
 }
 
 /// Wraps `payload`.
-pub(crate) fn seal(kind: Kind, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     let mut file = vec![0; HEADER_LEN];
     file[..MAGIC.len()].copy_from_slice(&MAGIC);
     file[VERSION_AT..VERSION_AT + 2].copy_from_slice(&kind.version().to_le_bytes());
@@ -115,12 +115,12 @@ pub(crate) fn set_version(file: &mut [u8], version: u16) {
 }
 
 /// The payload of `file`, proven to be what was sealed. Bytes behind the envelope are ignored.
-pub(crate) fn open(kind: Kind, file: &[u8]) -> Result<&[u8], EnvelopeError> {
-    open_version(kind, file).map(|(_, payload)| payload)
+pub(crate) fn decode(kind: Kind, file: &[u8]) -> Result<&[u8], EnvelopeError> {
+    decode_versioned(kind, file).map(|(_, payload)| payload)
 }
 
-/// As [`open`], with the version that wrote the file.
-pub(crate) fn open_version(kind: Kind, file: &[u8]) -> Result<(u16, &[u8]), EnvelopeError> {
+/// As [`decode`], with the version that wrote the file.
+pub(crate) fn decode_versioned(kind: Kind, file: &[u8]) -> Result<(u16, &[u8]), EnvelopeError> {
     let short = EnvelopeError::Short { got: file.len(), needed: OVERHEAD as u64 };
     let header: &[u8; HEADER_LEN] = file.first_chunk().ok_or(short)?;
     if header[..MAGIC.len()] != MAGIC {
@@ -139,7 +139,7 @@ pub(crate) fn open_version(kind: Kind, file: &[u8]) -> Result<(u16, &[u8]), Enve
 
 /// The version of an intact envelope, if it is newer than the one that this release writes for its kind.
 pub(crate) fn newer_version(file: &[u8]) -> Option<u16> {
-    Kind::ALL.into_iter().find_map(|kind| match open(kind, file) {
+    Kind::ALL.into_iter().find_map(|kind| match decode(kind, file) {
         Err(EnvelopeError::Version { got, newest }) if got > newest && checked_payload(file).is_ok() => Some(got),
         _ => None,
     })
@@ -162,29 +162,35 @@ fn checked_payload(file: &[u8]) -> Result<&[u8], EnvelopeError> {
     Ok(&body[HEADER_LEN..])
 }
 
+/// The first byte in which two files differ.
+pub fn first_difference(a: &[u8], b: &[u8]) -> Option<usize> {
+    let common = a.iter().zip(b).position(|(a, b)| a != b);
+    common.or((a.len() != b.len()).then_some(a.len().min(b.len())))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn what_was_sealed_comes_back() {
-        let mut file = seal(Kind::Snapshot, b"state");
-        assert_eq!(open(Kind::Snapshot, &file), Ok(&b"state"[..]));
+        let mut file = encode(Kind::Snapshot, b"state");
+        assert_eq!(decode(Kind::Snapshot, &file), Ok(&b"state"[..]));
         file.extend_from_slice(&[0; 100]);
-        assert_eq!(open(Kind::Snapshot, &file), Ok(&b"state"[..]), "padding behind it is ignored");
-        assert_eq!(open(Kind::Checkpoint, &file), Err(EnvelopeError::Kind { got: 2, expected: 3 }));
+        assert_eq!(decode(Kind::Snapshot, &file), Ok(&b"state"[..]), "padding behind it is ignored");
+        assert_eq!(decode(Kind::Checkpoint, &file), Err(EnvelopeError::Kind { got: 2, expected: 3 }));
     }
 
     #[test]
     fn no_flipped_bit_and_no_cut_goes_unnoticed() {
-        let file = seal(Kind::Index, b"payload");
+        let file = encode(Kind::Index, b"payload");
         for bit in 0..file.len() * 8 {
             let mut bad = file.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(open(Kind::Index, &bad).is_err(), "bit {bit}");
+            assert!(decode(Kind::Index, &bad).is_err(), "bit {bit}");
         }
         for len in 0..file.len() {
-            assert!(open(Kind::Index, &file[..len]).is_err(), "{len} bytes");
+            assert!(decode(Kind::Index, &file[..len]).is_err(), "{len} bytes");
         }
     }
 }

@@ -10,7 +10,7 @@ use std::io;
 use std::path::Path;
 
 /// Whether the segment of `index` may go on at `base_offset`, which is above its end.
-pub(crate) fn fits(index: &SegmentIndex, base_offset: i64) -> bool {
+pub(crate) fn allows_gap(index: &SegmentIndex, base_offset: i64) -> bool {
     let takes_gaps = index.begins_with_gap() || marks::planted!("engine: put a gap into any segment");
     // A torn write may turn the leading bytes of a base offset into zeros. What is left must lie below the end.
     let shows_a_tear = significant_bytes(base_offset) == significant_bytes(index.end_offset)
@@ -19,7 +19,7 @@ pub(crate) fn fits(index: &SegmentIndex, base_offset: i64) -> bool {
 }
 
 /// Makes `ringlog.gaps` in a log's folder, durably. One that is there may be a killed process's, and not durable yet.
-pub(crate) async fn announce(io: &Io, dir: &Path) -> io::Result<()> {
+pub(crate) async fn create_gaps_file(io: &Io, dir: &Path) -> io::Result<()> {
     if marks::planted!("engine: forget that a log has gaps") {
         return Ok(());
     }

@@ -3,10 +3,14 @@
 
 use super::envelope::{self, EnvelopeError, Kind};
 use super::epochs::Epochs;
+use crate::log::disk::file_ops;
+use crate::log::limits::INDEX_BYTES_MAX;
+use crate::shard::Io;
 use records::batch::BatchHeader;
 use records::batch::layout::{ATTRIBUTES, HEADER_LEN};
 use records::crc::crc32c;
 use std::io;
+use std::path::Path;
 
 /// Everything worth knowing about a segment without reading it. `FORMAT.md` has the archive's layout.
 #[derive(Clone, Debug, PartialEq, Eq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -83,7 +87,7 @@ pub struct IndexEntry {
 
 /// What an index takes note of for each batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Indexed<'a> {
+pub(crate) struct IndexedBatch<'a> {
     pub(crate) header: &'a [u8; HEADER_LEN],
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
@@ -93,10 +97,10 @@ pub(crate) struct Indexed<'a> {
     pub(crate) len: usize,
 }
 
-impl<'a> Indexed<'a> {
+impl<'a> IndexedBatch<'a> {
     /// A batch of `len` bytes by its header alone, as stored and as decoded.
-    pub(crate) fn of(raw: &'a [u8; HEADER_LEN], header: &BatchHeader, len: usize) -> Indexed<'a> {
-        Indexed {
+    pub(crate) fn of(raw: &'a [u8; HEADER_LEN], header: &BatchHeader, len: usize) -> IndexedBatch<'a> {
+        IndexedBatch {
             header: raw,
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
@@ -109,11 +113,11 @@ impl<'a> Indexed<'a> {
 
     /// A batch of epoch 0 whose header bytes are zeros.
     #[cfg(test)]
-    pub(crate) fn sample(base_offset: i64, records: i32, max_timestamp: i64, len: usize) -> Indexed<'a> {
+    pub(crate) fn sample(base_offset: i64, records: i32, max_timestamp: i64, len: usize) -> IndexedBatch<'a> {
         let raw = &[0; HEADER_LEN];
         let header =
             BatchHeader { base_offset, last_offset_delta: records - 1, max_timestamp, ..BatchHeader::decode(raw) };
-        Indexed::of(raw, &header, len)
+        IndexedBatch::of(raw, &header, len)
     }
 }
 
@@ -136,7 +140,7 @@ impl SegmentIndex {
 
     /// Takes note of the batch at the end of the segment; true where Kafka would add an entry to its indexes. It takes the
     /// same batches as we do, but for the first.
-    pub(crate) fn note(&mut self, batch: &Indexed<'_>, interval_bytes: u32) -> bool {
+    pub(crate) fn add_batch(&mut self, batch: &IndexedBatch<'_>, interval_bytes: u32) -> bool {
         let far =
             self.entries.last().is_none_or(|last| self.bytes - u64::from(last.position) > u64::from(interval_bytes));
         let place = (u32::try_from(batch.base_offset - self.base_offset), u32::try_from(self.bytes));
@@ -156,7 +160,7 @@ impl SegmentIndex {
         }
         let follows = batch.base_offset == self.end_offset;
         self.plain &= follows && batch.leader_epoch == self.epochs.last().map_or(-1, |&(epoch, _)| epoch);
-        self.header_crc = chain(self.header_crc, batch.header);
+        self.header_crc = chain_header_crc(self.header_crc, batch.header);
         self.batches += 1;
         self.bytes += batch.len as u64;
         self.end_offset = batch.last_offset + 1;
@@ -169,7 +173,7 @@ impl SegmentIndex {
     }
 
     /// Where to begin looking for the batch that contains `offset`.
-    pub(crate) fn start_before(&self, offset: i64) -> Start {
+    pub(crate) fn start_before(&self, offset: i64) -> ScanStart {
         let after = self.entries.partition_point(|entry| self.offset_at(entry) <= offset);
         let after = if marks::planted!("engine: look behind the indexed batch") { after + 1 } else { after };
         self.start_at(self.entries.get(after.saturating_sub(1)))
@@ -179,7 +183,7 @@ impl SegmentIndex {
     ///
     /// In the first release, an index that was made anew after a crash had what producers said of their batches, which may be less
     /// than the truth. So the look begins before the last batch that is known to be earlier and later than all before it.
-    pub(crate) fn start_before_time(&self, timestamp: i64) -> Start {
+    pub(crate) fn start_before_time(&self, timestamp: i64) -> ScanStart {
         let after = self.entries.partition_point(|entry| entry.max_timestamp_before < timestamp);
         let known = self.entries.get(after.saturating_sub(1)).map_or(-1, |entry| entry.max_timestamp_before);
         // Some say 0, which is as good as nothing.
@@ -189,7 +193,7 @@ impl SegmentIndex {
     }
 
     /// The last indexed batch.
-    pub(crate) fn start_of_last(&self) -> Start {
+    pub(crate) fn start_of_last(&self) -> ScanStart {
         self.start_at(self.entries.last())
     }
 
@@ -198,11 +202,11 @@ impl SegmentIndex {
         self.base_offset + i64::from(entry.relative_offset)
     }
 
-    fn start_at(&self, entry: Option<&IndexEntry>) -> Start {
+    fn start_at(&self, entry: Option<&IndexEntry>) -> ScanStart {
         let (position, offset) =
             entry.map_or((0, self.base_offset), |entry| (u64::from(entry.position), self.offset_at(entry)));
         let rule = HeaderRule { next: offset, epochs: self.exact_epochs() };
-        Start { position, rule, epochs: (!self.plain).then(|| self.epochs.clone()) }
+        ScanStart { position, rule, epochs: (!self.plain).then(|| self.epochs.clone()) }
     }
 
     /// The epochs, where every batch obeys them.
@@ -219,12 +223,12 @@ impl SegmentIndex {
     pub(crate) fn to_file(&self) -> io::Result<Vec<u8>> {
         let payload =
             rkyv::to_bytes::<rkyv::rancor::Error>(self).map_err(|error| io::Error::other(error.to_string()))?;
-        Ok(envelope::seal(Kind::Index, &payload))
+        Ok(envelope::encode(Kind::Index, &payload))
     }
 
     /// The index in a sealed file, validated.
     pub(crate) fn from_file(file: &[u8]) -> Result<SegmentIndex, EnvelopeError> {
-        let (version, payload) = envelope::open_version(Kind::Index, file)?;
+        let (version, payload) = envelope::decode_versioned(Kind::Index, file)?;
         let mut aligned = rkyv::util::AlignedVec::<16>::with_capacity(payload.len());
         aligned.extend_from_slice(payload);
         let index = match version {
@@ -237,8 +241,8 @@ impl SegmentIndex {
     }
 
     /// True when a valid file is of the newest version.
-    pub(crate) fn is_of_today(file: &[u8]) -> bool {
-        envelope::open_version(Kind::Index, file).is_ok_and(|(version, _)| version == Kind::Index.version())
+    pub(crate) fn is_current_version(file: &[u8]) -> bool {
+        envelope::decode_versioned(Kind::Index, file).is_ok_and(|(version, _)| version == Kind::Index.version())
     }
 
     fn check(&self) -> Result<(), &'static str> {
@@ -259,7 +263,7 @@ impl SegmentIndex {
 
 /// Where a walk through a segment begins.
 #[derive(Clone, Debug)]
-pub(crate) struct Start {
+pub(crate) struct ScanStart {
     /// Of the first batch to look at, in bytes.
     pub(crate) position: u64,
     /// What that batch and the next ones must be.
@@ -268,10 +272,10 @@ pub(crate) struct Start {
     pub(crate) epochs: Option<Vec<(i32, i64)>>,
 }
 
-impl Start {
+impl ScanStart {
     /// At the first batch of a segment of which only the base offset is known.
-    pub(crate) fn loose(base: i64) -> Start {
-        Start { position: 0, rule: HeaderRule::loose(base), epochs: None }
+    pub(crate) fn loose(base: i64) -> ScanStart {
+        ScanStart { position: 0, rule: HeaderRule::loose(base), epochs: None }
     }
 }
 
@@ -312,7 +316,7 @@ impl HeaderRule {
     }
 
     /// The batch that ends at `next_offset` is behind.
-    pub(crate) fn passed(&mut self, next_offset: i64) {
+    pub(crate) fn advance_to(&mut self, next_offset: i64) {
         self.next = next_offset;
     }
 }
@@ -329,11 +333,16 @@ fn wrong_offset(got: i64, expected: i64) -> String {
 
 /// Next value of the chained checksum: CRC-32C over the value so far (4 bytes, little-endian) and the header bytes that
 /// precede the attributes.
-pub(crate) fn chain(so_far: u32, header: &[u8; HEADER_LEN]) -> u32 {
+pub(crate) fn chain_header_crc(so_far: u32, header: &[u8; HEADER_LEN]) -> u32 {
     let mut bytes = [0; 4 + ATTRIBUTES];
     bytes[..4].copy_from_slice(&so_far.to_le_bytes());
     bytes[4..].copy_from_slice(&header[..ATTRIBUTES]);
     crc32c(&bytes)
+}
+
+/// A sealed index; `None` if it is missing, unreadable or corrupt.
+pub(crate) async fn read_index(io: &Io, path: &Path) -> Option<SegmentIndex> {
+    SegmentIndex::from_file(&file_ops::read_whole(io, path, INDEX_BYTES_MAX).await.ok()?).ok()
 }
 
 #[cfg(test)]
@@ -343,8 +352,9 @@ mod tests {
     fn index() -> SegmentIndex {
         let mut index = SegmentIndex::new(100);
         for (n, timestamp) in [10, 30, 20, 50, 40].into_iter().enumerate() {
-            let batch = Indexed::sample(100 + 2 * n as i64, 2, timestamp, 1000);
-            index.note(&Indexed { header: &[n as u8; HEADER_LEN], leader_epoch: n as i32 / 2, ..batch }, 1500);
+            let batch = IndexedBatch::sample(100 + 2 * n as i64, 2, timestamp, 1000);
+            index
+                .add_batch(&IndexedBatch { header: &[n as u8; HEADER_LEN], leader_epoch: n as i32 / 2, ..batch }, 1500);
         }
         index
     }
@@ -390,7 +400,7 @@ mod tests {
             epochs,
         };
         let payload = rkyv::to_bytes::<rkyv::rancor::Error>(&old).unwrap();
-        let mut file = envelope::seal(Kind::Index, &payload);
+        let mut file = envelope::encode(Kind::Index, &payload);
         envelope::set_version(&mut file, 1);
         assert_eq!(SegmentIndex::from_file(&file), Ok(SegmentIndex { plain: false, ..index }));
     }
@@ -401,7 +411,7 @@ mod tests {
         assert_eq!(rule.check(104, 1), Ok(()));
         assert_eq!(rule.check(105, 1), Err("base offset 105, expected 104".to_owned()));
         assert_eq!(rule.check(104, 3), Err("leader epoch 3, expected 1".to_owned()));
-        rule.passed(108);
+        rule.advance_to(108);
         assert_eq!(rule.check(108, 2), Ok(()));
         let loose = HeaderRule::loose(100);
         assert!(loose.check(120, 9).is_ok() && loose.check(99, 0).is_err());
@@ -411,7 +421,7 @@ mod tests {
     fn gaps_and_epochs_that_fall_are_not_plain() {
         for (base_offset, leader_epoch) in [(111, 2), (110, 1), (110, -1)] {
             let mut index = index();
-            index.note(&Indexed { leader_epoch, ..Indexed::sample(base_offset, 1, 0, 1000) }, 1500);
+            index.add_batch(&IndexedBatch { leader_epoch, ..IndexedBatch::sample(base_offset, 1, 0, 1000) }, 1500);
             assert!(!index.plain, "{base_offset} {leader_epoch}");
         }
     }

@@ -4,10 +4,12 @@
 pub(crate) mod batch_header;
 pub(crate) mod check;
 pub(crate) mod checkpoint;
-pub(crate) mod compaction_mark;
+pub(crate) mod cleaner_checkpoint;
 pub(crate) mod envelope;
 pub(crate) mod epochs;
+pub(crate) mod filler;
 pub(crate) mod gaps;
 pub(crate) mod index;
+pub(crate) mod journal;
 pub(crate) mod scan;
 pub(crate) mod versions;

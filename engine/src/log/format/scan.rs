@@ -1,7 +1,8 @@
 //! Walks the batches of a segment file and proves each: what recovery, truncation and verification stand on. It says
 //! where the valid part ends and why; what to do about it is the decision table's business.
 
-use super::index::{Indexed, SegmentIndex};
+use super::index::{IndexedBatch, SegmentIndex};
+use crate::log::damage::Damage;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::limits::{BLOCK_BYTES, READ_BYTES};
 use crate::mem::Buf;
@@ -23,9 +24,9 @@ pub(crate) struct ScanLimits {
     /// Whether a batch may begin past the expected offset, as compaction leaves them.
     pub(crate) gaps: bool,
     /// The log has `ringlog.gaps`: the first batch may, and if it does, so may the others.
-    pub(crate) announced_gaps: bool,
+    pub(crate) has_gaps_file: bool,
     /// What the chained checksum of the headers must be at this offset.
-    pub(crate) proof: Option<(i64, u32)>,
+    pub(crate) expected_header_crc: Option<(i64, u32)>,
     /// No batch need end at the recovery point: compaction may have taken it, or the log was being emptied.
     pub(crate) may_jump_recovery_point: bool,
 }
@@ -37,8 +38,8 @@ impl Default for ScanLimits {
             upto: i64::MAX,
             recovery_point: i64::MIN,
             gaps: true,
-            announced_gaps: false,
-            proof: None,
+            has_gaps_file: false,
+            expected_header_crc: None,
             may_jump_recovery_point: false,
         }
     }
@@ -46,11 +47,11 @@ impl Default for ScanLimits {
 
 /// What a walk found.
 #[derive(Clone, Debug)]
-pub(crate) struct Scanned {
+pub(crate) struct ScanResult {
     /// Index of the valid part.
     pub(crate) index: SegmentIndex,
     /// Bytes of the block that the valid part has begun.
-    pub(crate) carry: Vec<u8>,
+    pub(crate) partial_block: Vec<u8>,
     /// Why it ended at `index.bytes`.
     pub(crate) stop: Stop,
     /// Bad batches that were stepped over.
@@ -59,35 +60,6 @@ pub(crate) struct Scanned {
     pub(crate) is_clear_behind: bool,
     /// Something other than zeros was seen behind the valid part.
     pub(crate) has_data_behind: bool,
-}
-
-/// A batch that is not what was written.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
-    /// Where it begins in its file, in bytes.
-    pub position: u64,
-    /// How many bytes cannot be believed.
-    pub bytes: u64,
-    /// Its base offset as expected or as it says.
-    pub base_offset: i64,
-    /// Exclusive end of the offsets that cannot be believed, as far as is known.
-    pub end_offset: i64,
-    /// What is wrong.
-    pub reason: String,
-}
-
-impl Damage {
-    /// True when the batch at `position` is part of it.
-    pub(crate) fn covers(&self, position: u64) -> bool {
-        (self.position..self.position.saturating_add(self.bytes.max(1))).contains(&position)
-    }
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Damage { position, bytes, base_offset, end_offset, reason } = self;
-        write!(f, "byte {position} (+{bytes}), offsets {base_offset}..{end_offset}: {reason}")
-    }
 }
 
 /// Why a walk ended.
@@ -137,7 +109,7 @@ impl fmt::Display for Stop {
 }
 
 /// What the bytes at one position are.
-pub(crate) enum Next<'a> {
+pub(crate) enum Parsed<'a> {
     Batch(BatchView<'a>),
     /// A header that may be right, whose batch needs this many bytes.
     Partial(usize),
@@ -145,46 +117,46 @@ pub(crate) enum Next<'a> {
 }
 
 /// Judges the bytes at a position where `remaining` bytes of the file are left and `expected` is the next offset.
-pub(crate) fn judge(bytes: &[u8], remaining: u64, expected: i64, gaps: bool) -> Next<'_> {
+pub(crate) fn parse_batch(bytes: &[u8], remaining: u64, expected: i64, gaps: bool) -> Parsed<'_> {
     // One of them may be shorter than a batch's header.
     if let Some(magic) = old_message(bytes, expected) {
-        return Next::Bad(Stop::OldFormat { magic });
+        return Parsed::Bad(Stop::OldFormat { magic });
     }
     let Some(raw) = bytes.first_chunk::<HEADER_LEN>() else {
         if bytes.iter().all(|&byte| byte == 0) {
-            return Next::Bad(if bytes.is_empty() { Stop::EndOfFile } else { Stop::Zeros });
+            return Parsed::Bad(if bytes.is_empty() { Stop::EndOfFile } else { Stop::Zeros });
         }
-        return Next::Bad(Stop::Short);
+        return Parsed::Bad(Stop::Short);
     };
     let header = BatchHeader::decode(raw);
     if raw.iter().all(|&byte| byte == 0) {
-        return Next::Bad(Stop::Zeros);
+        return Parsed::Bad(Stop::Zeros);
     }
     if header.magic != 2 {
-        return Next::Bad(Stop::BadHeader(format!("magic {}", header.magic)));
+        return Parsed::Bad(Stop::BadHeader(format!("magic {}", header.magic)));
     }
     let fits = header.base_offset == expected || (header.base_offset > expected && gaps);
     if !fits && !marks::planted!("engine: trust a stale recycled block") {
-        return Next::Bad(Stop::WrongOffset { got: header.base_offset, expected });
+        return Parsed::Bad(Stop::WrongOffset { got: header.base_offset, expected });
     }
     let Some(size) = header.size_bytes().filter(|_| header.last_offset_delta >= 0) else {
-        return Next::Bad(Stop::BadHeader(format!(
+        return Parsed::Bad(Stop::BadHeader(format!(
             "length {}, last offset delta {}",
             header.batch_length, header.last_offset_delta
         )));
     };
     if size as u64 > remaining {
-        return Next::Bad(Stop::Short);
+        return Parsed::Bad(Stop::Short);
     }
     if size > bytes.len() {
-        return Next::Partial(size);
+        return Parsed::Partial(size);
     }
     match BatchView::parse(&bytes[..size]) {
-        Err(error) => Next::Bad(Stop::BadHeader(error.to_string())),
+        Err(error) => Parsed::Bad(Stop::BadHeader(error.to_string())),
         Ok((view, _)) if view.check_crc().is_err() && !marks::planted!("engine: trust a torn batch") => {
-            Next::Bad(Stop::BadCrc)
+            Parsed::Bad(Stop::BadCrc)
         }
-        Ok((view, _)) => Next::Batch(view),
+        Ok((view, _)) => Parsed::Batch(view),
     }
 }
 
@@ -200,9 +172,9 @@ pub(crate) async fn scan_segment(
     index: SegmentIndex,
     limits: &ScanLimits,
     mut each: impl FnMut(&BatchView<'_>, u64),
-) -> io::Result<Scanned> {
+) -> io::Result<ScanResult> {
     let from = (index.bytes, index.end_offset);
-    let owes_proof = limits.proof.is_some_and(|(offset, _)| offset > index.end_offset);
+    let owes_proof = limits.expected_header_crc.is_some_and(|(offset, _)| offset > index.end_offset);
     let mut scan =
         Scan { index, limits, from, owes_proof, damage: Vec::new(), or_end: None, jump: None, len: file.len };
     let mut wanted = READ_BYTES;
@@ -216,14 +188,15 @@ pub(crate) async fn scan_segment(
                 scan.doubt_unproven_gaps();
                 let end = scan.index.bytes;
                 let (begun, behind) = split_at_end(buf.as_slice(), at, end);
-                let carry = if begun.is_empty() { read_begun(file, end).await? } else { begun.to_vec() };
+                let partial_block =
+                    if begun.is_empty() { read_partial_block(file, end).await? } else { begun.to_vec() };
                 let is_all_seen = at + buf.len() as u64 >= file.len && file.len.is_multiple_of(BLOCK_BYTES);
                 // Without an early end, many bytes are looked at in one step.
                 let has_data_behind = behind.iter().fold(0, |any, byte| any | byte) != 0;
                 let is_clear_behind = is_all_seen && !has_data_behind;
-                return Ok(Scanned {
+                return Ok(ScanResult {
                     index: scan.index,
-                    carry,
+                    partial_block,
                     stop,
                     damage: scan.damage,
                     is_clear_behind,
@@ -280,19 +253,19 @@ impl Scan<'_> {
                 return Walked::More(HEADER_LEN);
             }
             self.settle_end(bytes);
-            let step = match judge(bytes, remaining, self.index.end_offset, self.allows_gap()) {
-                Next::Partial(needed) => return Walked::More(needed),
-                Next::Bad(Stop::WrongOffset { got, .. }) if self.take_back_jump(got) => continue,
-                Next::Bad(stop) => match self.step_over(bytes, &stop) {
+            let step = match parse_batch(bytes, remaining, self.index.end_offset, self.allows_gap()) {
+                Parsed::Partial(needed) => return Walked::More(needed),
+                Parsed::Bad(Stop::WrongOffset { got, .. }) if self.take_back_jump(got) => continue,
+                Parsed::Bad(stop) => match self.step_over(bytes, &stop) {
                     Some(step) => step,
                     None => return Walked::Stopped(stop),
                 },
-                Next::Batch(view) if view.last_offset() >= self.limits.upto => return Walked::Stopped(Stop::Limit),
-                Next::Batch(view) if self.jumps_the_recovery_point(view.header()) => {
+                Parsed::Batch(view) if view.last_offset() >= self.limits.upto => return Walked::Stopped(Stop::Limit),
+                Parsed::Batch(view) if self.jumps_the_recovery_point(view.header()) => {
                     self.step_over_jump(bytes, view.header());
                     view.size_bytes()
                 }
-                Next::Batch(view) => {
+                Parsed::Batch(view) => {
                     let (expected, got) = (self.index.end_offset, view.base_offset());
                     let (position, bytes_len) = (self.index.bytes, view.size_bytes() as u64);
                     self.jump = (got > expected).then_some(Jump { position, bytes: bytes_len, expected, got });
@@ -311,7 +284,7 @@ impl Scan<'_> {
                 || self.index.begins_with_gap()
                 || marks::planted!("engine: believe a gap in any segment")
         };
-        self.limits.gaps || (self.limits.announced_gaps && takes_gaps())
+        self.limits.gaps || (self.limits.has_gaps_file && takes_gaps())
     }
 
     /// The recovery point is where a batch ended: none begins below it and reaches past it, or leaves it in a gap.
@@ -391,15 +364,16 @@ impl Scan<'_> {
 
     fn note_until(&mut self, bytes: &[u8], header: &BatchHeader, last_offset: i64) {
         let (Some(raw), Some(len)) = (bytes.first_chunk(), header.size_bytes()) else { return };
-        let indexed = Indexed { last_offset, offset_of_max_timestamp: last_offset, ..Indexed::of(raw, header, len) };
-        self.index.note(&indexed, self.limits.interval_bytes);
+        let indexed =
+            IndexedBatch { last_offset, offset_of_max_timestamp: last_offset, ..IndexedBatch::of(raw, header, len) };
+        self.index.add_batch(&indexed, self.limits.interval_bytes);
         self.prove();
     }
 
     /// Every batch is good by itself, but a header may lie where no batch's checksum looks.
     fn prove(&mut self) {
         let at_proof = |&(offset, _): &(i64, u32)| offset == self.index.end_offset && self.damage.is_empty();
-        let Some((_, header_crc)) = self.limits.proof.filter(at_proof) else { return };
+        let Some((_, header_crc)) = self.limits.expected_header_crc.filter(at_proof) else { return };
         self.owes_proof = false;
         if header_crc != self.index.header_crc {
             self.doubt_all(if self.index.begins_with_gap() {
@@ -412,7 +386,7 @@ impl Scan<'_> {
 
     /// No batch ended where the checkpoint says. Among gaps, one that was passed may have a wrong offset and ascend all the same.
     fn doubt_unproven_gaps(&mut self) {
-        if self.owes_proof && self.limits.announced_gaps && self.index.begins_with_gap() {
+        if self.owes_proof && self.limits.has_gaps_file && self.index.begins_with_gap() {
             self.doubt_all("a header");
         }
     }
@@ -442,7 +416,7 @@ pub(crate) async fn read_at(file: &OpenFile, at: u64, len: usize) -> io::Result<
 }
 
 /// The bytes of the block that a file of `end` valid bytes has begun.
-pub(crate) async fn read_begun(file: &OpenFile, end: u64) -> io::Result<Vec<u8>> {
+pub(crate) async fn read_partial_block(file: &OpenFile, end: u64) -> io::Result<Vec<u8>> {
     let begun = (end % BLOCK_BYTES) as usize;
     if begun == 0 {
         return Ok(Vec::new());

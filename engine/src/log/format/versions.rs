@@ -3,9 +3,10 @@
 //! Indexes, snapshots and identity files are not checked: they are rebuilt from the log.
 
 use super::envelope;
+use super::journal::block::Link;
+use super::journal::block_index::BlockIndex;
 use crate::log::disk::names;
 use crate::log::limits::BLOCK_BYTES;
-use crate::log::write::journal;
 use std::io;
 use std::path::Path;
 
@@ -14,8 +15,8 @@ use std::path::Path;
 /// The first block of a journal is enough to recognize one that a newer release has created.
 pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
     if path.as_os_str().as_encoded_bytes().ends_with(names::JOURNAL.as_bytes()) {
-        let is_link = journal::Link::decode(file).is_some();
-        return if is_link { Ok(()) } else { check_journal_version(path, &journal::Outline::of(file)) };
+        let is_link = Link::decode(file).is_some();
+        return if is_link { Ok(()) } else { check_journal_version(path, &BlockIndex::of(file)) };
     }
 
     // Some files have a second copy at a block boundary.
@@ -23,10 +24,10 @@ pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
     refuse(path, copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
 }
 
-pub(crate) fn check_journal_version(path: &Path, file: &journal::Outline) -> io::Result<()> {
+pub(crate) fn check_journal_version(path: &Path, file: &BlockIndex) -> io::Result<()> {
     let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
                   If no newer release has run here, the file is corrupt";
-    refuse(path, journal::unknown_version(file), remedy)
+    refuse(path, unknown_version(file), remedy)
 }
 
 fn refuse(path: &Path, unknown_version: Option<u16>, remedy: &str) -> io::Result<()> {
@@ -49,7 +50,7 @@ mod tests {
     #[test]
     fn an_intact_copy_of_a_newer_version_is_refused() {
         for kind in Kind::ALL {
-            let mut file = envelope::seal(kind, b"payload");
+            let mut file = envelope::encode(kind, b"payload");
             assert!(!is_refused(&file));
 
             envelope::set_version(&mut file, kind.version() + 1);
@@ -60,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_flipped_bit_is_no_newer_version() {
-        let file = envelope::seal(Kind::Copy, b"payload");
+        let file = envelope::encode(Kind::Copy, b"payload");
         for bit in 0..file.len() * 8 {
             let mut corrupt = file.clone();
             corrupt[bit / 8] ^= 1 << (bit % 8);

@@ -3,7 +3,7 @@
 //! mends them is recovery, the node, and verification.
 
 use super::text_files;
-use crate::log::format::envelope::{self, EnvelopeError, Kind};
+use crate::log::format::envelope::{self, EnvelopeError, Kind, first_difference};
 use records::crc::crc32c;
 
 /// Bytes of a seal's payload: topic id, partition, checksum.
@@ -37,7 +37,7 @@ impl TopicSeal {
     /// The file's bytes.
     pub(crate) fn to_file(self) -> Vec<u8> {
         let payload = [&self.uid[..], &self.partition.to_le_bytes(), &self.crc.to_le_bytes()].concat();
-        envelope::seal(Kind::Topic, &payload)
+        envelope::encode(Kind::Topic, &payload)
     }
 
     /// The seal in a file; `None` in an empty one, as older versions left them.
@@ -45,7 +45,7 @@ impl TopicSeal {
         if file.is_empty() {
             return Ok(None);
         }
-        let payload = envelope::open(Kind::Topic, file)?;
+        let payload = envelope::decode(Kind::Topic, file)?;
         let bad = || EnvelopeError::Payload(format!("{} bytes, expected {TOPIC_LEN}", payload.len()));
         let (uid, rest) = payload.split_first_chunk::<16>().ok_or_else(bad)?;
         let (partition, rest) = rest.split_first_chunk::<4>().ok_or_else(bad)?;
@@ -62,18 +62,12 @@ impl TopicSeal {
 
 /// A private file that holds a copy of `bytes`.
 pub fn seal_copy(bytes: &[u8]) -> Vec<u8> {
-    envelope::seal(Kind::Copy, bytes)
+    envelope::encode(Kind::Copy, bytes)
 }
 
 /// What [`seal_copy`] was given, proven to be that.
 pub fn open_copy(file: &[u8]) -> Result<&[u8], EnvelopeError> {
-    envelope::open(Kind::Copy, file)
-}
-
-/// The first byte in which two files differ.
-pub fn first_difference(a: &[u8], b: &[u8]) -> Option<usize> {
-    let common = a.iter().zip(b).position(|(a, b)| a != b);
-    common.or((a.len() != b.len()).then_some(a.len().min(b.len())))
+    envelope::decode(Kind::Copy, file)
 }
 
 #[cfg(test)]
@@ -92,7 +86,7 @@ mod tests {
             bad[bit / 8] ^= 1 << (bit % 8);
             assert!(!seal.matches(&bad), "bit {bit}");
         }
-        assert!(TopicSeal::from_file(&envelope::seal(Kind::Topic, &[0; 23])).is_err());
+        assert!(TopicSeal::from_file(&envelope::encode(Kind::Topic, &[0; 23])).is_err());
     }
 
     #[test]

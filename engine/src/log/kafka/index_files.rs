@@ -58,12 +58,12 @@ impl KafkaIndexes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::format::index::Indexed;
+    use crate::log::format::index::IndexedBatch;
 
     fn check(timestamps: impl Iterator<Item = i64>, bytes: u32, full_after: u64) {
         let (mut index, mut indexes) = (SegmentIndex::new(0), KafkaIndexes::EMPTY);
         for (at, max_timestamp) in timestamps.enumerate() {
-            if index.note(&Indexed::sample(at as i64, 1, max_timestamp, 100), 99) {
+            if index.add_batch(&IndexedBatch::sample(at as i64, 1, max_timestamp, 100), 99) {
                 indexes.add(index.max_timestamp);
             }
             assert_eq!(KafkaIndexes::of(&index), indexes, "told from the index as it grew");

@@ -9,7 +9,7 @@ use super::compact::throttle::Throttle;
 use crate::log::disk::names;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::scheduler::DiskScheduler;
-use crate::log::format::scan::{Next, judge, read_at};
+use crate::log::format::scan::{Parsed, parse_batch, read_at};
 use crate::log::limits::{BLOCK_BYTES, READ_BYTES, SEGMENT_BYTES_MAX};
 use crate::shard::{Class, Io};
 use records::batch::layout::HEADER_LEN;
@@ -64,11 +64,11 @@ impl Conversion {
                 self.upgrade.take(message, put).map_err(|error| error.to_string())?;
                 front.size_bytes
             } else {
-                match judge(bytes, remaining, next, true) {
-                    Next::Partial(needed) => return Ok(Step::More(needed)),
-                    Next::Bad(_) if remaining == 0 => return Ok(Step::Done),
-                    Next::Bad(stop) => return self.end(&stop.to_string()),
-                    Next::Batch(view) => {
+                match parse_batch(bytes, remaining, next, true) {
+                    Parsed::Partial(needed) => return Ok(Step::More(needed)),
+                    Parsed::Bad(_) if remaining == 0 => return Ok(Step::Done),
+                    Parsed::Bad(stop) => return self.end(&stop.to_string()),
+                    Parsed::Batch(view) => {
                         self.upgrade.finish(put);
                         let packed = self.for_kafka.then(|| for_consumers(&view, &Limits::default()).ok()).flatten();
                         put(packed.flatten().as_deref().unwrap_or(view.bytes()));

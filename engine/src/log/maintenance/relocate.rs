@@ -11,15 +11,15 @@
 //! long as both folders have the log's name they hold the same.
 
 use crate::io::{Op, OpenMode};
-use crate::log::disk::file_ops::{self, CheckpointJob};
-use crate::log::disk::names;
+use crate::log::dirs::partition_dir;
+use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::open_file::{OpenFile, read_mode, write_mode};
-use crate::log::format::check::{Check, Fed};
+use crate::log::disk::{file_ops, names};
+use crate::log::format::check::{CheckProgress, SegmentCheck};
 use crate::log::format::gaps;
 use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::read_at;
 use crate::log::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, STATE_BYTES_MAX};
-use crate::log::set::remove_folder;
 use crate::mem::{Buf, Slice};
 use crate::shard::Io;
 use records::batch::layout::HEADER_LEN;
@@ -34,8 +34,8 @@ const CHANGING: &str = names::COMPACTED;
 
 /// Makes an empty folder for the copy, with the files that say whose log it is. `from` is the log's folder, if it has one.
 pub(crate) async fn begin(io: &Io, from: Option<&Path>, to: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
-    remove_folder(io, to).await?;
-    let Some(from) = from else { return file_ops::make_folder(io, to, uid, partition).await };
+    file_ops::remove_dir_all(io, to).await?;
+    let Some(from) = from else { return partition_dir::create_partition_dir(io, to, uid, partition).await };
     file_ops::make_dir(io, to).await?;
     for name in SMALL_FILES {
         copy_small(io, &from.join(name), &to.join(name), STATE_BYTES_MAX).await?;
@@ -55,12 +55,12 @@ pub(crate) struct CopyJob {
     pub(crate) from: PathBuf,
     pub(crate) to: PathBuf,
     /// Stands at the end of what the copy has, and knows how far it may go. Only what it has passed is copied.
-    pub(crate) check: Check,
+    pub(crate) check: SegmentCheck,
 }
 
 impl CopyJob {
     /// Copies whole batches, about `bytes`, each of them verified. Returns the check where they end.
-    pub(crate) async fn run(self, io: &Io, bytes: usize) -> io::Result<Check> {
+    pub(crate) async fn run(self, io: &Io, bytes: usize) -> io::Result<SegmentCheck> {
         let CopyJob { from, to, mut check } = self;
         let start = check.position();
         let at = start - start % BLOCK_BYTES;
@@ -76,12 +76,12 @@ impl CopyJob {
                 return Err(invalid(format!("{}: {damage}", from.display())));
             }
             match fed {
-                Fed::More(needed) if check.position() == start && buf.len() < len.min(skip + needed) => {
+                CheckProgress::More(needed) if check.position() == start && buf.len() < len.min(skip + needed) => {
                     let (position, end) = (check.position(), check.position() + check.left());
                     return Err(invalid(format!("{}: nothing at byte {position}, expected {end}", from.display())));
                 }
-                Fed::More(needed) if check.position() == start => wanted = needed,
-                Fed::More(_) | Fed::Done => break buf,
+                CheckProgress::More(needed) if check.position() == start => wanted = needed,
+                CheckProgress::More(_) | CheckProgress::Done => break buf,
             }
         };
         let target = OpenFile::open(io, &to, write_mode(io)).await?;
@@ -104,7 +104,7 @@ fn whole_blocks(mut buf: Buf, len: usize) -> Slice {
 }
 
 /// Completes the copy of a sealed segment: `check` has passed all of it, and the index of the original agrees.
-pub(crate) async fn finish_segment(io: &Io, from: &Path, to: &Path, base: i64, check: &Check) -> io::Result<()> {
+pub(crate) async fn finish_segment(io: &Io, from: &Path, to: &Path, base: i64, check: &SegmentCheck) -> io::Result<()> {
     let index = names::index(from, base);
     let known = SegmentIndex::from_file(&file_ops::read_whole(io, &index, INDEX_BYTES_MAX).await?);
     let known = known.map_err(|error| invalid(format!("{}: {error}", index.display())))?;
@@ -147,7 +147,7 @@ impl ReadyJob {
         }
         copy_small(io, &self.from.join(CHANGING), &self.future.join(CHANGING), STATE_BYTES_MAX).await?;
         if has_gaps(io, &self.from).await? && !marks::planted!("engine: move a log without the word of its gaps") {
-            gaps::announce(io, &self.future).await?;
+            gaps::create_gaps_file(io, &self.future).await?;
         }
         for &upto in &self.snapshots {
             let name = |dir: &Path| names::snapshot(dir, upto);
@@ -214,19 +214,19 @@ impl SwitchJob {
         // that another broker wrote.
         checkpoint.run(io).await.map_err(undone)?;
         // An earlier move away from here may not have been cleared up.
-        remove_folder(io, &deleted).await.map_err(undone)?;
+        file_ops::remove_dir_all(io, &deleted).await.map_err(undone)?;
         file_ops::rename(io, &future, &to).await.map_err(undone)?;
-        if let Err(error) = file_ops::sync_dir_surely(io, names::parent(&to)).await {
+        if let Err(error) = file_ops::sync_dir_with_retry(io, names::parent(&to)).await {
             return Err(undo(io, &to, &future, error).await);
         }
         match file_ops::rename(io, &from, &deleted).await {
             // It was never written.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(undo(io, &to, &future, error).await),
-            Ok(()) => file_ops::sync_dir_surely(io, names::parent(&from)).await.map_err(SwitchError::Unknown)?,
+            Ok(()) => file_ops::sync_dir_with_retry(io, names::parent(&from)).await.map_err(SwitchError::Unknown)?,
         }
         file_ops::unlink(io, &to.join(names::MOVED)).await.map_err(SwitchError::Unknown)?;
-        file_ops::sync_dir_surely(io, &to).await.map_err(SwitchError::Unknown)?;
+        file_ops::sync_dir_with_retry(io, &to).await.map_err(SwitchError::Unknown)?;
         for spare in &spares {
             // A start removes it.
             let _ = file_ops::unlink(io, spare).await;
@@ -248,7 +248,7 @@ async fn undo(io: &Io, to: &Path, future: &Path, error: io::Error) -> SwitchErro
 /// Renames a folder within its data folder, durably.
 async fn name(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
     file_ops::rename(io, from, to).await?;
-    file_ops::sync_dir_surely(io, names::parent(to)).await
+    file_ops::sync_dir_with_retry(io, names::parent(to)).await
 }
 
 /// Whether a log's folder is the copy of a move that did not end: then, if there is another folder of the log, that is the log.
@@ -258,7 +258,7 @@ pub(crate) async fn is_moved_copy(io: &Io, dir: &Path) -> io::Result<bool> {
 
 /// Removes the copy of a move that did not end; a crash in the middle leaves nothing that looks like a log.
 pub(crate) async fn remove_copy(io: &Io, dir: &Path, uid: &[u8; 16]) -> io::Result<()> {
-    let deleted = names::deleted_folder(dir, uid);
+    let deleted = names::deleted_dir(dir, uid);
     name(io, dir, &deleted).await?;
-    remove_folder(io, &deleted).await
+    file_ops::remove_dir_all(io, &deleted).await
 }

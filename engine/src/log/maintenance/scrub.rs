@@ -2,16 +2,16 @@
 //! from what is found, is the set's business (`set/scrub.rs`).
 
 use crate::log::config::LogId;
+use crate::log::damage::Damage;
 use crate::log::device::Pacer;
-use crate::log::disk::file_ops::{persist, read_whole};
+use crate::log::disk::file_ops::{read_whole, retry_on_shortage};
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::scheduler::{Background, DiskScheduler};
-use crate::log::format::check::{Check, Known, Pace, check_segment};
+use crate::log::format::check::{ExpectedSegment, Pace, SegmentCheck, check_segment};
 use crate::log::format::envelope::{self, Kind};
-use crate::log::format::index::{SegmentIndex, Start};
-use crate::log::format::scan::Damage;
-use crate::log::limits::{INDEX_BYTES_MAX, SHORT_RETRY_MS, STATE_BYTES_MAX};
-use crate::log::read::reader::PlanSegment;
+use crate::log::format::index::{ScanStart, SegmentIndex};
+use crate::log::limits::{INDEX_BYTES_MAX, SHORTAGE_RETRY_MS, STATE_BYTES_MAX};
+use crate::log::read::reader::PlannedSegment;
 use crate::log::shortage::Shortage;
 use crate::shard::{Class, Io, Permit};
 use std::cell::Cell;
@@ -26,7 +26,7 @@ const FILE_COST_BYTES: usize = 64 << 10;
 /// One segment to read again.
 pub(crate) struct Job {
     pub(crate) id: LogId,
-    pub(crate) segment: PlanSegment,
+    pub(crate) segment: PlannedSegment,
     /// Its index file where it has one.
     pub(crate) index: Option<PathBuf>,
     /// Snapshots of its log, looked at along the way.
@@ -36,7 +36,7 @@ pub(crate) struct Job {
 /// What was found in which file.
 pub(crate) struct Outcome {
     pub(crate) id: LogId,
-    pub(crate) segment: PlanSegment,
+    pub(crate) segment: PlannedSegment,
     /// Bytes read.
     pub(crate) bytes: u64,
     /// The read ended early, so finding no damage says nothing.
@@ -99,7 +99,7 @@ impl Job {
             Some(path) => {
                 let _ = turns.turn(io, 0, FILE_COST_BYTES).await;
                 match load(io, path, &segment).await {
-                    Ok(index) => Check::whole(&index),
+                    Ok(index) => SegmentCheck::whole(&index),
                     Err(reason) => {
                         others.push((path.clone(), reason));
                         unindexed(&segment, None)
@@ -122,23 +122,30 @@ impl Job {
     }
 }
 
-async fn read(io: &Io, segment: &PlanSegment, check: Check, turns: &mut Turns) -> io::Result<Option<Vec<Damage>>> {
-    let file = persist(io, SHORT_RETRY_MS, async || OpenFile::open(io, &segment.path, read_mode(io)).await).await?;
+async fn read(
+    io: &Io,
+    segment: &PlannedSegment,
+    check: SegmentCheck,
+    turns: &mut Turns,
+) -> io::Result<Option<Vec<Damage>>> {
+    let file =
+        retry_on_shortage(io, SHORTAGE_RETRY_MS, async || OpenFile::open(io, &segment.path, read_mode(io)).await)
+            .await?;
     check_segment(io, &file, check, turns).await
 }
 
 /// That the system is short of something does not make a file wrong.
 async fn read_patiently(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
-    persist(io, SHORT_RETRY_MS, async || read_whole(io, path, max).await).await
+    retry_on_shortage(io, SHORTAGE_RETRY_MS, async || read_whole(io, path, max).await).await
 }
 
 /// A check without the sealed index, from `start` or else from the first batch.
-fn unindexed(segment: &PlanSegment, start: Option<Start>) -> Check {
-    let start = start.unwrap_or_else(|| Start::loose(segment.base));
-    Check::new(Known::part(segment.limit, segment.end), segment.base, start)
+fn unindexed(segment: &PlannedSegment, start: Option<ScanStart>) -> SegmentCheck {
+    let start = start.unwrap_or_else(|| ScanStart::loose(segment.base));
+    SegmentCheck::new(ExpectedSegment::part(segment.limit, segment.end), segment.base, start)
 }
 
-async fn load(io: &Io, path: &Path, segment: &PlanSegment) -> Result<SegmentIndex, String> {
+async fn load(io: &Io, path: &Path, segment: &PlannedSegment) -> Result<SegmentIndex, String> {
     let file = read_patiently(io, path, INDEX_BYTES_MAX).await.map_err(|error| error.to_string())?;
     let index = SegmentIndex::from_file(&file).map_err(|error| error.to_string())?;
     let is_of = index.base_offset == segment.base && index.bytes == segment.limit && index.end_offset == segment.end;
@@ -150,6 +157,6 @@ async fn check_snapshot(io: &Io, path: &Path) -> Result<(), String> {
     match read_patiently(io, path, STATE_BYTES_MAX).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error.to_string()),
-        Ok(file) => envelope::open(Kind::Snapshot, &file).map(drop).map_err(|error| error.to_string()),
+        Ok(file) => envelope::decode(Kind::Snapshot, &file).map(drop).map_err(|error| error.to_string()),
     }
 }

@@ -1,14 +1,15 @@
 //! Gives up the corrupt batches of a log that is not open and has no other replica, as a [salvage](crate::log::LogSet::salvage) does.
 
 use super::accept_loss;
-use super::verify::Promises;
+use super::verify::CheckpointState;
 use crate::log::config::LogConfig;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::dirs::strays::{self, StrayLabel};
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::scheduler::DiskScheduler;
-use crate::log::format::compaction_mark::{self, Mark};
+use crate::log::format::cleaner_checkpoint::{self, CleanerCheckpoint};
 use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::maintenance::compact::throttle::Throttle;
@@ -18,7 +19,6 @@ use crate::log::maintenance::repair::lost_markers::KnownTransactions;
 use crate::log::maintenance::repair::rebuild::{Rebuilt, SegmentRepair, Target};
 use crate::log::maintenance::repair::salvage::Salvage;
 use crate::log::maintenance::repair::survey::Expected;
-use crate::log::recovery::RecoverHints;
 use crate::shard::{Class, Io};
 use std::cell::Cell;
 use std::io;
@@ -35,7 +35,7 @@ pub async fn accept_corruption(
     known: KnownTransactions,
     label: StrayLabel,
 ) -> io::Result<Vec<Range<i64>>> {
-    let promises = Promises::load(io, names::parent(dir)).await?;
+    let promises = CheckpointState::load(io, names::parent(dir)).await?;
     if promises.is_in_journal(uid, partition) {
         return Ok(Vec::new());
     }
@@ -145,11 +145,11 @@ async fn index_if_intact(io: &Io, dir: &Path, offsets: &Range<i64>) -> io::Resul
 
 /// Recovery must expect gaps before it can find the new files.
 async fn place(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
-    let known = compaction_mark::load(io, &rebuilt.dir)
+    let known = cleaner_checkpoint::load(io, &rebuilt.dir)
         .await?
         .and_then(Result::ok)
-        .map_or_else(Mark::default, |found| found.mark);
-    let mark = rebuilt.indexes.iter().fold(known, |mark, index| Mark {
+        .map_or_else(CleanerCheckpoint::default, |found| found.checkpoint);
+    let mark = rebuilt.indexes.iter().fold(known, |mark, index| CleanerCheckpoint {
         gaps_below: mark.gaps_below.max(index.end_offset),
         first_dirty: mark.first_dirty.min(index.base_offset),
     });

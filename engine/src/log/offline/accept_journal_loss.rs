@@ -3,21 +3,20 @@
 //! Nothing says which logs it had records of, or how many: the checkpoint is seconds older. So every log skips more offsets than a
 //! journal can hold, by a batch without records, as in [`accept`](super::accept_loss). A consumer that has read the lost records then misses no new one.
 
-use super::accept_loss::write_filler;
-use super::verify::Promises;
+use super::verify::CheckpointState;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::dirs::{partition_dir, stray_segments};
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::disk::open_file::{OpenFile, read_mode};
-use crate::log::format::compaction_mark::{self, Mark};
-use crate::log::format::index::SegmentIndex;
+use crate::log::format::cleaner_checkpoint::{self, CleanerCheckpoint};
+use crate::log::format::filler::write_filler;
+use crate::log::format::index::{SegmentIndex, read_index};
+use crate::log::format::journal::block_index::BlockIndex;
 use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::kafka::topic_file;
 use crate::log::limits::{BLOCK_BYTES, LOST_JOURNAL_OFFSETS, READ_BYTES, REPLAY_WINDOW_BYTES};
-use crate::log::recovery::RecoverHints;
-use crate::log::recovery::cut;
 use crate::log::recovery::journal::{is_lost, load, remove, replay};
-use crate::log::write::journal::Outline;
 use crate::mem::Buf;
 use crate::shard::{Io, side_by_side};
 use std::collections::HashMap;
@@ -56,13 +55,13 @@ pub async fn accept_journal_loss(
 
     // A corrupt block costs only the logs that it had records of. Their later records follow a hole, and are set aside.
     for path in &lost {
-        if let Ok(corrupt) = Outline::load(io, path).await {
+        if let Ok(corrupt) = BlockIndex::load(io, path).await {
             let journals = [(path.clone(), corrupt.given_up())];
             replay(io, &journals, &dirs, &HashMap::new(), REPLAY_WINDOW_BYTES).await.map_err(io::Error::other)?;
         }
     }
 
-    let promises = &Promises::of_checkpoints(io, names::parent(private)).await?;
+    let promises = &CheckpointState::of_checkpoints(io, names::parent(private)).await?;
     let skips = logs.iter().map(|(dir, uid, partition)| async move {
         let skipped = async {
             let plan = Plan::of(io, dir, *uid, *partition, &promises.of(*uid, *partition)).await?;
@@ -86,7 +85,7 @@ pub async fn preview_journal_loss(
     logs: &[(PathBuf, [u8; 16], i32)],
 ) -> io::Result<Vec<Vec<Range<i64>>>> {
     check_lost(io, journal).await?;
-    let promises = &Promises::of_checkpoints(io, names::parent(names::parent(journal))).await?;
+    let promises = &CheckpointState::of_checkpoints(io, names::parent(names::parent(journal))).await?;
     let skips = logs.iter().map(|(dir, uid, partition)| async move {
         let plan = Plan::of(io, dir, *uid, *partition, &promises.of(*uid, *partition)).await;
         plan.map(|plan| plan.skipped()).map_err(|error| in_dir(dir, &error))
@@ -114,12 +113,12 @@ struct Plan {
     truncations: Vec<SegmentIndex>,
     /// The holes that the journal would have filled, and the offsets after the log's end that it may have had, with their leader epochs.
     fillers: Vec<(Range<i64>, i32)>,
-    mark: Option<Mark>,
+    mark: Option<CleanerCheckpoint>,
 }
 
 impl Plan {
     async fn of(io: &Io, dir: &Path, uid: [u8; 16], partition: i32, hints: &RecoverHints) -> io::Result<Plan> {
-        let owner = topic_file::look(io, dir, partition).await?.0;
+        let owner = topic_file::read_topic_id(io, dir, partition).await?.0;
         // A log takes no records while a deleted topic has its name.
         if owner.is_some_and(|other| other != uid) {
             return Ok(Plan::default());
@@ -127,10 +126,11 @@ impl Plan {
         let mut plan = Plan { needs_dir: owner.is_none(), ..Plan::default() };
 
         // Whatever has the name of a directory that is to be created is set aside.
-        let (mut entries, mut known) = (Vec::new(), Mark::default());
+        let (mut entries, mut known) = (Vec::new(), CleanerCheckpoint::default());
         if !plan.needs_dir {
             entries = file_ops::list(io, dir).await?;
-            known = compaction_mark::load(io, dir).await?.and_then(Result::ok).map_or(known, |found| found.mark);
+            known =
+                cleaner_checkpoint::load(io, dir).await?.and_then(Result::ok).map_or(known, |found| found.checkpoint);
         }
         let has = |kind: FileKind| entries.iter().any(|entry| FileKind::of(&entry.name) == kind);
 
@@ -143,7 +143,7 @@ impl Plan {
                 continue;
             }
             let gaps = !has(FileKind::Origin) || base < known.gaps_below;
-            let limits = ScanLimits { gaps, announced_gaps: has(FileKind::Gaps), ..ScanLimits::default() };
+            let limits = ScanLimits { gaps, has_gaps_file: has(FileKind::Gaps), ..ScanLimits::default() };
             let index = match (valid_part(io, dir, base, &limits).await?, next) {
                 (ValidPart::Sealed(index), _) => index,
                 (ValidPart::Unsealed(index), _) => {
@@ -164,7 +164,7 @@ impl Plan {
         let from = end.max(hints.start.unwrap_or(0));
         let upto = from.max(hints.recovery_point.unwrap_or(0)) + LOST_JOURNAL_OFFSETS;
         fillers.push((from..upto, epoch));
-        let mark = Some(Mark { gaps_below: upto, first_dirty: known.first_dirty.min(from) });
+        let mark = Some(CleanerCheckpoint { gaps_below: upto, first_dirty: known.first_dirty.min(from) });
         Ok(Plan { fillers, mark, ..plan })
     }
 
@@ -174,7 +174,7 @@ impl Plan {
 
     async fn apply(&self, io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<()> {
         if self.needs_dir {
-            file_ops::make_folder(io, dir, &uid, partition).await?;
+            partition_dir::create_partition_dir(io, dir, &uid, partition).await?;
         }
         for valid in &self.truncations {
             truncate(io, dir, valid).await?;
@@ -201,7 +201,7 @@ enum ValidPart {
 
 async fn valid_part(io: &Io, dir: &Path, base: i64, limits: &ScanLimits) -> io::Result<ValidPart> {
     let file = OpenFile::open(io, &names::segment(dir, base), read_mode(io)).await?;
-    let sealed = file_ops::read_index(io, &names::index(dir, base)).await;
+    let sealed = read_index(io, &names::index(dir, base)).await;
     if let Some(index) = sealed.filter(|index| index.base_offset == base && index.bytes == file.len) {
         return Ok(ValidPart::Sealed(index));
     }
@@ -219,12 +219,12 @@ async fn truncate(io: &Io, dir: &Path, valid: &SegmentIndex) -> io::Result<()> {
     // Intact batches may follow a hole or a corrupt batch.
     let rest = valid.bytes..end_of_data(&file, valid.bytes).await?;
     if !rest.is_empty() {
-        let kept = names::segment(&names::stray_folder(dir, &partition_dir::random_id(io)), valid.end_offset);
+        let kept = names::segment(&names::stray_dir(dir, &partition_dir::random_id(io)), valid.end_offset);
         tracing::warn!("{}: bytes {rest:?} follow its valid part, and are moved to {}", path.display(), kept.display());
-        stray_segments::keep_bytes(io, &path, rest, &kept).await?;
+        stray_segments::preserve_bytes(io, &path, rest, &kept).await?;
     }
     file_ops::unlink(io, &names::index(dir, valid.base_offset)).await?;
-    cut(io, &path, valid.bytes).await
+    file_ops::truncate(io, &path, valid.bytes).await
 }
 
 /// The end of the last block with anything but zeros from the position `from` on, or `from` if there is none.

@@ -3,10 +3,10 @@
 
 use crate::log::disk::names::FileKind;
 use crate::log::format::checkpoint::CheckpointFile;
-use crate::log::format::compaction_mark::{FoundMark, Mark};
+use crate::log::format::cleaner_checkpoint::{CleanerCheckpoint, LoadedCheckpoint};
 use crate::log::format::envelope::{self, Kind};
 use crate::log::format::index::SegmentIndex;
-use crate::log::format::scan::{Next, Stop, judge};
+use crate::log::format::scan::{Parsed, Stop, parse_batch};
 use records::batch::message_set::{front_of_stored, messages};
 use records::batch::{BatchHeader, BatchView, Limits, ProducerBatch};
 use records::compress::Codec;
@@ -135,22 +135,22 @@ fn dump_segment(path: &Path, base: i64, records: bool, out: &mut impl Write) -> 
                 at += front.size_bytes;
                 continue;
             }
-            match judge(&window[at..], remaining, expected, true) {
-                Next::Batch(view) => {
+            match parse_batch(&window[at..], remaining, expected, true) {
+                Parsed::Batch(view) => {
                     let printed = print_batch(&view, tally.bytes, records, out)?;
                     expected = view.next_offset();
                     tally.note(view.base_offset()..expected, view.header().record_count, view.size_bytes(), printed);
                     at += view.size_bytes();
                 }
-                Next::Partial(needed) => {
+                Parsed::Partial(needed) => {
                     wanted = needed.max(WINDOW);
                     break;
                 }
-                Next::Bad(_) if (window.len() - at) < records::batch::HEADER_LEN && at > 0 && remaining > 0 => {
+                Parsed::Bad(_) if (window.len() - at) < records::batch::HEADER_LEN && at > 0 && remaining > 0 => {
                     wanted = WINDOW;
                     break;
                 }
-                Next::Bad(stop) => break 'walk stop,
+                Parsed::Bad(stop) => break 'walk stop,
             }
         }
     };
@@ -305,7 +305,7 @@ fn dump_index(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
 }
 
 fn dump_snapshot(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
-    match envelope::open(Kind::Snapshot, file).map(|payload| payload.split_first_chunk::<8>()) {
+    match envelope::decode(Kind::Snapshot, file).map(|payload| payload.split_first_chunk::<8>()) {
         Ok(Some((upto, state))) => {
             writeln!(out, "snapshot of everything below offset {}: {} bytes", i64::from_le_bytes(*upto), state.len())?;
             Ok(DumpEnd::Good)
@@ -316,8 +316,8 @@ fn dump_snapshot(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
 }
 
 fn dump_mark(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
-    match Mark::from_file(file) {
-        Ok(FoundMark { mark: Mark { gaps_below, first_dirty }, wrong }) => {
+    match CleanerCheckpoint::from_file(file) {
+        Ok(LoadedCheckpoint { checkpoint: CleanerCheckpoint { gaps_below, first_dirty }, damage: wrong }) => {
             writeln!(out, "compacted below offset {first_dirty}; gaps between offsets only below {gaps_below}")?;
             Ok(match wrong {
                 None => DumpEnd::Good,

@@ -17,7 +17,7 @@ pub async fn read_snapshot(io: &Io, dir: &Path) -> io::Result<Option<(i64, Vec<u
         && let Some(upto) = snapshots.pop()
     {
         let file = file_ops::read_whole(io, &names::snapshot(dir, upto), STATE_BYTES_MAX).await?;
-        let state = envelope::open(Kind::Snapshot, &file).ok().and_then(|payload| payload.split_first_chunk::<8>());
+        let state = envelope::decode(Kind::Snapshot, &file).ok().and_then(|payload| payload.split_first_chunk::<8>());
         newest = state.filter(|(at, _)| i64::from_le_bytes(**at) == upto).map(|(_, state)| (upto, state.to_vec()));
     }
     Ok(newest)

@@ -35,7 +35,7 @@ impl IndexCache {
         Some(index)
     }
 
-    pub(crate) fn keep(&mut self, log: LogId, segment: i64, index: Rc<SegmentIndex>) {
+    pub(crate) fn put(&mut self, log: LogId, segment: i64, index: Rc<SegmentIndex>) {
         self.remove((log, segment));
         self.clock += 1;
         self.insert((log, segment), Rank { is_thin: false, used: self.clock }, index);
@@ -92,7 +92,7 @@ mod tests {
         let entry = |n| IndexEntry { relative_offset: n, position: n * interval, max_timestamp_before: -1 };
         let index = SegmentIndex { entries: (0..entries).map(entry).collect(), ..SegmentIndex::new(0) };
         let mut cache = IndexCache::default();
-        (0..segments).for_each(|base| cache.keep(LogId(1), base, Rc::new(index.clone())));
+        (0..segments).for_each(|base| cache.put(LogId(1), base, Rc::new(index.clone())));
         assert!(cache.bytes <= INDEX_CACHE_BYTES);
         cache
     }

@@ -5,3 +5,4 @@ pub(crate) mod index_cache;
 pub(crate) mod read_ahead;
 pub(crate) mod read_cache;
 pub(crate) mod reader;
+pub(crate) mod suspects;

@@ -5,12 +5,12 @@
 //! way, and a bad one from the page cache is confirmed by a direct read.
 
 use super::read_cache::{Extent, Location, ReadCache, Use};
-use super::reader::{PlanSegment, Reader};
+use super::reader::{DiskReader, PlannedSegment};
 use crate::log::config::LogId;
 use crate::log::disk::open_file::{OpenFile, Route};
 use crate::log::disk::scheduler::Background;
 use crate::log::event::ReadError;
-use crate::log::format::scan::{Next, judge};
+use crate::log::format::scan::{Parsed, parse_batch};
 use crate::log::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_BYTES, READ_HISTORY_BYTES};
 use crate::mem::Buf;
 use crate::shard::{Class, Permit};
@@ -66,7 +66,7 @@ impl Drop for Loading<'_> {
     }
 }
 
-impl Reader {
+impl DiskReader {
     /// The cached extent with `batch`, after any read of it that is in flight.
     pub(crate) async fn cached(&self, batch: Location) -> Option<Extent> {
         let gate = self.cache.borrow().loading(batch);
@@ -80,7 +80,7 @@ impl Reader {
     pub(crate) fn read_ahead(
         &self,
         log: LogId,
-        segment: &PlanSegment,
+        segment: &PlannedSegment,
         position: u64,
         mut batch_bytes: usize,
         bytes: usize,
@@ -113,12 +113,12 @@ impl Reader {
     }
 
     /// A damaged segment is neither cached nor read ahead: it may have bad sectors.
-    fn is_sound(&self, log: LogId, segment: &PlanSegment) -> bool {
+    fn is_sound(&self, log: LogId, segment: &PlannedSegment) -> bool {
         segment.alive.get() && segment.damage.borrow().is_empty() && !self.suspects.contains(log, segment.base)
     }
 
     /// Reads and verifies one extent, and caches it if it is intact.
-    pub(crate) async fn load(&self, segment: &PlanSegment, mut load: Load, usage: Use) -> Result<Extent, ReadError> {
+    pub(crate) async fn load(&self, segment: &PlannedSegment, mut load: Load, usage: Use) -> Result<Extent, ReadError> {
         let batch = load.batch;
         let _loading = self.begin_load(load, usage).await;
         if let Some(cached_from) = self.cache.borrow().next_position(batch) {
@@ -162,7 +162,7 @@ impl Reader {
         })
     }
 
-    async fn read_page_cache(&self, segment: &PlanSegment, batch: Location, len: usize) -> Option<Extent> {
+    async fn read_page_cache(&self, segment: &PlannedSegment, batch: Location, len: usize) -> Option<Extent> {
         let file = self.file(batch.log, segment, Route::PageCache).await.ok()?;
         // It usually costs no disk I/O, so it does not pause for commits.
         let _turn = self.class.acquire().await;
@@ -174,7 +174,7 @@ impl Reader {
     async fn read_extent(
         &self,
         file: &OpenFile,
-        segment: &PlanSegment,
+        segment: &PlannedSegment,
         position: u64,
         len: usize,
     ) -> io::Result<(Extent, bool)> {
@@ -219,13 +219,13 @@ fn verify(extent: &mut Extent, limit: u64) -> bool {
         if rest.len() < HEADER_LEN {
             return true;
         }
-        match judge(rest, limit - extent.verified_end, i64::MIN, true) {
-            Next::Batch(view) => extent.verified_end += view.size_bytes() as u64,
-            Next::Partial(bytes) => {
+        match parse_batch(rest, limit - extent.verified_end, i64::MIN, true) {
+            Parsed::Batch(view) => extent.verified_end += view.size_bytes() as u64,
+            Parsed::Partial(bytes) => {
                 extent.next_batch_bytes = bytes;
                 return true;
             }
-            Next::Bad(_) => return false,
+            Parsed::Bad(_) => return false,
         }
     }
 }

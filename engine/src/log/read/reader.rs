@@ -4,18 +4,19 @@
 use super::index_cache::IndexCache;
 use super::read_ahead::{Load, ReadHistory};
 use super::read_cache::{Location, ReadCache, Use};
+use super::suspects::SuspectSegments;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
+use crate::log::damage::Damage;
 use crate::log::disk::descriptors::Descriptors;
 use crate::log::disk::file_ops::read_whole;
 use crate::log::disk::names;
-use crate::log::disk::open_file::{OpenFile, ReadFiles, Route, read_mode};
+use crate::log::disk::open_file::{OpenFile, ReadFileCache, Route, read_mode};
 use crate::log::disk::scheduler::DiskScheduler;
 use crate::log::event::ReadError;
-use crate::log::format::index::{HeaderRule, SegmentIndex, Start, epoch_at};
-use crate::log::format::scan::{Damage, Next, Stop, judge};
-use crate::log::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_AHEAD_FETCHES, READ_BYTES};
-use crate::log::maintenance::repair::Suspects;
+use crate::log::format::index::{HeaderRule, ScanStart, SegmentIndex, epoch_at};
+use crate::log::format::scan::{Parsed, Stop, parse_batch};
+use crate::log::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, MISSING_MS_MAX, OPEN_RETRY_MS, READ_AHEAD_FETCHES, READ_BYTES};
 use crate::log::shortage::Shortage;
 use crate::mem::{Gauge, Slice};
 use crate::shard::{Class, Io};
@@ -45,7 +46,7 @@ pub enum Read {
 #[derive(Debug)]
 pub struct ReadPlan {
     pub(crate) id: LogId,
-    pub(crate) segments: Vec<PlanSegment>,
+    pub(crate) segments: Vec<PlannedSegment>,
     pub(crate) from: i64,
     pub(crate) upto: i64,
     pub(crate) max_bytes: usize,
@@ -66,7 +67,7 @@ pub struct TimeHit {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct PlanSegment {
+pub(crate) struct PlannedSegment {
     pub(crate) base: i64,
     pub(crate) path: PathBuf,
     /// Bytes of it that are on the device and valid.
@@ -75,9 +76,9 @@ pub(crate) struct PlanSegment {
     pub(crate) end: i64,
     pub(crate) alive: Rc<Cell<bool>>,
     /// Ringlog wrote every byte of the log, so its epochs never fall.
-    pub(crate) ours: bool,
+    pub(crate) is_native: bool,
     /// Where to begin, where the index is in memory.
-    pub(crate) start: Option<Start>,
+    pub(crate) start: Option<ScanStart>,
     /// The file, while its name changes.
     pub(crate) open: Option<Rc<OpenFile>>,
     /// What the scrub found; nothing of it is handed out, whatever a second look at it says.
@@ -87,7 +88,7 @@ pub(crate) struct PlanSegment {
     pub(crate) read_history: Rc<ReadHistory>,
 }
 
-impl PlanSegment {
+impl PlannedSegment {
     /// Its final size, if it is sealed.
     pub(crate) fn sealed_bytes(&self) -> Option<u64> {
         self.start.is_none().then_some(self.limit)
@@ -96,7 +97,7 @@ impl PlanSegment {
 
 /// What a cold read works with; it holds no state of the set.
 #[derive(Clone)]
-pub(crate) struct Reader {
+pub(crate) struct DiskReader {
     pub(crate) io: Io,
     /// Few of these reads are in flight at a time.
     pub(crate) class: Class,
@@ -104,17 +105,17 @@ pub(crate) struct Reader {
     pub(crate) reading: Class,
     pub(crate) descriptors: Arc<Descriptors>,
     /// Until then this read waits for a descriptor.
-    pub(crate) patient_until: Mono,
+    pub(crate) descriptor_deadline: Mono,
     pub(crate) scheduler: DiskScheduler,
     pub(crate) cache: Rc<RefCell<ReadCache>>,
-    pub(crate) files: Rc<RefCell<ReadFiles>>,
+    pub(crate) files: Rc<RefCell<ReadFileCache>>,
     pub(crate) indexes: Rc<RefCell<IndexCache>>,
     /// What reads brought and somebody still has.
     pub(crate) held: Gauge,
-    pub(crate) suspects: Suspects,
+    pub(crate) suspects: SuspectSegments,
 }
 
-impl Reader {
+impl DiskReader {
     /// Whole batches from the one that contains `plan.from` on, from the segment that has it; none if it does not fit.
     pub(crate) async fn read(self, plan: ReadPlan) -> Result<Vec<Slice>, ReadError> {
         for segment in &plan.segments {
@@ -126,7 +127,7 @@ impl Reader {
     }
 
     /// What was read of a segment that left service meanwhile says nothing: its file may have been written anew.
-    fn believe<T>(&self, id: LogId, segment: &PlanSegment, read: Result<T, ReadError>) -> Result<T, ReadError> {
+    fn believe<T>(&self, id: LogId, segment: &PlannedSegment, read: Result<T, ReadError>) -> Result<T, ReadError> {
         if !segment.alive.get() {
             return Err(ReadError::Gone);
         }
@@ -138,7 +139,7 @@ impl Reader {
         read
     }
 
-    pub(crate) fn failed(&self, id: LogId, segment: &PlanSegment, error: &io::Error) -> ReadError {
+    pub(crate) fn failed(&self, id: LogId, segment: &PlannedSegment, error: &io::Error) -> ReadError {
         if segment.alive.get() && Shortage::of(error).is_none() {
             self.suspects.add(id, segment.base);
         }
@@ -147,7 +148,7 @@ impl Reader {
 
     /// `None` when no batch of the segment reaches `plan.from`. One that does and is too large ends the read here: what
     /// follows it must not be handed out in its place.
-    async fn read_segment(&self, plan: &ReadPlan, segment: &PlanSegment) -> Result<Option<Vec<Slice>>, ReadError> {
+    async fn read_segment(&self, plan: &ReadPlan, segment: &PlannedSegment) -> Result<Option<Vec<Slice>>, ReadError> {
         let start = self.start(plan.id, segment, |index| index.start_before(plan.from)).await;
         let mut walk = Walk::new(segment, start);
         walk.skip_holes(plan.from)?;
@@ -204,7 +205,7 @@ impl Reader {
     pub(crate) async fn find_time(
         &self,
         id: LogId,
-        segment: &PlanSegment,
+        segment: &PlannedSegment,
         from: i64,
         timestamp: i64,
     ) -> Result<Option<TimeHit>, ReadError> {
@@ -214,7 +215,7 @@ impl Reader {
     async fn find_time_in(
         &self,
         id: LogId,
-        segment: &PlanSegment,
+        segment: &PlannedSegment,
         from: i64,
         timestamp: i64,
     ) -> Result<Option<TimeHit>, ReadError> {
@@ -268,7 +269,12 @@ impl Reader {
         Ok(Some(extent.bytes.slice(0..(end - extent.at) as usize)))
     }
 
-    pub(crate) async fn file(&self, id: LogId, segment: &PlanSegment, route: Route) -> Result<Rc<OpenFile>, ReadError> {
+    pub(crate) async fn file(
+        &self,
+        id: LogId,
+        segment: &PlannedSegment,
+        route: Route,
+    ) -> Result<Rc<OpenFile>, ReadError> {
         if let Some(file) = &segment.open {
             return Ok(Rc::clone(file));
         }
@@ -278,7 +284,7 @@ impl Reader {
         match self.open(segment, route).await {
             Ok(file) => {
                 if segment.alive.get() {
-                    self.files.borrow_mut().keep(id, segment.base, route, &file);
+                    self.files.borrow_mut().put(id, segment.base, route, &file);
                 }
                 Ok(file)
             }
@@ -289,7 +295,7 @@ impl Reader {
 
     /// A file that is not there although its segment is in service has perhaps just moved to another folder with its log: the set
     /// says so in a moment.
-    async fn open(&self, segment: &PlanSegment, route: Route) -> io::Result<Rc<OpenFile>> {
+    async fn open(&self, segment: &PlannedSegment, route: Route) -> io::Result<Rc<OpenFile>> {
         let mode = if route == Route::Direct { read_mode(&self.io) } else { OpenMode::Read };
         let mut pause_ms = 1;
         loop {
@@ -310,25 +316,30 @@ impl Reader {
         let mut is_first = true;
         loop {
             let opened = open().await;
-            let is_patient = std::mem::take(&mut is_first) || self.io.now() < self.patient_until;
+            let is_patient = std::mem::take(&mut is_first) || self.io.now() < self.descriptor_deadline;
             if !is_patient || opened.as_ref().err().and_then(Shortage::of) != Some(Shortage::Files) {
                 return opened;
             }
             self.descriptors.request();
-            self.io.sleep_until(self.io.now().plus_millis(OPEN_PAUSE_MS)).await;
+            self.io.sleep_until(self.io.now().plus_millis(OPEN_RETRY_MS)).await;
         }
     }
 
     /// Where to begin by the plan, or else by the sealed index; at the first batch without one.
-    async fn start(&self, id: LogId, segment: &PlanSegment, by: impl FnOnce(&SegmentIndex) -> Start) -> Start {
+    async fn start(
+        &self,
+        id: LogId,
+        segment: &PlannedSegment,
+        by: impl FnOnce(&SegmentIndex) -> ScanStart,
+    ) -> ScanStart {
         match &segment.start {
             Some(start) => start.clone(),
-            None => self.index(id, segment).await.map_or_else(|| Start::loose(segment.base), |index| by(&index)),
+            None => self.index(id, segment).await.map_or_else(|| ScanStart::loose(segment.base), |index| by(&index)),
         }
     }
 
     /// The sealed index; `None` when it is missing or cannot be believed, and the segment is then walked from its start.
-    async fn index(&self, id: LogId, segment: &PlanSegment) -> Option<Rc<SegmentIndex>> {
+    async fn index(&self, id: LogId, segment: &PlannedSegment) -> Option<Rc<SegmentIndex>> {
         if let Some(index) = self.indexes.borrow_mut().find(id, segment.base) {
             return Some(index);
         }
@@ -344,7 +355,7 @@ impl Reader {
             Ok(index) => {
                 let index = Rc::new(index);
                 if segment.alive.get() {
-                    self.indexes.borrow_mut().keep(id, segment.base, Rc::clone(&index));
+                    self.indexes.borrow_mut().put(id, segment.base, Rc::clone(&index));
                 }
                 Some(index)
             }
@@ -358,7 +369,7 @@ impl Reader {
 
 /// A position that moves through a segment, batch by batch.
 struct Walk<'a> {
-    segment: &'a PlanSegment,
+    segment: &'a PlannedSegment,
     position: u64,
     /// Bytes wanted at `position` at least.
     needed: usize,
@@ -369,13 +380,13 @@ struct Walk<'a> {
     has_hit_cache: bool,
     /// What the batch at `position` must be.
     rule: HeaderRule,
-    /// See [`Start::epochs`].
+    /// See [`ScanStart::epochs`].
     epochs: Option<Vec<(i32, i64)>>,
 }
 
 impl<'a> Walk<'a> {
-    fn new(segment: &'a PlanSegment, start: Start) -> Walk<'a> {
-        let Start { position, rule, epochs } = start;
+    fn new(segment: &'a PlannedSegment, start: ScanStart) -> Walk<'a> {
+        let ScanStart { position, rule, epochs } = start;
         Walk { segment, position, needed: HEADER_LEN, block_at: 0, verified_end: 0, has_hit_cache: false, rule, epochs }
     }
 
@@ -397,7 +408,7 @@ impl<'a> Walk<'a> {
             }
             if self.position < hole.position + hole.bytes {
                 self.position = hole.position + hole.bytes;
-                self.rule.passed(hole.end_offset);
+                self.rule.advance_to(hole.end_offset);
             }
         }
         Ok(())
@@ -419,18 +430,18 @@ impl<'a> Walk<'a> {
                 return Ok(());
             }
             let verified = BatchView::parse(&rest[..self.verified_end.saturating_sub(self.position) as usize]);
-            let next =
-                verified.map_or_else(|_| judge_fast(rest, remaining, from, &self.rule), |(view, _)| Next::Batch(view));
+            let next = verified
+                .map_or_else(|_| judge_fast(rest, remaining, from, &self.rule), |(view, _)| Parsed::Batch(view));
             match next {
-                Next::Partial(needed) => {
+                Parsed::Partial(needed) => {
                     self.needed = needed;
                     return Ok(());
                 }
-                Next::Bad(stop) => {
+                Parsed::Bad(stop) => {
                     let base = rest.first_chunk().map_or(-1, |raw| i64::from_be_bytes(*raw));
                     return Err(self.corrupt(base, stop.to_string()));
                 }
-                Next::Batch(view) => {
+                Parsed::Batch(view) => {
                     let range = place..place + view.size_bytes();
                     let header = self.rule.check(view.base_offset(), view.leader_epoch());
                     let header = header
@@ -445,7 +456,7 @@ impl<'a> Walk<'a> {
                     }
                     self.position += range.len() as u64;
                     self.needed = HEADER_LEN;
-                    self.rule.passed(view.next_offset());
+                    self.rule.advance_to(view.next_offset());
                 }
             }
         }
@@ -468,7 +479,7 @@ impl<'a> Walk<'a> {
 
     /// Among gaps too the index of a log of ours knows each batch's epoch. A converted batch has none.
     fn check_epoch(&self, view: &BatchView<'_>) -> Result<(), String> {
-        let Some(epochs) = self.epochs.as_ref().filter(|_| self.segment.ours) else { return Ok(()) };
+        let Some(epochs) = self.epochs.as_ref().filter(|_| self.segment.is_native) else { return Ok(()) };
         let (got, expected) = (view.leader_epoch(), epoch_at(epochs, view.base_offset()));
         if got == expected || got == -1 {
             return Ok(());
@@ -502,17 +513,17 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// As [`judge`], but a batch that ends below `from` is passed over without its checksum where the next one's offset
+/// As [`parse_batch`], but a batch that ends below `from` is passed over without its checksum where the next one's offset
 /// proves that it ends there. So batches behind a bad one can be read.
-fn judge_fast<'a>(bytes: &'a [u8], remaining: u64, from: i64, rule: &HeaderRule) -> Next<'a> {
+fn judge_fast<'a>(bytes: &'a [u8], remaining: u64, from: i64, rule: &HeaderRule) -> Parsed<'a> {
     if rule.is_exact()
         && let Ok((view, _)) = BatchView::parse(bytes)
         && view.last_offset() < from
     {
-        return Next::Batch(view);
+        return Parsed::Batch(view);
     }
-    match judge(bytes, remaining, i64::MIN, true) {
-        Next::Bad(Stop::EndOfFile) => Next::Bad(Stop::Short),
+    match parse_batch(bytes, remaining, i64::MIN, true) {
+        Parsed::Bad(Stop::EndOfFile) => Parsed::Bad(Stop::Short),
         judged => judged,
     }
 }

@@ -1,20 +1,19 @@
 //! What a data folder holds, and what its checkpoints promise.
 
+use super::Repair;
 use super::journal::orphans::{self, LogKey};
 use super::journal::{load, recreate, remove, replay};
-use super::{RecoverHints, Repair};
 use crate::io::{DirEntry, Op};
 use crate::log::config::LogName;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::dirs::strays::StrayLabel;
 use crate::log::disk::{file_ops, names};
 use crate::log::format::checkpoint::{CheckpointEntry, CheckpointFile};
+use crate::log::format::journal::block_index::BlockIndex;
 use crate::log::format::versions::check_version;
 use crate::log::kafka::checksum_files::TopicSeal;
-use crate::log::kafka::text_files;
-use crate::log::kafka::topic_file;
+use crate::log::kafka::{text_files, topic_file};
 use crate::log::limits::{REPLAY_WINDOW_BYTES, STATE_BYTES_MAX};
-use crate::log::set;
-use crate::log::write::journal::Outline;
 use crate::shard::Io;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -37,14 +36,14 @@ pub struct DataDir {
     /// Logs that were on their way here, by topic id and partition; what was copied of them is removed.
     pub futures: Vec<([u8; 16], i32)>,
     /// What has no folder here although a checkpoint promises records of it: deleted, moved to another data folder, or missing.
-    pub unclaimed: Vec<Promised>,
+    pub unclaimed: Vec<CheckpointedLog>,
     /// Files of the folder itself that could not be believed, and were made anew.
     pub report: Vec<Repair>,
 }
 
 /// What a checkpoint says of a log without a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Promised {
+pub struct CheckpointedLog {
     /// The data folder with the checkpoint.
     pub data: PathBuf,
     /// Topic id.
@@ -56,11 +55,11 @@ pub struct Promised {
     pub offsets: Range<i64>,
 }
 
-impl Promised {
+impl CheckpointedLog {
     /// `None` for a log that never had a record.
-    pub(crate) fn of(data: &Path, entry: &CheckpointEntry) -> Option<Promised> {
+    pub(crate) fn of(data: &Path, entry: &CheckpointEntry) -> Option<CheckpointedLog> {
         let &CheckpointEntry { uid, partition, start, durable, .. } = entry;
-        (durable > 0).then(|| Promised { data: data.to_owned(), uid, partition, offsets: start..durable })
+        (durable > 0).then(|| CheckpointedLog { data: data.to_owned(), uid, partition, offsets: start..durable })
     }
 }
 
@@ -186,24 +185,25 @@ pub async fn scan_data_dir_keeping(
     for entry in entries.into_iter().filter(|entry| entry.name != names::PRIVATE) {
         let dir = path.join(&entry.name);
         if !entry.is_dir || (entry.is_link && marks::planted!("engine: pass over folders that are links")) {
-            if names::is_log_folder(&entry.name) {
+            if names::is_partition_dir(&entry.name) {
                 let what = if entry.is_link { "a link that does not point to a directory" } else { "not a directory" };
                 tracing::warn!("{} has a partition's name and is {what}: it is ignored", dir.display());
             }
-            unknown
-                .extend(names::topic_partition(&entry.name).filter(|_| entry.is_link).map(|(_, index)| (index, dir)));
+            unknown.extend(
+                names::parse_partition_dir(&entry.name).filter(|_| entry.is_link).map(|(_, index)| (index, dir)),
+            );
             continue;
         }
-        if entry.name.ends_with(names::DELETE_FOLDER) {
-            set::remove_folder(io, &dir).await.map_err(failed)?;
+        if entry.name.ends_with(names::DELETE_SUFFIX) {
+            file_ops::remove_dir_all(io, &dir).await.map_err(failed)?;
             continue;
         }
-        if let Some((_, partition, uid)) = names::future_of(&entry.name) {
-            set::remove_folder(io, &dir).await.map_err(failed)?;
+        if let Some((_, partition, uid)) = names::parse_future_dir(&entry.name) {
+            file_ops::remove_dir_all(io, &dir).await.map_err(failed)?;
             found.futures.push((uid, partition));
             continue;
         }
-        let Some((topic, partition)) = names::topic_partition(&entry.name) else {
+        let Some((topic, partition)) = names::parse_partition_dir(&entry.name) else {
             tracing::info!("{} is not a partition: it is ignored", dir.display());
             continue;
         };
@@ -253,7 +253,7 @@ pub async fn scan_data_dir_keeping(
         checkpoints.raise(io, &ends, &mut found).await.map_err(failed)?;
     }
     let unclaimed = checkpoints.entries.iter().filter(|(_, _, it)| !logs.contains_key(&(it.uid, it.partition)));
-    found.unclaimed = unclaimed.filter_map(|(_, _, entry)| Promised::of(path, entry)).collect();
+    found.unclaimed = unclaimed.filter_map(|(_, _, entry)| CheckpointedLog::of(path, entry)).collect();
     remove(io, journals).await?;
     unfinished_journals(io, path).await.map_err(failed)?;
     Ok(found)
@@ -264,12 +264,12 @@ type Looked = io::Result<(Option<[u8; 16]>, Option<TopicSeal>)>;
 
 /// Whose each log is, many asked side by side: a disk answers them in the time of one.
 async fn look_at_all(io: &Io, logs: &[FoundLog]) -> Vec<Looked> {
-    let look = async |log: &FoundLog| topic_file::look(io, &log.name.dir, log.partition).await;
+    let look = async |log: &FoundLog| topic_file::read_topic_id(io, &log.name.dir, log.partition).await;
     file_ops::for_each_file(io, LOOKS_AT_ONCE, logs, look, |error| Some(error)).await
 }
 
 /// The directory's journal, or those that an earlier release wrote here, one per shard.
-async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Outline)>, DataDirError> {
+async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, BlockIndex)>, DataDirError> {
     let private = names::private(data);
     let mut journals = Vec::new();
     let entries = match file_ops::list(io, &private).await {

@@ -9,29 +9,29 @@ mod moves;
 mod segments;
 mod swaps;
 mod table;
+mod topic_id;
 
 pub use data_dir::{
-    DataDir, DataDirError, FoundLog, Promised, scan_data_dir, scan_data_dir_keeping, scan_data_dir_within,
+    CheckpointedLog, DataDir, DataDirError, FoundLog, scan_data_dir, scan_data_dir_keeping, scan_data_dir_within,
 };
 pub use moves::settle_moves;
 pub use table::Action;
 pub(crate) use table::{Observed, decide, reason_of};
 
-use crate::io::OpenMode;
 use crate::log::config::{LogConfig, LogName};
+use crate::log::damage::Damage;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
-use crate::log::disk::open_file::OpenFile;
-use crate::log::format::compaction_mark::Mark;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::envelope::{self, Kind};
 use crate::log::format::epochs::Epochs;
 use crate::log::format::index::SegmentIndex;
-use crate::log::format::scan::Damage;
 use crate::log::kafka::checksum_files::TopicSeal;
-use crate::log::kafka::{text_files, topic_file};
-use crate::log::limits::{BLOCK_BYTES, STATE_BYTES_MAX};
+use crate::log::kafka::text_files;
+use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::write::writer::{Mark as End, Writer};
+use crate::log::write::writer::{BatchEnd, SegmentWriter};
 use crate::shard::Io;
 use crate::time::Wall;
 use records::batch::ProducerBatch;
@@ -45,71 +45,6 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use swaps::Settled;
 
-/// What is known of a log from elsewhere.
-#[derive(Clone, Copy, Debug)]
-pub struct RecoverHints {
-    /// The log was closed cleanly: lengths and indexes are believed.
-    pub clean: bool,
-    /// Kafka closed the log cleanly: its segments end with their last batches, and anything else there is rot.
-    pub closed_by_kafka: bool,
-    /// Everything below was durable; `None` when there is no checkpoint, as in a folder that Kafka wrote.
-    pub recovery_point: Option<i64>,
-    /// First readable offset, where a checkpoint has one.
-    pub start: Option<i64>,
-    /// Base offset of the segment that ends at the recovery point, and the chained checksum of its headers up to there.
-    pub header_proof: Option<(i64, u32)>,
-    /// What was never compacted begins here, as far as another broker says.
-    pub first_dirty: Option<i64>,
-    /// The folder is a symbolic link, so it may lie on another file system than the data folder.
-    pub is_linked: bool,
-    /// Bytes between index entries.
-    pub index_interval_bytes: u32,
-    /// What `ringlog.origin` says, for whoever has read it.
-    pub origin: Option<TopicSeal>,
-}
-
-impl Default for RecoverHints {
-    fn default() -> RecoverHints {
-        RecoverHints {
-            clean: false,
-            closed_by_kafka: false,
-            recovery_point: None,
-            start: None,
-            header_proof: None,
-            first_dirty: None,
-            is_linked: false,
-            index_interval_bytes: 4096,
-            origin: None,
-        }
-    }
-}
-
-impl RecoverHints {
-    /// A bad batch below this offset is rot: what is behind it counts.
-    pub(crate) fn rot_below(&self) -> i64 {
-        if self.closed_by_kafka { i64::MAX } else { self.recovery_point.unwrap_or(i64::MIN) }
-    }
-
-    /// The checkpoint vouches for no batch, as when a log is being emptied: its recovery point is the log's start, wherever that lies.
-    pub(crate) fn promises_nothing(&self) -> bool {
-        self.recovery_point.is_some() && self.recovery_point == self.start && self.header_proof.is_none()
-    }
-
-    /// The offsets from `end` on, where the segments end, up to the recovery point: they were durable, and no segment has them. None of them
-    /// is missed that lies below the log's start.
-    pub(crate) fn missing_from(&self, end: i64) -> Option<Range<i64>> {
-        let missing = end.max(self.start.unwrap_or(end))..self.recovery_point?;
-        (!missing.is_empty()).then_some(missing)
-    }
-
-    /// The chained checksum of headers that the segment at `base` must have at the recovery point. A pass of compaction, which may have
-    /// replaced everything below `gaps_below`, can be younger than the checkpoint.
-    pub(crate) fn proof_of(&self, base: i64, gaps_below: i64) -> Option<(i64, u32)> {
-        let (_, header_crc) = self.header_proof.filter(|&(of, _)| of == base && base >= gaps_below)?;
-        self.recovery_point.map(|recovery_point| (recovery_point, header_crc))
-    }
-}
-
 /// One thing that recovery did or found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
@@ -122,7 +57,7 @@ pub struct Repair {
 }
 
 impl Repair {
-    pub(crate) fn rebuild(file: PathBuf, reason: impl Into<String>) -> Repair {
+    fn rebuild(file: PathBuf, reason: impl Into<String>) -> Repair {
         Repair { file, action: Action::Rebuild, reason: reason.into() }
     }
 }
@@ -157,16 +92,16 @@ pub struct RecoveredLog {
     #[cfg_attr(not(feature = "embedded"), expect(dead_code))]
     has_dropped_tail: bool,
     /// The log starts at least here, if no checkpoint promises any of its records.
-    pub(crate) unpromised_from: Option<i64>,
+    pub(crate) unverified_start: Option<i64>,
     /// Kept for a damaged log.
     hints: Option<Box<RecoverHints>>,
     found: Vec<Found>,
-    carry: Vec<u8>,
+    partial_block: Vec<u8>,
     snapshots: Vec<i64>,
-    ours: bool,
+    is_native: bool,
     unreadable: bool,
     is_linked: bool,
-    mark: Mark,
+    mark: CleanerCheckpoint,
 }
 
 /// Why a log could not be opened.
@@ -209,7 +144,7 @@ async fn attempt_recovery(
     repairs: &Cell<Vec<Repair>>,
 ) -> Result<RecoveredLog, RecoverError> {
     let folder = name.dir.file_name().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
-    let Some((_, partition)) = names::topic_partition(&folder) else { return Err(RecoverError::Name(name.dir)) };
+    let Some((_, partition)) = names::parse_partition_dir(&folder) else { return Err(RecoverError::Name(name.dir)) };
     let failed = |error| RecoverError::Io { file: name.dir.clone(), error };
     let mut listing = Listing::read(io, &name, partition, hints.origin).await.map_err(failed)?;
     // Those of an older release know nothing of another broker's transactions, and none knows what it has compacted since.
@@ -225,9 +160,9 @@ async fn attempt_recovery(
     let end = opened.found.last().map_or(hints.start.unwrap_or(0), |last| last.index.end_offset);
     let first = opened.found.first().map_or(end, |first| first.index.base_offset);
     let start = hints.start.unwrap_or(first).clamp(first, end);
-    let is_promised = hints.recovery_point.is_some() && !hints.promises_nothing();
+    let is_promised = hints.recovery_point.is_some() && !hints.covers_no_batch();
     let missing_start = hints.start.filter(|promised| is_promised && *promised < start);
-    let unpromised_from = (!is_promised).then(|| hints.start.unwrap_or(0));
+    let unverified_start = (!is_promised).then(|| hints.start.unwrap_or(0));
     let mut epochs = Epochs::default();
     opened.found.iter().for_each(|found| found.index.add_epochs(&mut epochs));
     if epochs.entries().is_empty() {
@@ -269,14 +204,14 @@ async fn attempt_recovery(
         damage: opened.damage,
         missing_start,
         has_dropped_tail: opened.has_dropped_tail,
-        unpromised_from,
+        unverified_start,
         found: opened.found,
-        carry: opened.carry,
+        partial_block: opened.partial_block,
         snapshots,
-        ours: listing.ours && listing.uid.is_some(),
+        is_native: listing.is_native && listing.uid.is_some(),
         unreadable: false,
         is_linked: hints.is_linked,
-        mark: mark.unwrap_or(Mark { gaps_below: 0, first_dirty }),
+        mark: mark.unwrap_or(CleanerCheckpoint { gaps_below: 0, first_dirty }),
         name,
     })
 }
@@ -306,10 +241,10 @@ struct Listing {
     uid: Option<[u8; 16]>,
     kafka_epochs: Epochs,
     /// Ringlog wrote every byte of it.
-    ours: bool,
-    mark: Option<Mark>,
+    is_native: bool,
+    mark: Option<CleanerCheckpoint>,
     /// It has `ringlog.gaps`.
-    announced_gaps: bool,
+    has_gaps_file: bool,
     /// It has `ringlog.checked`.
     is_checked: bool,
     /// A compacted file cannot be believed, so nothing may be appended.
@@ -321,13 +256,13 @@ struct Listing {
 impl Listing {
     /// True when offsets may be missing in the segment at `base`.
     fn may_have_gaps(&self, base: i64) -> bool {
-        !self.ours || base < self.gaps_below()
+        !self.is_native || base < self.gaps_below()
     }
 
     /// True for a log of another broker that was never read whole; and for one that no checkpoint knows, for it may
     /// have been at another broker again.
     fn wants_check(&self, hints: &RecoverHints) -> bool {
-        !self.ours && (hints.recovery_point.is_none() || !self.is_checked)
+        !self.is_native && (hints.recovery_point.is_none() || !self.is_checked)
     }
 
     /// Compaction may have left gaps below this offset.
@@ -357,8 +292,8 @@ impl Listing {
                     let epochs = text(io, &path).await?.as_deref().and_then(text_files::leader_epochs);
                     listing.kafka_epochs = epochs.unwrap_or_default();
                 }
-                FileKind::Gaps => listing.announced_gaps = true,
-                FileKind::Origin => listing.ours = true,
+                FileKind::Gaps => listing.has_gaps_file = true,
+                FileKind::Origin => listing.is_native = true,
                 FileKind::Index(base) => indexes.push((base, path)),
                 FileKind::Checked => listing.is_checked = true,
                 // There is no other folder of this log: the copy is the log.
@@ -370,8 +305,9 @@ impl Listing {
                 FileKind::Swap(_) | FileKind::Compacted => {}
             }
         }
-        let seal = seal.filter(|_| listing.ours);
-        listing.uid = topic_file::settle(io, &name.dir, partition, listing.ours, seal, &mut listing.report).await?;
+        let seal = seal.filter(|_| listing.is_native);
+        listing.uid =
+            topic_id::reconcile(io, &name.dir, partition, listing.is_native, seal, &mut listing.report).await?;
         listing.segments.sort_unstable();
         listing.indexes = indexes.iter().map(|(base, _)| *base).collect_set();
         remove_orphans(io, &name.dir, &listing.segments, indexes).await?;
@@ -425,7 +361,7 @@ async fn newest_snapshot(
             continue;
         }
         let file = file_ops::read_whole(io, &path, STATE_BYTES_MAX).await?;
-        match envelope::open(Kind::Snapshot, &file).map(|payload| payload.split_first_chunk::<8>()) {
+        match envelope::decode(Kind::Snapshot, &file).map(|payload| payload.split_first_chunk::<8>()) {
             Ok(Some((offset, state))) if i64::from_le_bytes(*offset) == upto => newest = Some((upto, state.to_vec())),
             Ok(_) => report.push(Repair::rebuild(path, "snapshot has the wrong offset: an older one is used")),
             Err(error) => report.push(Repair::rebuild(path, format!("snapshot, {error}: an older one is used"))),
@@ -470,15 +406,15 @@ impl RecoveredLog {
             is_of_old_format: false,
             missing_start: None,
             has_dropped_tail: false,
-            unpromised_from: None,
+            unverified_start: None,
             hints: None,
             found: Vec::new(),
-            carry: Vec::new(),
+            partial_block: Vec::new(),
             snapshots: Vec::new(),
-            ours: false,
+            is_native: false,
             unreadable: true,
             is_linked: false,
-            mark: Mark::default(),
+            mark: CleanerCheckpoint::default(),
         }
     }
 
@@ -522,9 +458,9 @@ impl RecoveredLog {
         log.damaged = self.read_only;
         log.recovered_with = self.hints;
         log.unreadable = self.unreadable;
-        log.is_adopted = !self.ours;
+        log.is_adopted = !self.is_native;
         log.is_linked = self.is_linked;
-        log.compaction.mark = Mark { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
+        log.compaction.mark = CleanerCheckpoint { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
         if self.read_only {
             log.health = Health::Fenced;
         }
@@ -532,7 +468,7 @@ impl RecoveredLog {
         log.segments.reserve_exact(self.found.len());
         log.writers.reserve_exact(self.found.len().min(1));
         for (at, found) in self.found.into_iter().enumerate() {
-            let (header_crc, rough) = (found.index.header_crc, found.rough);
+            let (header_crc, has_unverified_tail) = (found.index.header_crc, found.has_unverified_tail);
             let damage = self.damage.iter().filter(|(file, _)| *file == found.path).map(|(_, damage)| damage.clone());
             let damage: Vec<_> = damage.collect();
             let (base, end, bytes) = (found.index.base_offset, found.index.end_offset, found.index.bytes);
@@ -540,7 +476,7 @@ impl RecoveredLog {
             let mut segment = Segment {
                 path: found.path,
                 is_sealed: at != last,
-                ours: self.ours,
+                is_native: self.is_native,
                 damage: Rc::new(RefCell::new(damage)),
                 ..Segment::new(&log.name.dir, Rc::new(found.index), created)
             };
@@ -549,24 +485,12 @@ impl RecoveredLog {
             }
             log.segments.push_back(segment);
             if at == last {
-                let mut writer = Writer::new(base, End { position: bytes, offset: end, header_crc });
-                writer.rough = rough;
+                let mut writer = SegmentWriter::new(base, BatchEnd { position: bytes, offset: end, header_crc });
+                writer.has_unverified_tail = has_unverified_tail;
                 log.writers.push_back(writer);
             }
         }
-        log.tail = crate::log::write::tail_memory::TailMemory::with_carry(self.carry);
+        log.tail = crate::log::write::tail_cache::TailCache::with_partial_block(self.partial_block);
         log
     }
-}
-
-/// Cuts a segment to `len` bytes, durably. A file that ends there already is lengthened within its block first: the length
-/// that a crash took back may have left its bytes in that block, where growing would show them again.
-pub(crate) async fn cut(io: &Io, path: &std::path::Path, len: u64) -> io::Result<()> {
-    let file = OpenFile::open(io, path, OpenMode::Write).await?;
-    let block_end = len.next_multiple_of(BLOCK_BYTES);
-    if file.len <= len && len < block_end {
-        file_ops::set_len(io, &file, block_end).await?;
-    }
-    file_ops::set_len(io, &file, len).await?;
-    file_ops::sync_data(io, &file).await
 }

@@ -1,13 +1,15 @@
 //! Opening the segments of one log: which are believed, which are walked, and carrying out what the table decides.
 
 use super::table::{Action, Observed, decide, reason_of};
-use super::{Listing, RecoverError, RecoverHints, Repair, cut};
+use super::{Listing, RecoverError, Repair};
 use crate::log::config::LogName;
+use crate::log::damage::Damage;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::{file_ops, names};
-use crate::log::format::check::{AtOnce, Check, check_segment};
+use crate::log::format::check::{SegmentCheck, Unthrottled, check_segment};
 use crate::log::format::index::SegmentIndex;
-use crate::log::format::scan::{Damage, ScanLimits, Scanned, Stop, read_begun, scan_segment};
+use crate::log::format::scan::{ScanLimits, ScanResult, Stop, read_partial_block, scan_segment};
 use crate::log::limits::INDEX_BYTES_MAX;
 use crate::log::maintenance::legacy_messages;
 use crate::log::shortage::Shortage;
@@ -23,8 +25,8 @@ pub(super) struct Found {
     pub(super) has_index_file: bool,
     /// Where the walk began; batches before it were not seen.
     walked_from: u64,
-    /// The last segment's file, as it was found: see [`Writer::rough`](crate::log::write::writer::Writer).
-    pub(super) rough: bool,
+    /// The last segment's file, as it was found: see [`Writer::has_unverified_tail`](crate::log::write::writer::SegmentWriter).
+    pub(super) has_unverified_tail: bool,
 }
 
 impl Found {
@@ -35,7 +37,10 @@ impl Found {
         let index = SegmentIndex { end_offset: end, ..SegmentIndex::new(start) };
         let reason = format!("the records up to offset {} were acknowledged, and their segments are missing", end - 1);
         let damage = Damage { position: 0, bytes: 0, base_offset: start, end_offset: end, reason };
-        (Found { path: path.clone(), index, has_index_file: false, walked_from: 0, rough: false }, (path, damage))
+        (
+            Found { path: path.clone(), index, has_index_file: false, walked_from: 0, has_unverified_tail: false },
+            (path, damage),
+        )
     }
 }
 
@@ -44,7 +49,7 @@ impl Found {
 pub(super) struct Opened {
     pub(super) found: Vec<Found>,
     /// The begun block of the last segment.
-    pub(super) carry: Vec<u8>,
+    pub(super) partial_block: Vec<u8>,
     pub(super) report: Vec<Repair>,
     pub(super) damage: Vec<(PathBuf, Damage)>,
     pub(super) read_only: bool,
@@ -98,7 +103,7 @@ async fn remove_obsolete(
     listing: &Listing,
     hints: &RecoverHints,
 ) -> Result<usize, RecoverError> {
-    let Some(start) = hints.start.filter(|_| listing.ours) else { return Ok(0) };
+    let Some(start) = hints.start.filter(|_| listing.is_native) else { return Ok(0) };
     let later = listing.segments.iter().skip(1);
     let obsolete = later.take_while(|&&(next, _)| next <= start).count();
     for &(base, _) in &listing.segments[..obsolete] {
@@ -146,13 +151,13 @@ impl Walk<'_> {
         let mut walked_from = start.bytes;
         let before = (opened.batches.len(), opened.damage.len());
         let mut scanned = self.scan(&path, start, opened).await?;
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.ours && self.convert(opened).await? {
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native && self.convert(opened).await? {
             opened.batches.truncate(before.0);
             opened.damage.truncate(before.1);
             walked_from = 0;
             scanned = self.scan(&path, SegmentIndex::new(self.base), opened).await?;
         }
-        let action = decide(Observed::of(&scanned, self.next, self.hints, self.listing.ours));
+        let action = decide(Observed::of(&scanned, self.next, self.hints, self.listing.is_native));
         match action {
             Action::Cut => marks::reached!("engine: a torn tail was cut"),
             Action::CutAndDropLater => marks::reached!("engine: segments behind a hole were dropped"),
@@ -171,7 +176,9 @@ impl Walk<'_> {
             Action::Keep | Action::ReadOnly if index.bytes < self.len => index.bytes = self.len,
             Action::ReadOnly | Action::Rebuild => {}
             Action::Keep | Action::Cut if settled => {}
-            Action::Keep | Action::Cut | Action::CutAndDropLater => cut(self.io, &path, index.bytes).await?,
+            Action::Keep | Action::Cut | Action::CutAndDropLater => {
+                file_ops::truncate(self.io, &path, index.bytes).await?
+            }
         }
         if action == Action::ReadOnly {
             opened.is_of_old_format = !opened.read_only && matches!(scanned.stop, Stop::OldFormat { .. });
@@ -180,7 +187,7 @@ impl Walk<'_> {
             let promised = self.hints.recovery_point.unwrap_or(index.end_offset);
             index.end_offset = index.end_offset.max(self.next.unwrap_or(promised));
         }
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.ours {
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native {
             index.end_offset = index.end_offset.max(self.next.unwrap_or(index.end_offset));
         }
         let last = self.next.is_none() || action == Action::CutAndDropLater;
@@ -188,9 +195,9 @@ impl Walk<'_> {
         if has_index_file {
             file_ops::replace(self.io, &names::index(&self.name.dir, self.base), index.to_file()?).await?;
         }
-        opened.carry = scanned.carry;
-        let rough = settled && scanned.stop == Stop::EndOfFile;
-        opened.found.push(Found { path, index, has_index_file, walked_from, rough });
+        opened.partial_block = scanned.partial_block;
+        let has_unverified_tail = settled && scanned.stop == Stop::EndOfFile;
+        opened.found.push(Found { path, index, has_index_file, walked_from, has_unverified_tail });
         Ok(action)
     }
 
@@ -237,7 +244,7 @@ impl Walk<'_> {
     /// True for a log that was idle when it was left: it ends where the checkpoint says that it was durable, so nothing has to be
     /// flushed, and behind that there is nothing that could come back to life; or there may be within the last block only, which
     /// is seen to before it is written again. Of thousands of logs that saves a start a flush for each.
-    fn is_settled(&self, scanned: &Scanned) -> bool {
+    fn is_settled(&self, scanned: &ScanResult) -> bool {
         let is_durable = self.hints.recovery_point == Some(scanned.index.end_offset);
         let is_clear = match scanned.stop {
             Stop::Zeros => scanned.is_clear_behind,
@@ -245,7 +252,7 @@ impl Walk<'_> {
             Stop::EndOfFile => self.has_index || self.hints.clean,
             _ => false,
         };
-        self.next.is_none() && self.listing.ours && is_durable && is_clear && scanned.damage.is_empty()
+        self.next.is_none() && self.listing.is_native && is_durable && is_clear && scanned.damage.is_empty()
     }
 
     /// True when the index covers the file and the next segment begins where it ends. An index may be an old one: it was
@@ -253,7 +260,7 @@ impl Walk<'_> {
     fn is_sealed(&self, index: &SegmentIndex) -> bool {
         let is_joined = match self.next {
             None => self.hints.clean && self.hints.missing_from(index.end_offset).is_none(),
-            Some(next) => index.end_offset == next || (!self.listing.ours && index.end_offset < next),
+            Some(next) => index.end_offset == next || (!self.listing.is_native && index.end_offset < next),
         };
         index.bytes == self.len && is_joined
     }
@@ -261,13 +268,13 @@ impl Walk<'_> {
     async fn believe(&self, opened: &mut Opened, path: PathBuf, index: SegmentIndex) -> std::io::Result<Action> {
         if self.next.is_none() {
             let file = OpenFile::open(self.io, &path, read_mode(self.io)).await?;
-            opened.carry = read_begun(&file, index.bytes).await?;
+            opened.partial_block = read_partial_block(&file, index.bytes).await?;
             // The end is where new batches go; the rest is read by the scrub.
-            let found = check_segment(self.io, &file, Check::tail(&index), &mut AtOnce).await?;
+            let found = check_segment(self.io, &file, SegmentCheck::tail(&index), &mut Unthrottled).await?;
             opened.note_damage(&path, found.unwrap_or_default());
         }
         let walked_from = index.bytes;
-        opened.found.push(Found { path, index, has_index_file: true, walked_from, rough: true });
+        opened.found.push(Found { path, index, has_index_file: true, walked_from, has_unverified_tail: true });
         Ok(Action::Keep)
     }
 
@@ -295,7 +302,7 @@ impl Walk<'_> {
 
     /// An index of an older version says less of our own segments than is known: they have no gaps.
     async fn as_today(&self, path: &Path, file: &[u8], index: SegmentIndex) -> std::io::Result<SegmentIndex> {
-        if !self.listing.ours || SegmentIndex::is_of_today(file) {
+        if !self.listing.is_native || SegmentIndex::is_current_version(file) {
             return Ok(index);
         }
         let index = SegmentIndex { plain: true, ..index };
@@ -303,16 +310,16 @@ impl Walk<'_> {
         Ok(index)
     }
 
-    async fn scan(&self, path: &Path, start: SegmentIndex, opened: &mut Opened) -> std::io::Result<Scanned> {
+    async fn scan(&self, path: &Path, start: SegmentIndex, opened: &mut Opened) -> std::io::Result<ScanResult> {
         let file = OpenFile::open(self.io, path, read_mode(self.io)).await?;
         let limits = ScanLimits {
             interval_bytes: self.hints.index_interval_bytes,
-            recovery_point: self.hints.rot_below(),
+            recovery_point: self.hints.corruption_below(),
             // Our own segments have none unless compaction left them; in a recycled file one would be somebody's old bytes.
             gaps: self.listing.may_have_gaps(self.base),
-            announced_gaps: self.listing.announced_gaps,
-            proof: self.hints.proof_of(self.base, self.listing.gaps_below()),
-            may_jump_recovery_point: self.base < self.listing.gaps_below() || self.hints.promises_nothing(),
+            has_gaps_file: self.listing.has_gaps_file,
+            expected_header_crc: self.hints.expected_header_crc(self.base, self.listing.gaps_below()),
+            may_jump_recovery_point: self.base < self.listing.gaps_below() || self.hints.covers_no_batch(),
             ..ScanLimits::default()
         };
         let note = |batch: &BatchView<'_>, _| opened.batches.extend(ProducerBatch::of(batch));
@@ -327,10 +334,10 @@ impl Walk<'_> {
         recovery_point.max(self.next.unwrap_or(recovery_point))
     }
 
-    fn report(&self, opened: &mut Opened, path: &Path, scanned: &Scanned, action: Action) {
+    fn report(&self, opened: &mut Opened, path: &Path, scanned: &ScanResult, action: Action) {
         let position = scanned.index.bytes;
         // Why messages of an old format are there still was said where they were not converted.
-        let is_said = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.ours;
+        let is_said = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native;
         if action != Action::Keep && !(action == Action::Cut && scanned.stop == Stop::Zeros) && !is_said {
             let end = scanned.index.end_offset;
             let stop = match action {
@@ -386,7 +393,7 @@ impl Opened {
                 file_ops::unlink(io, &path).await.map_err(|error| RecoverError::Io { file: path.clone(), error })?;
             }
         }
-        self.carry.clear();
+        self.partial_block.clear();
         let failed = |error| RecoverError::Io { file: name.dir.clone(), error };
         file_ops::sync_dir(io, &name.dir).await.map_err(failed)
     }
@@ -421,9 +428,9 @@ impl Opened {
             let file = OpenFile::open(io, &found.path, read_mode(io)).await.map_err(failed)?;
             // All of it was believed, so a bad batch is rot: what is behind it still counts.
             let interval_bytes = hints.index_interval_bytes;
-            let (gaps, announced_gaps) = (listing.may_have_gaps(base), listing.announced_gaps);
+            let (gaps, has_gaps_file) = (listing.may_have_gaps(base), listing.has_gaps_file);
             let limits =
-                ScanLimits { interval_bytes, recovery_point: i64::MAX, gaps, announced_gaps, ..ScanLimits::default() };
+                ScanLimits { interval_bytes, recovery_point: i64::MAX, gaps, has_gaps_file, ..ScanLimits::default() };
             let mut seen = Vec::new();
             let scan = scan_segment(io, &file, SegmentIndex::new(base), &limits, |batch, position| {
                 if position < found.walked_from {
@@ -434,8 +441,8 @@ impl Opened {
             batches.extend(seen);
             if !scanned.damage.is_empty() || scanned.index.bytes < found.walked_from {
                 // The walk ends at a bad header; the index knows what is good behind it.
-                let check = Check::whole(&found.index);
-                let bad = check_segment(io, &file, check, &mut AtOnce).await.map_err(failed)?;
+                let check = SegmentCheck::whole(&found.index);
+                let bad = check_segment(io, &file, check, &mut Unthrottled).await.map_err(failed)?;
                 damage.push((found.path.clone(), bad.unwrap_or_default()));
             }
         }

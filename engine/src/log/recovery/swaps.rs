@@ -6,7 +6,7 @@ use crate::io::DirEntry;
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::disk::open_file::{OpenFile, read_mode};
-use crate::log::format::compaction_mark::{self, Mark};
+use crate::log::format::cleaner_checkpoint::{self, CleanerCheckpoint};
 use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::maintenance::compact::swap;
@@ -68,21 +68,26 @@ async fn range_end(io: &Io, path: &Path, base: i64) -> io::Result<(i64, Option<S
 }
 
 /// What is remembered of the log's compaction. Of one that cannot be believed only the worst is: gaps may be anywhere.
-pub(super) async fn mark(io: &Io, dir: &Path, exists: bool, report: &mut Vec<Repair>) -> io::Result<Option<Mark>> {
+pub(super) async fn mark(
+    io: &Io,
+    dir: &Path,
+    exists: bool,
+    report: &mut Vec<Repair>,
+) -> io::Result<Option<CleanerCheckpoint>> {
     let path = dir.join(names::COMPACTED);
-    let found = if exists { compaction_mark::load(io, dir).await? } else { None };
+    let found = if exists { cleaner_checkpoint::load(io, dir).await? } else { None };
     match found {
         None => Ok(None),
         Some(Ok(found)) => {
-            if let Some((at, reason)) = found.wrong {
+            if let Some((at, reason)) = found.damage {
                 report.push(Repair::rebuild(path, format!("byte {at}, {reason}: using its other copy")));
-                found.mark.write(io, dir).await?;
+                found.checkpoint.write(io, dir).await?;
             }
-            Ok(Some(found.mark))
+            Ok(Some(found.checkpoint))
         }
         Some(Err(error)) => {
             report.push(Repair::rebuild(path, format!("{error}: the log is compacted from its start")));
-            Ok(Some(Mark { gaps_below: i64::MAX, first_dirty: 0 }))
+            Ok(Some(CleanerCheckpoint { gaps_below: i64::MAX, first_dirty: 0 }))
         }
     }
 }

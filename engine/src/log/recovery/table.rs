@@ -22,8 +22,8 @@
 //! | `.log.swap` | at or behind a `.log.cleaned`, as only an unfinished split of Kafka's leaves it | cut (removed): the segments are all there |
 //! | `.log.swap` | anything else | read-only: it was flushed before it had that name, so this is rot |
 
-use super::RecoverHints;
-use crate::log::format::scan::{Scanned, Stop};
+use crate::log::dirs::recover_hints::RecoverHints;
+use crate::log::format::scan::{ScanResult, Stop};
 
 /// What recovery knows when a segment's walk has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,19 +33,19 @@ pub(crate) struct Observed {
     /// The first offset behind the valid part is promised to be durable, or nothing but rot can be there.
     pub(super) below_recovery_point: bool,
     /// Ringlog wrote every byte of the log, so it has no gaps that compaction left.
-    pub(super) ours: bool,
+    pub(super) is_native: bool,
     /// A bad batch below the recovery point was passed over. Its own length said where to go on, so where the valid part ends is not known.
     pub(super) is_damaged: bool,
 }
 
 impl Observed {
     /// What a walk says, with the base offset of the segment behind it, where there is one, and what was promised.
-    pub(crate) fn of(scanned: &Scanned, next: Option<i64>, hints: &RecoverHints, ours: bool) -> Observed {
+    pub(crate) fn of(scanned: &ScanResult, next: Option<i64>, hints: &RecoverHints, is_native: bool) -> Observed {
         let end = scanned.index.end_offset;
         Observed {
             end: match end_of(&scanned.stop) {
                 // What looks like an old format in a log of ours is a torn or old block.
-                End::OldFormat if ours => End::Torn,
+                End::OldFormat if is_native => End::Torn,
                 end => end,
             },
             place: match next {
@@ -56,7 +56,7 @@ impl Observed {
             },
             below_recovery_point: hints.missing_from(end).is_some()
                 || (hints.closed_by_kafka && scanned.stop != Stop::EndOfFile),
-            ours,
+            is_native,
             is_damaged: !scanned.damage.is_empty(),
         }
     }
@@ -141,8 +141,8 @@ fn decide_by_place(mut seen: Observed) -> Action {
         (End::Whole, Place::Last) => Action::Keep,
         (End::Torn, Place::Last) if seen.below_recovery_point => Action::ReadOnly,
         (End::Torn, Place::Last) => Action::Cut,
-        (End::Whole, Place::Hole) if !seen.ours => Action::Keep,
-        (_, Place::Hole) if seen.below_recovery_point || !seen.ours => Action::ReadOnly,
+        (End::Whole, Place::Hole) if !seen.is_native => Action::Keep,
+        (_, Place::Hole) if seen.below_recovery_point || !seen.is_native => Action::ReadOnly,
         (_, Place::Hole) => Action::CutAndDropLater,
     }
 }
@@ -188,16 +188,21 @@ mod tests {
         for ((end, name), expected) in ends.into_iter().zip(expected) {
             let mut got = Vec::new();
             for place in places {
-                let group =
-                    [(false, false), (false, true), (true, false), (true, true)].map(|(below_recovery_point, ours)| {
-                        match decide(Observed { end, place, below_recovery_point, ours, is_damaged: false }) {
-                            Action::Keep => 'K',
-                            Action::Cut => 'C',
-                            Action::CutAndDropLater => 'D',
-                            Action::ReadOnly => 'R',
-                            Action::Rebuild => '?',
-                        }
-                    });
+                let group = [(false, false), (false, true), (true, false), (true, true)].map(
+                    |(below_recovery_point, is_native)| match decide(Observed {
+                        end,
+                        place,
+                        below_recovery_point,
+                        is_native,
+                        is_damaged: false,
+                    }) {
+                        Action::Keep => 'K',
+                        Action::Cut => 'C',
+                        Action::CutAndDropLater => 'D',
+                        Action::ReadOnly => 'R',
+                        Action::Rebuild => '?',
+                    },
+                );
                 got.push(String::from_iter(group));
             }
             assert_eq!(got.join(" "), expected, "{name}");
@@ -208,11 +213,13 @@ mod tests {
     fn nothing_promised_is_ever_cut() {
         for end in [End::Whole, End::Torn, End::OldFormat] {
             for place in [Place::Last, Place::Hole, Place::Overlaps] {
-                let action = decide(Observed { end, place, below_recovery_point: true, ours: true, is_damaged: false });
+                let action =
+                    decide(Observed { end, place, below_recovery_point: true, is_native: true, is_damaged: false });
                 assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {place:?} {action:?}");
             }
             for place in [Place::Last, Place::Joins, Place::Hole, Place::Overlaps] {
-                let action = decide(Observed { end, place, below_recovery_point: false, ours: true, is_damaged: true });
+                let action =
+                    decide(Observed { end, place, below_recovery_point: false, is_native: true, is_damaged: true });
                 assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {place:?} {action:?}");
             }
         }

@@ -3,11 +3,11 @@
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::event::{Append, AppendError, AppendInfo, BatchBytes, BatchSummary, LeasedAppend};
-use crate::log::format::index::Indexed;
+use crate::log::format::index::IndexedBatch;
 use crate::log::limits::{BLOCK_BYTES, TAIL_BYTES_BASE, TAIL_BYTES_PER_LOG, TAIL_SECONDS};
 use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
-use crate::log::write::space::{RollQuestion, should_roll};
-use crate::log::write::tail_memory::Appended;
+use crate::log::write::space::{RollParams, should_roll};
+use crate::log::write::tail_cache::Appended;
 use crate::mem::Lease;
 use crate::time::Wall;
 use records::batch::layout::HEADER_LEN;
@@ -185,7 +185,7 @@ impl Log {
             SegmentIndexState::Memory(index) => index.first_timestamp,
             SegmentIndexState::File => panic!("the active segment's index is in memory"),
         };
-        let ask = RollQuestion {
+        let ask = RollParams {
             bytes: active.bytes,
             base_offset: active.base,
             first_timestamp: or_wall(first, active.created),
@@ -215,7 +215,7 @@ impl Log {
         records::batch::patch(&mut header, batch.base_offset, batch.leader_epoch);
         let appended = self.tail.append(info.segment, info.position, batch, body, chunk_len);
         let len = batch.len;
-        let indexed = Indexed {
+        let indexed = IndexedBatch {
             header: &header,
             base_offset: batch.base_offset,
             last_offset: batch.last_offset,
@@ -229,7 +229,7 @@ impl Log {
         let interval = self.config.index_interval_bytes;
         let Some(active) = self.segments.back_mut() else { unreachable!("make_room left an active segment") };
         let index = active.index_mut();
-        let is_entry = index.note(&indexed, interval);
+        let is_entry = index.add_batch(&indexed, interval);
         let (header_crc, max_timestamp) = (index.header_crc, index.max_timestamp);
         if is_entry {
             active.kafka_indexes.add(max_timestamp);

@@ -6,7 +6,7 @@ use crate::log::config::LogId;
 use crate::log::event::{AppendError, AppendInfo, BatchBytes, BatchSummary, VerbatimError};
 use crate::log::format::gaps;
 use crate::log::state::Log;
-use crate::log::write::policy::Regroup;
+use crate::log::write::policy::Linger;
 use crate::log::write::writer::WriterFile;
 use crate::time::Wall;
 use records::batch::BatchView;
@@ -23,7 +23,7 @@ impl LogSet {
         if let Some(log) = self.log_mut(id) {
             log.has_followed = true;
             // A fetch response is a complete group.
-            log.regroup = Regroup::default();
+            log.linger = Linger::default();
         }
         if gap.is_empty() {
             return Ok(self.take(id, &summary, body));
@@ -37,7 +37,7 @@ impl LogSet {
                 matches!(writer.file, WriterFile::Closed) && writer.reserved == 0,
                 "an empty segment has opened no file"
             );
-            writer.has_unannounced_gap = true;
+            writer.needs_gaps_file = true;
         }
         Ok(AppendInfo { rolled: rolled || info.rolled, ..info })
     }
@@ -71,7 +71,7 @@ impl Log {
 
     /// Makes sure that the active segment may go on at `base_offset`; true when that meant a new one.
     fn make_room_for_gap(&mut self, base_offset: i64, wall: Wall) -> bool {
-        let rolls = self.segments.back_mut().is_some_and(|active| !gaps::fits(active.index_mut(), base_offset));
+        let rolls = self.segments.back_mut().is_some_and(|active| !gaps::allows_gap(active.index_mut(), base_offset));
         if rolls {
             self.roll(wall);
         }

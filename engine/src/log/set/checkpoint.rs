@@ -3,10 +3,10 @@
 use super::LogSet;
 use super::dirs::DirState;
 use crate::log::config::LogId;
-use crate::log::disk::file_ops::{self, CheckpointJob, SharedCheckpoint};
-use crate::log::disk::names;
+use crate::log::disk::checkpoint_writer::{CheckpointJob, SharedCheckpoint};
+use crate::log::disk::{file_ops, names};
 use crate::log::format::checkpoint::{CheckpointEntry, CheckpointFile};
-use crate::log::limits::SHORT_RETRY_MS;
+use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
 use std::path::{Path, PathBuf};
@@ -55,7 +55,8 @@ impl LogSet {
             self.dirs.iter_mut().for_each(|dir| dir.checkpoint_at = None);
             return;
         }
-        let retry_ms = self.limits.checkpoint_ms.min(if self.starts.are_pending() { SHORT_RETRY_MS } else { u64::MAX });
+        let retry_ms =
+            self.limits.checkpoint_ms.min(if self.starts.are_pending() { SHORTAGE_RETRY_MS } else { u64::MAX });
         for dir in self.dirs.iter_mut().filter(|dir| dir.checkpoint_failed.get() && !dir.checkpointing.get()) {
             dir.checkpoint_at.get_or_insert(self.now.plus_millis(retry_ms));
         }

@@ -3,8 +3,8 @@
 use super::LogSet;
 use crate::log::config::LogId;
 use crate::log::state::{Health, Log};
-use crate::log::write::policy::{JournalAccess, Load, Plan, Regroup, Wait};
-use crate::log::write::writer::{Naming, Writer};
+use crate::log::write::policy::{JournalAccess, Linger, Load, Plan, Wait};
+use crate::log::write::writer::{CreationState, SegmentWriter};
 use std::time::Duration;
 
 impl LogSet {
@@ -12,16 +12,16 @@ impl LogSet {
     pub(super) fn route(&mut self, id: LogId, log: &mut Log) {
         let is_serving = !self.closing.get() && matches!(log.health, Health::Good);
         let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
-        older.iter_mut().for_each(Writer::take_directly);
-        if !is_serving || writer.closed {
-            return writer.take_directly();
+        older.iter_mut().for_each(SegmentWriter::commit_directly);
+        if !is_serving || writer.is_rolled {
+            return writer.commit_directly();
         }
-        match writer.unrouted() {
+        match writer.unplanned_bytes() {
             0 => return,
             // Only its file shows whether a segment can use the journal.
-            _ if writer.naming == Naming::Absent => return,
+            _ if writer.creation == CreationState::Absent => return,
             // Earlier batches wait for a direct write, which can take these along.
-            bytes if bytes < writer.waiting_bytes() => return writer.take_directly(),
+            bytes if bytes < writer.waiting_bytes() => return writer.commit_directly(),
             _ => {}
         }
 
@@ -35,7 +35,7 @@ impl LogSet {
         self.stats.count(plan);
         match plan {
             Plan::Journal => self.dirs[log.dir].journal.add(id, log),
-            Plan::Direct | Plan::Cache => log.writers.iter_mut().for_each(Writer::take_directly),
+            Plan::Direct | Plan::Cache => log.writers.iter_mut().for_each(SegmentWriter::commit_directly),
             Plan::Wait(Wait::Batches(until)) => _ = self.timers.insert((until, id)),
             Plan::Wait(Wait::Journal) => self.dirs[log.dir].journal.enqueue(id, log),
             Plan::Wait(Wait::WriteBack) => self.dirs[log.dir].write_backs.block(id, log),
@@ -55,7 +55,7 @@ impl LogSet {
         let journal = match log.may_journal() && dir.journal.takes(waiting_bytes) {
             false => JournalAccess::Closed,
             // A file grows only once it has its name.
-            true if writer.naming == Naming::Allocated
+            true if writer.creation == CreationState::Allocated
                 && (writer.needs_allocation() || !dir.journal.status.takes_creations) =>
             {
                 JournalAccess::Closed
@@ -71,7 +71,7 @@ impl LogSet {
             bytes_per_s: log.rate.momentary_bytes_per_s(self.now),
             journal,
             is_cache_full: log.is_cached() && dir.is_cache_full(),
-            regroups_until: log.regroup.waits_until(self.now, || writer.waiting_batches()),
+            lingers_until: log.linger.waits_until(self.now, || writer.waiting_batches()),
         }
     }
 
@@ -79,8 +79,8 @@ impl LogSet {
     pub(super) fn commit_ended(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
         let Some(log) = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut) else { return };
         let Some(writer) = log.writers.back() else { return };
-        if self.policy.regroups(writer.unacknowledged_bytes(), log.rate.momentary_bytes_per_s(self.now)) {
-            log.regroup = Regroup::after_commit(self.io.now(), latency(), writer.unacknowledged_batches());
+        if self.policy.should_linger(writer.unacknowledged_bytes(), log.rate.momentary_bytes_per_s(self.now)) {
+            log.linger = Linger::after_commit(self.io.now(), latency(), writer.unacknowledged_batches());
         }
     }
 }
@@ -89,6 +89,8 @@ impl Log {
     /// Write-back must not run out of space, so a file system that cannot preallocate gets no journal. Nor does a recycled file: its
     /// stale batches would follow the replayed ones.
     fn may_journal(&self) -> bool {
-        self.config.may_journal && !self.hollow && self.writers.back().is_some_and(|writer| !writer.stale)
+        self.config.may_journal
+            && !self.lacks_fallocate
+            && self.writers.back().is_some_and(|writer| !writer.is_recycled)
     }
 }

@@ -16,9 +16,9 @@ use crate::log::disk::names::FileKind;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
-use crate::log::format::compaction_mark::Mark;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::index::SegmentIndex;
-use crate::log::limits::{CLEAN_RETRY_MS_MAX, SHORT_RETRY_MS};
+use crate::log::limits::{CLEAN_RETRY_MS_MAX, SHORTAGE_RETRY_MS};
 use crate::log::maintenance::compact::choose::{Candidate, Dirty, look};
 use crate::log::maintenance::compact::filter::Filter;
 use crate::log::maintenance::compact::offset_map::OffsetMap;
@@ -72,7 +72,7 @@ pub(super) enum Step {
     /// Its files have their names; of its index only if it could be written.
     Placed { pass: Box<Pass>, base: i64, has_index: bool },
     /// What is cleaned now was written down.
-    Ended(Box<Pass>, Mark),
+    Ended(Box<Pass>, CleanerCheckpoint),
     /// It ends here and is tried again later.
     Failed(CleanError),
     /// Files have half of their new names.
@@ -189,7 +189,7 @@ impl LogSet {
             sources: log.sources(&dirty),
             from: dirty.from,
             upto: dirty.from,
-            mark: Mark::default(),
+            mark: CleanerCheckpoint::default(),
             cursor: 0,
             border: None,
             began: now,
@@ -200,7 +200,8 @@ impl LogSet {
         let Some(log) = self.log_mut(id) else { return };
         log.compaction.stop = Some(stop);
         // Before the first gap, and before a truncation might have to take it back.
-        let mark = Mark { gaps_below: dirty.upto.max(log.compaction.mark.gaps_below), ..log.compaction.mark };
+        let mark =
+            CleanerCheckpoint { gaps_below: dirty.upto.max(log.compaction.mark.gaps_below), ..log.compaction.mark };
         log.compaction.mark = mark;
         self.compacting.running = Some(id);
         self.start(id, async move { Outcome::Compaction(begin(&io, Box::new(pass), mark, ticket).await) });
@@ -270,7 +271,7 @@ impl LogSet {
         log.replace(&sources, &index, file);
         // What a move has copied is not what the log has any more.
         LogSet::restart_relocation(log);
-        let freed = log.tail.forget_below(end);
+        let freed = log.tail.evict_below(end);
         self.held -= freed;
         let others: Vec<_> = sources.iter().skip(1).map(|source| source.base).collect();
         let io = self.io.clone();
@@ -293,14 +294,14 @@ impl LogSet {
             if has_index
                 && let SegmentIndexState::Memory(index) = std::mem::replace(&mut segment.index, SegmentIndexState::File)
             {
-                indexes.borrow_mut().keep(id, base, index);
+                indexes.borrow_mut().put(id, base, index);
             }
         }
         self.remove_below_start(id);
         self.next_group(id, pass);
     }
 
-    fn compacted(&mut self, id: LogId, pass: &Pass, mark: Mark) {
+    fn compacted(&mut self, id: LogId, pass: &Pass, mark: CleanerCheckpoint) {
         self.end_compaction(id);
         let (now, wall) = (self.now, self.wall);
         let Some(log) = self.any_log_mut(id) else { return };
@@ -356,7 +357,7 @@ impl LogSet {
     }
 }
 
-async fn begin(io: &Io, mut pass: Box<Pass>, mark: Mark, ticket: KeyMemoryTicket) -> Step {
+async fn begin(io: &Io, mut pass: Box<Pass>, mark: CleanerCheckpoint, ticket: KeyMemoryTicket) -> Step {
     if let Err(error) = pass.throttle.admit(io, ticket).await {
         return Step::Failed(error);
     }
@@ -394,7 +395,7 @@ async fn remove_leftovers(io: &Io, dir: &Path) -> io::Result<()> {
 async fn commit(io: &Io, pass: Box<Pass>, cleaned: Box<Cleaned>, base: i64) -> Step {
     let Err(error) = swap::commit(io, &pass.dir, base).await else { return Step::Committed(pass, cleaned) };
     // It may have a name that the next start takes for the point of no return.
-    match file_ops::persist(io, SHORT_RETRY_MS, async || swap::undo(io, &pass.dir, base).await).await {
+    match file_ops::retry_on_shortage(io, SHORTAGE_RETRY_MS, async || swap::undo(io, &pass.dir, base).await).await {
         Ok(()) => Step::Failed(CleanError::Io { file: names::swap(&pass.dir, base), error }),
         Err(_) => Step::Torn { base, error },
     }
@@ -414,7 +415,7 @@ pub(super) async fn write_index(io: &Io, path: PathBuf, index: &SegmentIndex) ->
 
 async fn end(io: &Io, mut pass: Box<Pass>) -> Step {
     pass.filter.give_back(io).await;
-    let mark = Mark { first_dirty: pass.upto, ..pass.mark };
+    let mark = CleanerCheckpoint { first_dirty: pass.upto, ..pass.mark };
     match mark.write(io, &pass.dir).await {
         Ok(()) => Step::Ended(pass, mark),
         Err(error) => Step::Failed(CleanError::Io { file: pass.dir.join(names::COMPACTED), error }),

@@ -1,4 +1,4 @@
-//! Gives new segments their files: it takes each through the states of [`Naming`], and prepares the next file of a busy log.
+//! Gives new segments their files: it takes each through the states of [`CreationState`], and prepares the next file of a busy log.
 //!
 //! A segment is written only once its name is durable. Until then, small batches become durable in the journal, together with a
 //! *creation* record from which startup can create the file. A *confirmation* record cancels that once the name is durable.
@@ -6,18 +6,19 @@
 //! While a creation record is in force, nothing else acknowledges a batch of the segment, its log is not quiet, and a deleted log has
 //! not left. So the journal has all that counts, and a replay brings back nothing whose removal was reported.
 
+use super::LogSet;
 use super::failure::Trouble;
 use super::journal::Confirmation;
 use super::outcome::Result;
-use super::{LogSet, markers};
 use crate::log::config::LogId;
+use crate::log::dirs::{markers, partition_dir};
 use crate::log::disk::{file_ops, names};
 use crate::log::format::gaps;
-use crate::log::limits::{BLOCK_BYTES, GROW_FREE_SHARE, OPEN_PAUSE_MS};
+use crate::log::limits::{BLOCK_BYTES, GROW_FREE_SHARE, OPEN_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
 use crate::log::write::new_segment::{NewSegment, create_spare, open_recycled};
-use crate::log::write::writer::{Naming, WriterFile};
+use crate::log::write::writer::{CreationState, WriterFile};
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
@@ -57,11 +58,11 @@ impl LogSet {
             return;
         }
 
-        let (base, has_gap) = (log.writers[at].base, log.writers[at].has_unannounced_gap);
+        let (base, has_gap) = (log.writers[at].base, log.writers[at].needs_gaps_file);
         let path = names::segment(&log.name.dir, base);
         let needs_zeros = (has_gap || believes_any_gap) && !marks::planted!("engine: put gaps into a recycled file");
         if let Some(prepared) = log.prepared.take_if(|_| !has_gap && !needs_zeros) {
-            return log.take_allocated(base, Box::new(NewSegment::of_spare(path, prepared)));
+            return log.take_allocated(base, Box::new(NewSegment::from_spare(path, prepared)));
         }
 
         log.writers[at].file = WriterFile::Opening;
@@ -75,26 +76,26 @@ impl LogSet {
         let allocate = async move {
             let turn = if has_folder { None } else { Some(beginning.acquire().await) };
             if !has_folder && (has_gap || recycled.is_some()) {
-                file_ops::make_folder(&io, &dir, &uid, partition).await?;
+                partition_dir::create_partition_dir(&io, &dir, &uid, partition).await?;
             }
             if has_gap {
-                gaps::announce(&io, &dir).await?;
+                gaps::create_gaps_file(&io, &dir).await?;
             }
 
             let mut segment = match recycled {
-                Some(recycled) => NewSegment::of_spare(path, open_recycled(&io, recycled).await?),
+                Some(recycled) => NewSegment::from_spare(path, open_recycled(&io, recycled).await?),
                 None if has_folder || has_gap => NewSegment::create(&io, path, reserved).await?,
-                None => NewSegment::with_log(&io, path, (uid, partition), reserved).await?,
+                None => NewSegment::create_with_dir(&io, path, (uid, partition), reserved).await?,
             };
             // Otherwise a power cut could bring back another shard's deleted log under this name, in the way of a replay.
-            if segment.is_with_log()
-                && devices.is_vacating_a_name()
+            if segment.has_new_dir()
+                && devices.has_pending_rename()
                 && let Err(error) = file_ops::sync_dir(&io, names::parent(&dir)).await
             {
                 segment.discard(&io).await;
                 return Err(error);
             }
-            segment.turn = turn;
+            segment.permit = turn;
             Ok(Box::new(segment))
         };
         self.start_on(id, log, async move { Result::Allocated { base, result: allocate.await } });
@@ -114,32 +115,35 @@ impl LogSet {
     pub(super) fn drive_naming(&mut self, id: LogId, log: &mut Log) {
         let Some(at) = log.unnamed_writer() else { return };
         let writer = &mut log.writers[at];
-        let is_task_running = log.new_segment.is_none() && writer.naming != Naming::Unconfirmed;
-        if is_task_running || matches!(writer.naming, Naming::Absent | Naming::Abandoned) {
+        let is_task_running = log.new_segment.is_none() && writer.creation != CreationState::Unconfirmed;
+        if is_task_running || matches!(writer.creation, CreationState::Absent | CreationState::Abandoned) {
             return;
         }
         if matches!(log.health, Health::Fenced | Health::Deleting { .. }) {
-            writer.naming = Naming::Abandoned;
+            writer.creation = CreationState::Abandoned;
             return self.unlink_all(Vec::from_iter(log.new_segment.take().and_then(|segment| segment.into_spare())));
         }
 
-        match writer.naming {
-            Naming::Allocated if matches!(log.health, Health::Good) && writer.unrouted() == writer.appended => {}
-            Naming::Allocated => {
-                writer.take_directly();
+        match writer.creation {
+            CreationState::Allocated
+                if matches!(log.health, Health::Good) && writer.unplanned_bytes() == writer.appended => {}
+            CreationState::Allocated => {
+                writer.commit_directly();
                 self.name_segment(id, log, at);
             }
-            Naming::Journaled => self.queue_naming(id, log, at),
-            Naming::Unconfirmed => self.confirm(id, log, at),
-            Naming::Absent | Naming::Done | Naming::Abandoned => unreachable!("such a segment has no next step"),
+            CreationState::Journaled => self.queue_naming(id, log, at),
+            CreationState::Unconfirmed => self.confirm(id, log, at),
+            CreationState::Absent | CreationState::Done | CreationState::Abandoned => {
+                unreachable!("such a segment has no next step")
+            }
         }
     }
 
     /// A roll is named at once. New logs come by the thousand, so they queue, and leave their descriptors to the flushes.
     fn queue_naming(&mut self, id: LogId, log: &mut Log, at: usize) {
         let (Some(segment), writer) = (&mut log.new_segment, &log.writers[at]) else { return };
-        (segment.file, segment.turn) = (None, None);
-        if !segment.is_with_log() {
+        (segment.file, segment.permit) = (None, None);
+        if !segment.has_new_dir() {
             return self.name_segment(id, log, at);
         }
 
@@ -166,15 +170,15 @@ impl LogSet {
             unreachable!("a segment is allocated before it is named")
         };
         let (io, base, is_journaled) =
-            (self.io.clone(), log.writers[at].base, log.writers[at].naming == Naming::Journaled);
+            (self.io.clone(), log.writers[at].base, log.writers[at].creation == CreationState::Journaled);
         self.start_on(id, log, async move {
-            let result = segment.name(&io).await;
+            let result = segment.make_durable(&io).await;
             match &result {
                 Ok(()) => markers::create(&io, segment.marker.as_deref()).await,
-                Err(_) if is_journaled => io.sleep_until(io.now().plus_millis(OPEN_PAUSE_MS)).await,
+                Err(_) if is_journaled => io.sleep_until(io.now().plus_millis(OPEN_RETRY_MS)).await,
                 Err(_) => segment.discard(&io).await,
             }
-            segment.turn = None;
+            segment.permit = None;
             Result::Named { base, segment, result }
         });
     }
@@ -183,18 +187,18 @@ impl LogSet {
         self.namings.running -= usize::from(segment.queued.take().is_some());
         let Some(log) = self.any_log_mut(id) else { unreachable!("a log waits for its tasks before it goes") };
         let Some(writer) = log.writer_mut(base) else { unreachable!("a writer stays until its log is quiet") };
-        let is_journaled = writer.naming == Naming::Journaled;
+        let is_journaled = writer.creation == CreationState::Journaled;
 
         match result {
             Ok(()) => {
-                writer.naming = if is_journaled { Naming::Unconfirmed } else { Naming::Done };
+                writer.creation = if is_journaled { CreationState::Unconfirmed } else { CreationState::Done };
                 writer.file = segment.file.map_or(WriterFile::Closed, WriterFile::Open);
-                (writer.has_awaited_release, writer.has_unannounced_gap) = (false, false);
+                (writer.has_awaited_release, writer.needs_gaps_file) = (false, false);
                 (log.has_folder, log.unopened) = (true, None);
                 segment.marker.into_iter().for_each(|marker| self.add_marker(id, base, marker));
             }
             Err(error) if !is_journaled => {
-                (writer.naming, writer.reserved, writer.stale) = (Naming::Absent, 0, false);
+                (writer.creation, writer.reserved, writer.is_recycled) = (CreationState::Absent, 0, false);
                 self.not_opened(id, base, error);
             }
             // What the journal has acknowledged is not given up: a shortage is waited out, and any other error fences the log.
@@ -212,7 +216,7 @@ impl LogSet {
     fn confirm(&mut self, id: LogId, log: &mut Log, at: usize) {
         match self.confirm_creation(id, log) {
             Confirmation::Pending => return,
-            Confirmation::Done => log.writers[at].naming = Naming::Done,
+            Confirmation::Done => log.writers[at].creation = CreationState::Done,
             Confirmation::Impossible => {
                 let error = io::Error::other("the journal failed earlier, and holds the creation of this segment");
                 self.fence_held(id, log, &Trouble::at_segment("name", log.writers[at].base, error));
@@ -241,7 +245,7 @@ impl LogSet {
 
         let (io, data) = (self.io.clone(), log.name.data_dir().to_owned());
         let prepare = async move {
-            file_ops::make_private(&io, &data).await?;
+            file_ops::create_private_dirs(&io, &data).await?;
             match recycled {
                 Some(recycled) => open_recycled(&io, recycled).await,
                 None => create_spare(&io, fresh, reserved).await,
@@ -261,18 +265,18 @@ impl LogSet {
 }
 
 impl Log {
-    /// The index of the oldest writer whose segment is not [named](Naming::Done). No later one has a file.
+    /// The index of the oldest writer whose segment is not [named](CreationState::Done). No later one has a file.
     fn unnamed_writer(&self) -> Option<usize> {
-        self.writers.iter().position(|writer| !writer.is_named())
+        self.writers.iter().position(|writer| !writer.is_created())
     }
 
     fn take_allocated(&mut self, base: i64, mut segment: Box<NewSegment>) {
         let Some(writer) = self.writer_mut(base) else { unreachable!("a writer stays until its log is quiet") };
-        assert_eq!(writer.naming, Naming::Absent, "segment {base} is allocated once");
-        (writer.naming, writer.file) = (Naming::Allocated, WriterFile::Closed);
-        (writer.reserved, writer.stale) = (segment.reserved, segment.is_stale);
+        assert_eq!(writer.creation, CreationState::Absent, "segment {base} is allocated once");
+        (writer.creation, writer.file) = (CreationState::Allocated, WriterFile::Closed);
+        (writer.reserved, writer.is_recycled) = (segment.reserved, segment.is_recycled);
 
-        self.hollow |= segment.is_hollow;
+        self.lacks_fallocate |= segment.lacks_fallocate;
         segment.marker = self.marker_path(base);
         assert!(self.new_segment.replace(segment).is_none(), "segments get their names in order");
     }

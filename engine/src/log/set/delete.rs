@@ -3,15 +3,14 @@
 use super::LogSet;
 use super::journal::Confirmation;
 use super::outcome::Result;
-use crate::io::Op;
 use crate::log::config::LogId;
 use crate::log::dirs::partition_dir;
 use crate::log::dirs::strays::{self, StrayLabel};
 use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
-use crate::log::limits::{RENAME_BACKOFF_MS, SHORT_RETRY_MS};
+use crate::log::limits::{RENAME_BACKOFF_MS, SHORTAGE_RETRY_MS};
 use crate::log::state::{Health, Leaves, Log};
-use crate::log::write::writer::Writer;
+use crate::log::write::writer::SegmentWriter;
 use crate::shard::Io;
 use std::collections::BTreeSet;
 use std::io;
@@ -81,7 +80,7 @@ impl LogSet {
             segment.alive.set(false);
         }
         let (freed, dir) = (log.tail.reset(Vec::new()), log.name.dir.clone());
-        let unwritten: u64 = log.writers.iter_mut().map(Writer::forget_unwritten).sum();
+        let unwritten: u64 = log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum();
         let partition = (log.uid, log.partition, id);
         self.held -= freed;
         self.unwritten -= unwritten;
@@ -101,14 +100,14 @@ impl LogSet {
         let (io, from) = (self.io.clone(), log.name.dir.clone());
         let (uid, partition) = (log.uid, log.partition);
         let to = match log.leaves {
-            Leaves::Deleted => names::deleted_folder(&from, &uid),
+            Leaves::Deleted => names::deleted_dir(&from, &uid),
             Leaves::Aside => strays::new_path(&io, &from, log.stray_label),
         };
-        let vacating = self.devices.vacate_name();
+        let vacating = self.devices.begin_rename();
         self.start_on(id, log, async move {
             if let Some(copy) = copy {
                 // What stays of it goes at the next start.
-                let _ = remove_folder(&io, &copy).await;
+                let _ = file_ops::remove_dir_all(&io, &copy).await;
             }
             for spare in spares {
                 // A start removes it.
@@ -147,7 +146,7 @@ impl LogSet {
         }
 
         let (dir, delay_ms) = (log.name.dir.clone(), log.config.file_delete_delay_ms);
-        let folder = Some(names::deleted_folder(&dir, &log.uid)).filter(|_| log.leaves == Leaves::Deleted);
+        let folder = Some(names::deleted_dir(&dir, &log.uid)).filter(|_| log.leaves == Leaves::Deleted);
         let Log { uid, partition, .. } = *log;
         self.leaving.folders.remove(&(dir.clone(), id));
         self.leaving.partitions.remove(&(uid, partition, id));
@@ -162,7 +161,7 @@ impl LogSet {
         self.start_on(id, log, async move {
             let Some(folder) = folder else { return Result::Deleted };
             io.sleep_until(io.now().plus_millis(delay_ms)).await;
-            let removed = file_ops::persist(&io, SHORT_RETRY_MS, async || remove_folder(&io, &folder).await);
+            let removed = file_ops::retry_on_shortage(&io, SHORTAGE_RETRY_MS, async || file_ops::remove_dir_all(&io, &folder).await);
             if let Err(error) = removed.await {
                 tracing::warn!(folder = %folder.display(), %error, "a deleted log's directory is left for the next start");
             }
@@ -181,14 +180,14 @@ impl LogSet {
 /// Only if it is the log's: one that was never written has none, and another log may have the name by now.
 async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], partition: i32) -> io::Result<()> {
     let rename = async || {
-        if !partition_dir::is_own(io, from, uid, partition).await? {
+        if !partition_dir::belongs_to(io, from, uid, partition).await? {
             return Ok(false);
         }
         // The log may have been moved away from here and back a moment ago.
-        remove_folder(io, to).await?;
+        file_ops::remove_dir_all(io, to).await?;
         file_ops::rename(io, from, to).await.map(|()| true)
     };
-    let attempt = || file_ops::persist(io, SHORT_RETRY_MS, &rename);
+    let attempt = || file_ops::retry_on_shortage(io, SHORTAGE_RETRY_MS, &rename);
     let (mut needs_flush, mut backoffs) = (attempt().await, RENAME_BACKOFF_MS.into_iter());
     while let (Err(Some(libc::EIO)), Some(ms)) =
         (needs_flush.as_ref().map_err(io::Error::raw_os_error), backoffs.next())
@@ -197,24 +196,5 @@ async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], part
         // A rename that reported an error may have happened.
         needs_flush = attempt().await.map(|_| true);
     }
-    if needs_flush? { file_ops::sync_dir_surely(io, names::parent(from)).await } else { Ok(()) }
-}
-
-/// Removes a folder and all that is in it; one that is not there is fine.
-pub(crate) async fn remove_folder(io: &Io, folder: &Path) -> io::Result<()> {
-    let mut folders = vec![folder.to_owned()];
-    while let Some(inner) = folders.last().cloned() {
-        let Some(entries) = file_ops::if_exists(file_ops::list(io, &inner).await)? else { return Ok(()) };
-        for entry in entries {
-            let path = inner.join(entry.name);
-            // A link goes, and what it leads to stays: that may be anybody's.
-            if entry.is_dir && !entry.is_link { folders.push(path) } else { file_ops::unlink(io, &path).await? }
-        }
-        if folders.last() == Some(&inner) {
-            // Two logs of one partition leave under the same name, and both make room for it.
-            file_ops::if_exists(io.call(Op::RemoveDir { path: inner }).await.result)?;
-            folders.pop();
-        }
-    }
-    file_ops::sync_dir(io, names::parent(folder)).await
+    if needs_flush? { file_ops::sync_dir_with_retry(io, names::parent(from)).await } else { Ok(()) }
 }

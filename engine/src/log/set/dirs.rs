@@ -4,8 +4,8 @@ use super::journal::ShardJournal;
 use super::markers::Marker;
 use super::preallocate::DirSpace;
 use super::write_back::ShardWriteBacks;
-use crate::log::device::Seat;
-use crate::log::disk::file_ops::SharedCheckpoint;
+use crate::log::device::DeviceHandle;
+use crate::log::disk::checkpoint_writer::SharedCheckpoint;
 use crate::shard::{Class, Io};
 use crate::time::Mono;
 use std::cell::Cell;
@@ -32,7 +32,7 @@ pub(super) struct DirState {
     pub(super) markers: Vec<Marker>,
     /// Checks and trims of segment files take one descriptor at a time, and do not wait for another disk.
     pub(super) file_check: Class,
-    pub(super) seat: Rc<Seat>,
+    pub(super) device: Rc<DeviceHandle>,
     pub(super) journal: ShardJournal,
     pub(super) write_backs: ShardWriteBacks,
     pub(super) space: DirSpace,
@@ -75,7 +75,7 @@ impl DerefMut for Dirs {
 }
 
 impl DirState {
-    pub(super) fn new(io: &Io, path: PathBuf, incarnation: u64, seat: Seat) -> DirState {
+    pub(super) fn new(io: &Io, path: PathBuf, incarnation: u64, device: DeviceHandle) -> DirState {
         DirState {
             path,
             incarnation,
@@ -86,7 +86,7 @@ impl DirState {
             removal_checkpoint: Cell::default(),
             markers: Vec::new(),
             file_check: Class::new(io, 1),
-            seat: Rc::new(seat),
+            device: Rc::new(device),
             journal: ShardJournal::default(),
             write_backs: ShardWriteBacks::default(),
             space: DirSpace::default(),
@@ -96,7 +96,11 @@ impl DirState {
 
     /// When the directory needs the next pump.
     pub(super) fn deadline(&self, now: Mono) -> Option<Mono> {
-        if self.seat.has_news() || self.journal.is_changed || self.journal.can_admit() || self.write_backs.is_changed {
+        if self.device.is_notified()
+            || self.journal.is_changed
+            || self.journal.can_admit()
+            || self.write_backs.is_changed
+        {
             return Some(now);
         }
         let checkpoint = self.checkpoint_at.filter(|_| !self.checkpointing.get());

@@ -12,10 +12,10 @@ use crate::log::config::LogId;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
-use crate::log::limits::{FULL_RESERVE_BYTES, OPEN_PATIENCE_MS, SHORT_RETRY_MS};
+use crate::log::limits::{FULL_RESERVE_BYTES, OPEN_TIMEOUT_MS, SHORTAGE_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Lack, Log};
-use crate::log::write::writer::Writer;
+use crate::log::write::writer::SegmentWriter;
 use crate::shard::Io;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -78,7 +78,7 @@ impl LogSet {
         let (now, frees) = (self.now, Shortage::of(&trouble.error) == Some(Shortage::Files) && self.give_back_files());
         let Some(log) = self.any_log_mut(id) else { return false };
         let since = *log.unopened.get_or_insert(now);
-        let waits = frees && now.since(since).as_millis() < u128::from(OPEN_PATIENCE_MS);
+        let waits = frees && now.since(since).as_millis() < u128::from(OPEN_TIMEOUT_MS);
         if !waits {
             self.trouble(id, trouble);
         }
@@ -136,7 +136,7 @@ impl LogSet {
         log.health = Health::Fenced;
         self.dirs[log.dir].journal.note_fenced(id, log);
         self.dirs[log.dir].account_write_back(log);
-        let unwritten: u64 = log.writers.iter_mut().map(Writer::forget_unwritten).sum();
+        let unwritten: u64 = log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum();
         self.unwritten -= unwritten;
         self.is_short_no_more(id);
         self.events.push_back(LogEvent::Fenced { id, error });
@@ -144,8 +144,8 @@ impl LogSet {
 
     /// Everything in flight has finished: what is not on the device is dropped.
     pub(super) fn drop_unwritten(&mut self, id: LogId, log: &mut Log, lack: Lack) {
-        let unfinished = log.writers.iter().find(|writer| !writer.is_written() || !writer.is_named());
-        let to = unfinished.map_or(log.end, |writer| writer.last_written_mark().offset);
+        let unfinished = log.writers.iter().find(|writer| !writer.is_written() || !writer.is_created());
+        let to = unfinished.map_or(log.end, |writer| writer.last_written_batch_end().offset);
         if let Some(writer) = unfinished.filter(|_| to < log.durable) {
             // The journal has it, and its place in the segment was reserved: a disk that refuses it does not keep its word.
             let error = io::ErrorKind::StorageFull.into();
@@ -157,7 +157,7 @@ impl LogSet {
 
     /// After a cut: what its reason wants next.
     pub(super) fn after_cut(&mut self, id: LogId, why: Cut, end: i64) {
-        let probe_at = self.now.plus_millis(SHORT_RETRY_MS);
+        let probe_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
         let Some(log) = self.any_log_mut(id) else { return };
         log.aside = None;
         match why {
@@ -194,13 +194,13 @@ impl LogSet {
     }
 
     pub(super) fn probed(&mut self, id: LogId, enough: io::Result<bool>) {
-        let next = self.now.plus_millis(SHORT_RETRY_MS);
+        let next = self.now.plus_millis(SHORTAGE_RETRY_MS);
         let Some(log) = self.any_log_mut(id) else { return };
         let Health::Short { lack, .. } = log.health else { return };
         if enough.is_ok_and(|enough| enough) {
             log.health = Health::Good;
             log.unopened = None;
-            log.writers.iter_mut().for_each(|writer| writer.no_ahead = lack.shortage == Shortage::Room);
+            log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = lack.shortage == Shortage::Room);
             self.is_short_no_more(id);
             self.events.push_back(LogEvent::Healed { id });
         } else {

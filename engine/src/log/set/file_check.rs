@@ -6,13 +6,13 @@ use super::LogSet;
 use super::failure::Trouble;
 use super::outcome::Result as TaskResult;
 use crate::log::config::LogId;
+use crate::log::damage::Damage;
 use crate::log::disk::names;
 use crate::log::event::LogEvent;
-use crate::log::format::scan::Damage;
 use crate::log::limits::{FILE_CHECK_LOGS, FILE_CHECK_MS, FILE_CHECK_READ_LOGS};
 use crate::log::state::{Health, Log};
-use crate::log::write::lost_file::{self, Landmarks};
-use crate::log::write::writer::{Writer, WriterFile};
+use crate::log::write::lost_file::{self, ExpectedFile};
+use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::shard::Io;
 use crate::time::Mono;
 
@@ -64,12 +64,12 @@ impl LogSet {
 
     fn check_file(&mut self, id: LogId, depth: Depth) {
         let Some(writer) = self.log_mut(id).and_then(Log::writer_to_check) else { return };
-        let landmarks = match depth {
-            Depth::Length => Landmarks { batches: Vec::new(), ..writer.landmarks() },
-            Depth::Batches if writer.is_unchecked => writer.landmarks(),
+        let expected_file = match depth {
+            Depth::Length => ExpectedFile { batches: Vec::new(), ..writer.expected_file() },
+            Depth::Batches if writer.is_unchecked => writer.expected_file(),
             Depth::Batches => return,
         };
-        writer.is_unchecked &= landmarks.batches.is_empty();
+        writer.is_unchecked &= expected_file.batches.is_empty();
         writer.is_check_outdated = false;
         let (base, is_known) = (writer.base, writer.has_lost_file);
 
@@ -80,7 +80,7 @@ impl LogSet {
         self.file_check.running += 1;
         self.start(id, async move {
             let _turn = turn.acquire().await;
-            TaskResult::FileChecked { base, is_lost: is_known || landmarks.are_missing(&io, &path).await }
+            TaskResult::FileChecked { base, is_lost: is_known || expected_file.is_lost_at(&io, &path).await }
         });
     }
 
@@ -114,8 +114,8 @@ impl LogSet {
 
 impl Log {
     /// That of the active segment, if it has records in a file.
-    fn writer_to_check(&mut self) -> Option<&mut Writer> {
+    fn writer_to_check(&mut self) -> Option<&mut SegmentWriter> {
         let is_writable = matches!(self.health, Health::Good);
-        self.writers.back_mut().filter(|it| is_writable && !it.closed && it.is_named() && it.appended > 0)
+        self.writers.back_mut().filter(|it| is_writable && !it.is_rolled && it.is_created() && it.appended > 0)
     }
 }

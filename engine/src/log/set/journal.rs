@@ -8,14 +8,15 @@ use crate::io::Op;
 use crate::log::config::LogId;
 use crate::log::disk::names;
 use crate::log::disk::open_file::OpenFile;
-use crate::log::limits::SHORT_RETRY_MS;
+use crate::log::format::journal::block::{Creation, RecordHeader, RecordKind};
+use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
-use crate::log::write::journal::file::{self, Created, Order};
+use crate::log::write::journal::file::{self, CreateOptions, Created};
 use crate::log::write::journal::{
-    Batch, Creation, Kind, LogPins, Needs, Phase, Pin, Pins, Place, Receipt, Status, Step, Ticket,
+    Completion, LogPins, Phase, Pin, PinSummary, Pins, RecordGroup, RecordTag, Status, Step,
 };
-use crate::log::write::writer::{Naming, Writer};
+use crate::log::write::writer::{CreationState, SegmentWriter};
 use crate::time::Mono;
 use std::collections::VecDeque;
 use std::io;
@@ -31,7 +32,7 @@ pub(super) struct ShardJournal {
     pub(super) is_changed: bool,
     pub(super) retry_at: Option<Mono>,
     /// The records of this turn.
-    outbox: Batch,
+    outbox: RecordGroup,
     /// Logs that wait for room in the window, oldest first.
     waiting: VecDeque<LogId>,
     /// Logs whose truncation or new segment waits for a failed journal to be removed.
@@ -39,7 +40,7 @@ pub(super) struct ShardJournal {
     /// Records without a receipt.
     outstanding: usize,
     /// Empty between pumps, and kept for its capacity.
-    pub(super) receipts: Vec<Receipt>,
+    pub(super) completions: Vec<Completion>,
     /// Fenced logs with pins, which they never release.
     fenced: Vec<LogId>,
     file: File,
@@ -99,16 +100,16 @@ impl ShardJournal {
     /// Adds the log's waiting batches to the records of this turn.
     pub(super) fn add(&mut self, id: LogId, log: &mut Log) {
         let Some(writer) = log.writers.back_mut() else { unreachable!("a log with waiting batches has a writer") };
-        let (base, range) = (writer.base, writer.appended - writer.unrouted()..writer.appended);
-        writer.journaled(range.clone());
+        let (base, range) = (writer.base, writer.appended - writer.unplanned_bytes()..writer.appended);
+        writer.submitted_to_journal(range.clone());
         self.status.room_bytes = self.status.room_bytes.saturating_sub(range.end - range.start);
-        let is_creation = writer.naming == Naming::Allocated;
+        let is_creation = writer.creation == CreationState::Allocated;
         if is_creation {
             assert_eq!(range.start, 0, "a creation record has the first batches of its segment");
-            (writer.naming, log.journal.unconfirmed) = (Naming::Journaled, Some(base));
+            (writer.creation, log.journal.unconfirmed) = (CreationState::Journaled, Some(base));
         }
 
-        let kind = if is_creation { Kind::Creation } else { Kind::Batches };
+        let kind = if is_creation { RecordKind::Creation } else { RecordKind::Batches };
         let prefix = is_creation.then(|| log.creation().encode());
         self.outbox.push(id, log.place_in_journal(kind, base, range.start), prefix, |slices| {
             let mut at = range.start;
@@ -155,7 +156,7 @@ impl ShardJournal {
         if log.journal.pins.is_empty() {
             return;
         }
-        let turns = (log.stagger(), self.status.lap());
+        let turns = (log.stagger(), self.status.flush_period());
         self.is_changed |= self.pins.release((id, &mut log.journal.pins), is_released, turns);
         if log.journal.pins.is_empty() {
             self.fenced.retain(|fenced| *fenced != id);
@@ -171,19 +172,19 @@ impl LogSet {
     pub fn place_journal(&self, data: &Path, prefix: Option<PathBuf>) {
         assert!(prefix.as_deref().is_none_or(Path::is_absolute), "a link must not depend on the working directory");
         let Some(dir) = self.dirs.find(data) else { return };
-        dir.seat.with(|state, _| state.journal.external_prefix = prefix);
+        dir.device.with(|state, _| state.journal.external_prefix = prefix);
     }
 
     /// Whether journals that are created from now on also take the creation of logs and segments. It applies to all shards.
     /// Releases up to 0.3 refuse such a journal, which a clean shutdown removes.
     pub fn allow_journaled_creation(&self, is_allowed: bool) {
-        self.dirs.iter().for_each(|dir| dir.seat.with(|state, _| state.journal.allows_creations = is_allowed));
+        self.dirs.iter().for_each(|dir| dir.device.with(|state, _| state.journal.allows_creations = is_allowed));
     }
 
     /// What [`LogSet::place_journal`] was last given for the log directory `data`, unless its journal is disabled.
     pub fn journal_prefix(&self, data: &Path) -> Option<PathBuf> {
         let dir = self.dirs.find(data).filter(|dir| dir.journal.status.phase != Phase::Off)?;
-        dir.seat.with(|state, _| state.journal.external_prefix.clone())
+        dir.device.with(|state, _| state.journal.external_prefix.clone())
     }
 
     /// A commit was written directly only because there is no journal. Enough of those pay for one.
@@ -192,16 +193,16 @@ impl LogSet {
         if dir.journal.status.phase != Phase::Absent {
             return;
         }
-        let Some(file_bytes) = dir.seat.with(|state, _| state.journal.count_small_commit(now)) else { return };
+        let Some(file_bytes) = dir.device.with(|state, _| state.journal.count_small_commit(now)) else { return };
 
-        let order = Order {
+        let order = CreateOptions {
             entry: names::journal(&dir.path, self.devices.number()),
-            external_prefix: dir.seat.with(|state, _| state.journal.external_prefix.clone()),
-            takes_creations: dir.seat.with(|state, _| state.journal.allows_creations),
+            external_prefix: dir.device.with(|state, _| state.journal.external_prefix.clone()),
+            takes_creations: dir.device.with(|state, _| state.journal.allows_creations),
             file_bytes,
             bytes: self.policy.journal_initial_bytes,
         };
-        let (io, scheduler, closing) = (self.io.clone(), dir.seat.scheduler().clone(), Rc::clone(&self.closing));
+        let (io, scheduler, closing) = (self.io.clone(), dir.device.scheduler().clone(), Rc::clone(&self.closing));
         self.start_on_file(
             index,
             async move { FileEvent::Created(file::create(&io, &scheduler, order, &closing).await) },
@@ -229,9 +230,9 @@ impl LogSet {
         // A shard that is stopping must not be kept busy by the others.
         let is_willing = !self.closing.get() || journal.outstanding > 0;
         let can_write = is_willing && matches!(journal.file, File::Open(_));
-        let needs = Needs { is_stuck: !journal.fenced.is_empty(), ..journal.pins.needs() };
+        let needs = PinSummary { is_stuck: !journal.fenced.is_empty(), ..journal.pins.needs() };
         let mut steps = Vec::new();
-        let status = dir.seat.with(|state, me| {
+        let status = dir.device.with(|state, me| {
             state.journal.report(me, needs);
             state.journal.submit(me, &mut journal.outbox);
             state.journal.advance(me, can_write, now, &mut steps);
@@ -249,14 +250,14 @@ impl LogSet {
             (Step::Write(at, block, batch), File::Open(file)) => {
                 let op = Op::WriteSynced { file: file.id, at, bufs: vec![batch.seal(block)] };
                 let what = LogOp::Journal { dir: index, sequence: block.sequence, _file: Rc::clone(file) };
-                let commit = dir.seat.scheduler().begin_commit(self.now);
+                let commit = dir.device.scheduler().begin_commit(self.now);
                 self.submit(what, Some(commit), op);
             }
             (Step::Grow { location, file_bytes, from, to }, File::Open(file)) => {
                 let (file, scheduler, closing) =
-                    (Rc::clone(file), dir.seat.scheduler().clone(), Rc::clone(&self.closing));
+                    (Rc::clone(file), dir.device.scheduler().clone(), Rc::clone(&self.closing));
                 let grow = async move {
-                    location.check_room(&io, to - from).await?;
+                    location.check_free_space(&io, to - from).await?;
                     file::grow(&io, &scheduler, &file, file_bytes, from..to, &closing).await.map(|()| to)
                 };
                 self.start_on_file(index, async move { FileEvent::Grown(grow.await) });
@@ -270,7 +271,7 @@ impl LogSet {
                             Err(error) if Shortage::of(&error).is_some() && !closing.get() => {}
                             result => return FileEvent::Removed(result),
                         }
-                        io.sleep_until(io.now().plus_millis(SHORT_RETRY_MS)).await;
+                        io.sleep_until(io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
                     }
                 });
             }
@@ -311,7 +312,7 @@ impl LogSet {
             dir.journal.retry_at = Some(*retry_at);
             return;
         }
-        let Some(location) = dir.seat.with(|state, _| state.journal.location().cloned()) else { return };
+        let Some(location) = dir.device.with(|state, _| state.journal.location().cloned()) else { return };
         dir.journal.file = File::Opening;
         let io = self.io.clone();
         self.start_on_file(index, async move { FileEvent::Opened(file::open(&io, location.file()).await) });
@@ -326,10 +327,10 @@ impl LogSet {
         let data = dir.path.display();
         dir.journal.is_changed = true;
         match event {
-            FileEvent::Created(Ok(created)) => dir.seat.with(|state, _| state.journal.created(created)),
+            FileEvent::Created(Ok(created)) => dir.device.with(|state, _| state.journal.created(created)),
             FileEvent::Created(Err(error)) => {
                 let is_transient = Shortage::of(&error).is_some();
-                dir.seat.with(|state, _| state.journal.not_created(is_transient.then_some(now)));
+                dir.device.with(|state, _| state.journal.creation_failed(is_transient.then_some(now)));
                 if self.closing.get() || std::mem::replace(&mut dir.journal.has_warned, true) {
                     return;
                 }
@@ -345,24 +346,24 @@ impl LogSet {
             }
             FileEvent::Opened(Ok(file)) => dir.journal.file = File::Open(file),
             FileEvent::Opened(Err(error)) => {
-                dir.journal.file = File::Closed { retry_at: now.plus_millis(SHORT_RETRY_MS) };
+                dir.journal.file = File::Closed { retry_at: now.plus_millis(SHORTAGE_RETRY_MS) };
                 if Shortage::of(&error).is_none() {
                     self.fail_journal(index, &error);
                 }
             }
-            FileEvent::Grown(Ok(bytes)) => dir.seat.with(|state, _| state.journal.grown(bytes)),
+            FileEvent::Grown(Ok(bytes)) => dir.device.with(|state, _| state.journal.grown(bytes)),
             FileEvent::Grown(Err(_)) if self.closing.get() => {}
             FileEvent::Grown(Err(error)) if Shortage::of(&error).is_some() => {
                 tracing::debug!(%data, %error, "the journal keeps its size for now");
-                dir.seat.with(|state, _| state.journal.not_grown(now));
+                dir.device.with(|state, _| state.journal.growth_failed(now));
             }
             // The error of a failed flush may belong to a block, whose own write would then not report it.
             FileEvent::Grown(Err(error)) => self.fail_journal(index, &error),
-            FileEvent::Removed(Ok(())) => dir.seat.with(|state, _| state.journal.removed()),
+            FileEvent::Removed(Ok(())) => dir.device.with(|state, _| state.journal.removed()),
             // The next start replays it into segments that have all of it.
             FileEvent::Removed(Err(error)) => {
                 tracing::warn!(%data, %error, "the disabled journal was not removed");
-                dir.seat.with(|state, _| state.journal.not_removed());
+                dir.device.with(|state, _| state.journal.removal_failed());
             }
         }
     }
@@ -371,14 +372,14 @@ impl LogSet {
         let dir = &mut self.dirs[index];
         dir.journal.is_changed = true;
         match result {
-            Ok(latency) => dir.seat.with(|state, _| state.journal.block_written(sequence, latency)),
+            Ok(latency) => dir.device.with(|state, _| state.journal.block_written(sequence, latency)),
             Err(error) => self.fail_journal(index, &error),
         }
     }
 
     fn fail_journal(&self, index: usize, error: &io::Error) {
         let failed =
-            self.dirs[index].seat.with(|state, _| state.journal.fail().then(|| state.journal.location().cloned()));
+            self.dirs[index].device.with(|state, _| state.journal.fail().then(|| state.journal.location().cloned()));
         if let Some(location) = failed.flatten() {
             tracing::error!(journal = %location.file().display(), %error, "the journal is disabled; every log flushes separately until a restart");
         }
@@ -386,30 +387,30 @@ impl LogSet {
 
     /// Applies the receipts that were just collected.
     pub(super) fn apply_receipts(&mut self, index: usize) {
-        let mut receipts = std::mem::take(&mut self.dirs[index].journal.receipts);
-        self.dirs[index].journal.outstanding -= receipts.len();
-        for Receipt { ticket, position } in receipts.drain(..) {
-            let (Ticket::Batches { id, .. } | Ticket::Void(id) | Ticket::Confirmation(id)) = ticket;
+        let mut completions = std::mem::take(&mut self.dirs[index].journal.completions);
+        self.dirs[index].journal.outstanding -= completions.len();
+        for Completion { tag, position } in completions.drain(..) {
+            let (RecordTag::Batches { id, .. } | RecordTag::Invalidation(id) | RecordTag::Confirmation(id)) = tag;
             let Some(log) = self.any_log_mut(id) else { unreachable!("a log waits for its receipts before it goes") };
-            log.journal.in_flight -= u32::from(!matches!(ticket, Ticket::Confirmation(_)));
-            match (ticket, position) {
-                (Ticket::Batches { base, upto, .. }, Some(position)) => {
+            log.journal.in_flight -= u32::from(!matches!(tag, RecordTag::Confirmation(_)));
+            match (tag, position) {
+                (RecordTag::Batches { base, upto, .. }, Some(position)) => {
                     self.journaled(id, Pin { position, base, upto })
                 }
-                (Ticket::Batches { base, .. }, None) => {
-                    log.writer_mut(base).into_iter().for_each(Writer::journal_lost);
+                (RecordTag::Batches { base, .. }, None) => {
+                    log.writer_mut(base).into_iter().for_each(SegmentWriter::handle_journal_failure);
                     self.stats.journal_refusals += 1;
                 }
-                (Ticket::Void(_), Some(_)) => log.journal.holds = false,
-                (Ticket::Void(_), None) => {}
-                (Ticket::Confirmation(_), _) => {
+                (RecordTag::Invalidation(_), Some(_)) => log.journal.holds = false,
+                (RecordTag::Invalidation(_), None) => {}
+                (RecordTag::Confirmation(_), _) => {
                     log.journal.is_confirming = false;
                     log.journal.unconfirmed.take_if(|_| position.is_some());
                 }
             }
             self.mark_dirty(id);
         }
-        self.dirs[index].journal.receipts = receipts;
+        self.dirs[index].journal.completions = completions;
     }
 
     /// Batches of the log are durable in the journal.
@@ -418,10 +419,15 @@ impl LogSet {
         let (dir, needs_flush, stagger) = (&mut self.dirs[log.dir], log.flushes(), log.stagger());
         // The segment may have been flushed meanwhile, or even sealed.
         let Some(writer) = log.writer_mut(pin.base).filter(|writer| writer.synced() < pin.upto) else { return };
-        writer.journal_landed(pin.upto);
-        let (deferred, flushing_upto) = (writer.deferred(), writer.flushing_upto(needs_flush));
+        writer.handle_journal_commit(pin.upto);
+        let (deferred, flushing_upto) = (writer.journal_only_range(), writer.flushing_upto(needs_flush));
 
-        dir.journal.pins.add((id, &mut log.journal.pins), pin, flushing_upto, (stagger, dir.journal.status.lap()));
+        dir.journal.pins.add(
+            (id, &mut log.journal.pins),
+            pin,
+            flushing_upto,
+            (stagger, dir.journal.status.flush_period()),
+        );
         if matches!(log.health, Health::Fenced) {
             dir.journal.note_fenced(id, log);
         }
@@ -429,8 +435,8 @@ impl LogSet {
             dir.write_backs.request(id, log);
         }
 
-        let seat = Rc::clone(&dir.seat);
-        self.commit_ended(id, || seat.scheduler().commit_latency());
+        let device = Rc::clone(&dir.device);
+        self.commit_ended(id, || device.scheduler().commit_latency());
     }
 
     /// The segment `base` of a log may have been flushed further.
@@ -458,9 +464,9 @@ impl LogSet {
         }
 
         let dir = &mut self.dirs[log.dir];
-        match dir.seat.with(|state, _| state.journal.status().phase) {
+        match dir.device.with(|state, _| state.journal.status().phase) {
             Phase::Open => {
-                dir.journal.outbox.push(id, log.place_in_journal(Kind::Confirmation, base, 0), None, |_| {});
+                dir.journal.outbox.push(id, log.place_in_journal(RecordKind::Confirmation, base, 0), None, |_| {});
                 (log.journal.is_confirming, dir.journal.is_changed) = (true, true);
                 dir.journal.outstanding += 1;
             }
@@ -483,10 +489,10 @@ impl LogSet {
         }
 
         let dir = &mut self.dirs[log.dir];
-        match dir.seat.with(|state, _| state.journal.status().phase) {
+        match dir.device.with(|state, _| state.journal.status().phase) {
             Phase::Absent | Phase::Off => return true,
             Phase::Open if log.journal.pins.is_empty() => {
-                dir.journal.outbox.push(id, log.place_in_journal(Kind::Void, 0, 0), None, |_| {});
+                dir.journal.outbox.push(id, log.place_in_journal(RecordKind::Invalidation, 0, 0), None, |_| {});
                 dir.journal.expect_receipt(log);
             }
             Phase::Open => self.settle_journaled(id, log),
@@ -506,13 +512,13 @@ impl LogSet {
 }
 
 impl Log {
-    fn place_in_journal(&self, kind: Kind, base: i64, position: u64) -> Place {
-        Place { kind, uid: self.uid, partition: self.partition, base, position }
+    fn place_in_journal(&self, kind: RecordKind, base: i64, position: u64) -> RecordHeader {
+        RecordHeader { kind, topic_id: self.uid, partition: self.partition, base, position }
     }
 
     fn creation(&self) -> Creation<'_> {
         let Some(segment) = &self.new_segment else { unreachable!("a segment is planned before it is named") };
         let dir = self.name.dir.file_name().unwrap_or_default();
-        Creation { dir, is_with_log: segment.is_with_log(), has_marker: segment.marker.is_some() }
+        Creation { dir, has_new_dir: segment.has_new_dir(), has_marker: segment.marker.is_some() }
     }
 }

@@ -5,16 +5,14 @@
 //! acknowledges its records. The file is outside the log's directory, which may be lost as a whole, and is removed once a checkpoint covers the segment.
 
 use super::LogSet;
-use crate::io::{Op, OpenMode};
+use crate::io::Op;
 use crate::log::config::LogId;
-use crate::log::disk::open_file::OpenFile;
+use crate::log::dirs::markers;
 use crate::log::disk::{file_ops, names};
 use crate::log::state::Log;
 use crate::shard::Io;
 use std::io;
 use std::path::{Path, PathBuf};
-
-const PREFIX: &str = "new-segment-";
 
 pub(super) struct Marker {
     id: LogId,
@@ -26,7 +24,11 @@ impl LogSet {
     /// The topic ids and partitions that have a marker in the log directory `data`.
     pub async fn marked_partitions(io: &Io, data: &Path) -> io::Result<Vec<([u8; 16], i32)>> {
         let entries = file_ops::list(io, &names::private(data)).await?;
-        Ok(entries.iter().filter_map(|entry| parse(&entry.name)).map(|(uid, partition, _)| (uid, partition)).collect())
+        Ok(entries
+            .iter()
+            .filter_map(|entry| markers::parse(&entry.name))
+            .map(|(uid, partition, _)| (uid, partition))
+            .collect())
     }
 
     /// The topic ids and partitions that had a new segment, and whose records this set lacks: the log ends before the segment, or is
@@ -38,7 +40,9 @@ impl LogSet {
         for dir in self.dirs.iter_mut() {
             let data = &dir.path;
             for entry in file_ops::list(&self.io, &names::private(data)).await? {
-                let Some((uid, partition, base)) = parse(&entry.name).filter(|it| is_own(it.0, it.1)) else { continue };
+                let Some((uid, partition, base)) = markers::parse(&entry.name).filter(|it| is_own(it.0, it.1)) else {
+                    continue;
+                };
                 let mut logs = (0..).zip(&self.logs).filter_map(|(at, log)| Some((LogId(at), log.as_deref()?)));
                 let found = logs.find(|(_, log)| (log.uid, log.partition) == (uid, partition));
                 if found.is_none_or(|(_, log)| log.end <= base) {
@@ -102,29 +106,7 @@ impl LogSet {
 impl Log {
     /// The marker that a new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.
     pub(super) fn marker_path(&self, base: i64) -> Option<PathBuf> {
-        (self.is_replicated && self.flushes()).then(|| path(self.name.data_dir(), self.uid, self.partition, base))
+        (self.is_replicated && self.flushes())
+            .then(|| markers::path(self.name.data_dir(), self.uid, self.partition, base))
     }
-}
-
-pub(crate) fn path(data: &Path, uid: [u8; 16], partition: i32, base: i64) -> PathBuf {
-    names::private(data).join(format!("{PREFIX}{}-{partition}-{base}", names::hex(&uid)))
-}
-
-/// Creates a marker durably. The segment is safe without it, so a failure does not fail the append.
-pub(crate) async fn create(io: &Io, marker: Option<&Path>) {
-    let Some(path) = marker else { return };
-    let created = match OpenFile::open(io, path, OpenMode::Write).await.map(drop) {
-        Ok(()) => file_ops::sync_dir(io, names::parent(path)).await,
-        failed => failed,
-    };
-    if let Err(error) = created {
-        tracing::debug!(file = %path.display(), %error, "a new segment has no marker");
-    }
-}
-
-/// The topic id, partition and base offset in a marker's name.
-fn parse(name: &str) -> Option<([u8; 16], i32, i64)> {
-    let mut parts = name.strip_prefix(PREFIX)?.split('-');
-    let uid = u128::from_str_radix(parts.next()?, 16).ok()?.to_be_bytes();
-    Some((uid, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }

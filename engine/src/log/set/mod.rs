@@ -17,7 +17,7 @@ mod embedded;
 mod failure;
 mod file_check;
 mod journal;
-pub(crate) mod markers;
+mod markers;
 mod outcome;
 mod preallocate;
 mod read;
@@ -36,7 +36,6 @@ mod write;
 mod write_back;
 
 pub use compact::{CompactionPace, CompactionTerms};
-pub(crate) use delete::remove_folder;
 pub(crate) use journal::LogJournal;
 pub(crate) use readback::Readback;
 pub(crate) use relocate::Relocation;
@@ -48,16 +47,17 @@ pub(crate) use write_back::LogWriteBack;
 use crate::io::{Done, Op, Owner, Token};
 use crate::log::config::{LogConfig, LogId, LogLimits, LogName};
 use crate::log::device::Devices;
-use crate::log::disk::open_file::{OpenFile, ReadFiles};
+use crate::log::disk::open_file::{OpenFile, ReadFileCache};
 use crate::log::disk::scheduler::{DiskScheduler, InFlight};
 use crate::log::event::{LogEvent, LogOffsets};
 use crate::log::format::epochs::Epochs;
-use crate::log::limits::{BEGIN_AT_ONCE, BEGIN_AT_ONCE_MIN, NAME_AT_ONCE, READ_CACHE_BYTES_MAX};
+use crate::log::format::filler::is_filler;
+use crate::log::limits::{CREATE_CONCURRENCY, CREATE_CONCURRENCY_MIN, CREATE_FLUSH_CONCURRENCY, READ_CACHE_BYTES_MAX};
 use crate::log::maintenance::compact::throttle::Throttle;
-use crate::log::maintenance::repair::{Suspects, exchange};
-use crate::log::offline::accept_loss::is_filler;
+use crate::log::maintenance::repair::exchange;
 use crate::log::read::index_cache::IndexCache;
 use crate::log::read::read_cache::ReadCache;
+use crate::log::read::suspects::SuspectSegments;
 use crate::log::recovery::RecoveredLog;
 use crate::log::state::{Health, Log};
 use crate::log::write::policy::CommitPolicy;
@@ -67,7 +67,6 @@ use crate::mem::Gauge;
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
 use dirs::{DirState, Dirs};
-use outcome::Outcome;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -123,7 +122,7 @@ pub struct LogSet {
     /// Logs that make their folders.
     beginning: Class,
     namings: create::Namings,
-    files: Rc<RefCell<ReadFiles>>,
+    files: Rc<RefCell<ReadFileCache>>,
     indexes: Rc<RefCell<IndexCache>>,
     read_cache: Rc<RefCell<ReadCache>>,
     /// Counts what was read from disk.
@@ -161,7 +160,7 @@ pub struct LogSet {
     relocations: relocate::Pace,
     compacting: compact::Compacting,
     starts: start_offsets::Starts,
-    suspects: Suspects,
+    suspects: SuspectSegments,
     repair_events: exchange::Events,
     /// Logs that refuse appends because the system is short of something.
     short: BTreeSet<LogId>,
@@ -223,10 +222,10 @@ impl LogSet {
         let catch_up = Class::new(&io, limits.catch_up_ops);
         let reading = Class::new(&io, limits.read_files_max.max(1));
         devices.descriptors().join(io.with_driver(|driver| driver.waker()));
-        let begin_at_once = (BEGIN_AT_ONCE / devices.shards()).max(BEGIN_AT_ONCE_MIN);
+        let begin_at_once = (CREATE_CONCURRENCY / devices.shards()).max(CREATE_CONCURRENCY_MIN);
         let beginning = Class::new(&io, begin_at_once);
-        let namings = create::Namings::new((NAME_AT_ONCE / devices.shards()).max(1), begin_at_once);
-        let files = Rc::new(RefCell::new(ReadFiles::new(limits.read_files_max)));
+        let namings = create::Namings::new((CREATE_FLUSH_CONCURRENCY / devices.shards()).max(1), begin_at_once);
+        let files = Rc::new(RefCell::new(ReadFileCache::new(limits.read_files_max)));
         let read_cache = ReadCache::new((limits.tail_cache_bytes / 4).min(READ_CACHE_BYTES_MAX), limits.idle_ms / 2);
         let (now, wall) = (io.now(), io.wall());
         let closing = Rc::new(Cell::new(false));
@@ -234,8 +233,8 @@ impl LogSet {
         let relocations = relocate::Pace::new(&io, limits.relocate_bytes_per_s, devices.moving());
         let compacting = compact::Compacting::new(now, &limits);
         let join = |ShardDir { path, incarnation }| {
-            let seat = devices.join(&path, &limits, io.with_driver(|driver| driver.waker()));
-            DirState::new(&io, path, incarnation, seat)
+            let device = devices.join(&path, &limits, io.with_driver(|driver| driver.waker()));
+            DirState::new(&io, path, incarnation, device)
         };
         let dirs = Dirs::new(dirs.into_iter().map(join).collect());
         LogSet {
@@ -283,7 +282,7 @@ impl LogSet {
             relocations,
             compacting,
             starts: start_offsets::Starts::default(),
-            suspects: Suspects::default(),
+            suspects: SuspectSegments::default(),
             repair_events: Rc::default(),
             short: BTreeSet::new(),
             orphaned_markers: Vec::new(),
@@ -308,10 +307,10 @@ impl LogSet {
 
     /// Takes a recovered log into service.
     pub fn adopt(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {
-        let unpromised_from = recovered.unpromised_from;
+        let unverified_start = recovered.unverified_start;
         let mut log = recovered.into_log(self.limits.bound(config));
         log.jitter_ms = self.jitter(&log.config);
-        let unpromised = unpromised_from.map(|from| from..log.start).filter(|offsets| !offsets.is_empty());
+        let unpromised = unverified_start.map(|from| from..log.start).filter(|offsets| !offsets.is_empty());
         let id = self.add(log);
         self.unpromised.extend(unpromised.map(|offsets| (id, offsets)));
         self.note_checkpoint(id);
@@ -461,11 +460,11 @@ impl LogSet {
 
     /// The scheduler of a log directory.
     fn scheduler(&self, data: &Path) -> DiskScheduler {
-        self.dirs.find(data).map(|dir| dir.seat.scheduler().clone()).unwrap_or_default()
+        self.dirs.find(data).map(|dir| dir.device.scheduler().clone()).unwrap_or_default()
     }
 
     fn scheduler_of(&self, id: LogId) -> DiskScheduler {
-        self.log(id).map(|log| self.dirs[log.dir].seat.scheduler().clone()).unwrap_or_default()
+        self.log(id).map(|log| self.dirs[log.dir].device.scheduler().clone()).unwrap_or_default()
     }
 
     /// Paces a compaction or a repair of the log.
@@ -566,7 +565,7 @@ impl LogSet {
         self.take_outcomes();
         self.serve_descriptor_requests();
         for dir in 0..self.dirs.len() {
-            self.take_news(dir);
+            self.take_notification(dir);
             self.pump_write_backs(dir);
         }
         while let Some(&(at, id)) = self.timers.first()
@@ -601,15 +600,15 @@ impl LogSet {
     }
 
     /// Applies what has changed for this shard on the device of a log directory.
-    fn take_news(&mut self, index: usize) {
-        let DirState { seat, journal, write_backs, .. } = &mut self.dirs[index];
-        if !seat.take_news() {
+    fn take_notification(&mut self, index: usize) {
+        let DirState { device, journal, write_backs, .. } = &mut self.dirs[index];
+        if !device.take_notification() {
             return;
         }
         (journal.is_changed, write_backs.is_changed) = (true, true);
-        let (status, must_release, is_releasing) = seat.with(|state, me| {
-            state.journal.collect(me, &mut journal.receipts);
-            (state.journal.status_for(me), state.release.take_duty(me), state.release.is_in_progress())
+        let (status, must_release, is_releasing) = device.with(|state, me| {
+            state.journal.collect(me, &mut journal.completions);
+            (state.journal.status_for(me), state.release.begin(me), state.release.is_in_progress())
         });
 
         // The receipts come first: the new status may ask for a flush of what they pin.

@@ -5,13 +5,12 @@ use super::journal::FileEvent;
 use super::preallocate::SpaceEvent;
 use super::retention::Removed;
 use super::truncate::CutJob;
-use super::{LogSet, empty, relocate, repair};
+use super::{LogSet, relocate, repair, truncate_fully};
 use crate::log::config::LogId;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::format::index::SegmentIndex;
-use crate::log::limits::SHORT_RETRY_MS;
-use crate::log::state::Prepared;
-use crate::log::write::new_segment::NewSegment;
+use crate::log::limits::SHORTAGE_RETRY_MS;
+use crate::log::write::new_segment::{NewSegment, SpareFile};
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -28,7 +27,7 @@ pub(super) enum Result {
     /// It is time to try again to open it.
     OpenAgain { base: i64 },
     /// A file for the next segment is ready under a private name.
-    Prepared(io::Result<Prepared>),
+    Prepared(io::Result<SpareFile>),
     /// A new segment has its space.
     Allocated { base: i64, result: io::Result<Box<NewSegment>> },
     /// Its name is durable.
@@ -90,7 +89,7 @@ pub(super) struct Suffix {
 pub(super) struct CutEnd {
     pub(super) index: SegmentIndex,
     /// Bytes of the begun block.
-    pub(super) carry: Vec<u8>,
+    pub(super) partial_block: Vec<u8>,
     /// False when there is no file: it was never made.
     pub(super) exists: bool,
 }
@@ -144,8 +143,8 @@ impl LogSet {
         }
     }
 
-    fn prepared(&mut self, id: LogId, result: io::Result<Prepared>) {
-        let retry_at = self.now.plus_millis(SHORT_RETRY_MS);
+    fn prepared(&mut self, id: LogId, result: io::Result<SpareFile>) {
+        let retry_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
         let Some(log) = self.any_log_mut(id) else { return };
         log.preparing = false;
         match result {

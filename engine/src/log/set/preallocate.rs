@@ -13,7 +13,7 @@ use crate::log::limits::{BLOCK_BYTES, FREE_SPACE_MS, GROW_SLOW_MAX};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
 use crate::log::write::space::Growth;
-use crate::log::write::writer::{Resizing, Writer, WriterFile};
+use crate::log::write::writer::{Resizing, SegmentWriter, WriterFile};
 use crate::shard::Io;
 use crate::time::Mono;
 use std::io;
@@ -46,11 +46,11 @@ impl LogSet {
     /// Makes all shards give up the space that they have preallocated in the log directory `data`. The future ends when they have, or
     /// after `timeout_ms`.
     pub fn release_space(&self, data: &Path, timeout_ms: u64) -> impl Future<Output = ()> + use<> {
-        let (io, seat) = (self.io.clone(), self.dirs.find(data).map(|dir| Rc::clone(&dir.seat)));
+        let (io, device) = (self.io.clone(), self.dirs.find(data).map(|dir| Rc::clone(&dir.device)));
         async move {
-            let (Some(seat), deadline) = (seat, io.now().plus_millis(timeout_ms)) else { return };
-            seat.with(|state, _| state.release.request());
-            while io.now() < deadline && seat.with(|state, _| state.release.is_in_progress()) {
+            let (Some(device), deadline) = (device, io.now().plus_millis(timeout_ms)) else { return };
+            device.with(|state, _| state.release.request());
+            while io.now() < deadline && device.with(|state, _| state.release.is_in_progress()) {
                 io.sleep_until(io.now().plus_millis(RELEASE_POLL_MS)).await;
             }
         }
@@ -58,7 +58,7 @@ impl LogSet {
 
     /// How the log's writer `at` grows now.
     pub(super) fn growth(&self, log: &Log, at: usize) -> Growth {
-        let is_exact = log.writers[at].no_ahead || log.writers[at].closed;
+        let is_exact = log.writers[at].skips_preallocation || log.writers[at].is_rolled;
         let free_bytes = if is_exact { 0 } else { self.dirs[log.dir].space.free_bytes.unwrap_or(u64::MAX) };
         Growth { bytes_per_s: log.rate.bytes_per_s, free_bytes }
     }
@@ -72,7 +72,7 @@ impl LogSet {
         let Some(upto) = growth.next_length(writer.reserved, writer.appended, &log.config) else { return };
 
         writer.resizing = Resizing::Growing;
-        let op = match log.hollow {
+        let op = match log.lacks_fallocate {
             true => Op::SetLen { file, len: upto },
             false => Op::Allocate { file, at: writer.reserved, len: upto - writer.reserved },
         };
@@ -82,17 +82,19 @@ impl LogSet {
 
     pub(super) fn reserve_done(&mut self, id: LogId, base: i64, upto: u64, result: io::Result<u32>) {
         let Some(log) = self.any_log_mut(id) else { return };
-        let was_hollow = log.hollow;
+        let was_hollow = log.lacks_fallocate;
         let Some(writer) = log.writer_mut(base) else { return };
         writer.resizing = Resizing::No;
         match result {
             Ok(_) => {
                 writer.reserved = writer.reserved.max(upto);
-                (writer.no_ahead, writer.has_awaited_release, writer.is_trimmed) = (false, false, false);
+                (writer.skips_preallocation, writer.has_awaited_release, writer.is_trimmed) = (false, false, false);
             }
             // The file is lengthened instead, and its space not counted on.
-            Err(error) if !was_hollow && file_ops::is_unsupported(&error) => log.hollow = true,
-            Err(error) if Shortage::of(&error).is_some() && !writer.no_ahead => writer.no_ahead = true,
+            Err(error) if !was_hollow && file_ops::is_unsupported(&error) => log.lacks_fallocate = true,
+            Err(error) if Shortage::of(&error).is_some() && !writer.skips_preallocation => {
+                writer.skips_preallocation = true
+            }
             Err(error) if Shortage::of(&error).is_some() && writer.appended <= writer.reserved => {}
             Err(error) if self.awaits_release(id, base, &error) => {}
             Err(error) => self.trouble(id, Trouble::at_segment("reserve space", base, error)),
@@ -104,14 +106,15 @@ impl LogSet {
         let Some(log) = self.log_mut(id).filter(|_| Shortage::of(error) == Some(Shortage::Room)) else { return false };
         let index = log.dir;
         let Some(writer) = log.writer_mut(base).filter(|writer| !writer.has_awaited_release) else { return false };
-        (writer.resizing, writer.has_awaited_release, writer.no_ahead) = (Resizing::AwaitsRelease, true, true);
+        (writer.resizing, writer.has_awaited_release, writer.skips_preallocation) =
+            (Resizing::AwaitsRelease, true, true);
         self.dirs[index].space.waiting.push(id);
         self.request_release(index);
         true
     }
 
     pub(super) fn request_release(&self, index: usize) {
-        self.dirs[index].seat.with(|state, _| state.release.request());
+        self.dirs[index].device.with(|state, _| state.release.request());
     }
 
     /// The disk is full: this shard removes its spare files there, and trims every active segment.
@@ -143,11 +146,11 @@ impl LogSet {
     pub(super) fn pump_release(&mut self, index: usize) {
         let (logs, dir) = (&self.logs, &mut self.dirs[index]);
         let Some(releasing) = &mut dir.space.releasing else { return };
-        let is_trimming = |log: &Log| log.writers.iter().any(Writer::is_trimming);
+        let is_trimming = |log: &Log| log.writers.iter().any(SegmentWriter::is_trimming);
         while releasing.pop_if(|id| !logs[id.0 as usize].as_deref().is_some_and(is_trimming)).is_some() {}
         if releasing.is_empty() && !dir.space.is_removing_spares {
             dir.space.releasing = None;
-            dir.seat.with(|state, me| state.release.finish(me));
+            dir.device.with(|state, me| state.release.finish(me));
         }
     }
 
@@ -173,7 +176,8 @@ impl LogSet {
                 continue;
             }
 
-            let (base, len, is_stale) = (writer.base, writer.appended.next_multiple_of(BLOCK_BYTES), writer.stale);
+            let (base, len, is_recycled) =
+                (writer.base, writer.appended.next_multiple_of(BLOCK_BYTES), writer.is_recycled);
             (writer.resizing, writer.reserved) = (Resizing::Trimming, writer.reserved.min(len));
             (writer.is_trimmed, writer.is_check_outdated) = (true, true);
             let file = if let WriterFile::Open(file) = &writer.file { Some(Rc::clone(file)) } else { None };
@@ -181,7 +185,7 @@ impl LogSet {
             let path = names::segment(&log.name.dir, base);
             self.start_on(id, log, async move {
                 let _turn = turn.acquire().await;
-                Result::Trimmed { base, result: trim(&io, file, &path, len, is_stale).await }
+                Result::Trimmed { base, result: trim(&io, file, &path, len, is_recycled).await }
             });
         }
     }
@@ -192,7 +196,7 @@ impl LogSet {
         match result {
             Ok(()) => marks::reached!("engine: preallocated space was released"),
             // Zeros beyond the recorded length do no harm, but stale batches would.
-            Err(error) if Shortage::of(&error).is_some() && writer.stale => writer.file = WriterFile::Closed,
+            Err(error) if Shortage::of(&error).is_some() && writer.is_recycled => writer.file = WriterFile::Closed,
             Err(error) if Shortage::of(&error).is_some() => {}
             Err(error) => self.fence(id, &Trouble::at_segment("release space", base, error)),
         }
@@ -222,12 +226,13 @@ impl LogSet {
 impl Log {
     /// Orders a trim of what an idle log has preallocated for a rate that it no longer has. Returns whether there is any.
     pub(super) fn order_idle_trim(&mut self) -> bool {
-        let has_surplus = |writer: &&mut Writer| !writer.stale && writer.reserved > writer.appended + 2 * GROW_SLOW_MAX;
-        !self.config.preallocate && self.writers.back_mut().filter(has_surplus).is_some_and(Writer::order_trim)
+        let has_surplus =
+            |writer: &&mut SegmentWriter| !writer.is_recycled && writer.reserved > writer.appended + 2 * GROW_SLOW_MAX;
+        !self.config.preallocate && self.writers.back_mut().filter(has_surplus).is_some_and(SegmentWriter::order_trim)
     }
 }
 
-impl Writer {
+impl SegmentWriter {
     /// The length of a recovered file is unknown until it is opened.
     fn may_have_spare_space(&self) -> bool {
         !self.is_trimmed && (self.reserved == 0 || self.reserved > self.appended.next_multiple_of(BLOCK_BYTES))
@@ -235,7 +240,7 @@ impl Writer {
 
     /// False if the file is not there yet, is about to be sealed, or is being resized already.
     fn order_trim(&mut self) -> bool {
-        let may_trim = self.resizing == Resizing::No && self.appended > 0 && self.is_named() && !self.closed;
+        let may_trim = self.resizing == Resizing::No && self.appended > 0 && self.is_created() && !self.is_rolled;
         if may_trim {
             self.resizing = Resizing::AwaitsTrim;
         }
@@ -244,7 +249,7 @@ impl Writer {
 }
 
 /// Shortens a segment's file to `len`.
-async fn trim(io: &Io, file: Option<Rc<OpenFile>>, path: &Path, len: u64, is_stale: bool) -> io::Result<()> {
+async fn trim(io: &Io, file: Option<Rc<OpenFile>>, path: &Path, len: u64, is_recycled: bool) -> io::Result<()> {
     let file = match file {
         Some(file) => file,
         // Opening a lost file for writing would create an empty one. The file check reports it instead.
@@ -256,5 +261,5 @@ async fn trim(io: &Io, file: Option<Rc<OpenFile>>, path: &Path, len: u64, is_sta
     file_ops::set_len(io, &file, len).await?;
 
     // A write at the new end has no stopper, so a crash must not bring the stale batches back behind it.
-    if is_stale { file_ops::sync_data(io, &file).await } else { Ok(()) }
+    if is_recycled { file_ops::sync_data(io, &file).await } else { Ok(()) }
 }

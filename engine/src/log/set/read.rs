@@ -3,12 +3,12 @@
 use super::LogSet;
 use crate::log::config::LogId;
 use crate::log::event::ReadError;
-use crate::log::format::index::{SegmentIndex, Start};
-use crate::log::limits::{OPEN_PATIENCE_MS, PLAN_SEGMENTS_MAX, SHORT_RETRY_MS};
-use crate::log::read::reader::{PlanSegment, Read, ReadPlan, Reader, TimeHit};
+use crate::log::format::index::{ScanStart, SegmentIndex};
+use crate::log::limits::{OPEN_TIMEOUT_MS, PLAN_SEGMENTS_MAX, SHORTAGE_RETRY_MS};
+use crate::log::read::reader::{DiskReader, PlannedSegment, Read, ReadPlan, TimeHit};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::write::tail_memory::Found;
-use crate::log::write::writer::Writer;
+use crate::log::write::tail_cache::CacheRead;
+use crate::log::write::writer::SegmentWriter;
 use crate::mem::Slice;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,9 +26,9 @@ impl LogSet {
             return Read::End;
         }
         match log.tail.read(from, upto, max_bytes, at_least_one) {
-            Found::Bytes(slices) => Read::Bytes(slices),
-            Found::Nothing => Read::End,
-            Found::Below => {
+            CacheRead::Bytes(slices) => Read::Bytes(slices),
+            CacheRead::Nothing => Read::End,
+            CacheRead::Miss => {
                 let segments = log.plan(from);
                 if segments.is_empty() {
                     return Read::End;
@@ -63,7 +63,7 @@ impl LogSet {
         async move {
             // The segment that is being truncated is in no plan, so "no such batch" could be wrong. The pause paces the caller's retries.
             if is_truncating {
-                reader.io.sleep_until(reader.io.now().plus_millis(SHORT_RETRY_MS)).await;
+                reader.io.sleep_until(reader.io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
                 return Err(ReadError::Gone);
             }
             for segment in &on_disk {
@@ -82,14 +82,14 @@ impl LogSet {
         self.read_held.bytes().saturating_sub(self.read_cache.borrow().held_bytes())
     }
 
-    fn reader(&self, id: LogId) -> Reader {
+    fn reader(&self, id: LogId) -> DiskReader {
         let (files, indexes) = (Rc::clone(&self.files), Rc::clone(&self.indexes));
-        Reader {
+        DiskReader {
             io: self.io.clone(),
             class: self.catch_up.clone(),
             reading: self.reading.clone(),
             descriptors: Arc::clone(self.devices.descriptors()),
-            patient_until: self.io.now().plus_millis(OPEN_PATIENCE_MS),
+            descriptor_deadline: self.io.now().plus_millis(OPEN_TIMEOUT_MS),
             scheduler: self.scheduler_of(id),
             cache: Rc::clone(&self.read_cache),
             files,
@@ -109,7 +109,7 @@ impl Log {
     }
 
     /// Segments on disk in which the batch of `from` may lie, and where to look in them.
-    fn plan(&self, from: i64) -> Vec<PlanSegment> {
+    fn plan(&self, from: i64) -> Vec<PlannedSegment> {
         let at = self.segment_of(from).unwrap_or(0);
         let segments = self.segments.iter().skip(at);
         let planned = segments.filter_map(|segment| self.plan_segment(segment, |index| index.start_before(from)));
@@ -119,20 +119,20 @@ impl Log {
     pub(super) fn plan_segment(
         &self,
         segment: &Segment,
-        start: impl FnOnce(&SegmentIndex) -> Start,
-    ) -> Option<PlanSegment> {
+        start: impl FnOnce(&SegmentIndex) -> ScanStart,
+    ) -> Option<PlannedSegment> {
         // Only what was written may be read; the rest is in memory anyway.
         let writer = self.writers.iter().find(|writer| writer.base == segment.base);
-        let written = writer.map(Writer::last_written_mark);
+        let written = writer.map(SegmentWriter::last_written_batch_end);
         let (limit, end) = written.map_or((segment.bytes, segment.end), |mark| (mark.position, mark.offset));
         // One without bytes that has offsets all the same is missing, and says so.
-        ((limit > 0 || end > segment.base) && segment.alive.get()).then(|| PlanSegment {
+        ((limit > 0 || end > segment.base) && segment.alive.get()).then(|| PlannedSegment {
             base: segment.base,
             path: segment.path.clone(),
             limit,
             end,
             alive: Rc::clone(&segment.alive),
-            ours: !self.is_adopted,
+            is_native: !self.is_adopted,
             open: segment.unsettled.clone(),
             damage: Rc::clone(&segment.damage),
             is_surveyed: segment.is_surveyed,
@@ -156,7 +156,7 @@ impl Log {
 
     /// The segments to look at on disk: those that have such a timestamp and begin below what memory covers. Of one without any it
     /// is not known, nor of the end of the last before them that has one (see [`SegmentIndex::start_before_time`]).
-    fn time_plan(&self, timestamp: i64) -> Vec<PlanSegment> {
+    fn time_plan(&self, timestamp: i64) -> Vec<PlannedSegment> {
         let covered = self.tail.first_offset().unwrap_or(i64::MAX);
         let on_disk = |segment: &&Segment| segment.base < covered && segment.end > self.start;
         let segments: Vec<&Segment> = self.segments.iter().filter(on_disk).collect();

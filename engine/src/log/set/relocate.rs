@@ -7,19 +7,18 @@
 use super::LogSet;
 use super::failure::Trouble;
 use super::outcome::Result;
-use crate::log::config::LogId;
-use crate::log::config::LogName;
+use crate::log::config::{LogId, LogName};
 use crate::log::device::Pacer;
-use crate::log::disk::names;
 use crate::log::disk::scheduler::Background;
+use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
-use crate::log::format::check::{Check, Known};
-use crate::log::format::index::Start;
-use crate::log::limits::{RELOCATE_BYTES, SHORT_RETRY_MS};
+use crate::log::format::check::{ExpectedSegment, SegmentCheck};
+use crate::log::format::index::ScanStart;
+use crate::log::limits::{RELOCATE_BYTES, SHORTAGE_RETRY_MS};
 use crate::log::maintenance::relocate::{self, CopyJob, ReadyJob, SwitchError, SwitchJob};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Obsolete, SegmentIndexState};
-use crate::log::write::writer::Writer;
+use crate::log::write::writer::SegmentWriter;
 use crate::shard::{Class, Io};
 use crate::time::Mono;
 use std::cell::Cell;
@@ -53,7 +52,7 @@ pub(crate) struct Relocation {
 /// What is copied of one segment.
 struct Copy {
     /// Where the copy ends; away while a step works with it.
-    check: Option<Check>,
+    check: Option<SegmentCheck>,
     position: u64,
     end: i64,
     /// Its index is there, too, and it is cut to its length.
@@ -88,11 +87,11 @@ pub(super) enum Step {
     Folder(io::Result<()>),
     Copied {
         base: i64,
-        copied: io::Result<Check>,
+        copied: io::Result<SegmentCheck>,
     },
     Completed {
         base: i64,
-        check: Check,
+        check: SegmentCheck,
         result: io::Result<()>,
     },
     Ready(io::Result<()>),
@@ -151,7 +150,7 @@ impl LogSet {
         let log = self.log_mut(id).filter(|log| !matches!(log.health, Health::Fenced) && !log.damaged);
         let log = log.ok_or(RelocateError::OutOfService)?;
         let stays = log.name.data_dir() == to;
-        let folder = names::future_folder(&to.join(log.name.dir.file_name().unwrap_or_default()), &log.uid);
+        let folder = names::future_dir(&to.join(log.name.dir.file_name().unwrap_or_default()), &log.uid);
         match &mut log.relocation {
             Some(moving) if moving.to == to && !stays => moving.ends = moving.is_outdated.then_some(Next::Again),
             // Also where it stays, because the switch may be past cancelling.
@@ -217,12 +216,12 @@ impl LogSet {
                 log.health = Health::Switching { started: false };
                 // A pass of compaction would be in the way for long; it begins again where the log is then.
                 log.stop_compaction();
-                log.writers.iter_mut().for_each(Writer::fill);
+                log.writers.iter_mut().for_each(SegmentWriter::flush_journaled);
                 // Nothing may be on its way into the journal when the log leaves it.
                 self.mark_dirty_held(id, log);
             }
             // What is not written yet will be, without anybody's help.
-            Work::Nothing => log.writers.iter_mut().for_each(Writer::fill),
+            Work::Nothing => log.writers.iter_mut().for_each(SegmentWriter::flush_journaled),
         }
     }
 
@@ -241,8 +240,8 @@ impl LogSet {
     fn copy_some(&self, id: LogId, log: &mut Log, base: i64, upto: (u64, i64)) {
         let from = names::segment(&log.name.dir, base);
         let first = || {
-            let start = Start::loose(base);
-            Check::new(Known::part(upto.0, upto.1), base, start)
+            let start = ScanStart::loose(base);
+            SegmentCheck::new(ExpectedSegment::part(upto.0, upto.1), base, start)
         };
         let Some(moving) = &mut log.relocation else { return };
         let to = names::segment(&moving.folder, base);
@@ -288,7 +287,7 @@ impl LogSet {
         (moving.is_busy, moving.is_outdated) = (true, true);
         let (io, folder) = (self.io.clone(), moving.folder.clone());
         self.step(id, async move {
-            if let Err(error) = super::remove_folder(&io, &folder).await {
+            if let Err(error) = file_ops::remove_dir_all(&io, &folder).await {
                 tracing::warn!(folder = %folder.display(), %error, "the copy of a log is left for the next start");
             }
             Step::Discarded
@@ -298,8 +297,8 @@ impl LogSet {
     /// The log stands still and everything is copied: changes the folders' names, once no record of the journal could bring
     /// anything back into the old one.
     fn switch(&mut self, id: LogId, log: &mut Log) {
-        let is_written = log.writers.len() <= 1 && log.writers.iter().all(|w| w.is_written() && w.is_named());
-        let never_written = log.writers.iter().all(|writer| !writer.is_named() && writer.appended == 0);
+        let is_written = log.writers.len() <= 1 && log.writers.iter().all(|w| w.is_written() && w.is_created());
+        let never_written = log.writers.iter().all(|writer| !writer.is_created() && writer.appended == 0);
         if !log.is_quiet() || !(is_written || never_written) || log.snapshot_writing {
             return;
         }
@@ -337,8 +336,8 @@ impl LogSet {
         let (from, uid) = (log.name.dir.clone(), log.uid);
         let Some(checkpoint) = self.checkpoint_job(&to, None, false) else { return };
         let to = to.join(from.file_name().unwrap_or_default());
-        let job = SwitchJob { checkpoint, deleted: names::deleted_folder(&from, &uid), from, future, to, spares };
-        let (io, vacating) = (self.io.clone(), self.devices.vacate_name());
+        let job = SwitchJob { checkpoint, deleted: names::deleted_dir(&from, &uid), from, future, to, spares };
+        let (io, vacating) = (self.io.clone(), self.devices.begin_rename());
         self.step(id, async move {
             let _vacating = vacating;
             Step::Switched(job.run(&io).await)
@@ -377,7 +376,7 @@ impl LogSet {
                 moving.copies.remove(&base);
             }
             step if step.is_short() => {
-                moving.not_before = now.plus_millis(SHORT_RETRY_MS);
+                moving.not_before = now.plus_millis(SHORTAGE_RETRY_MS);
                 match step {
                     // Copied from its beginning again.
                     Step::Copied { base, .. } => _ = moving.copies.remove(&base),
@@ -454,7 +453,7 @@ impl LogSet {
         self.dirs[log.dir].forget_write_back(log);
         log.dir = self.dirs.index_of(&moving.to);
         let old = log.move_into(&moving.to);
-        let (deleted, delay_ms) = (names::deleted_folder(&old, &log.uid), log.config.file_delete_delay_ms);
+        let (deleted, delay_ms) = (names::deleted_dir(&old, &log.uid), log.config.file_delete_delay_ms);
         match log.health {
             Health::Switching { .. } => log.end_switch(),
             Health::Deleting { .. } => {
@@ -473,7 +472,7 @@ impl LogSet {
         let io = self.io.clone();
         self.io.spawn(async move {
             io.sleep_until(io.now().plus_millis(delay_ms)).await;
-            if let Err(error) = super::remove_folder(&io, &deleted).await {
+            if let Err(error) = file_ops::remove_dir_all(&io, &deleted).await {
                 tracing::warn!(folder = %deleted.display(), %error, "a moved log's old directory is left for the next start");
             }
         });
@@ -511,7 +510,7 @@ impl Relocation {
         &self.to
     }
 
-    fn copied(&mut self, base: i64, check: Check) {
+    fn copied(&mut self, base: i64, check: SegmentCheck) {
         let Some(copy) = self.copies.get_mut(&base) else { return };
         (copy.position, copy.end) = (check.position(), check.next_offset());
         copy.check = Some(check);
@@ -524,8 +523,8 @@ impl Log {
         let segment = self.segments.iter().find(|segment| segment.base == base)?;
         let writer = self.writers.iter().find(|writer| writer.base == base);
         match writer {
-            Some(writer) if !writer.is_named() => None,
-            Some(writer) => Some(writer.last_written_mark()).map(|mark| (mark.position, mark.offset)),
+            Some(writer) if !writer.is_created() => None,
+            Some(writer) => Some(writer.last_written_batch_end()).map(|mark| (mark.position, mark.offset)),
             None => Some((segment.bytes, segment.end)),
         }
     }
@@ -593,18 +592,22 @@ impl Log {
         (self.has_folder, self.is_linked) = (true, false);
         self.journal = super::LogJournal::default();
         // The old folder goes as a whole. What the new one is on may be able to reserve space, or not.
-        (self.obsolete, self.hollow) = (Obsolete::default(), false);
+        (self.obsolete, self.lacks_fallocate) = (Obsolete::default(), false);
         for segment in &mut self.segments {
             segment.alive.set(false);
             segment.alive = Rc::new(Cell::new(true));
             segment.path = names::segment(&self.name.dir, segment.base);
             // Its file was padded and cut.
-            segment.ours = false;
+            segment.is_native = false;
         }
-        for writer in self.writers.iter_mut().filter(|writer| writer.is_named()) {
-            let end = writer.last_written_mark();
+        for writer in self.writers.iter_mut().filter(|writer| writer.is_created()) {
+            let end = writer.last_written_batch_end();
             // An empty segment was not copied, so its file is to be created here.
-            *writer = if end.position == 0 { Writer::without_file(writer.base) } else { Writer::new(writer.base, end) };
+            *writer = if end.position == 0 {
+                SegmentWriter::without_file(writer.base)
+            } else {
+                SegmentWriter::new(writer.base, end)
+            };
         }
         old
     }

@@ -11,9 +11,10 @@ use super::compact::write_index;
 use super::failure::Trouble;
 use super::outcome::{Outcome, Result as TaskResult};
 use crate::log::config::LogId;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::dirs::strays;
 use crate::log::disk::names;
-use crate::log::format::compaction_mark::Mark;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::epochs::Epochs;
 use crate::log::format::index::epoch_at;
 use crate::log::maintenance::repair::exchange::Exchange;
@@ -22,7 +23,7 @@ use crate::log::maintenance::repair::rebuild::{Rebuilt, SegmentRepair, Target};
 use crate::log::maintenance::repair::salvage::Salvage;
 use crate::log::maintenance::repair::survey::{Expected, Survey};
 use crate::log::maintenance::repair::{RepairError, RepairEvent, RepairPolicy};
-use crate::log::recovery::{RecoverError, RecoverHints, RecoveredLog, recover};
+use crate::log::recovery::{RecoverError, RecoveredLog, recover};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
 use std::cell::Cell;
 use std::io;
@@ -304,7 +305,7 @@ impl LogSet {
     /// Compaction must visit it again, because superseded records may have come back.
     fn allow_gaps(&mut self, id: LogId, rebuilt: Rebuilt) {
         let Some(log) = self.log_mut(id) else { return };
-        let mark = rebuilt.indexes.iter().fold(log.compaction.mark, |mark, index| Mark {
+        let mark = rebuilt.indexes.iter().fold(log.compaction.mark, |mark, index| CleanerCheckpoint {
             gaps_below: mark.gaps_below.max(index.end_offset),
             first_dirty: mark.first_dirty.min(index.base_offset),
         });
@@ -356,7 +357,7 @@ impl LogSet {
             log.segments[at] =
                 Segment { unsettled: rebuilt.file.clone(), ..Segment::sealed(&log.name.dir, index, old.created) };
             log.compaction.swapping = Some(index.base_offset..index.end_offset);
-            let freed = log.tail.forget_below(index.end_offset);
+            let freed = log.tail.evict_below(index.end_offset);
             self.held -= freed;
         }
         self.start(id, async move {
@@ -462,7 +463,7 @@ impl Log {
             offsets: segment.base..segment.end,
             is_open_ended: at + 1 == self.segments.len(),
             may_have_gaps: self.is_adopted || self.config.compact_policy || segment.base < gaps_below,
-            proof: self.recovered_with.as_ref().and_then(|hints| hints.proof_of(segment.base, gaps_below)),
+            proof: self.recovered_with.as_ref().and_then(|hints| hints.expected_header_crc(segment.base, gaps_below)),
             epochs: None,
             epoch_before: known_epoch(segment.base - 1),
             epoch_after: self.epoch_from(at + 1),

@@ -4,18 +4,17 @@ use super::LogSet;
 use super::outcome::Result;
 use crate::io::Op;
 use crate::log::config::{LogId, RetentionHold};
-use crate::log::disk::file_ops::SharedCheckpoint;
+use crate::log::disk::checkpoint_writer::SharedCheckpoint;
 use crate::log::disk::{file_ops, names};
-use crate::log::limits::{CHUNK_MIN, SHORT_RETRY_MS};
+use crate::log::limits::{CHUNK_MIN, SHORTAGE_RETRY_MS};
 use crate::log::maintenance::retention::{Candidate, choose};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log, OldSegment, Segment};
 use crate::log::write::rate::Rate;
-use crate::log::write::writer::{Writer, WriterFile};
+use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::mem;
 use crate::shard::Io;
 use crate::time::Wall;
-use log_types::Offset;
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
@@ -138,7 +137,7 @@ impl LogSet {
                 && log.segments.front().is_some_and(|oldest| oldest.end <= log.start && oldest.is_sealed);
             let Some(segment) = log.segments.pop_front_if(|_| is_obsolete) else { break };
             segment.alive.set(false);
-            let reusable_bytes = if segment.ours { segment.bytes } else { 0 };
+            let reusable_bytes = if segment.is_native { segment.bytes } else { 0 };
             log.obsolete.segments.push(OldSegment { base: segment.base, reusable_bytes });
             self.files.borrow_mut().forget(id, segment.base);
             self.indexes.borrow_mut().forget(id, segment.base);
@@ -169,7 +168,7 @@ impl LogSet {
         }
         let oldest = log.segments.front().map(|segment| segment.base);
         let job = RemoveJob {
-            leaves_no_file: log.writers.iter().any(|writer| Some(writer.base) == oldest && !writer.is_named()),
+            leaves_no_file: log.writers.iter().any(|writer| Some(writer.base) == oldest && !writer.is_created()),
             checkpoint: checkpoints.get(data).cloned(),
             dir: log.name.dir.clone(),
             segments: std::mem::take(&mut log.obsolete.segments),
@@ -200,7 +199,7 @@ impl LogSet {
     }
 
     pub(super) fn removed(&mut self, id: LogId, removed: Removed) {
-        let retry_at = self.now.plus_millis(if removed.has_released_reserve { 0 } else { SHORT_RETRY_MS });
+        let retry_at = self.now.plus_millis(if removed.has_released_reserve { 0 } else { SHORTAGE_RETRY_MS });
         let Some(log) = self.any_log_mut(id) else { return };
         log.recycled.extend(removed.recycled);
         (log.obsolete.is_leaving, log.obsolete.recycling) = (false, 0);
@@ -236,8 +235,8 @@ impl LogSet {
                 if writer.is_synced() && matches!(writer.file, WriterFile::Open(_)) {
                     writer.file = WriterFile::Closed;
                     gives = true;
-                } else if writer.is_behind_journal() {
-                    writer.fill();
+                } else if writer.has_unflushed_journal_data() {
+                    writer.flush_journaled();
                     behind.push(LogId(at as u32));
                 }
             }
@@ -260,7 +259,7 @@ impl LogSet {
         let (mut behind, mut trimmed, mut unused) = (Vec::new(), Vec::new(), Vec::new());
         for (at, log) in self.logs.iter_mut().enumerate().filter_map(|(at, log)| Some((at, log.as_deref_mut()?))) {
             let is_idle = self.now.0.saturating_sub(log.last_used.0) >= idle_ns;
-            let is_behind = log.writers.iter().any(Writer::is_behind_journal);
+            let is_behind = log.writers.iter().any(SegmentWriter::has_unflushed_journal_data);
             if is_idle && is_behind {
                 behind.push(LogId(at as u32));
             }
@@ -360,7 +359,7 @@ impl RemoveJob {
         let segment = names::segment(&self.dir, base);
         file_ops::unlink(io, &names::index(&self.dir, base)).await?;
         if let Some(recycled) = recycle {
-            file_ops::make_private(io, &self.data).await?;
+            file_ops::create_private_dirs(io, &self.data).await?;
             return file_ops::recycle(io, &segment, recycled).await;
         }
         // It is missing if an earlier try came that far.

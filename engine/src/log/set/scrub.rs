@@ -4,10 +4,10 @@
 
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
+use crate::log::damage::Damage;
 use crate::log::device::Pacer;
 use crate::log::disk::names;
 use crate::log::event::LogEvent;
-use crate::log::format::scan::Damage;
 use crate::log::limits::SCRUB_FIRST_MS;
 use crate::log::maintenance::scrub::{Job, Outcome, Slowly};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};

@@ -11,11 +11,11 @@ use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
 use crate::log::format::index::SegmentIndex;
-use crate::log::limits::SHORT_RETRY_MS;
+use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, SegmentIndexState};
-use crate::log::write::lost_file::{self, Landmarks};
-use crate::log::write::writer::{Writer, WriterFile};
+use crate::log::write::lost_file::{self, ExpectedFile};
+use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -43,7 +43,7 @@ impl LogSet {
         }
     }
 
-    fn start_seal(&mut self, id: LogId, base: i64, writer: Option<Writer>) {
+    fn start_seal(&mut self, id: LogId, base: i64, writer: Option<SegmentWriter>) {
         let Some(log) = self.log_mut(id) else { return };
         let Some(segment) = log.segments.iter().find(|segment| segment.base == base) else { return };
         let SegmentIndexState::Memory(index) = &segment.index else { return };
@@ -83,7 +83,7 @@ impl LogSet {
                 return;
             }
             // Its batches are safe, and its index is in memory.
-            let again = self.now.plus_millis(SHORT_RETRY_MS);
+            let again = self.now.plus_millis(SHORTAGE_RETRY_MS);
             let Some(log) = self.log_mut(id) else { return };
             tracing::debug!(log = %log.name.dir.display(), base, %error, "segment not sealed yet");
             log.unsealed.0 = again;
@@ -100,7 +100,7 @@ impl LogSet {
         if !is_lost
             && let SegmentIndexState::Memory(index) = std::mem::replace(&mut segment.index, SegmentIndexState::File)
         {
-            indexes.borrow_mut().keep(id, base, index);
+            indexes.borrow_mut().put(id, base, index);
         }
         let is_obsolete = end <= log.start && matches!(log.health, Health::Good | Health::Short { .. });
         self.events.push_back(LogEvent::Sealed { id, base, end });
@@ -127,14 +127,14 @@ impl LogSet {
 /// Trims and flushes a segment's file, or restores it, and writes its index to `path`.
 pub(super) async fn complete(
     io: &Io,
-    writer: Option<Writer>,
+    writer: Option<SegmentWriter>,
     segment: &Path,
     index: &SegmentIndex,
     path: &Path,
 ) -> io::Result<SealedFile> {
     let is_lost = match &writer {
-        Some(writer) => writer.has_lost_file || writer.landmarks().are_missing(io, segment).await,
-        None => Landmarks { len_min: index.bytes, batches: Vec::new() }.are_missing(io, segment).await,
+        Some(writer) => writer.has_lost_file || writer.expected_file().is_lost_at(io, segment).await,
+        None => ExpectedFile { len_min: index.bytes, batches: Vec::new() }.is_lost_at(io, segment).await,
     };
 
     // A descriptor may have been given back while the segment was idle.

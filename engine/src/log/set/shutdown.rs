@@ -4,13 +4,13 @@ use super::LogSet;
 use super::seal::{SealedFile, complete};
 use crate::io::{Done, Owner};
 use crate::log::config::LogId;
-use crate::log::device::Seat;
-use crate::log::disk::file_ops::CheckpointJob;
+use crate::log::device::DeviceHandle;
+use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::{file_ops, names};
 use crate::log::format::index::SegmentIndex;
 use crate::log::state::{Health, SegmentIndexState};
 use crate::log::write::lost_file;
-use crate::log::write::writer::Writer;
+use crate::log::write::writer::SegmentWriter;
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
 use std::cell::Cell;
@@ -197,7 +197,7 @@ impl LogSet {
             self.logs.iter_mut().flatten().filter(|log| matches!(log.health, Health::Good | Health::Short { .. }))
         {
             obsolete.extend(log.take_spares());
-            let is_written = |writer: &Writer| writer.reserved > 0 && writer.is_named();
+            let is_written = |writer: &SegmentWriter| writer.reserved > 0 && writer.is_created();
             let (written, idle): (VecDeque<_>, _) = log.writers.drain(..).partition(is_written);
             let written = written.into_iter().map(|writer| (writer.base, Some(writer)));
             // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for
@@ -217,11 +217,11 @@ impl LogSet {
             }
         }
         // A log that still has its folder's name is found by the next start, which needs the journal to make it whole.
-        let seats =
-            self.dirs.iter().filter(|_| self.leaving.folders.is_empty()).map(|dir| Rc::clone(&dir.seat)).collect();
+        let device_handles =
+            self.dirs.iter().filter(|_| self.leaving.folders.is_empty()).map(|dir| Rc::clone(&dir.device)).collect();
         self.files.borrow_mut().clear();
         let checkpoints = self.dirs.iter().filter_map(|dir| self.checkpoint_job(&dir.path, None, true)).collect();
-        ClosingJob { io: self.io.clone(), segments, obsolete, seats, checkpoints, unclean }
+        ClosingJob { io: self.io.clone(), segments, obsolete, device_handles, checkpoints, unclean }
     }
 }
 
@@ -229,10 +229,10 @@ impl LogSet {
 struct ClosingJob {
     io: Io,
     /// Segment file, index file, index and writer of every segment that was written.
-    segments: Vec<(PathBuf, PathBuf, Rc<SegmentIndex>, Option<Writer>)>,
+    segments: Vec<(PathBuf, PathBuf, Rc<SegmentIndex>, Option<SegmentWriter>)>,
     obsolete: Vec<PathBuf>,
     /// The directories whose journals this set needs no more.
-    seats: Vec<Rc<Seat>>,
+    device_handles: Vec<Rc<DeviceHandle>>,
     /// The last checkpoint of each data folder.
     checkpoints: Vec<CheckpointJob>,
     /// The same for a stop that cannot be clean, because the files of a log are gone, say: then it has to be known what was in them.
@@ -268,7 +268,8 @@ impl ClosingJob {
         for path in self.obsolete {
             file_ops::unlink(&self.io, &path).await?;
         }
-        for journal in self.seats.iter().filter_map(|seat| seat.with(|state, me| state.journal.leave(me))) {
+        for journal in self.device_handles.iter().filter_map(|device| device.with(|state, me| state.journal.leave(me)))
+        {
             journal.remove(&self.io).await?;
         }
         for checkpoint in self.checkpoints {

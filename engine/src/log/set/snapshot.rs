@@ -5,7 +5,7 @@ use super::outcome::Result;
 use crate::log::config::LogId;
 use crate::log::disk::{file_ops, names};
 use crate::log::format::envelope::{self, Kind};
-use crate::log::limits::{SHORT_RETRY_MS, SNAPSHOTS_KEPT};
+use crate::log::limits::{SHORTAGE_RETRY_MS, SNAPSHOTS_KEPT};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
 
@@ -36,7 +36,7 @@ impl LogSet {
         self.start_on(id, log, async move {
             let _turn = class.acquire().await;
             let payload = [&upto.to_le_bytes()[..], &bytes].concat();
-            let written = file_ops::replace(&io, &path, envelope::seal(Kind::Snapshot, &payload)).await;
+            let written = file_ops::replace(&io, &path, envelope::encode(Kind::Snapshot, &payload)).await;
             if let Err(error) = written {
                 if Shortage::of(&error).is_some() {
                     return Result::Snapshot(Some((upto, bytes)));
@@ -54,7 +54,7 @@ impl LogSet {
 
     /// The writing of a snapshot is over. One that met a shortage comes back, and is tried again unless there is a newer one.
     pub(super) fn snapshot_written(&mut self, id: LogId, again: Option<(i64, Vec<u8>)>) {
-        let retry_at = self.now.plus_millis(SHORT_RETRY_MS);
+        let retry_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
         let Some(log) = self.any_log_mut(id) else { return };
         log.snapshot_writing = false;
         if let Some((upto, bytes)) = again {

@@ -6,17 +6,17 @@ use super::outcome::{CutEnd, Result, Suffix};
 use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::dirs::{stray_segments, strays};
-use crate::log::disk::file_ops::CheckpointJob;
+use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::{file_ops, names};
 use crate::log::event::{AppendError, LogEvent};
-use crate::log::format::compaction_mark::Mark;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
-use crate::log::limits::{BLOCK_BYTES, SHORT_RETRY_MS};
+use crate::log::limits::{BLOCK_BYTES, SHORTAGE_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Segment};
-use crate::log::write::writer::{Mark as End, Writer};
+use crate::log::write::writer::{BatchEnd, SegmentWriter};
 use crate::shard::Io;
 use std::io;
 use std::path::PathBuf;
@@ -90,7 +90,7 @@ impl LogSet {
         let to = to.min(log.segments[at].end);
         log.promised_before_cut = Some(log.recovery_point());
         self.held -= log.tail.reset(Vec::new());
-        self.unwritten -= log.writers.iter_mut().map(Writer::forget_unwritten).sum::<u64>();
+        self.unwritten -= log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum::<u64>();
         let mut obsolete = Vec::new();
         for segment in log.segments.drain(at + 1..) {
             segment.alive.set(false);
@@ -101,7 +101,7 @@ impl LogSet {
         alive.set(false);
         obsolete.push(names::index(&log.name.dir, base));
         self.forget_cached(id);
-        let unnamed = log.writers.iter().find(|writer| writer.base == base).is_some_and(|writer| !writer.is_named());
+        let unnamed = log.writers.iter().find(|writer| writer.base == base).is_some_and(|writer| !writer.is_created());
         // Those of older segments may have a flush and a seal before them.
         log.writers.retain(|writer| writer.base < base);
         log.unsealed.1.retain(|unsealed| *unsealed < base);
@@ -144,7 +144,7 @@ impl LogSet {
         // What is appended from here on has no gaps, and the journal may hold it.
         let mark = &mut log.compaction.mark;
         let mark = (mark.gaps_below > upto).then(|| {
-            *mark = Mark { gaps_below: upto, first_dirty: mark.first_dirty.min(upto) };
+            *mark = CleanerCheckpoint { gaps_below: upto, first_dirty: mark.first_dirty.min(upto) };
             (log.name.dir.clone(), *mark)
         });
         let aside = log.aside.clone().map(|stray| (stray, cut.bytes));
@@ -158,7 +158,7 @@ impl LogSet {
         let io = self.io.clone();
         let Some(log) = self.log_mut(id) else { return };
         let (to, interval) = (log.end, log.config.index_interval_bytes);
-        self.start(id, measuring(io, cut, to, interval, SHORT_RETRY_MS));
+        self.start(id, measuring(io, cut, to, interval, SHORTAGE_RETRY_MS));
     }
 
     /// All of a cut can be done again. A log that was deleted meanwhile need not be cut.
@@ -184,7 +184,7 @@ impl LogSet {
         let Health::Truncating { why, .. } = log.health else { return };
         let Some(segment) = log.segments.back_mut() else { return };
         let SegmentIndex { bytes: position, end_offset: offset, header_crc, .. } = cut.index;
-        let end = End { position, offset, header_crc };
+        let end = BatchEnd { position, offset, header_crc };
         assert!(
             segment.base == base && log.end == end.offset,
             "a cut ends with the segment it cut, where it was measured"
@@ -193,8 +193,12 @@ impl LogSet {
         let verified = Segment::new(&log.name.dir, Rc::new(cut.index), segment.created);
         let (read_history, unsettled) = (Rc::clone(&segment.read_history), segment.unsettled.take());
         *segment = Segment { read_history, unsettled, ..verified };
-        log.writers.push_back(if cut.exists { Writer::new(base, end) } else { Writer::without_file(base) });
-        log.tail.reset(cut.carry);
+        log.writers.push_back(if cut.exists {
+            SegmentWriter::new(base, end)
+        } else {
+            SegmentWriter::without_file(base)
+        });
+        log.tail.reset(cut.partial_block);
         log.epochs.truncate_suffix(end.offset);
         self.after_cut(id, why, end.offset);
         self.note_checkpoint(id);
@@ -229,7 +233,7 @@ async fn cutting(job: Box<CutJob>) -> Result {
 /// The pause comes behind a try, not before the next: a checkpoint that waited would take back those composed after it.
 pub(super) async fn pause_if_short(io: &Io, result: &io::Result<()>) {
     if result.as_ref().is_err_and(|error| Shortage::of(error).is_some()) {
-        io.sleep_until(io.now().plus_millis(SHORT_RETRY_MS)).await;
+        io.sleep_until(io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
     }
 }
 
@@ -245,19 +249,19 @@ async fn measuring(io: Io, cut: Suffix, to: i64, interval_bytes: u32, pause_ms: 
 async fn measure(io: &Io, cut: &Suffix, to: i64, interval_bytes: u32) -> io::Result<CutEnd> {
     let file = match OpenFile::open(io, &cut.path, read_mode(io)).await {
         Err(error) if cut.unnamed && error.kind() == io::ErrorKind::NotFound => {
-            return Ok(CutEnd { index: SegmentIndex::new(cut.base), carry: Vec::new(), exists: false });
+            return Ok(CutEnd { index: SegmentIndex::new(cut.base), partial_block: Vec::new(), exists: false });
         }
         opened => opened?,
     };
     let limits = ScanLimits { interval_bytes, upto: to, ..ScanLimits::default() };
     let scanned = scan_segment(io, &file, SegmentIndex::new(cut.base), &limits, |_, _| {}).await?;
-    assert!((scanned.carry.len() as u64) < BLOCK_BYTES, "a scan carries one begun block");
+    assert!((scanned.partial_block.len() as u64) < BLOCK_BYTES, "a scan carries one begun block");
     let end = scanned.index.end_offset;
     if scanned.stop != Stop::Limit && end != to {
         // Truncating here would take batches that stay, on the word of one that is not what was written.
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("offset {end}: {}", scanned.stop)));
     }
-    Ok(CutEnd { index: scanned.index, carry: scanned.carry, exists: true })
+    Ok(CutEnd { index: scanned.index, partial_block: scanned.partial_block, exists: true })
 }
 
 /// Removing a suffix on disk.
@@ -271,7 +275,7 @@ pub(super) struct CutJob {
     /// A checkpoint that must be durable first, because it lowers what is promised.
     checkpoint: Option<CheckpointJob>,
     /// What is to be remembered of compaction from then on.
-    mark: Option<(PathBuf, Mark)>,
+    mark: Option<(PathBuf, CleanerCheckpoint)>,
     /// Where the removed batches are kept, and the segment's size before the cut.
     aside: Option<(PathBuf, u64)>,
 }
@@ -284,7 +288,7 @@ impl CutJob {
         // Youngest first, so that a crash in between leaves no gap; and each index before its segment.
         for path in self.obsolete.iter().rev() {
             if let Some((stray, _)) = self.aside.as_ref().filter(|_| path.extension() == self.path.extension()) {
-                stray_segments::keep_segment(&self.io, path, stray).await?;
+                stray_segments::preserve_segment(&self.io, path, stray).await?;
             }
             file_ops::unlink(&self.io, path).await?;
         }
@@ -294,7 +298,7 @@ impl CutJob {
         }
         if let Some((stray, bytes)) = self.aside.as_ref().filter(|(_, bytes)| *bytes > self.end.index.bytes) {
             let kept = names::segment(stray, self.end.index.end_offset);
-            stray_segments::keep_bytes(&self.io, &self.path, self.end.index.bytes..*bytes, &kept).await?;
+            stray_segments::preserve_bytes(&self.io, &self.path, self.end.index.bytes..*bytes, &kept).await?;
         }
         // Only now: an index that came back would vouch for a file whose cut is half done.
         if self.end.exists {

@@ -9,14 +9,14 @@ use super::failure::Trouble;
 use super::outcome::Result as Outcome;
 use super::truncate::pause_if_short;
 use crate::log::config::LogId;
-use crate::log::dirs::stray_segments;
+use crate::log::dirs::{partition_dir, stray_segments};
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::event::{AppendError, LogEvent};
 use crate::log::format::epochs::Epochs;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Compaction, Cut, Health, Log, Obsolete};
-use crate::log::write::writer::Writer;
+use crate::log::write::writer::SegmentWriter;
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -56,7 +56,7 @@ impl LogSet {
         *started = true;
         LogSet::restart_relocation(log);
         self.held -= log.tail.reset(Vec::new());
-        self.unwritten -= log.writers.iter_mut().map(Writer::forget_unwritten).sum::<u64>();
+        self.unwritten -= log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum::<u64>();
         self.forget_cached(id);
         // Their old batches may lie above the new start, where a start would take them for new ones.
         if !marks::planted!("engine: recycle the files of a log that was emptied") {
@@ -115,7 +115,7 @@ impl LogSet {
                 }
                 // A start finds logs by their folders.
                 if !has_folder {
-                    file_ops::make_folder(&io, &dir, &uid, partition).await?;
+                    partition_dir::create_partition_dir(&io, &dir, &uid, partition).await?;
                 }
                 if step == Step::Remove { remove_contents(&io, &dir, stray.as_deref()).await } else { Ok(()) }
             };
@@ -157,7 +157,7 @@ async fn remove_contents(io: &Io, dir: &Path, stray: Option<&Path>) -> io::Resul
     file_ops::sync_dir(io, dir).await?;
     for base in names::offsets(&entries, FileKind::Segment).into_iter().rev() {
         if let Some(stray) = stray {
-            stray_segments::keep_segment(io, &names::segment(dir, base), stray).await?;
+            stray_segments::preserve_segment(io, &names::segment(dir, base), stray).await?;
         }
         remove_segment(io, dir, base).await?;
     }

@@ -6,18 +6,17 @@ use super::retention::Checkpoints;
 use super::{LogOp, LogSet};
 use crate::io::{Op, OpenMode};
 use crate::log::config::{Durability, LogId};
-use crate::log::disk::names;
 use crate::log::disk::open_file::{OpenFile, write_mode};
 use crate::log::disk::scheduler::InFlight;
+use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
 use crate::log::format::gaps;
-use crate::log::limits::{BLOCK_BYTES, OPEN_PAUSE_MS};
-use crate::log::recovery::cut;
+use crate::log::limits::{BLOCK_BYTES, OPEN_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log};
 use crate::log::write::lost_file;
-use crate::log::write::tail_memory::chunk_len;
-use crate::log::write::writer::{WritePlan, WriteShape, Writer, WriterFile};
+use crate::log::write::tail_cache::chunk_len;
+use crate::log::write::writer::{SegmentWriter, WriteOptions, WritePlan, WriterFile};
 use crate::mem::{Buf, Slice};
 use std::io;
 use std::ops::Range;
@@ -81,7 +80,7 @@ impl LogSet {
     }
 
     fn drive_writers(&mut self, id: LogId, log: &mut Log) {
-        if log.writers.back().is_some_and(|writer| writer.unrouted() > 0) {
+        if log.writers.back().is_some_and(|writer| writer.unplanned_bytes() > 0) {
             log.rate.update(self.now);
             log.chunk_len = chunk_len(log.rate.bytes_per_s, log.chunk_len, self.limits.tail_cache_bytes);
         }
@@ -115,10 +114,10 @@ impl LogSet {
     /// What the journal made durable is written and flushed, whatever else may not be any more.
     pub(super) fn settle_journaled(&mut self, id: LogId, log: &mut Log) {
         for at in 0..log.writers.len() {
-            if !log.writers[at].is_behind_journal() {
+            if !log.writers[at].has_unflushed_journal_data() {
                 continue;
             }
-            log.writers[at].fill();
+            log.writers[at].flush_journaled();
             if log.writers[at].wants_open() {
                 self.open_writer(id, log, at);
             }
@@ -132,7 +131,7 @@ impl LogSet {
 
     /// Whether the writer should write to the page cache. A recycled file needs the stoppers of direct writes.
     fn wants_cache(&self, log: &Log, at: usize) -> bool {
-        log.is_cached() && !log.writers[at].stale && self.io.caps().direct
+        log.is_cached() && !log.writers[at].is_recycled && self.io.caps().direct
     }
 
     /// A file is created for direct writes, and a log's durability may change. It is then opened again in the other mode.
@@ -159,23 +158,23 @@ impl LogSet {
         let writer = &mut log.writers[at];
         (writer.file, writer.is_cached) = (WriterFile::Opening, is_cached);
 
-        let (base, written, is_rough, has_gap) =
-            (writer.base, writer.written(), writer.rough, writer.has_unannounced_gap);
+        let (base, written, has_unverified_tail, has_gap) =
+            (writer.base, writer.written(), writer.has_unverified_tail, writer.needs_gaps_file);
         let (path, mode) = (names::segment(&dir, base), if is_cached { OpenMode::Write } else { write_mode(&io) });
         let open = async move {
             if has_gap {
-                gaps::announce(&io, &dir).await?;
+                gaps::create_gaps_file(&io, &dir).await?;
             }
             let file = OpenFile::open(&io, &path, mode).await?;
             // Opening a deleted file for writing creates an empty one in its place, which only other replicas can fill.
             if file.len < written {
                 return if is_replicated { Ok(file) } else { Err(lost_file::error()) };
             }
-            if !is_rough {
+            if !has_unverified_tail {
                 return Ok(file);
             }
             drop(file);
-            cut(&io, &path, written).await?;
+            file_ops::truncate(&io, &path, written).await?;
             OpenFile::open(&io, &path, mode).await
         };
         self.start_on(id, log, async move { Result::Opened { base, result: open.await } });
@@ -188,7 +187,7 @@ impl LogSet {
             let base = log.writers[at].base;
             let (bufs, end) = write_bufs(log, base, &plan, shape.direct);
             let range = plan.range.start..end;
-            let plan = WritePlan { stopper: plan.stopper && end == plan.range.end, ..plan };
+            let plan = WritePlan { zero_terminator: plan.zero_terminator && end == plan.range.end, ..plan };
             log.writers[at].submitted(&plan, end);
             self.edges += if shape.direct { end % BLOCK_BYTES } else { 0 };
             let at = range.start;
@@ -206,8 +205,8 @@ impl LogSet {
         }
         match log.config.durability {
             Durability::Fsync => {}
-            _ if self.closing.get() || (log.writers[at].closed && log.writers[at].is_written()) => {}
-            _ if log.writers[at].is_flush_ordered() => {}
+            _ if self.closing.get() || (log.writers[at].is_rolled && log.writers[at].is_written()) => {}
+            _ if log.writers[at].is_flush_requested() => {}
             Durability::None => return,
             Durability::Interval { ms } => {
                 let due = *log.flush_at.get_or_insert_with(|| {
@@ -231,17 +230,17 @@ impl LogSet {
 
     /// Tells the disk's scheduler of the writer's next operation, if an acknowledgement waits for the disk with it.
     fn begin_commit(&self, log: &Log, at: usize) -> Option<InFlight> {
-        let is_commit = log.writers[at].is_awaited() && !log.is_cached();
-        is_commit.then(|| self.dirs[log.dir].seat.scheduler().begin_commit(self.now))
+        let is_commit = log.writers[at].blocks_acknowledgement() && !log.is_cached();
+        is_commit.then(|| self.dirs[log.dir].device.scheduler().begin_commit(self.now))
     }
 
-    fn write_shape(&self, log: &Log, at: usize) -> WriteShape {
+    fn write_shape(&self, log: &Log, at: usize) -> WriteOptions {
         let writer = &log.writers[at];
-        WriteShape {
+        WriteOptions {
             direct: self.io.caps().direct && !writer.is_cached,
             bytes_max: (self.limits.write_bytes_max as u64).next_multiple_of(BLOCK_BYTES),
             in_flight_max: self.limits.writes_in_flight_max,
-            synced: self.limits.synced_writes && (log.flushes() || (writer.is_flush_ordered() && !log.is_cached())),
+            synced: self.limits.synced_writes && (log.flushes() || (writer.is_flush_requested() && !log.is_cached())),
         }
     }
 
@@ -254,7 +253,7 @@ impl LogSet {
         for writer in &mut log.writers {
             upto = upto.max(writer.advance_durable(flushes));
             // A rolled segment need not be flushed for the next one to count, if the journal has the rest of it.
-            if !(writer.closed && writer.is_named() && writer.outstanding_bytes(flushes) == 0) {
+            if !(writer.is_rolled && writer.is_created() && writer.outstanding_bytes(flushes) == 0) {
                 break;
             }
         }
@@ -286,7 +285,7 @@ impl LogSet {
                 let trouble = Trouble::at_segment("write", base, error);
                 let Some(log) = self.any_log_mut(id) else { return };
                 let drains = matches!(log.health, Health::Draining(_) | Health::Truncating { why: Cut::Short(_), .. });
-                if drains && log.writers.iter().any(Writer::is_behind_journal) {
+                if drains && log.writers.iter().any(SegmentWriter::has_unflushed_journal_data) {
                     // Its place was reserved: a disk that refuses to fill it does not keep its word.
                     return self.fence(id, &trouble);
                 }
@@ -325,7 +324,7 @@ impl LogSet {
         let Some(writer) = log.writer_mut(base) else { return };
         writer.has_lost_file |= file.len < writer.written();
         (writer.reserved, writer.has_awaited_release) = (file.len - file.len % BLOCK_BYTES, false);
-        (writer.file, writer.rough, writer.has_unannounced_gap) = (WriterFile::Open(file), false, false);
+        (writer.file, writer.has_unverified_tail, writer.needs_gaps_file) = (WriterFile::Open(file), false, false);
     }
 
     /// A segment's file could not be opened or created.
@@ -338,12 +337,12 @@ impl LogSet {
 
         let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) else { return };
         // What the journal has made durable is not given up: it goes into its segment as soon as that can be opened.
-        let again = waits || (is_shortage && writer.is_behind_journal());
+        let again = waits || (is_shortage && writer.has_unflushed_journal_data());
         writer.file = if again { WriterFile::Opening } else { WriterFile::Closed };
         if again {
             let io = self.io.clone();
             self.start(id, async move {
-                io.sleep_until(io.now().plus_millis(OPEN_PAUSE_MS)).await;
+                io.sleep_until(io.now().plus_millis(OPEN_RETRY_MS)).await;
                 Result::OpenAgain { base }
             });
         }
@@ -359,7 +358,7 @@ impl LogSet {
 
 fn write_bufs(log: &Log, base: i64, plan: &WritePlan, direct: bool) -> (Vec<Slice>, u64) {
     let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), direct);
-    if plan.stopper && end == plan.range.end {
+    if plan.zero_terminator && end == plan.range.end {
         let mut zeros = Buf::with_capacity(BLOCK_BYTES as usize);
         zeros.fill_zero(BLOCK_BYTES as usize);
         bufs.push(zeros.freeze());
@@ -368,6 +367,6 @@ fn write_bufs(log: &Log, base: i64, plan: &WritePlan, direct: bool) -> (Vec<Slic
 }
 
 /// The write side of `base` is complete: nothing of it is outstanding.
-pub(super) fn is_complete(writer: &Writer) -> bool {
-    writer.closed && writer.is_written() && writer.is_synced() && writer.is_quiet()
+pub(super) fn is_complete(writer: &SegmentWriter) -> bool {
+    writer.is_rolled && writer.is_written() && writer.is_synced() && writer.is_quiet()
 }

@@ -14,7 +14,7 @@ use super::dirs::DirState;
 use crate::log::config::LogId;
 use crate::log::limits::{OVERDUE_BYTES_MAX, WRITE_BACKS};
 use crate::log::state::{Health, Log};
-use crate::log::write::writer::Writer;
+use crate::log::write::writer::SegmentWriter;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -66,7 +66,7 @@ impl ShardWriteBacks {
 impl DirState {
     /// Only a shard with flushes of its own waits, so that their completions wake it.
     pub(super) fn is_cache_full(&self) -> bool {
-        self.write_backs.overdue_bytes > 0 && self.seat.overdue_bytes() > OVERDUE_BYTES_MAX
+        self.write_backs.overdue_bytes > 0 && self.device.overdue_bytes() > OVERDUE_BYTES_MAX
     }
 
     /// Brings the sums up to date with a log that was just driven.
@@ -74,8 +74,8 @@ impl DirState {
         let (mut deferred, mut overdue) = (0, 0);
         if !matches!(log.health, Health::Fenced | Health::Deleting { .. }) {
             for writer in &log.writers {
-                deferred += writer.deferred().end - writer.deferred().start;
-                let is_overdue = log.is_cached() && (log.write_back.wants_flush || writer.is_flush_ordered());
+                deferred += writer.journal_only_range().end - writer.journal_only_range().start;
+                let is_overdue = log.is_cached() && (log.write_back.wants_flush || writer.is_flush_requested());
                 overdue += if is_overdue { writer.written() - writer.synced() } else { 0 };
             }
         }
@@ -95,7 +95,7 @@ impl DirState {
         if overdue != before {
             sums.overdue_bytes = sums.overdue_bytes + overdue - before;
             sums.is_changed |= overdue < before && !sums.blocked.is_empty();
-            self.seat.change_overdue_bytes(before, overdue);
+            self.device.change_overdue_bytes(before, overdue);
         }
     }
 }
@@ -148,7 +148,7 @@ impl LogSet {
 
     /// Returns whether some of what the device granted was not needed, and has to be given back.
     fn start_write_backs(&mut self, index: usize, memory_urgency: Option<u64>) -> bool {
-        let DirState { seat, journal, write_backs, .. } = &mut self.dirs[index];
+        let DirState { device, journal, write_backs, .. } = &mut self.dirs[index];
         let due = journal.pins.count_due(journal.status.position, *WRITE_BACKS.end());
         let early = memory_urgency.map_or(0, |_| journal.pins.count_due(u64::MAX, *WRITE_BACKS.start()));
         let (running, mut due) = (write_backs.running.len(), due.max(early));
@@ -160,11 +160,11 @@ impl LogSet {
         let urgencies = [
             journal.pins.needs().oldest.map(|oldest| journal.status.urgency(oldest)),
             memory_urgency,
-            Some(seat.overdue_bytes() * 1000 / OVERDUE_BYTES_MAX),
+            Some(device.overdue_bytes() * 1000 / OVERDUE_BYTES_MAX),
             Some((waiting.saturating_sub(QUEUE_URGENT.start) * 1000 / QUEUE_URGENT.len()) as u64),
         ];
         let urgency = urgencies.into_iter().flatten().max().unwrap_or(0);
-        let granted = seat.with(|state, me| state.write_backs.update(me, running, waiting, urgency));
+        let granted = device.with(|state, me| state.write_backs.update(me, running, waiting, urgency));
         write_backs.reported = (running + granted, waiting - granted);
 
         for _ in 0..granted {
@@ -187,11 +187,11 @@ impl LogSet {
         let (flushes, is_cached) = (std::mem::take(&mut log.write_back.wants_flush) || is_due, log.is_cached());
         for writer in &mut log.writers {
             match flushes {
-                true => writer.fill(),
+                true => writer.flush_journaled(),
                 false => writer.write_back(),
             }
             if flushes && is_cached {
-                writer.order_flush();
+                writer.request_flush();
             }
         }
 
@@ -206,6 +206,6 @@ impl LogSet {
 
 impl Log {
     fn is_writing_back(&self) -> bool {
-        matches!(self.health, Health::Good) && self.writers.iter().any(Writer::is_writing_back)
+        matches!(self.health, Health::Good) && self.writers.iter().any(SegmentWriter::is_writing_back)
     }
 }

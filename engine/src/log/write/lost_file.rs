@@ -3,7 +3,7 @@
 //! Writes and flushes keep succeeding after `rm`, `truncate` or logrotate, so records would be acknowledged that no restart can
 //! find. When active segments are checked is in `set/file_check.rs`.
 
-use super::writer::Mark;
+use super::writer::BatchEnd;
 use crate::log::dirs::stray_segments;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::{file_ops, names};
@@ -18,20 +18,20 @@ use std::path::Path;
 
 /// What the file of a segment must show.
 #[derive(Debug, Default)]
-pub(crate) struct Landmarks {
+pub(crate) struct ExpectedFile {
     pub(crate) len_min: u64,
     /// Where written batches begin. A truncated file that has grown again lacks the first, and a copy lacks the last.
-    pub(crate) batches: Vec<Mark>,
+    pub(crate) batches: Vec<BatchEnd>,
 }
 
-impl Landmarks {
+impl ExpectedFile {
     /// Whether the file at `path` is missing or lacks one. Any other error says nothing about the file, and is left to the next write.
-    pub(crate) async fn are_missing(&self, io: &Io, path: &Path) -> bool {
-        let are_missing = match self.are_in(io, path).await {
+    pub(crate) async fn is_lost_at(&self, io: &Io, path: &Path) -> bool {
+        let is_lost_at = match self.are_in(io, path).await {
             Ok(are_present) => !are_present,
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
-        are_missing && !marks::planted!("node: overlook an unlinked segment")
+        is_lost_at && !marks::planted!("node: overlook an unlinked segment")
     }
 
     async fn are_in(&self, io: &Io, path: &Path) -> io::Result<bool> {
@@ -62,7 +62,7 @@ pub(crate) async fn restore(io: &Io, written: &OpenFile, path: &Path, index: &Se
             return Ok(false);
         }
         file_ops::rename(io, &temporary, path).await?;
-        file_ops::sync_dir_surely(io, names::parent(path)).await.map(|()| true)
+        file_ops::sync_dir_with_retry(io, names::parent(path)).await.map(|()| true)
     };
     let restored = restored.await;
     // The next startup removes it otherwise.

@@ -1,4 +1,4 @@
-//! The write path: an appended batch is held in `tail_memory`, `policy` decides how it becomes durable, and either the
+//! The write path: an appended batch is held in `tail_cache`, `policy` decides how it becomes durable, and either the
 //! segment's `writer` or the `journal` takes it to disk.
 
 pub(crate) mod journal;
@@ -8,7 +8,7 @@ pub(crate) mod policy;
 pub(crate) mod rate;
 pub(crate) mod space;
 pub(crate) mod stats;
-pub(crate) mod tail_memory;
+pub(crate) mod tail_cache;
 #[cfg(test)]
-mod tail_memory_model;
+mod tail_cache_model;
 pub(crate) mod writer;

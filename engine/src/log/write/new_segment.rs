@@ -3,11 +3,11 @@
 //! In between, its space is certain, so the journal can take its first batches. A log's first segment brings its directory along.
 
 use crate::io::{Op, OpenMode};
+use crate::log::dirs::partition_dir;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
 use crate::log::kafka::topic_file;
 use crate::log::limits::BLOCK_BYTES;
-use crate::log::state::Prepared;
 use crate::shard::{Io, Permit};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,13 +23,13 @@ pub(crate) struct NewSegment {
     /// Space that writes may use, in bytes.
     pub(crate) reserved: u64,
     /// It is recycled, and holds stale batches.
-    pub(crate) is_stale: bool,
+    pub(crate) is_recycled: bool,
     /// It has only its length, because its file system cannot preallocate.
-    pub(crate) is_hollow: bool,
+    pub(crate) lacks_fallocate: bool,
     /// The marker file that is created with its name.
     pub(crate) marker: Option<PathBuf>,
     /// Bounds the logs whose directories are being created.
-    pub(crate) turn: Option<Permit>,
+    pub(crate) permit: Option<Permit>,
     /// `Some` while it waits to be named: whether that is urgent.
     pub(crate) queued: Option<bool>,
 }
@@ -45,29 +45,29 @@ enum Source {
 
 impl NewSegment {
     /// Creates the directory of a log with its first segment at `path`. Leaves no segment behind when it fails.
-    pub(crate) async fn with_log(
+    pub(crate) async fn create_with_dir(
         io: &Io,
         path: PathBuf,
         (uid, partition): ([u8; 16], i32),
         reserved: u64,
     ) -> io::Result<NewSegment> {
         let (dir, temporary) = (names::parent(&path), names::temporary(&path));
-        file_ops::own_folder(io, dir, &uid, partition).await?;
+        partition_dir::claim_dir(io, dir, &uid, partition).await?;
 
         let allocate = async {
-            file_ops::write_identity(io, dir, &uid, partition).await?;
+            partition_dir::write_identity(io, dir, &uid, partition).await?;
             file_ops::unlink(io, &temporary).await?;
             file_ops::create_allocated(io, &temporary, reserved).await
         };
         match allocate.await {
-            Ok((file, is_hollow)) => {
+            Ok((file, lacks_fallocate)) => {
                 let source = Source::NewLog { uid, partition };
-                Ok(NewSegment { is_hollow, ..NewSegment::new(path, Some(temporary), source, file, reserved) })
+                Ok(NewSegment { lacks_fallocate, ..NewSegment::new(path, Some(temporary), source, file, reserved) })
             }
             Err(error) => {
                 // No record was ever here. A directory without an identity would outlive its topic.
-                let _ = file_ops::unlink(io, &file_ops::temporary_metadata(dir)).await;
-                if matches!(topic_file::look(io, dir, partition).await, Ok((None, _))) {
+                let _ = file_ops::unlink(io, &partition_dir::temporary_metadata(dir)).await;
+                if matches!(topic_file::read_topic_id(io, dir, partition).await, Ok((None, _))) {
                     let _ = file_ops::unlink(io, &dir.join(names::ORIGIN)).await;
                 }
                 let _ = io.call(Op::RemoveDir { path: dir.to_owned() }).await;
@@ -78,14 +78,14 @@ impl NewSegment {
 
     /// Creates a segment in an existing log.
     pub(crate) async fn create(io: &Io, path: PathBuf, reserved: u64) -> io::Result<NewSegment> {
-        let (file, is_hollow) = file_ops::create_allocated(io, &path, reserved).await?;
-        Ok(NewSegment { is_hollow, ..NewSegment::new(path, None, Source::NewFile, file, reserved) })
+        let (file, lacks_fallocate) = file_ops::create_allocated(io, &path, reserved).await?;
+        Ok(NewSegment { lacks_fallocate, ..NewSegment::new(path, None, Source::NewFile, file, reserved) })
     }
 
-    pub(crate) fn of_spare(path: PathBuf, spare: Prepared) -> NewSegment {
+    pub(crate) fn from_spare(path: PathBuf, spare: SpareFile) -> NewSegment {
         let source = Source::Spare(names::parent(&spare.path).to_owned());
         let segment = NewSegment::new(path, Some(spare.path), source, spare.file, spare.reserved);
-        NewSegment { is_stale: spare.stale, is_hollow: spare.hollow, ..segment }
+        NewSegment { is_recycled: spare.is_recycled, lacks_fallocate: spare.lacks_fallocate, ..segment }
     }
 
     fn new(path: PathBuf, temporary: Option<PathBuf>, source: Source, file: Rc<OpenFile>, reserved: u64) -> NewSegment {
@@ -96,26 +96,27 @@ impl NewSegment {
             source,
             file,
             reserved,
-            is_stale: false,
-            is_hollow: false,
+            is_recycled: false,
+            lacks_fallocate: false,
             marker: None,
-            turn: None,
+            permit: None,
             queued: None,
         }
     }
 
-    pub(crate) fn is_with_log(&self) -> bool {
+    pub(crate) fn has_new_dir(&self) -> bool {
         matches!(self.source, Source::NewLog { .. })
     }
 
     /// Makes it durable under its name. After a shortage it may be called again.
     ///
     /// A new log takes two rounds of concurrent flushes, which the file system can merge with those of other logs.
-    pub(crate) async fn name(&mut self, io: &Io) -> io::Result<()> {
+    pub(crate) async fn make_durable(&mut self, io: &Io) -> io::Result<()> {
         let dir = names::parent(&self.path);
         match (&self.source, &self.temporary) {
             (Source::NewLog { uid, partition }, Some(temporary)) => {
-                file_ops::flush_identity(io, dir, uid, *partition, Some(self.file_at(io, temporary).await?)).await?;
+                partition_dir::flush_identity(io, dir, uid, *partition, Some(self.file_at(io, temporary).await?))
+                    .await?;
             }
             (Source::NewFile, _) => file_ops::sync_data(io, &*self.file_at(io, &self.path).await?).await?,
             (Source::NewLog { .. }, None) | (Source::Spare(_), _) => {}
@@ -125,8 +126,8 @@ impl NewSegment {
             file_ops::rename_new(io, temporary, &self.path).await?;
             self.temporary = None;
         }
-        if self.is_with_log() {
-            file_ops::if_exists(file_ops::name_identity(io, dir).await)?;
+        if self.has_new_dir() {
+            file_ops::if_exists(partition_dir::rename_identity(io, dir).await)?;
         }
 
         file_ops::sync_dir(io, dir).await?;
@@ -140,8 +141,8 @@ impl NewSegment {
     pub(crate) async fn discard(&mut self, io: &Io) {
         self.file = None;
         let _ = file_ops::unlink(io, self.temporary.as_ref().unwrap_or(&self.path)).await;
-        if self.is_with_log() {
-            let _ = file_ops::unlink(io, &file_ops::temporary_metadata(names::parent(&self.path))).await;
+        if self.has_new_dir() {
+            let _ = file_ops::unlink(io, &partition_dir::temporary_metadata(names::parent(&self.path))).await;
         }
     }
 
@@ -159,11 +160,15 @@ impl NewSegment {
 }
 
 /// Opens a recycled file, or removes it: nothing would find it again before the next start.
-pub(crate) async fn open_recycled(io: &Io, path: PathBuf) -> io::Result<Prepared> {
+pub(crate) async fn open_recycled(io: &Io, path: PathBuf) -> io::Result<SpareFile> {
     match OpenFile::open(io, &path, OpenMode::WriteDirect).await {
-        Ok(file) => {
-            Ok(Prepared { reserved: file.len - file.len % BLOCK_BYTES, path, file, stale: true, hollow: false })
-        }
+        Ok(file) => Ok(SpareFile {
+            reserved: file.len - file.len % BLOCK_BYTES,
+            path,
+            file,
+            is_recycled: true,
+            lacks_fallocate: false,
+        }),
         Err(error) => {
             let _ = file_ops::unlink(io, &path).await;
             Err(error)
@@ -172,13 +177,23 @@ pub(crate) async fn open_recycled(io: &Io, path: PathBuf) -> io::Result<Prepared
 }
 
 /// Creates a zeroed spare file of `reserved` bytes, durably. Leaves nothing behind when it fails.
-pub(crate) async fn create_spare(io: &Io, path: PathBuf, reserved: u64) -> io::Result<Prepared> {
+pub(crate) async fn create_spare(io: &Io, path: PathBuf, reserved: u64) -> io::Result<SpareFile> {
     let mut spare = NewSegment::create(io, path, reserved).await?;
-    if let Err(error) = spare.name(io).await {
+    if let Err(error) = spare.make_durable(io).await {
         spare.discard(io).await;
         return Err(error);
     }
 
     let Some(file) = spare.file else { unreachable!("a new file is open") };
-    Ok(Prepared { path: spare.path, file, reserved, stale: false, hollow: spare.is_hollow })
+    Ok(SpareFile { path: spare.path, file, reserved, is_recycled: false, lacks_fallocate: spare.lacks_fallocate })
+}
+
+/// An open file under a private name.
+pub(crate) struct SpareFile {
+    pub(crate) path: PathBuf,
+    pub(crate) file: Rc<OpenFile>,
+    pub(crate) reserved: u64,
+    pub(crate) is_recycled: bool,
+    /// The space is not reserved, only the length is there.
+    pub(crate) lacks_fallocate: bool,
 }

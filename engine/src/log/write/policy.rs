@@ -12,7 +12,7 @@ use crate::time::Mono;
 use std::time::Duration;
 
 /// The longest wait for a producer's next batches, however slow the disk is.
-const REGROUP_MAX: Duration = Duration::from_millis(1);
+const LINGER_MAX: Duration = Duration::from_millis(1);
 
 /// The thresholds of the write path. Any values are safe; the simulator varies them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +57,8 @@ pub(crate) struct Load {
     pub(crate) journal: JournalAccess,
     /// The page cache holds more of the directory's records than the disk keeps up with.
     pub(crate) is_cache_full: bool,
-    /// Until when the batches that the last acknowledgements have released are still [expected](Regroup).
-    pub(crate) regroups_until: Option<Mono>,
+    /// Until when the batches that the last acknowledgements have released are still [expected](Linger).
+    pub(crate) lingers_until: Option<Mono>,
 }
 
 /// Whether the waiting batches could go to the journal.
@@ -114,7 +114,7 @@ impl CommitPolicy {
         let is_direct = load.waiting_bytes >= self.direct_bytes
             || load.bytes_per_s >= self.hot_bytes_per_s
             || load.journal == JournalAccess::Closed;
-        match load.regroups_until {
+        match load.lingers_until {
             _ if is_large => Plan::Direct,
             _ if load.is_committing && is_direct => Plan::Wait(Wait::Commit),
             Some(until) => Plan::Wait(Wait::Batches(until)),
@@ -125,8 +125,8 @@ impl CommitPolicy {
         }
     }
 
-    /// Whether a log with `outstanding_bytes` at the end of a commit should [regroup](Regroup): only a direct commit is worth a wait.
-    pub(crate) fn regroups(&self, outstanding_bytes: u64, bytes_per_s: u64) -> bool {
+    /// Whether a log with `outstanding_bytes` at the end of a commit should [regroup](Linger): only a direct commit is worth a wait.
+    pub(crate) fn should_linger(&self, outstanding_bytes: u64, bytes_per_s: u64) -> bool {
         outstanding_bytes >= self.direct_bytes || bytes_per_s >= self.hot_bytes_per_s
     }
 
@@ -142,15 +142,15 @@ impl CommitPolicy {
 /// alternate for ever and pay two flushes per window. Waiting once merges them. A producer with one request in flight never waits,
 /// and neither does a batch that finds the log idle.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Regroup {
+pub(crate) struct Linger {
     expected_batches: usize,
     deadline: Mono,
 }
 
-impl Regroup {
+impl Linger {
     /// A commit has ended after `latency`. `outstanding_batches` were in it, or have arrived since.
-    pub(crate) fn after_commit(now: Mono, latency: Duration, outstanding_batches: usize) -> Regroup {
-        Regroup { expected_batches: outstanding_batches, deadline: now + (latency / 2).min(REGROUP_MAX) }
+    pub(crate) fn after_commit(now: Mono, latency: Duration, outstanding_batches: usize) -> Linger {
+        Linger { expected_batches: outstanding_batches, deadline: now + (latency / 2).min(LINGER_MAX) }
     }
 
     pub(crate) fn waits_until(self, now: Mono, waiting_batches: impl FnOnce() -> usize) -> Option<Mono> {
@@ -219,7 +219,7 @@ mod tests {
         bytes_per_s: 0,
         journal: JournalAccess::Open,
         is_cache_full: false,
-        regroups_until: None,
+        lingers_until: None,
     };
 
     #[test]
@@ -241,8 +241,8 @@ mod tests {
             (Load { is_committing: true, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Commit)),
             (Load { is_committing: true, journal: closed, ..SMALL }, Plan::Wait(Wait::Commit)),
             (Load { is_committing: true, waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
-            (Load { regroups_until: Some(soon), waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Batches(soon))),
-            (Load { regroups_until: Some(soon), waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
+            (Load { lingers_until: Some(soon), waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Batches(soon))),
+            (Load { lingers_until: Some(soon), waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
             (unflushed, Plan::Cache),
             (Load { is_committing: true, ..unflushed }, Plan::Wait(Wait::Commit)),
             (Load { is_cache_full: true, waiting_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
@@ -253,9 +253,9 @@ mod tests {
 
     #[test]
     fn only_an_incomplete_group_waits_and_not_for_long() {
-        let after = |latency_us, batches| Regroup::after_commit(Mono(0), Duration::from_micros(latency_us), batches);
+        let after = |latency_us, batches| Linger::after_commit(Mono(0), Duration::from_micros(latency_us), batches);
         assert_eq!(after(400, 5).waits_until(Mono(0), || 4), Some(Mono(200_000)));
-        assert_eq!(after(90_000, 5).waits_until(Mono(0), || 4), Some(Mono(0) + REGROUP_MAX));
+        assert_eq!(after(90_000, 5).waits_until(Mono(0), || 4), Some(Mono(0) + LINGER_MAX));
         assert_eq!(after(400, 5).waits_until(Mono(200_000), || 4), None);
         assert_eq!(after(400, 5).waits_until(Mono(0), || 5), None);
         assert_eq!(after(400, 1).waits_until(Mono(0), || 1), None);

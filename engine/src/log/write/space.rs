@@ -37,7 +37,7 @@ impl Growth {
 
 /// What Kafka's `LogSegment.shouldRoll` looks at.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RollQuestion {
+pub(crate) struct RollParams {
     /// Bytes in the segment.
     pub(crate) bytes: u64,
     /// First offset of the segment.
@@ -58,7 +58,7 @@ pub(crate) struct RollQuestion {
 
 /// True when the batch belongs into a new segment: it would exceed `segment.bytes`, is more than `segment.ms` younger
 /// than the first batch, its offset is too far from the base, or an index is full. An empty segment is never rolled.
-pub(crate) fn should_roll(ask: &RollQuestion, config: &LogConfig) -> bool {
+pub(crate) fn should_roll(ask: &RollParams, config: &LogConfig) -> bool {
     if ask.bytes == 0 {
         return false;
     }
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn a_segment_is_rolled_by_kafkas_rules() {
         let config = LogConfig { segment_bytes: 1000, segment_ms: 100, ..LogConfig::default() };
-        let ask = RollQuestion {
+        let ask = RollParams {
             bytes: 600,
             base_offset: 0,
             first_timestamp: 50,
@@ -125,12 +125,12 @@ mod tests {
             indexes: KafkaIndexes::EMPTY,
         };
         assert!(!should_roll(&ask, &config));
-        assert!(should_roll(&RollQuestion { batch_bytes: 401, ..ask }, &config));
-        assert!(should_roll(&RollQuestion { timestamp: 151, ..ask }, &config));
-        assert!(should_roll(&RollQuestion { jitter_ms: 1, ..ask }, &config));
-        assert!(should_roll(&RollQuestion { last_offset: 1 << 31, ..ask }, &config));
+        assert!(should_roll(&RollParams { batch_bytes: 401, ..ask }, &config));
+        assert!(should_roll(&RollParams { timestamp: 151, ..ask }, &config));
+        assert!(should_roll(&RollParams { jitter_ms: 1, ..ask }, &config));
+        assert!(should_roll(&RollParams { last_offset: 1 << 31, ..ask }, &config));
         let small = LogConfig { segment_index_bytes: 12, ..config.clone() };
-        assert!(should_roll(&ask, &small) && !should_roll(&RollQuestion { bytes: 0, ..ask }, &small));
-        assert!(!should_roll(&RollQuestion { bytes: 0, batch_bytes: 5000, timestamp: 999, ..ask }, &config));
+        assert!(should_roll(&ask, &small) && !should_roll(&RollParams { bytes: 0, ..ask }, &small));
+        assert!(!should_roll(&RollParams { bytes: 0, batch_bytes: 5000, timestamp: 999, ..ask }, &config));
     }
 }

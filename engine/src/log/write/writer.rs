@@ -6,9 +6,9 @@
 //!   | flushed   | on the device |  in flight  |  in memory   |   space     |
 //! ```
 
-use super::lost_file::Landmarks;
+use super::lost_file::ExpectedFile;
 use crate::log::disk::open_file::OpenFile;
-use crate::log::limits::{BLOCK_BYTES, STOPPER_BYTES};
+use crate::log::limits::{BLOCK_BYTES, ZERO_TERMINATOR_BYTES};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
@@ -20,16 +20,16 @@ const RECENT_MARKS: usize = 16;
 /// with the next write.
 const PARALLEL_MIN: u64 = 64 << 10;
 
-pub(crate) struct Writer {
+pub(crate) struct SegmentWriter {
     /// Base offset of the segment.
     pub(crate) base: i64,
     pub(crate) file: WriterFile,
-    pub(crate) naming: Naming,
+    pub(crate) creation: CreationState,
     /// Space that writes may use, in bytes.
     pub(crate) reserved: u64,
     pub(crate) resizing: Resizing,
     /// True once reserving ahead failed for want of space: only what is needed is asked for.
-    pub(crate) no_ahead: bool,
+    pub(crate) skips_preallocation: bool,
     /// Every shard has released its preallocated space since this writer last got any.
     pub(crate) has_awaited_release: bool,
     /// The file is known to have no space to spare.
@@ -39,12 +39,12 @@ pub(crate) struct Writer {
     /// The file is open for writes to the page cache.
     pub(crate) is_cached: bool,
     /// True for a recycled file: behind the end lie old batches instead of zeros.
-    pub(crate) stale: bool,
+    pub(crate) is_recycled: bool,
     /// True while nobody has seen to what lies in the file's last block behind its end: a crash that took a length back may have
     /// left bytes there, which growing would show. It is cut before it is written.
-    pub(crate) rough: bool,
+    pub(crate) has_unverified_tail: bool,
     /// True from a first batch that leaves a gap until the file is open: it has to hold zeros, and `ringlog.gaps` comes first.
-    pub(crate) has_unannounced_gap: bool,
+    pub(crate) needs_gaps_file: bool,
     pub(crate) appended: u64,
     submitted: u64,
     written: u64,
@@ -52,17 +52,17 @@ pub(crate) struct Writer {
     syncing: bool,
     flights: VecDeque<Flight>,
     /// Ends of batches that are not yet durable, or not yet written.
-    marks: VecDeque<Mark>,
+    marks: VecDeque<BatchEnd>,
     /// The last batch end that is both.
-    settled: Mark,
+    settled: BatchEnd,
     /// Where that batch begins, if this writer wrote it.
-    settled_from: Option<Mark>,
+    settled_from: Option<BatchEnd>,
     /// It has written batches since its file was last checked for them.
     pub(crate) is_unchecked: bool,
     /// A check has found its [file lost](super::lost_file).
     pub(crate) has_lost_file: bool,
     /// The last batch end that is durable.
-    durable: Mark,
+    durable: BatchEnd,
     /// Everything below has to be written and flushed here; what lies above becomes durable in the journal first.
     direct_upto: u64,
     /// Journaled bytes below are being written back, without a flush.
@@ -74,7 +74,7 @@ pub(crate) struct Writer {
     /// What the journal has of the segment.
     cover: Cover,
     /// True once the segment takes no more batches.
-    pub(crate) closed: bool,
+    pub(crate) is_rolled: bool,
     /// Bytes of memory accounted as unwritten and not yet given back.
     unwritten_from: u64,
 }
@@ -94,7 +94,7 @@ struct Cover {
 ///                 └─▶ Journaled ─▶ Unconfirmed ─────┘
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Naming {
+pub(crate) enum CreationState {
     Absent,
     /// It has its space, and its name is not durable. It is not written yet.
     Allocated,
@@ -127,7 +127,7 @@ pub(crate) enum WriterFile {
 
 /// The end of a batch, as bytes and as offset, and the chained checksum of the headers up to there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct BatchEnd {
     pub(crate) position: u64,
     pub(crate) offset: i64,
     pub(crate) header_crc: u32,
@@ -136,7 +136,7 @@ pub(crate) struct Mark {
 struct Flight {
     range: Range<u64>,
     /// A zero block was written behind the range.
-    stopper: bool,
+    zero_terminator: bool,
     /// It completes once it is durable.
     synced: bool,
     state: FlightState,
@@ -155,14 +155,14 @@ enum FlightState {
 pub(crate) struct WritePlan {
     pub(crate) range: Range<u64>,
     /// Write one more block of zeros behind the range: old bytes must not follow the end.
-    pub(crate) stopper: bool,
+    pub(crate) zero_terminator: bool,
     /// Somebody waits for it to be durable.
     pub(crate) synced: bool,
 }
 
 /// The shape of writes here.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct WriteShape {
+pub(crate) struct WriteOptions {
     pub(crate) direct: bool,
     pub(crate) bytes_max: u64,
     pub(crate) in_flight_max: usize,
@@ -170,24 +170,24 @@ pub(crate) struct WriteShape {
     pub(crate) synced: bool,
 }
 
-impl Writer {
+impl SegmentWriter {
     /// The write side of a segment whose first `end.position` bytes are on the device, flushed.
-    pub(crate) fn new(base: i64, end: Mark) -> Writer {
+    pub(crate) fn new(base: i64, end: BatchEnd) -> SegmentWriter {
         let at = end.position;
-        Writer {
+        SegmentWriter {
             base,
             file: WriterFile::Closed,
-            naming: Naming::Done,
+            creation: CreationState::Done,
             reserved: 0,
             resizing: Resizing::No,
-            no_ahead: false,
+            skips_preallocation: false,
             has_awaited_release: false,
             is_trimmed: false,
             is_check_outdated: false,
             is_cached: false,
-            stale: false,
-            rough: false,
-            has_unannounced_gap: false,
+            is_recycled: false,
+            has_unverified_tail: false,
+            needs_gaps_file: false,
             appended: at,
             submitted: at,
             written: at,
@@ -205,29 +205,32 @@ impl Writer {
             flush_upto: at,
             pinned_upto: at,
             cover: Cover { from: at, durable: at, submitted: at },
-            closed: false,
+            is_rolled: false,
             unwritten_from: at,
         }
     }
 
     /// The write side of an empty segment without a file.
-    pub(crate) fn without_file(base: i64) -> Writer {
-        Writer { naming: Naming::Absent, ..Writer::new(base, Mark { position: 0, offset: base, header_crc: 0 }) }
+    pub(crate) fn without_file(base: i64) -> SegmentWriter {
+        SegmentWriter {
+            creation: CreationState::Absent,
+            ..Writer::new(base, BatchEnd { position: 0, offset: base, header_crc: 0 })
+        }
     }
 
-    pub(crate) fn is_named(&self) -> bool {
-        self.naming == Naming::Done
+    pub(crate) fn is_created(&self) -> bool {
+        self.creation == CreationState::Done
     }
 
     /// A batch was appended that ends at `offset`, and its header joined the chained checksum.
     pub(crate) fn appended(&mut self, len: u64, offset: i64, header_crc: u32) {
-        assert!(!self.closed, "a rolled segment takes no batches");
+        assert!(!self.is_rolled, "a rolled segment takes no batches");
         self.appended += len;
-        self.marks.push_back(Mark { position: self.appended, offset, header_crc });
+        self.marks.push_back(BatchEnd { position: self.appended, offset, header_crc });
     }
 
     /// The last batch end that is durable.
-    pub(crate) fn durable(&self) -> Mark {
+    pub(crate) fn durable(&self) -> BatchEnd {
         self.durable
     }
 
@@ -236,21 +239,22 @@ impl Writer {
     }
 
     /// What its file must show by now.
-    pub(crate) fn landmarks(&self) -> Landmarks {
-        let first = Mark { position: 0, offset: self.base, header_crc: 0 };
+    pub(crate) fn expected_file(&self) -> ExpectedFile {
+        let first = BatchEnd { position: 0, offset: self.base, header_crc: 0 };
         let batches = self
             .settled_from
-            .filter(|_| self.is_unchecked || self.closed)
+            .filter(|_| self.is_unchecked || self.is_rolled)
             .map_or_else(Vec::new, |last| vec![first, last]);
         // A move to another log directory closes the file, and does not copy its reserved space.
         let reserved = if matches!(self.file, WriterFile::Open(_)) { self.reserved } else { 0 };
-        Landmarks { len_min: self.written.max(reserved), batches }
+        ExpectedFile { len_min: self.written.max(reserved), batches }
     }
 
     pub(crate) fn is_quiet(&self) -> bool {
         let is_over = self.flights.iter().all(|flight| flight.state != FlightState::UnderWay);
         let is_resizing = !matches!(self.resizing, Resizing::No | Resizing::AwaitsTrim);
-        let is_naming = !matches!(self.naming, Naming::Absent | Naming::Done | Naming::Abandoned);
+        let is_naming =
+            !matches!(self.creation, CreationState::Absent | CreationState::Done | CreationState::Abandoned);
         is_over && !self.syncing && !is_resizing && !is_naming && !matches!(self.file, WriterFile::Opening)
     }
 
@@ -263,7 +267,7 @@ impl Writer {
     }
 
     pub(crate) fn is_synced(&self) -> bool {
-        self.synced == self.appended && self.is_named()
+        self.synced == self.appended && self.is_created()
     }
 
     pub(crate) fn needs_sync(&self) -> bool {
@@ -279,7 +283,7 @@ impl Writer {
     }
 
     /// Bytes at the end of which nobody has decided yet how they become durable.
-    pub(crate) fn unrouted(&self) -> u64 {
+    pub(crate) fn unplanned_bytes(&self) -> u64 {
         self.appended - self.direct_upto.max(self.cover.submitted)
     }
 
@@ -297,7 +301,7 @@ impl Writer {
         self.appended - self.reached(needs_flush)
     }
 
-    /// Bytes that were not durable at the last [`Writer::advance_durable`], or were appended since.
+    /// Bytes that were not durable at the last [`SegmentWriter::advance_durable`], or were appended since.
     pub(crate) fn unacknowledged_bytes(&self) -> u64 {
         self.appended - self.durable.position
     }
@@ -317,22 +321,22 @@ impl Writer {
     }
 
     /// Everything appended so far is written and flushed here.
-    pub(crate) fn take_directly(&mut self) {
+    pub(crate) fn commit_directly(&mut self) {
         self.direct_upto = self.appended;
     }
 
     /// What the journal has of the segment is written and flushed here, too.
-    pub(crate) fn fill(&mut self) {
+    pub(crate) fn flush_journaled(&mut self) {
         let end = self.journaled_end();
         (self.direct_upto, self.flush_upto) = (self.direct_upto.max(end), self.flush_upto.max(end));
     }
 
     /// What is written is flushed, whatever the log's durability.
-    pub(crate) fn order_flush(&mut self) {
+    pub(crate) fn request_flush(&mut self) {
         self.flush_upto = self.flush_upto.max(self.written.min(self.direct_upto));
     }
 
-    pub(crate) fn is_flush_ordered(&self) -> bool {
+    pub(crate) fn is_flush_requested(&self) -> bool {
         self.synced < self.flush_upto
     }
 
@@ -342,18 +346,18 @@ impl Writer {
     }
 
     /// The bytes that only the journal and memory have, and that are not on their way to the file.
-    pub(crate) fn deferred(&self) -> Range<u64> {
+    pub(crate) fn journal_only_range(&self) -> Range<u64> {
         let from = self.submitted.max(self.direct_upto).max(self.write_back_upto);
         from..from.max(self.pinned_upto)
     }
 
-    /// The whole blocks among the [deferred](Writer::deferred) bytes are written.
+    /// The whole blocks among the [deferred](SegmentWriter::journal_only_range) bytes are written.
     pub(crate) fn write_back(&mut self) {
         self.write_back_upto = self.write_back_upto.max(self.pinned_upto - self.pinned_upto % BLOCK_BYTES);
     }
 
     pub(crate) fn is_writing_back(&self) -> bool {
-        self.written < self.write_back_upto || self.is_flush_ordered()
+        self.written < self.write_back_upto || self.is_flush_requested()
     }
 
     /// Whether what was appended has no certain place in a file yet.
@@ -366,7 +370,7 @@ impl Writer {
     }
 
     /// `range` is on its way into the journal.
-    pub(crate) fn journaled(&mut self, range: Range<u64>) {
+    pub(crate) fn submitted_to_journal(&mut self, range: Range<u64>) {
         if self.cover.submitted != range.start {
             self.cover = Cover { from: range.start, durable: range.start, submitted: range.start };
         }
@@ -374,19 +378,19 @@ impl Writer {
     }
 
     /// The journal has everything below `upto` that it was given.
-    pub(crate) fn journal_landed(&mut self, upto: u64) {
+    pub(crate) fn handle_journal_commit(&mut self, upto: u64) {
         self.cover.durable = self.cover.durable.max(upto.min(self.cover.submitted));
         self.pinned_upto = self.pinned_upto.max(upto);
     }
 
     /// The journal has refused or lost something. All that is not durable there yet is written here instead.
-    pub(crate) fn journal_lost(&mut self) {
+    pub(crate) fn handle_journal_failure(&mut self) {
         self.cover.submitted = self.cover.durable;
-        self.take_directly();
+        self.commit_directly();
     }
 
     /// The journal made something durable that is not flushed here.
-    pub(crate) fn is_behind_journal(&self) -> bool {
+    pub(crate) fn has_unflushed_journal_data(&self) -> bool {
         self.synced < self.journaled_end()
     }
 
@@ -401,13 +405,14 @@ impl Writer {
 
     /// Whether it has batches, and no file is being allocated for them.
     pub(crate) fn wants_file(&self) -> bool {
-        self.naming == Naming::Absent && self.appended > 0 && self.is_closed()
+        self.creation == CreationState::Absent && self.appended > 0 && self.is_closed()
     }
 
     /// Whether its file is closed, and is needed for a write, a flush or an allocation.
     pub(crate) fn wants_open(&self) -> bool {
-        let is_needed = || self.wants_write() || (self.unrouted() > 0 && self.needs_allocation()) || self.needs_sync();
-        self.is_closed() && matches!(self.naming, Naming::Unconfirmed | Naming::Done) && is_needed()
+        let is_needed =
+            || self.wants_write() || (self.unplanned_bytes() > 0 && self.needs_allocation()) || self.needs_sync();
+        self.is_closed() && matches!(self.creation, CreationState::Unconfirmed | CreationState::Done) && is_needed()
     }
 
     fn is_closed(&self) -> bool {
@@ -415,7 +420,7 @@ impl Writer {
     }
 
     /// An acknowledgement waits for this file, not only for the journal.
-    pub(crate) fn is_awaited(&self) -> bool {
+    pub(crate) fn blocks_acknowledgement(&self) -> bool {
         self.synced < self.direct_upto && (self.direct_upto > self.cover.submitted || self.cover.from > self.synced)
     }
 
@@ -434,7 +439,7 @@ impl Writer {
     }
 
     /// The next write, if one may start now. At most one write is in flight a block.
-    pub(crate) fn next_write(&self, shape: &WriteShape) -> Option<WritePlan> {
+    pub(crate) fn next_write(&self, shape: &WriteOptions) -> Option<WritePlan> {
         let end = self.writable_end().min(self.direct_upto.max(self.write_back_upto));
         if end <= self.submitted || self.flights.len() >= shape.in_flight_max || self.is_trimming() {
             return None;
@@ -443,21 +448,21 @@ impl Writer {
         let synced = shape.synced && self.submitted < self.direct_upto && (self.synced >= self.written || self.syncing);
         if !shape.direct {
             let range = self.submitted..end.min(self.submitted + shape.bytes_max);
-            return Some(WritePlan { range, stopper: false, synced });
+            return Some(WritePlan { range, zero_terminator: false, synced });
         }
         let start = self.submitted - self.submitted % BLOCK_BYTES;
         let most = start + shape.bytes_max;
         if self.flights.is_empty() {
             let range = start..end.min(most);
-            let stopper = self.needs_stopper(&range);
-            return Some(WritePlan { range, stopper, synced });
+            let zero_terminator = self.needs_zero_terminator(&range);
+            return Some(WritePlan { range, zero_terminator, synced });
         }
-        let begun_block_in_flight = start != self.submitted || self.flights.iter().any(|flight| flight.stopper);
+        let begun_block_in_flight = start != self.submitted || self.flights.iter().any(|flight| flight.zero_terminator);
         let whole = end - end % BLOCK_BYTES;
         if begun_block_in_flight || whole < start + PARALLEL_MIN {
             return None;
         }
-        Some(WritePlan { range: start..whole.min(most), stopper: false, synced })
+        Some(WritePlan { range: start..whole.min(most), zero_terminator: false, synced })
     }
 
     /// The write was submitted, up to `end` (a driver takes only so many slices at once).
@@ -465,7 +470,7 @@ impl Writer {
         let range = plan.range.start..end;
         self.flights.push_back(Flight {
             range,
-            stopper: plan.stopper,
+            zero_terminator: plan.zero_terminator,
             synced: plan.synced,
             state: FlightState::UnderWay,
         });
@@ -510,9 +515,9 @@ impl Writer {
 
     /// Where durability stands now; the offset moved if it differs from the last answer.
     pub(crate) fn advance_durable(&mut self, needs_flush: bool) -> i64 {
-        let upto = match self.naming {
-            Naming::Done if marks::planted!("engine: acknowledge before the write") => self.appended,
-            Naming::Done => self.reached(needs_flush),
+        let upto = match self.creation {
+            CreationState::Done if marks::planted!("engine: acknowledge before the write") => self.appended,
+            CreationState::Done => self.reached(needs_flush),
             _ if self.cover.from == 0 => self.cover.durable,
             _ => 0,
         };
@@ -534,12 +539,12 @@ impl Writer {
     }
 
     /// The last batch end that is on the device.
-    pub(crate) fn last_written_mark(&self) -> Mark {
+    pub(crate) fn last_written_batch_end(&self) -> BatchEnd {
         self.last_mark(self.written).unwrap_or(self.settled)
     }
 
     /// Bytes that never became written and are not counted any more: the log is given up.
-    pub(crate) fn forget_unwritten(&mut self) -> u64 {
+    pub(crate) fn discard_unwritten(&mut self) -> u64 {
         let unwritten = self.appended - self.unwritten_from;
         self.unwritten_from = self.appended;
         unwritten
@@ -554,16 +559,16 @@ impl Writer {
     }
 
     /// The last of the marks at or below `position`.
-    fn last_mark(&self, position: u64) -> Option<Mark> {
+    fn last_mark(&self, position: u64) -> Option<BatchEnd> {
         // A journaled log keeps thousands of marks until its segment is written, and a binary search of them misses the CPU cache.
         let recent = self.marks.iter().rev().take(RECENT_MARKS).find(|mark| mark.position <= position);
         let older = || self.marks.get(self.marks.partition_point(|mark| mark.position <= position).checked_sub(1)?);
         recent.or_else(older).copied()
     }
 
-    fn needs_stopper(&self, range: &Range<u64>) -> bool {
+    fn needs_zero_terminator(&self, range: &Range<u64>) -> bool {
         let padded = range.end.next_multiple_of(BLOCK_BYTES);
-        self.stale && padded - range.end < STOPPER_BYTES && padded + BLOCK_BYTES <= self.reserved
+        self.is_recycled && padded - range.end < ZERO_TERMINATOR_BYTES && padded + BLOCK_BYTES <= self.reserved
     }
 }
 

@@ -79,7 +79,7 @@ impl Partitions {
         let mut partitions = Partitions::default();
         for dir in dirs {
             for entry in list(io, dir).await? {
-                let Some((topic, index)) = log::log_of_folder(&entry.name) else { continue };
+                let Some((topic, index)) = log::parse_partition_dir(&entry.name) else { continue };
                 let file = log::read_whole(io, &dir.join(&entry.name).join("partition.metadata"), 1 << 16).await;
                 if let Some(id) = log::topic_id_of_text(&String::from_utf8_lossy(&file.unwrap_or_default())) {
                     partitions.add(topic, id, index, 0);
@@ -144,7 +144,7 @@ pub async fn finish(io: &Io, data: &Path) -> Result<PathBuf, MetadataLogError> {
     let ours = MetadataLog::find(io, data).await?.filter(|_| !is_shared);
     let home = ours.map_or_else(|| data.to_owned(), |ours| ours.home);
 
-    let stray = log::stray_folder(&data.join(FOLDER), &kafka_folder::random_id(io).to_be_bytes());
+    let stray = log::stray_dir(&data.join(FOLDER), &kafka_folder::random_id(io).to_be_bytes());
     share::rename(io, &home.join(FOLDER), &stray).await?;
     io.call(Op::MakeDir { path: stray.clone() }).await.result.map_err(at(&stray))?;
 

@@ -65,7 +65,7 @@ pub async fn open(io: &Io, data: &Path, empty: MetadataImage) -> Result<Metadata
 pub(super) async fn fence(io: &Io, data: &Path, end: i64) -> Result<(), MetadataLogError> {
     let dir = data.join(DIR);
     if segments(&dir, &list(io, &dir).await?).is_empty() {
-        log::make_folder(io, &dir, &METADATA_LOG.topic.0, METADATA_LOG.index).await.map_err(at(&dir))?;
+        log::create_partition_dir(io, &dir, &METADATA_LOG.topic.0, METADATA_LOG.index).await.map_err(at(&dir))?;
     }
     let path = dir.join(segment_name(end));
     log::replace(io, &path, released::fence(end)).await.map_err(at(&path))?;

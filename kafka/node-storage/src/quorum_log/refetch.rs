@@ -97,7 +97,7 @@ impl Inspected {
 
 /// Gives `path` a name that ends in `-stray`, and returns that; `None` if it does not exist. The caller flushes the parent directory.
 pub(super) async fn set_aside(io: &Io, path: &Path) -> io::Result<Option<PathBuf>> {
-    let aside = log::stray_folder(path, &crate::kafka_folder::random_id(io).to_be_bytes());
+    let aside = log::stray_dir(path, &crate::kafka_folder::random_id(io).to_be_bytes());
     match io.call(Op::Rename { from: path.to_owned(), to: aside.clone() }).await.result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         renamed => renamed.map(|_| Some(aside)),

@@ -8,7 +8,7 @@ use crate::checks::{Checked, Config, Place, Topic, TopicState, Violation, ensure
 use crate::faults::single_node;
 use crate::plan::Feature;
 use broker::config::Values;
-use engine::log::log_of_folder;
+use engine::log::parse_partition_dir;
 use protocol::ErrorCode;
 use protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::messages::create_topics::CreateTopicsRequest;
@@ -94,7 +94,7 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
     me.until(5_000, |scene| {
         // After a disk error, the next start removes the directory.
         for (path, _) in scene.nodes.borrow().iter().filter(|it| !it.is_troubled).flat_map(|it| it.machine.fs_list()) {
-            let mut logs = path.iter().filter_map(|part| log_of_folder(part.to_str()?));
+            let mut logs = path.iter().filter_map(|part| parse_partition_dir(part.to_str()?));
             ensure!(
                 logs.all(|(topic, _)| deleted.iter().all(|it| it != topic)),
                 "{} outlives its topic",

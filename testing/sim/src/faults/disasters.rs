@@ -8,7 +8,7 @@ use crate::faults::unlinking::files_of;
 use crate::node::Node;
 use crate::scene::Scene;
 use engine::io::sim::SimWorld;
-use engine::log::is_log_folder;
+use engine::log::is_partition_dir;
 use protocol::batch::{BatchView, iter_batches};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -205,7 +205,7 @@ pub(crate) fn placed_batches(bytes: &[u8]) -> impl Iterator<Item = (Range<u64>, 
 /// Whether the file is a segment of one of the clients' plain topics.
 pub(crate) fn is_plain_segment(path: &Path) -> bool {
     let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
-    folder.starts_with('t') && is_log_folder(folder) && path.extension().is_some_and(|kind| kind == "log")
+    folder.starts_with('t') && is_partition_dir(folder) && path.extension().is_some_and(|kind| kind == "log")
 }
 
 /// The segment files of the clients' plain topics by partition directory, oldest first.

@@ -133,7 +133,7 @@ async fn leave(io: &Io, dirs: &[PathBuf], dry_run: bool, shown: &str) -> Result<
         return Ok(None);
     }
     for dir in dirs {
-        engine::log::remove_private_folder(io, dir).await.map_err(Trouble::unusable)?;
+        engine::log::remove_private_dir(io, dir).await.map_err(Trouble::unusable)?;
     }
     Ok(Some(Done::default()))
 }

@@ -183,7 +183,7 @@ pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
         let done = io.call(Op::List { path: folder.path.clone(), entries: Vec::new() }).await;
         let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
         for entry in entries.iter().filter(|entry| entry.is_dir && entry.name != ".ringlog") {
-            if !log::is_log_folder(&entry.name) && !KAFKA_PASSES.iter().any(|end| entry.name.ends_with(end)) {
+            if !log::is_partition_dir(&entry.name) && !KAFKA_PASSES.iter().any(|end| entry.name.ends_with(end)) {
                 let path = folder.path.join(&entry.name);
                 return Err(Trouble::InTheWay(format!(
                     "Kafka does not start while there is a directory in log.dirs that is not a partition. Move {} away, and hand back again",
@@ -299,7 +299,7 @@ pub(super) async fn let_go(io: &Io, job: &Job, folders: &[PathBuf], broker_epoch
             let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
             log::replace(io, &folder.path.join(KAFKA_WAS_HERE), text.into_bytes()).await.map_err(Trouble::unusable)?;
         }
-        log::remove_private_folder(io, &folder.path).await.map_err(Trouble::unusable)?;
+        log::remove_private_dir(io, &folder.path).await.map_err(Trouble::unusable)?;
     }
     Ok(())
 }

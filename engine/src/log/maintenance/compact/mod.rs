@@ -1,7 +1,7 @@
 //! Compaction of one log: of all records with one key the newest stays, where it was. Which log is due and how its
 //! segments are grouped is `choose`, pure; `keys` knows the newest offset of each key within a budget of memory; `pass` reads
 //! segments and writes what stays of them beside them; `swap` puts that in their place so that a crash at any step is
-//! finished or undone by a start; `format::compaction_mark` is what is remembered of it. Deliberately elsewhere: when a pass runs and what it
+//! finished or undone by a start; `format::cleaner_checkpoint` is what is remembered of it. Deliberately elsewhere: when a pass runs and what it
 //! means for the log in memory (`set/compact.rs`), and which batch is a producer's last, which the owner says.
 //!
 //! ```text

@@ -6,7 +6,7 @@ use crate::io::Op;
 use crate::log::config::LogConfig;
 use crate::log::disk::file_ops;
 use crate::log::disk::open_file::OpenFile;
-use crate::log::format::index::{Indexed, SegmentIndex};
+use crate::log::format::index::{IndexedBatch, SegmentIndex};
 use crate::log::kafka::index_files::KafkaIndexes;
 use crate::log::limits::{BLOCK_BYTES, READ_BYTES};
 use crate::mem::Buf;
@@ -67,8 +67,8 @@ impl Output {
         let Some(raw) = batch.first_chunk() else { unreachable!("a batch has a header") };
         let header = BatchHeader::decode(raw);
         let max_timestamp = BatchView::parse(batch).map_or(header.max_timestamp, |(view, _)| view.largest_timestamp());
-        let indexed = Indexed { max_timestamp, ..Indexed::of(raw, &header, batch.len()) };
-        self.index.note(&indexed, self.interval_bytes);
+        let indexed = IndexedBatch { max_timestamp, ..IndexedBatch::of(raw, &header, batch.len()) };
+        self.index.add_batch(&indexed, self.interval_bytes);
         let mut rest = batch;
         while !rest.is_empty() {
             let (now, later) = rest.split_at(rest.len().min(self.staged.spare_len()));

@@ -9,8 +9,8 @@ use super::throttle::Throttle;
 use crate::log::config::LogConfig;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::{file_ops, names};
-use crate::log::format::compaction_mark::Mark;
-use crate::log::format::index::SegmentIndex;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
+use crate::log::format::index::{SegmentIndex, read_index};
 use crate::log::limits::CLEAN_SEGMENTS_MAX;
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
@@ -70,7 +70,7 @@ pub(crate) struct Pass {
     /// The keys know every record below; set by [`Pass::learn`].
     pub(crate) upto: i64,
     /// What is remembered while the pass lasts.
-    pub(crate) mark: Mark,
+    pub(crate) mark: CleanerCheckpoint,
     /// The first source that is still to do.
     pub(crate) cursor: usize,
     /// The last batch of the source before the cursor, without records, if none of them stays.
@@ -227,7 +227,7 @@ fn failed(source: &Source, base_offset: i64, stuck: Stuck) -> CleanError {
 /// Adds the leader epochs that a segment's index knows.
 async fn add_epochs(epochs: &mut Vec<(i32, i64)>, io: &Io, source: &Source) {
     let dir = names::parent(&source.path);
-    let index = file_ops::read_index(io, &names::index(dir, source.base)).await;
+    let index = read_index(io, &names::index(dir, source.base)).await;
     let Some(index) = index.filter(|index| index.base_offset == source.base) else { return };
     for (epoch, offset) in index.epochs {
         if epochs.last().is_none_or(|&(last, _)| epoch > last) {

@@ -2,11 +2,10 @@
 
 use super::pass::{CleanError, Source};
 use super::throttle::Throttle;
-use crate::log::disk::file_ops::read_index;
 use crate::log::disk::names;
 use crate::log::disk::open_file::{OpenFile, read_mode};
-use crate::log::format::index::{SegmentIndex, chain};
-use crate::log::format::scan::{Next, judge, read_at};
+use crate::log::format::index::{SegmentIndex, chain_header_crc, read_index};
+use crate::log::format::scan::{Parsed, parse_batch, read_at};
 use crate::log::limits::{BLOCK_BYTES, READ_BYTES};
 use crate::mem::Buf;
 use crate::shard::Io;
@@ -101,21 +100,21 @@ impl SourceReader {
         if bytes.len() < HEADER_LEN {
             return Ok(None);
         }
-        match judge(bytes, remaining, self.expected, true) {
-            Next::Partial(needed) => {
+        match parse_batch(bytes, remaining, self.expected, true) {
+            Parsed::Partial(needed) => {
                 let twice = (2 * needed).next_multiple_of(BLOCK_BYTES as usize) + BLOCK_BYTES as usize;
                 self.wanted = self.wanted.max(twice);
                 Ok(None)
             }
-            Next::Bad(stop) => {
+            Parsed::Bad(stop) => {
                 let (file, position) = (self.path.clone(), self.position);
                 Err(CleanError::Damaged { file, position, reason: stop.to_string() })
             }
-            Next::Batch(view) if view.next_offset() > self.end => {
+            Parsed::Batch(view) if view.next_offset() > self.end => {
                 Err(self.damaged("the batch extends past the end of its segment"))
             }
-            Next::Batch(view) => {
-                self.chain = bytes.first_chunk().map_or(self.chain, |header| chain(self.chain, header));
+            Parsed::Batch(view) => {
+                self.chain = bytes.first_chunk().map_or(self.chain, |header| chain_header_crc(self.chain, header));
                 self.position += view.size_bytes() as u64;
                 self.expected = view.next_offset();
                 self.has_moved = true;

@@ -41,10 +41,10 @@ pub(crate) async fn finish(io: &Io, dir: &Path, base: i64, others: &[i64]) -> io
     for &other in others {
         file_ops::unlink(io, &names::segment(dir, other)).await?;
     }
-    file_ops::sync_dir_surely(io, dir).await?;
+    file_ops::sync_dir_with_retry(io, dir).await?;
     if marks::planted!("engine: remove what compaction read before its swap is durable") {
         file_ops::rename(io, &names::cleaned(dir, base), &names::swap(dir, base)).await?;
     }
     file_ops::rename(io, &names::swap(dir, base), &names::segment(dir, base)).await?;
-    file_ops::sync_dir_surely(io, dir).await
+    file_ops::sync_dir_with_retry(io, dir).await
 }

@@ -87,7 +87,7 @@ impl RepairFetch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::offline::accept_loss::without_records;
+    use crate::log::format::filler::empty_batches;
 
     fn want(epoch_before: i32, epoch_after: i32, expected: Expected) -> RepairFetch {
         let hole =
@@ -98,7 +98,7 @@ mod tests {
     /// How far the hole is filled, and whether provisionally.
     fn filled(want: &RepairFetch, batches: &[(i64, i64, i32)], peer_epoch: i32) -> Option<(i64, bool)> {
         let records: Vec<u8> =
-            batches.iter().flat_map(|&(base, end, epoch)| without_records(&(base..end), epoch)).collect();
+            batches.iter().flat_map(|&(base, end, epoch)| empty_batches(&(base..end), epoch)).collect();
         want.accept(&records, peer_epoch).ok().map(|accepted| (accepted.end, accepted.is_provisional))
     }
 

@@ -18,9 +18,6 @@ pub(crate) mod survey;
 mod window;
 
 use super::compact::pass::CleanError;
-use crate::log::config::LogId;
-use std::cell::RefCell;
-use std::rc::Rc;
 
 pub use log_types::{RepairError, RepairEvent, RepairPolicy};
 
@@ -31,25 +28,5 @@ impl From<CleanError> for RepairError {
             CleanError::Io { file, error } => RepairError::of_io(&file, &error),
             other => RepairError::Failed(other.to_string()),
         }
-    }
-}
-
-/// The segments, by log and base offset, that a read, the scrubber or compaction could not read.
-#[derive(Clone, Default)]
-pub(crate) struct Suspects(pub(crate) Rc<RefCell<Vec<(LogId, i64)>>>);
-
-impl Suspects {
-    pub(crate) fn add(&self, id: LogId, base: i64) {
-        if !self.contains(id, base) {
-            self.0.borrow_mut().push((id, base));
-        }
-    }
-
-    pub(crate) fn remove(&self, id: LogId, base: i64) {
-        self.0.borrow_mut().retain(|suspect| *suspect != (id, base));
-    }
-
-    pub(crate) fn contains(&self, id: LogId, base: i64) -> bool {
-        self.0.borrow().contains(&(id, base))
     }
 }

@@ -10,11 +10,11 @@ use super::{RepairError, RepairPolicy};
 use crate::log::config::LogConfig;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::{file_ops, names};
+use crate::log::format::filler::empty_batches;
 use crate::log::format::index::SegmentIndex;
 use crate::log::limits::{INDEX_BYTES_MAX, SEGMENT_BYTES_MAX};
 use crate::log::maintenance::compact::output::Output;
 use crate::log::maintenance::compact::throttle::Throttle;
-use crate::log::offline::accept_loss::without_records;
 use crate::log::shortage::Shortage;
 use crate::shard::Io;
 use records::batch::{BatchView, iter_batches};
@@ -164,7 +164,7 @@ impl Rebuild<'_> {
         let end = job.expected.offsets.end;
         if self.files.end < end {
             let epoch = job.expected.epoch_at(end - 1).unwrap_or(-1).max(self.files.last_epoch);
-            self.put_all(&without_records(&(end - 1..end), epoch)).await?;
+            self.put_all(&empty_batches(&(end - 1..end), epoch)).await?;
         }
 
         if !self.files.is_proven {
@@ -346,11 +346,11 @@ impl Rebuilt {
                 for index in names::kafka_indexes(dir, base).into_iter().chain([names::index(dir, base)]) {
                     file_ops::unlink(io, &index).await?;
                 }
-                file_ops::sync_dir_surely(io, dir).await?;
+                file_ops::sync_dir_with_retry(io, dir).await?;
             }
             file_ops::rename(io, temporary, &names::segment(dir, base)).await?;
             self.temporary.pop();
-            file_ops::sync_dir_surely(io, dir).await?;
+            file_ops::sync_dir_with_retry(io, dir).await?;
         }
         Ok(())
     }

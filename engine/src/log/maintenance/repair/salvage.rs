@@ -9,7 +9,7 @@ use super::window::Window;
 use crate::io::Op;
 use crate::log::dirs::stray_segments;
 use crate::log::disk::{file_ops, names};
-use crate::log::offline::accept_loss::without_records;
+use crate::log::format::filler::empty_batches;
 use crate::log::shortage::Shortage;
 use crate::shard::Io;
 use records::batch::layout::LEADER_EPOCH;
@@ -79,7 +79,7 @@ impl Salvage {
         }
 
         let mut batches = markers.into_batches(&self.dir);
-        batches.entry(lost.start).or_insert_with(|| without_records(&(lost.start..lost.start + 1), epoch));
+        batches.entry(lost.start).or_insert_with(|| empty_batches(&(lost.start..lost.start + 1), epoch));
         for (offset, batch) in &mut batches {
             batch[..8].copy_from_slice(&offset.to_be_bytes());
             batch[LEADER_EPOCH..][..4].copy_from_slice(&epoch.to_be_bytes());
@@ -91,7 +91,7 @@ impl Salvage {
     pub(super) async fn finish(&self, io: &Io, given_up: &[Range<i64>]) -> Result<(), RepairError> {
         let [path, copy] = [&self.dir, &self.stray].map(|dir| names::segment(dir, self.bases[self.at]));
         // A bad sector makes the copy fail, and must not keep the partition offline.
-        let kept = match stray_segments::keep_bytes(io, &path, 0..u64::MAX, &copy).await {
+        let kept = match stray_segments::preserve_bytes(io, &path, 0..u64::MAX, &copy).await {
             Ok(()) => format!("is in {}", self.stray.display()),
             Err(error) if Shortage::of(&error).is_none() => format!("could not be set aside: {error}"),
             Err(error) => {

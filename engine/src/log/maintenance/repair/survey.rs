@@ -2,8 +2,8 @@
 
 use super::RepairError;
 use super::window::Window;
-use crate::log::format::index::{Indexed, SegmentIndex, epoch_at};
-use crate::log::format::scan::Damage;
+use crate::log::damage::Damage;
+use crate::log::format::index::{IndexedBatch, SegmentIndex, epoch_at};
 use records::batch::BatchHeader;
 use records::batch::layout::HEADER_LEN;
 use std::ops::Range;
@@ -151,8 +151,8 @@ impl Survey {
             self.index.bytes = position;
         }
         let raw = header.encode();
-        let indexed = Indexed { max_timestamp, ..Indexed::of(&raw, &header, size) };
-        self.index.note(&indexed, INDEX_INTERVAL_BYTES);
+        let indexed = IndexedBatch { max_timestamp, ..IndexedBatch::of(&raw, &header, size) };
+        self.index.add_batch(&indexed, INDEX_INTERVAL_BYTES);
         self.last_epoch = Some(header.leader_epoch);
 
         let Some((end, header_crc)) = expected.proof.filter(|(end, _)| *end == self.index.end_offset) else { return };

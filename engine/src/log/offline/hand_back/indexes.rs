@@ -48,13 +48,13 @@ pub(super) fn times(index: &SegmentIndex) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::format::index::Indexed;
+    use crate::log::format::index::IndexedBatch;
 
     /// A segment at offset 1000 of batches with ten records and 100 bytes each, all of them indexed.
     fn segment(timestamps: &[i64]) -> SegmentIndex {
         let mut index = SegmentIndex::new(1000);
         for (at, &max_timestamp) in timestamps.iter().enumerate() {
-            index.note(&Indexed::sample(1000 + 10 * at as i64, 10, max_timestamp, 100), 99);
+            index.add_batch(&IndexedBatch::sample(1000 + 10 * at as i64, 10, max_timestamp, 100), 99);
         }
         index
     }

@@ -13,7 +13,6 @@ use crate::log::disk::names::{self, FileKind};
 use crate::log::disk::open_file::OpenFile;
 use crate::log::kafka::text_files;
 use crate::log::recovery::RecoveredLog;
-use crate::log::set::remove_folder;
 use crate::mem::Slice;
 use crate::shard::Io;
 use std::io;
@@ -86,7 +85,7 @@ async fn write(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
 /// must have no gaps.
 pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
     let entries = file_ops::list(io, dir).await?;
-    let ours = |name: &str| match FileKind::of(name) {
+    let is_native = |name: &str| match FileKind::of(name) {
         FileKind::Origin | FileKind::Adopted => Some(0),
         FileKind::Index(_)
         | FileKind::Snapshot(_)
@@ -98,7 +97,7 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
         _ => None,
     };
     for turn in [0, 1] {
-        let names: Vec<_> = entries.iter().filter(|entry| ours(&entry.name) == Some(turn)).collect();
+        let names: Vec<_> = entries.iter().filter(|entry| is_native(&entry.name) == Some(turn)).collect();
         for entry in &names {
             file_ops::unlink(io, &dir.join(&entry.name)).await?;
         }
@@ -111,15 +110,15 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
 
 /// Removes our private folder from a data folder. One rename decides: before it the data folder is ours, after it Kafka's. The name that it
 /// gets is that of a deleted log, which Kafka and we remove at a start, should this end half way.
-pub async fn remove_private_folder(io: &Io, data: &Path) -> io::Result<()> {
+pub async fn remove_private_dir(io: &Io, data: &Path) -> io::Result<()> {
     remove_at_once(io, data, names::PRIVATE).await
 }
 
 /// Removes the folder `name` of a data folder in that way.
 pub async fn remove_at_once(io: &Io, data: &Path, name: &str) -> io::Result<()> {
     let id = io.with_driver(|driver| [driver.random(), driver.random()]).map(u64::to_be_bytes).concat();
-    let gone = data.join(format!("ringlog-0.{}{}", names::hex(&id), names::DELETE_FOLDER));
+    let gone = data.join(format!("ringlog-0.{}{}", names::hex(&id), names::DELETE_SUFFIX));
     file_ops::rename(io, &data.join(name), &gone).await?;
     file_ops::sync_dir(io, data).await?;
-    remove_folder(io, &gone).await
+    file_ops::remove_dir_all(io, &gone).await
 }

@@ -3,7 +3,7 @@
 
 use crate::log::disk::names;
 use crate::log::disk::open_file::{OpenFile, read_mode};
-use crate::log::format::compaction_mark::Mark;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::{ScanLimits, scan_segment};
 use crate::log::maintenance::legacy_messages;
@@ -40,7 +40,7 @@ impl RecoveredLog {
             return Ok(false);
         }
         // Should Ringlog open it after all: its checkpoint speaks of the batches as they were.
-        let mark = Mark { gaps_below: self.end, first_dirty: self.first_dirty() };
+        let mark = CleanerCheckpoint { gaps_below: self.end, first_dirty: self.first_dirty() };
         mark.write(io, dir).await?;
         for base in unfit {
             let replaced = legacy_messages::replace(io, dir, base, true, true, limits.interval_bytes).await?;

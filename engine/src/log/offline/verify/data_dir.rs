@@ -1,15 +1,16 @@
 //! The files of a data folder itself, then its logs, then the private folder that holds the metadata's log.
 
 use super::{Advice, Verified, partition_dir};
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::disk::{file_ops, names};
 use crate::log::format::checkpoint::{CheckpointEntry, CheckpointFile};
-use crate::log::format::versions::check_journal_version;
-use crate::log::format::versions::check_version;
-use crate::log::kafka::checksum_files::{first_difference, open_copy};
+use crate::log::format::envelope::first_difference;
+use crate::log::format::journal::block_index::BlockIndex;
+use crate::log::format::journal::live_records::{JournalDamage, read_journal};
+use crate::log::format::versions::{check_journal_version, check_version};
+use crate::log::kafka::checksum_files::open_copy;
 use crate::log::limits::STATE_BYTES_MAX;
-use crate::log::recovery::Promised;
-use crate::log::recovery::RecoverHints;
-use crate::log::write::journal::{JournalDamage, Outline, read_journal};
+use crate::log::recovery::CheckpointedLog;
 use crate::shard::Io;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -18,7 +19,7 @@ use std::path::Path;
 
 /// What the checkpoints promise of each log, and the incarnation that said it last.
 #[derive(Debug, Default)]
-pub(crate) struct Promises {
+pub(crate) struct CheckpointState {
     entries: BTreeMap<([u8; 16], i32), (u64, CheckpointEntry)>,
     /// Logs of which a journal has more than their segments: what is promised of these is found by the next start only.
     in_journal: BTreeSet<([u8; 16], i32)>,
@@ -26,7 +27,7 @@ pub(crate) struct Promises {
     uncreated: BTreeSet<OsString>,
 }
 
-impl Promises {
+impl CheckpointState {
     fn add(&mut self, file: &CheckpointFile) {
         for entry in &file.entries {
             let key = (entry.uid, entry.partition);
@@ -37,8 +38,8 @@ impl Promises {
     }
 
     /// Those of a data folder.
-    pub(crate) async fn load(io: &Io, data: &Path) -> io::Result<Promises> {
-        let (mut promises, mut verified) = (Promises::default(), Verified::default());
+    pub(crate) async fn load(io: &Io, data: &Path) -> io::Result<CheckpointState> {
+        let (mut promises, mut verified) = (CheckpointState::default(), Verified::default());
         for entry in file_ops::list(io, &names::private(data)).await? {
             let path = names::private(data).join(&entry.name);
             if entry.name.ends_with(names::CHECKPOINT) {
@@ -54,8 +55,8 @@ impl Promises {
     }
 
     /// Those of its checkpoints alone. As at a start, a corrupt one promises nothing.
-    pub(crate) async fn of_checkpoints(io: &Io, data: &Path) -> io::Result<Promises> {
-        let (mut promises, private) = (Promises::default(), names::private(data));
+    pub(crate) async fn of_checkpoints(io: &Io, data: &Path) -> io::Result<CheckpointState> {
+        let (mut promises, private) = (CheckpointState::default(), names::private(data));
         for entry in file_ops::list(io, &private).await?.iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT))
         {
             let path = private.join(&entry.name);
@@ -89,7 +90,7 @@ impl Promises {
 pub(super) async fn verify(io: &Io, data: &Path, verified: &mut Verified) -> io::Result<()> {
     let entries = file_ops::list(io, data).await?;
     let private = file_ops::list(io, &names::private(data)).await.unwrap_or_default();
-    let mut promises = Promises::default();
+    let mut promises = CheckpointState::default();
     for entry in &private {
         let path = names::private(data).join(&entry.name);
         if entry.name.ends_with(names::CHECKPOINT) {
@@ -104,7 +105,7 @@ pub(super) async fn verify(io: &Io, data: &Path, verified: &mut Verified) -> io:
     }
     let mut claimed = BTreeSet::new();
     for entry in entries.iter().filter(|entry| entry.is_dir && !promises.uncreated.contains(OsStr::new(&entry.name))) {
-        if let Some((_, partition)) = names::topic_partition(&entry.name) {
+        if let Some((_, partition)) = names::parse_partition_dir(&entry.name) {
             let dir = data.join(&entry.name);
             match partition_dir::verify(io, &dir, partition, &promises, verified).await {
                 Ok(uid) => claimed.extend(uid.map(|uid| (uid, partition))),
@@ -114,7 +115,7 @@ pub(super) async fn verify(io: &Io, data: &Path, verified: &mut Verified) -> io:
     }
     let unclaimed =
         promises.entries.iter().filter(|(key, _)| !claimed.contains(key) && !promises.in_journal.contains(key));
-    verified.unclaimed.extend(unclaimed.filter_map(|(_, (_, entry))| Promised::of(data, entry)));
+    verified.unclaimed.extend(unclaimed.filter_map(|(_, (_, entry))| CheckpointedLog::of(data, entry)));
     for entry in private.iter().filter(|entry| entry.is_dir && entry.name != names::SPARE) {
         let home = names::private(data).join(&entry.name);
         if let Err(error) = Box::pin(verify(io, &home, verified)).await {
@@ -124,7 +125,7 @@ pub(super) async fn verify(io: &Io, data: &Path, verified: &mut Verified) -> io:
     Ok(())
 }
 
-async fn checkpoint(io: &Io, path: &Path, promises: &mut Promises, verified: &mut Verified) {
+async fn checkpoint(io: &Io, path: &Path, promises: &mut CheckpointState, verified: &mut Verified) {
     let Some(file) = of_known_version(io, path, verified).await else { return };
     match CheckpointFile::from_file(&file) {
         Ok((file, wrong)) => {
@@ -139,8 +140,8 @@ async fn checkpoint(io: &Io, path: &Path, promises: &mut Promises, verified: &mu
 }
 
 /// A killed broker leaves one; the next start puts what it holds into the segments.
-async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut Verified) {
-    let file = match Outline::load(io, path).await {
+async fn journal(io: &Io, path: &Path, promises: &mut CheckpointState, verified: &mut Verified) {
+    let file = match BlockIndex::load(io, path).await {
         Ok(file) => file,
         Err(error) => return verified.note_unreadable(path, &error),
     };
@@ -154,7 +155,7 @@ async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut V
                 Ok(logs) => promises.in_journal.extend(logs),
                 Err(error) => verified.note_unreadable(path, &error),
             }
-            let new_logs = live.creations.iter().map(|(_, creation)| creation).filter(|creation| creation.is_with_log);
+            let new_logs = live.creations.iter().map(|(_, creation)| creation).filter(|creation| creation.has_new_dir);
             promises.uncreated.extend(new_logs.map(|creation| creation.dir.to_owned()));
         }
         Err(JournalDamage { position, sequence }) => {

@@ -8,15 +8,15 @@
 mod data_dir;
 mod partition_dir;
 
-use crate::log::format::scan::Damage;
+use crate::log::damage::Damage;
+use crate::log::recovery::CheckpointedLog;
 use crate::shard::Io;
 use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use crate::log::recovery::Promised;
-pub(crate) use data_dir::Promises;
+pub(crate) use data_dir::CheckpointState;
 
 /// Bytes that are not what was written, or that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ pub struct Verified {
     pub batches: u64,
     /// What checkpoints promise of logs that have no folder there. Whether one is missing depends on the metadata: those of deleted
     /// topics are gone for good, others were moved to another data folder.
-    pub unclaimed: Vec<Promised>,
+    pub unclaimed: Vec<CheckpointedLog>,
 }
 
 impl Verified {

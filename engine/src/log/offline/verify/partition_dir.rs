@@ -1,22 +1,22 @@
 //! One log: whose it is, its segments against their indexes and against each other, its snapshots. Where a log ends, and
 //! whether that is a torn tail or rot, is decided by recovery's own table, so that both say the same.
 
-use super::data_dir::{Promises, of_known_version, whole};
+use super::data_dir::{CheckpointState, of_known_version, whole};
 use super::{Advice, Finding, Verified};
+use crate::log::damage::Damage;
+use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::disk::open_file::{OpenFile, read_mode};
-use crate::log::format::check::{AtOnce, Check, check_segment};
-use crate::log::format::compaction_mark::Mark;
-use crate::log::format::envelope::{self, Kind};
+use crate::log::format::check::{SegmentCheck, Unthrottled, check_segment};
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
+use crate::log::format::envelope::{self, Kind, first_difference};
 use crate::log::format::index::SegmentIndex;
-use crate::log::format::scan::{Damage, ScanLimits, Stop, scan_segment};
+use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::kafka::checksum_files::TopicSeal;
-use crate::log::kafka::checksum_files::first_difference;
 use crate::log::kafka::text_files;
 use crate::log::limits::{INDEX_BYTES_MAX, STATE_BYTES_MAX};
 use crate::log::maintenance::legacy_messages::{self, Unconverted};
-use crate::log::recovery::RecoverHints;
 use crate::log::recovery::{Action, Observed, decide, reason_of};
 use crate::shard::Io;
 use std::io;
@@ -24,13 +24,13 @@ use std::path::Path;
 
 /// What the segments of a log are judged by.
 struct Facts {
-    ours: bool,
+    is_native: bool,
     /// A log of another broker in which a version may have made indexes for messages that it did not know.
     may_hide_messages: bool,
     /// Below this offset compaction may have left gaps.
     gaps_below: i64,
     /// The log has `ringlog.gaps`.
-    announced_gaps: bool,
+    has_gaps_file: bool,
     /// What the checkpoints promise.
     hints: RecoverHints,
 }
@@ -39,27 +39,27 @@ pub(crate) async fn verify(
     io: &Io,
     dir: &Path,
     partition: i32,
-    promises: &Promises,
+    promises: &CheckpointState,
     verified: &mut Verified,
 ) -> io::Result<Option<[u8; 16]>> {
     verified.logs += 1;
     let entries = file_ops::list(io, dir).await?;
     let kinds: Vec<_> = entries.iter().map(|entry| FileKind::of(&entry.name)).collect();
-    let ours = kinds.contains(&FileKind::Origin);
-    let sealed = ours || kinds.contains(&FileKind::Adopted);
+    let is_native = kinds.contains(&FileKind::Origin);
+    let sealed = is_native || kinds.contains(&FileKind::Adopted);
     let has_text = entries.iter().any(|entry| entry.name == names::PARTITION_METADATA);
-    let uid = topic(io, dir, partition, has_text, sealed.then_some(ours), verified).await;
+    let uid = topic(io, dir, partition, has_text, sealed.then_some(is_native), verified).await;
     let gaps_below = mark(io, dir, kinds.contains(&FileKind::Compacted), verified).await;
     for swap in names::offsets(&entries, FileKind::Swap) {
         verified.note(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
     }
-    let may_hide_messages = !ours && !kinds.contains(&FileKind::Checked);
-    let announced_gaps = kinds.contains(&FileKind::Gaps);
+    let may_hide_messages = !is_native && !kinds.contains(&FileKind::Checked);
+    let has_gaps_file = kinds.contains(&FileKind::Gaps);
     let facts = Facts {
-        ours,
+        is_native,
         may_hide_messages,
         gaps_below,
-        announced_gaps,
+        has_gaps_file,
         hints: promises.of(uid.unwrap_or_default(), partition),
     };
     let bases = names::offsets(&entries, FileKind::Segment);
@@ -95,8 +95,8 @@ async fn topic(
     let said = std::str::from_utf8(&text).ok().and_then(text_files::topic_id);
     let seal = match sealed {
         None => None,
-        Some(ours) => {
-            let path = dir.join(if ours { names::ORIGIN } else { names::ADOPTED });
+        Some(is_native) => {
+            let path = dir.join(if is_native { names::ORIGIN } else { names::ADOPTED });
             let file = whole(io, &path, STATE_BYTES_MAX, verified).await?;
             match TopicSeal::from_file(&file) {
                 Ok(seal) => seal.filter(|seal| seal.partition == partition),
@@ -128,12 +128,12 @@ async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64
         return i64::MIN;
     }
     let Some(file) = of_known_version(io, &path, verified).await else { return i64::MAX };
-    match Mark::from_file(&file) {
+    match CleanerCheckpoint::from_file(&file) {
         Ok(found) => {
-            if let Some((at, reason)) = found.wrong {
+            if let Some((at, reason)) = found.damage {
                 verified.note_at(&path, at as u64, reason, Advice::NextStart);
             }
-            found.mark.gaps_below
+            found.checkpoint.gaps_below
         }
         Err(error) => {
             verified.note(&path, error.to_string(), Advice::NextStart);
@@ -145,7 +145,7 @@ async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64
 async fn snapshot(io: &Io, dir: &Path, upto: i64, verified: &mut Verified) {
     let path = names::snapshot(dir, upto);
     let Some(file) = whole(io, &path, STATE_BYTES_MAX, verified).await else { return };
-    match envelope::open(Kind::Snapshot, &file).map(|payload| payload.first_chunk::<8>()) {
+    match envelope::decode(Kind::Snapshot, &file).map(|payload| payload.first_chunk::<8>()) {
         Ok(Some(offset)) if i64::from_le_bytes(*offset) == upto => {}
         Ok(_) => verified.note(&path, "a snapshot of another offset", Advice::NextStart),
         Err(error) => verified.note(&path, format!("snapshot: {error}"), Advice::NextStart),
@@ -198,7 +198,7 @@ impl Segment<'_> {
             return None;
         }
         // As recovery: our own segments have no gaps, whatever version wrote the index.
-        let plain = index.plain || (self.facts.ours && !SegmentIndex::is_of_today(&file));
+        let plain = index.plain || (self.facts.is_native && !SegmentIndex::is_current_version(&file));
         Some(SegmentIndex { plain, ..index })
     }
 
@@ -234,16 +234,16 @@ impl Segment<'_> {
         }
         if let Some(index) = &index {
             verified.batches += index.batches;
-            let found = check_segment(self.io, file, Check::whole(index), &mut AtOnce).await?;
+            let found = check_segment(self.io, file, SegmentCheck::whole(index), &mut Unthrottled).await?;
             found.iter().flatten().for_each(|damage| verified.note_damage(path, damage));
         }
         let recovery_point = self.facts.hints.recovery_point;
         let limits = ScanLimits {
             recovery_point: recovery_point.unwrap_or(i64::MIN),
-            gaps: !self.facts.ours || self.base < self.facts.gaps_below,
-            announced_gaps: self.facts.announced_gaps,
-            proof: self.facts.hints.proof_of(self.base, self.facts.gaps_below),
-            may_jump_recovery_point: self.base < self.facts.gaps_below || self.facts.hints.promises_nothing(),
+            gaps: !self.facts.is_native || self.base < self.facts.gaps_below,
+            has_gaps_file: self.facts.has_gaps_file,
+            expected_header_crc: self.facts.hints.expected_header_crc(self.base, self.facts.gaps_below),
+            may_jump_recovery_point: self.base < self.facts.gaps_below || self.facts.hints.covers_no_batch(),
             ..ScanLimits::default()
         };
         let start = index.unwrap_or_else(|| SegmentIndex::new(self.base));
@@ -252,10 +252,10 @@ impl Segment<'_> {
         verified.batches += scanned.index.batches - known;
         scanned.damage.iter().for_each(|damage| verified.note_damage(path, damage));
         let (position, base_offset) = (scanned.index.bytes, scanned.index.end_offset);
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.facts.ours {
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.facts.is_native {
             return self.old_messages(path, file, base_offset, verified).await;
         }
-        let action = decide(Observed::of(&scanned, self.next, &self.facts.hints, self.facts.ours));
+        let action = decide(Observed::of(&scanned, self.next, &self.facts.hints, self.facts.is_native));
         let lost_to = self.next.unwrap_or(base_offset).max(recovery_point.unwrap_or(base_offset));
         if action == Action::ReadOnly {
             let (bytes, end_offset) = (file.len - position, lost_to.max(base_offset + 1));

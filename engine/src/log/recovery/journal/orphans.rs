@@ -9,10 +9,9 @@ use crate::log::dirs::strays::{self, StrayLabel};
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::disk::open_file::OpenFile;
+use crate::log::format::journal::block_index::BlockIndex;
 use crate::log::limits::ZERO_BYTES;
 use crate::log::recovery::DataDirError;
-use crate::log::set;
-use crate::log::write::journal::outline::Outline;
 use crate::mem::Slice;
 use crate::shard::Io;
 use records::batch::iter_batches;
@@ -61,7 +60,7 @@ fn logs_of(unplaced: &Unplaced) -> Vec<LogKey> {
 /// `wanted` has the directory that a log should have, its start offset, and the label of its stray directory.
 pub(crate) async fn set_aside(
     io: &Io,
-    journals: &[(PathBuf, Outline)],
+    journals: &[(PathBuf, BlockIndex)],
     unplaced: &Unplaced,
     wanted: &BTreeMap<LogKey, (PathBuf, i64, StrayLabel)>,
     window_bytes: usize,
@@ -81,7 +80,7 @@ pub(crate) async fn set_aside(
     if let Err(error) = copy(io, journals, &mut files, window_bytes).await {
         for stray in &dirs {
             // The journal stays, so the next start begins again.
-            let _ = set::remove_folder(io, stray).await;
+            let _ = file_ops::remove_dir_all(io, stray).await;
         }
         return Err(error);
     }
@@ -99,7 +98,7 @@ pub(crate) async fn set_aside(
 
 async fn copy(
     io: &Io,
-    journals: &[(PathBuf, Outline)],
+    journals: &[(PathBuf, BlockIndex)],
     files: &mut BTreeMap<(LogKey, i64), Kept>,
     window_bytes: usize,
 ) -> Result<(), DataDirError> {
@@ -109,7 +108,7 @@ async fn copy(
             let window = live.read(io, blocks).await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
             let mut pending: BTreeMap<_, Vec<u8>> = BTreeMap::new();
             for (place, bytes) in live.records(&window) {
-                let segment = ((place.uid, place.partition), place.base);
+                let segment = ((place.topic_id, place.partition), place.base);
                 let Some(kept) = files.get_mut(&segment) else { continue };
                 for batch in iter_batches(bytes).map_while(Result::ok) {
                     if batch.next_offset() > kept.next_offset {

@@ -2,13 +2,13 @@
 
 use super::replay::live_records;
 use crate::io::OpenMode;
+use crate::log::dirs::{markers, partition_dir};
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
+use crate::log::format::journal::block::{Creation, RecordHeader};
+use crate::log::format::journal::block_index::BlockIndex;
 use crate::log::kafka::topic_file;
 use crate::log::recovery::DataDirError;
-use crate::log::set::markers;
-use crate::log::write::journal::block::{Creation, Place};
-use crate::log::write::journal::outline::Outline;
 use crate::shard::Io;
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ const CREATED_AT_ONCE: usize = 32;
 
 /// Creates what is missing in the log directory `data`, durably, and removes nothing that has a name. Returns whether the journals had
 /// any creation record.
-pub(crate) async fn recreate(io: &Io, data: &Path, journals: &[(PathBuf, Outline)]) -> Result<bool, DataDirError> {
+pub(crate) async fn recreate(io: &Io, data: &Path, journals: &[(PathBuf, BlockIndex)]) -> Result<bool, DataDirError> {
     // A later log with the same name replaces one that was deleted.
     let mut by_dir = BTreeMap::new();
     for (path, file) in journals {
@@ -27,7 +27,7 @@ pub(crate) async fn recreate(io: &Io, data: &Path, journals: &[(PathBuf, Outline
         by_dir.extend(creations.map(|(place, creation)| (data.join(creation.dir), (place, creation))));
     }
 
-    let create = async |(dir, (place, creation)): &(PathBuf, (Place, Creation<'_>))| {
+    let create = async |(dir, (place, creation)): &(PathBuf, (RecordHeader, Creation<'_>))| {
         let created = create(io, dir, place, creation).await;
         created.map_err(|error| DataDirError::Io { path: dir.clone(), error })
     };
@@ -36,13 +36,13 @@ pub(crate) async fn recreate(io: &Io, data: &Path, journals: &[(PathBuf, Outline
     created.into_iter().collect::<Result<(), _>>().map(|()| !creations.is_empty())
 }
 
-async fn create(io: &Io, dir: &Path, place: &Place, creation: &Creation<'_>) -> io::Result<()> {
+async fn create(io: &Io, dir: &Path, place: &RecordHeader, creation: &Creation<'_>) -> io::Result<()> {
     let segment = names::segment(dir, place.base);
     let exists = file_ops::if_exists(OpenFile::open(io, &segment, OpenMode::Read).await)?.is_some();
     // A first segment gets its name only after its log's identity files are durable.
-    let needs_dir = creation.is_with_log && !exists;
-    match topic_file::look(io, dir, place.partition).await?.0 {
-        Some(uid) if uid != place.uid => return Ok(()),
+    let needs_dir = creation.has_new_dir && !exists;
+    match topic_file::read_topic_id(io, dir, place.partition).await?.0 {
+        Some(uid) if uid != place.topic_id => return Ok(()),
         // The log was deleted, or the replay reports a directory without an identity.
         None if !needs_dir => return Ok(()),
         Some(_) | None => {}
@@ -50,7 +50,7 @@ async fn create(io: &Io, dir: &Path, place: &Place, creation: &Creation<'_>) -> 
 
     if needs_dir {
         file_ops::unlink(io, &names::temporary(&segment)).await?;
-        file_ops::make_folder(io, dir, &place.uid, place.partition).await?;
+        partition_dir::create_partition_dir(io, dir, &place.topic_id, place.partition).await?;
     }
     if !exists {
         marks::reached!("engine: a segment was created from the journal");
@@ -59,7 +59,8 @@ async fn create(io: &Io, dir: &Path, place: &Place, creation: &Creation<'_>) -> 
     // Also for one that exists: a killed process may not have flushed its name.
     file_ops::sync_dir(io, dir).await?;
 
-    let marker = creation.has_marker.then(|| markers::path(names::parent(dir), place.uid, place.partition, place.base));
+    let marker =
+        creation.has_marker.then(|| markers::path(names::parent(dir), place.topic_id, place.partition, place.base));
     markers::create(io, marker.as_deref()).await;
     Ok(())
 }

@@ -5,13 +5,14 @@ use super::orphans::{LogKey, Unplaced};
 use crate::io::{Op, OpenMode};
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
-use crate::log::format::compaction_mark;
+use crate::log::format::cleaner_checkpoint;
+use crate::log::format::index::read_index;
+use crate::log::format::journal::block_index::{BlockIndex, link};
+use crate::log::format::journal::live_records::{JournalDamage, LiveRecords, read_journal, salvage};
 use crate::log::format::versions::check_journal_version;
 use crate::log::limits::ZERO_BYTES;
 use crate::log::recovery::DataDirError;
 use crate::log::shortage::Shortage;
-use crate::log::write::journal::outline::{Outline, link};
-use crate::log::write::journal::read::{JournalDamage, Live, read_journal, salvage};
 use crate::mem::Slice;
 use crate::shard::Io;
 use std::collections::{BTreeMap, HashMap};
@@ -25,8 +26,8 @@ const FILLED_AT_ONCE: usize = 64;
 type Segments<'a> = BTreeMap<i64, Vec<(u64, &'a [u8])>>;
 
 /// Finds the blocks of a journal that can be replayed; nothing is changed yet.
-pub(crate) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Outline), DataDirError> {
-    let file = Outline::load(io, &path).await;
+pub(crate) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, BlockIndex), DataDirError> {
+    let file = BlockIndex::load(io, &path).await;
     let file = file.and_then(|file| check_journal_version(&path, &file).map(|()| file));
     let file = file.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     live_records(&path, &file)?;
@@ -38,7 +39,7 @@ pub(crate) async fn is_lost(io: &Io, path: &Path) -> io::Result<bool> {
     let target = link(io, path).await?.map(|link| link.target);
     // Another user, or a later attempt, may be able to read it.
     let may_pass = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied || Shortage::of(error).is_some();
-    match (Outline::read(io, target.as_deref().unwrap_or(path)).await, &target) {
+    match (BlockIndex::read(io, target.as_deref().unwrap_or(path)).await, &target) {
         (Ok(file), _) => check_journal_version(path, &file).map(|()| read_journal(&file).is_err()),
         (Err(error), Some(_)) if !may_pass(&error) => Ok(true),
         (Err(error), _) => Err(error),
@@ -46,7 +47,7 @@ pub(crate) async fn is_lost(io: &Io, path: &Path) -> io::Result<bool> {
 }
 
 /// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.
-pub(crate) fn live_records<'a>(path: &Path, file: &'a Outline) -> Result<Live<'a>, DataDirError> {
+pub(crate) fn live_records<'a>(path: &Path, file: &'a BlockIndex) -> Result<LiveRecords<'a>, DataDirError> {
     let damaged =
         |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
     let live = if file.is_given_up { salvage(file) } else { read_journal(file) };
@@ -59,7 +60,7 @@ pub(crate) fn live_records<'a>(path: &Path, file: &'a Outline) -> Result<Live<'a
 /// It holds `window_bytes` of a journal at a time. Each window costs a flush of the segments that it has records for.
 pub(crate) async fn replay(
     io: &Io,
-    journals: &[(PathBuf, Outline)],
+    journals: &[(PathBuf, BlockIndex)],
     logs: &HashMap<([u8; 16], i32), PathBuf>,
     unknown: &HashMap<i32, PathBuf>,
     window_bytes: usize,
@@ -73,7 +74,7 @@ pub(crate) async fn replay(
             let mut by_log: BTreeMap<(&PathBuf, LogKey), Segments<'_>> = BTreeMap::new();
             for (place, bytes) in live.records(&window) {
                 records += 1;
-                let log = (place.uid, place.partition);
+                let log = (place.topic_id, place.partition);
                 if let Some(dir) = logs.get(&log) {
                     by_log.entry((dir, log)).or_default().entry(place.base).or_default().push((place.position, bytes));
                 } else if let Some(dir) = unknown.get(&place.partition) {
@@ -102,7 +103,7 @@ pub(crate) async fn replay(
 }
 
 /// Durably removes journals whose records are no longer needed.
-pub(crate) async fn remove(io: &Io, journals: Vec<(PathBuf, Outline)>) -> Result<(), DataDirError> {
+pub(crate) async fn remove(io: &Io, journals: Vec<(PathBuf, BlockIndex)>) -> Result<(), DataDirError> {
     for (path, _) in journals {
         let removed = async {
             file_ops::unlink(io, &path).await?;
@@ -157,8 +158,8 @@ async fn fill(io: &Io, dir: &Path, base: i64, segment: &Path, records: &[(u64, &
 
 /// Below this offset everything was sealed before it was compacted: its places hold other bytes now.
 async fn compacted_below(io: &Io, dir: &Path) -> io::Result<i64> {
-    let found = compaction_mark::load(io, dir).await?.and_then(Result::ok);
-    Ok(found.map_or(i64::MIN, |found| found.mark.gaps_below))
+    let found = cleaner_checkpoint::load(io, dir).await?.and_then(Result::ok);
+    Ok(found.map_or(i64::MIN, |found| found.checkpoint.gaps_below))
 }
 
 /// True when the batches of a record begin below `offset`.
@@ -170,7 +171,7 @@ fn is_below(batches: &[u8], offset: i64) -> bool {
 }
 
 async fn sealed_bytes(io: &Io, index: &Path) -> u64 {
-    file_ops::read_index(io, index).await.map_or(0, |index| index.bytes)
+    read_index(io, index).await.map_or(0, |index| index.bytes)
 }
 
 /// Neighbours as one write each.

@@ -1,10 +1,10 @@
 //! Ring and reader against each other: whatever was durable and is not in its segment yet is found in the file after a
 //! crash at any moment, and a crash is never taken for damage.
 
-use super::block::{Block, Kind, PLACE_LEN, Place};
-use super::read::records_of;
 use super::ring::{Ring, Room};
 use crate::io::sim::Rng;
+use crate::log::format::journal::block::{Block, RECORD_HEADER_LEN, RecordHeader, RecordKind};
+use crate::log::format::journal::live_records::records_of;
 use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
 use crate::mem::Slice;
 use std::collections::BTreeMap;
@@ -52,13 +52,19 @@ impl Walk {
         for (n, log) in self.logs.iter_mut().enumerate() {
             let len = self.rng.below(3000);
             if self.rng.coin() && len > 0 {
-                let place = Place { kind: Kind::Batches, uid: [n as u8; 16], partition: 0, base: 0, position: log.0 };
+                let place = RecordHeader {
+                    kind: RecordKind::Batches,
+                    topic_id: [n as u8; 16],
+                    partition: 0,
+                    base: 0,
+                    position: log.0,
+                };
                 records.push((place, vec![Slice::from(vec![n as u8; len as usize])]));
                 log.0 += len;
                 stretches.push((n, log.0));
             }
         }
-        let payload: usize = records.iter().map(|(_, slices)| PLACE_LEN + slices[0].len()).sum();
+        let payload: usize = records.iter().map(|(_, slices)| RECORD_HEADER_LEN + slices[0].len()).sum();
         let len = Block::len_with(payload);
         let at = match self.ring.room(len) {
             Room::At(at, most) => {
@@ -79,7 +85,7 @@ impl Walk {
         self.flights.push((sequence, at, bytes));
     }
 
-    fn undo(&mut self, stretches: &[Stretch], records: &[(Place, Vec<Slice>)]) {
+    fn undo(&mut self, stretches: &[Stretch], records: &[(RecordHeader, Vec<Slice>)]) {
         for (stretch, (place, _)) in stretches.iter().zip(records) {
             self.logs[stretch.0].0 = place.position;
         }
@@ -120,7 +126,7 @@ impl Walk {
         let mut found: BTreeMap<u8, u64> = BTreeMap::new();
         for (place, bytes) in live {
             let upto = place.position + bytes.len() as u64;
-            let known = found.entry(place.uid[0]).or_default();
+            let known = found.entry(place.topic_id[0]).or_default();
             *known = upto.max(*known);
         }
         for (n, &(_, durable, flushed)) in self.logs.iter().enumerate() {

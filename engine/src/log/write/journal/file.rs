@@ -1,10 +1,10 @@
 //! Creating, growing and removing a journal's file.
 
-use super::block::Link;
 use crate::io::{Op, OpenMode};
 use crate::log::disk::open_file::{OpenFile, write_mode};
 use crate::log::disk::scheduler::{Background, DiskScheduler};
 use crate::log::disk::{file_ops, names};
+use crate::log::format::journal::block::Link;
 use crate::log::limits::{
     BLOCK_BYTES, JOURNAL_BYTES_MIN, JOURNAL_REGIONS, JOURNAL_TRAILER_BYTES, JOURNAL_UNIT, ZERO_BYTES,
 };
@@ -36,7 +36,7 @@ pub(crate) struct Created {
 }
 
 /// What [`create`] is to create.
-pub(crate) struct Order {
+pub(crate) struct CreateOptions {
     /// Its name in the log directory.
     pub(crate) entry: PathBuf,
     /// The start of its path on another device. Files whose paths start the same are earlier journals of this log directory.
@@ -52,7 +52,7 @@ impl Location {
     }
 
     /// Fails unless its disk can spare `bytes` more.
-    pub(crate) async fn check_room(&self, io: &Io, bytes: u64) -> io::Result<()> {
+    pub(crate) async fn check_free_space(&self, io: &Io, bytes: u64) -> io::Result<()> {
         let free = file_ops::free_bytes(io, names::parent(self.file())).await?;
         if free / SPACE_SHARE >= bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
@@ -73,14 +73,14 @@ impl Location {
 pub(crate) async fn create(
     io: &Io,
     scheduler: &DiskScheduler,
-    order: Order,
+    order: CreateOptions,
     closing: &Cell<bool>,
 ) -> io::Result<Created> {
     let nonce = io.random();
     // On the disk that needs a journal most, each flush takes a second.
     let private = names::parent(&order.entry);
     if file_ops::if_exists(file_ops::list(io, private).await)?.is_none() {
-        file_ops::make_private(io, names::parent(private)).await?;
+        file_ops::create_private_dirs(io, names::parent(private)).await?;
     }
     let external = match &order.external_prefix {
         Some(prefix) => {

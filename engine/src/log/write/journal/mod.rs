@@ -5,20 +5,14 @@
 //! one shard still needs of the journal. `file` creates, grows and removes it. `outline` and `read` parse it for
 //! recovery.
 
-pub(crate) mod block;
 #[cfg(test)]
 mod crash_model;
 pub(crate) mod file;
-pub(crate) mod outline;
 mod pins;
 mod queue;
-pub(crate) mod read;
 mod ring;
 mod shared;
 
-pub(crate) use block::{Creation, Kind, Link, Place};
-pub(crate) use outline::Outline;
 pub(crate) use pins::{LogPins, Pin, Pins};
-pub(crate) use queue::{Batch, Ticket};
-pub(crate) use read::{JournalDamage, read_journal, unknown_version};
-pub(crate) use shared::{Journal, Needs, Phase, Receipt, Status, Step};
+pub(crate) use queue::{RecordGroup, RecordTag};
+pub(crate) use shared::{Completion, Journal, Phase, PinSummary, Status, Step};

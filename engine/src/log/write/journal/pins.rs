@@ -2,7 +2,7 @@
 //!
 //! Each log is flushed once per *lap* of the journal, at its own [turn](Stagger), so that the flushes are spread evenly.
 
-use super::shared::Needs;
+use super::shared::PinSummary;
 use crate::log::config::LogId;
 use crate::log::write::policy::Stagger;
 use std::collections::BTreeSet;
@@ -95,9 +95,9 @@ impl Pins {
         self.by_age.range(..(position, LogId(0))).map(|(_, id)| *id)
     }
 
-    pub(crate) fn needs(&self) -> Needs {
+    pub(crate) fn needs(&self) -> PinSummary {
         let [oldest, next_due] = [&self.by_age, &self.by_due].map(|set| set.first().map(|(position, _)| *position));
-        Needs { oldest, next_due, logs: self.by_age.len(), is_stuck: false }
+        PinSummary { oldest, next_due, logs: self.by_age.len(), is_stuck: false }
     }
 }
 
@@ -122,6 +122,6 @@ mod tests {
         assert_eq!((pins.needs().oldest, pins.needs().next_due), (Some(1 << 20), Some(2 << 20)));
 
         pins.release((id, &mut log), |_| true, turns);
-        assert_eq!((pins.needs(), log.is_empty()), (Needs::default(), true));
+        assert_eq!((pins.needs(), log.is_empty()), (PinSummary::default(), true));
     }
 }

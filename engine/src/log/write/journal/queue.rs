@@ -1,8 +1,8 @@
 //! Records on their way from the shards into a journal's blocks.
 
-use super::block::{Block, Kind, PLACE_LEN, Place};
 use crate::log::config::LogId;
-use crate::log::device::Member;
+use crate::log::format::journal::block::{Block, RECORD_HEADER_LEN, RecordHeader, RecordKind};
+use crate::log::sharing::Member;
 use crate::mem::Slice;
 use std::collections::VecDeque;
 
@@ -18,14 +18,14 @@ pub(super) struct Queue {
 
 /// Records on their way from a shard into the queue, or from there into a block.
 #[derive(Default)]
-pub(crate) struct Batch {
+pub(crate) struct RecordGroup {
     records: Vec<Record>,
     slices: Vec<Slice>,
 }
 
 struct Record {
     id: LogId,
-    place: Place,
+    place: RecordHeader,
     /// With the prefix.
     len: usize,
     prefix_len: usize,
@@ -34,21 +34,21 @@ struct Record {
 
 /// What a record is to its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ticket {
+pub(crate) enum RecordTag {
     /// A record of `len` bytes, with the batches below the position `upto` of the segment `base`.
     Batches { id: LogId, base: i64, upto: u64, len: u64 },
     /// It invalidates the log's earlier records.
-    Void(LogId),
+    Invalidation(LogId),
     /// It cancels the log's creation record.
     Confirmation(LogId),
 }
 
-impl Batch {
+impl RecordGroup {
     /// Adds a record of `prefix` and the batches that `collect` appends.
     pub(crate) fn push(
         &mut self,
         id: LogId,
-        place: Place,
+        place: RecordHeader,
         prefix: Option<Slice>,
         collect: impl FnOnce(&mut Vec<Slice>),
     ) {
@@ -57,7 +57,11 @@ impl Batch {
         collect(&mut self.slices);
 
         let len = self.slices[first..].iter().map(|slice| slice.len()).sum();
-        assert_eq!(len > prefix_len, matches!(place.kind, Kind::Batches | Kind::Creation), "{place:?} has {len} bytes");
+        assert_eq!(
+            len > prefix_len,
+            matches!(place.kind, RecordKind::Batches | RecordKind::Creation),
+            "{place:?} has {len} bytes"
+        );
         self.records.push(Record { id, place, len, prefix_len, slice_count: self.slices.len() - first });
     }
 
@@ -76,14 +80,17 @@ impl Batch {
 }
 
 impl Record {
-    fn ticket(&self) -> Ticket {
-        let (id, Place { kind, base, position, .. }) = (self.id, self.place);
+    fn tag(&self) -> RecordTag {
+        let (id, RecordHeader { kind, base, position, .. }) = (self.id, self.place);
         match kind {
-            Kind::Batches | Kind::Creation => {
-                Ticket::Batches { id, base, upto: position + (self.len - self.prefix_len) as u64, len: self.len as u64 }
-            }
-            Kind::Void => Ticket::Void(id),
-            Kind::Confirmation => Ticket::Confirmation(id),
+            RecordKind::Batches | RecordKind::Creation => RecordTag::Batches {
+                id,
+                base,
+                upto: position + (self.len - self.prefix_len) as u64,
+                len: self.len as u64,
+            },
+            RecordKind::Invalidation => RecordTag::Invalidation(id),
+            RecordKind::Confirmation => RecordTag::Confirmation(id),
         }
     }
 }
@@ -104,37 +111,37 @@ impl Queue {
 
     /// The length of a block with only the oldest record.
     pub(super) fn first_block_len(&self) -> Option<u64> {
-        self.records.front().map(|(_, first)| Block::len_with(PLACE_LEN + first.len))
+        self.records.front().map(|(_, first)| Block::len_with(RECORD_HEADER_LEN + first.len))
     }
 
     /// Moves the records of `batch` here, and returns their bytes without headers.
-    pub(super) fn append(&mut self, owner: Member, batch: &mut Batch) -> u64 {
+    pub(super) fn append(&mut self, owner: Member, batch: &mut RecordGroup) -> u64 {
         let bytes: usize = batch.records.iter().map(|record| record.len).sum();
-        self.bytes += bytes + PLACE_LEN * batch.records.len();
+        self.bytes += bytes + RECORD_HEADER_LEN * batch.records.len();
         self.records.extend(batch.records.drain(..).map(|record| (owner, record)));
         self.slices.extend(batch.slices.drain(..));
         bytes as u64
     }
 
     /// Takes the records that fit a block of `len_max` bytes, and returns them with the block's length.
-    pub(super) fn take(&mut self, len_max: u64) -> (Batch, Vec<(Member, Ticket)>, u64) {
-        let (mut batch, mut tickets, mut bytes) = (Batch::default(), Vec::new(), 0);
-        let fits = |bytes: usize, record: &Record| Block::len_with(bytes + PLACE_LEN + record.len) <= len_max;
+    pub(super) fn take(&mut self, len_max: u64) -> (RecordGroup, Vec<(Member, RecordTag)>, u64) {
+        let (mut batch, mut tags, mut bytes) = (RecordGroup::default(), Vec::new(), 0);
+        let fits = |bytes: usize, record: &Record| Block::len_with(bytes + RECORD_HEADER_LEN + record.len) <= len_max;
         while let Some((owner, record)) = self.records.pop_front_if(|(_, record)| fits(bytes, record)) {
-            bytes += PLACE_LEN + record.len;
-            tickets.push((owner, record.ticket()));
+            bytes += RECORD_HEADER_LEN + record.len;
+            tags.push((owner, record.tag()));
             batch.slices.extend(self.slices.drain(..record.slice_count));
             batch.records.push(record);
         }
         self.bytes -= bytes;
-        (batch, tickets, Block::len_with(bytes))
+        (batch, tags, Block::len_with(bytes))
     }
 
     /// Removes all records, or with `keeps_empty` only those that have batches.
-    pub(super) fn refuse(&mut self, keeps_empty: bool) -> Vec<(Member, Ticket)> {
+    pub(super) fn refuse(&mut self, keeps_empty: bool) -> Vec<(Member, RecordTag)> {
         let (kept, refused): (VecDeque<_>, _) =
             std::mem::take(self).records.into_iter().partition(|(_, record)| keeps_empty && record.len == 0);
-        (self.bytes, self.records) = (PLACE_LEN * kept.len(), kept);
-        refused.into_iter().map(|(owner, record)| (owner, record.ticket())).collect()
+        (self.bytes, self.records) = (RECORD_HEADER_LEN * kept.len(), kept);
+        refused.into_iter().map(|(owner, record)| (owner, record.tag())).collect()
     }
 }

@@ -8,12 +8,12 @@
 //!     ▲──────────┴─────────────────────────▶ Off
 //! ```
 
-use super::block::Block;
 use super::file::{Created, Location};
-use super::queue::{Batch, Queue, Ticket};
+use super::queue::{Queue, RecordGroup, RecordTag};
 use super::ring::{Ring, Room};
-use crate::log::device::Member;
+use crate::log::format::journal::block::Block;
 use crate::log::limits::{JOURNAL_BLOCK_MAX, JOURNAL_FULL_MS, JOURNAL_IN_FLIGHT, JOURNAL_RETRY_MS};
+use crate::log::sharing::Member;
 use crate::log::write::policy::{CommitPolicy, Spacing};
 use crate::time::Mono;
 use std::path::PathBuf;
@@ -85,29 +85,29 @@ struct Open {
 #[derive(Default)]
 struct InFlight {
     writer: Option<Member>,
-    tickets: Vec<(Member, Ticket)>,
+    tags: Vec<(Member, RecordTag)>,
 }
 
 #[derive(Default)]
 struct Share {
-    receipts: Vec<Receipt>,
+    completions: Vec<Completion>,
     /// Of its records without a receipt.
     outstanding_bytes: u64,
-    needs: Needs,
+    needs: PinSummary,
     has_left: bool,
 }
 
 /// What became of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Receipt {
-    pub(crate) ticket: Ticket,
+pub(crate) struct Completion {
+    pub(crate) tag: RecordTag,
     /// The position of its durable block. `None` if it was refused, or its write failed.
     pub(crate) position: Option<u64>,
 }
 
 /// What a shard still needs of the journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Needs {
+pub(crate) struct PinSummary {
     pub(crate) oldest: Option<u64>,
     /// The position at which it wants to be notified.
     pub(crate) next_due: Option<u64>,
@@ -147,7 +147,7 @@ pub(crate) enum Phase {
 /// What a shard has to do for the journal.
 pub(crate) enum Step {
     /// Write this block at this offset, and call [`Journal::block_written`] or [`Journal::fail`].
-    Write(u64, Block, Batch),
+    Write(u64, Block, RecordGroup),
     /// Extend the ring in a file of this size, and call [`Journal::grown`].
     Grow { location: Location, file_bytes: u64, from: u64, to: u64 },
     /// Remove the file, and call [`Journal::removed`].
@@ -160,13 +160,13 @@ pub(crate) enum Step {
 
 impl Status {
     /// Each log is flushed once in so many bytes of the journal. The rest is the region being written, and slack for slow flushes.
-    pub(crate) fn lap(&self) -> u64 {
+    pub(crate) fn flush_period(&self) -> u64 {
         (self.bytes / 8 * 5).max(1)
     }
 
     /// How much of the slack a pin at `oldest` has used up, in thousandths.
     pub(crate) fn urgency(&self, oldest: u64) -> u64 {
-        self.position.saturating_sub(oldest + self.lap()) * 1000 / (self.bytes / 4).max(1)
+        self.position.saturating_sub(oldest + self.flush_period()) * 1000 / (self.bytes / 4).max(1)
     }
 }
 
@@ -265,7 +265,7 @@ impl Journal {
     }
 
     /// The file could not be created. With a time, the cause may pass.
-    pub(crate) fn not_created(&mut self, transient_at: Option<Mono>) {
+    pub(crate) fn creation_failed(&mut self, transient_at: Option<Mono>) {
         let State::Creating { file_bytes } = self.state else { panic!("the journal was not being created") };
         let absent =
             |now: Mono| State::Absent { file_bytes, commits_left: 0, retry_at: now.plus_millis(JOURNAL_RETRY_MS) };
@@ -279,7 +279,7 @@ impl Journal {
     }
 
     /// There was no space to grow into.
-    pub(crate) fn not_grown(&mut self, now: Mono) {
+    pub(crate) fn growth_failed(&mut self, now: Mono) {
         let State::Open(open) = &mut self.state else { return };
         (open.is_growing, open.grows_at) = (false, now.plus_millis(JOURNAL_RETRY_MS));
     }
@@ -288,14 +288,14 @@ impl Journal {
         self.change_state(State::Off);
     }
 
-    pub(crate) fn not_removed(&mut self) {
+    pub(crate) fn removal_failed(&mut self) {
         let State::Failed { removal, .. } = &mut self.state else { return };
         *removal = Removal::Failed;
         self.notify_all();
     }
 
     /// Moves the records of `batch` into the queue. Each gets a receipt.
-    pub(crate) fn submit(&mut self, me: Member, batch: &mut Batch) {
+    pub(crate) fn submit(&mut self, me: Member, batch: &mut RecordGroup) {
         if batch.is_empty() {
             return;
         }
@@ -306,7 +306,7 @@ impl Journal {
     }
 
     /// Replaces what the member needs. It has pinned everything that it has collected.
-    pub(crate) fn report(&mut self, me: Member, needs: Needs) {
+    pub(crate) fn report(&mut self, me: Member, needs: PinSummary) {
         let before = std::mem::replace(&mut self.shares[me.0].needs, needs);
         if before.is_stuck != needs.is_stuck {
             self.refuse_queue();
@@ -314,12 +314,12 @@ impl Journal {
         }
     }
 
-    /// Swaps the member's receipts with the empty `receipts`. Their blocks stay pinned until its next [report](Journal::report).
-    pub(crate) fn collect(&mut self, me: Member, receipts: &mut Vec<Receipt>) {
-        assert!(receipts.is_empty(), "receipts are handled before more are collected");
+    /// Swaps the member's receipts with the empty `completions`. Their blocks stay pinned until its next [report](Journal::report).
+    pub(crate) fn collect(&mut self, me: Member, completions: &mut Vec<Completion>) {
+        assert!(completions.is_empty(), "receipts are handled before more are collected");
         let share = &mut self.shares[me.0];
         share.needs.oldest = share.oldest();
-        std::mem::swap(&mut share.receipts, receipts);
+        std::mem::swap(&mut share.completions, completions);
     }
 
     /// Appends what is due to `steps`. A member that cannot write the file leaves the next block to the shard that waits for it.
@@ -352,17 +352,17 @@ impl Journal {
         let State::Open(open) = &mut self.state else { return };
         open.spacing.observe(latency);
         for (position, block) in open.ring.completed(sequence) {
-            block.tickets.into_iter().for_each(|(owner, ticket)| self.issue(owner, ticket, Some(position)));
+            block.tags.into_iter().for_each(|(owner, tag)| self.issue(owner, tag, Some(position)));
         }
     }
 
     /// A failed write is not repeated: its records are in memory, and go to their segments. Returns false if it had failed before.
     pub(crate) fn fail(&mut self) -> bool {
         let State::Open(open) = &mut self.state else { return false };
-        let lost = Vec::from_iter(open.ring.abandon().flat_map(|block| block.tickets));
+        let lost = Vec::from_iter(open.ring.abandon().flat_map(|block| block.tags));
         let location = open.location.clone();
         self.change_state(State::Failed { location, removal: Removal::Pending });
-        lost.into_iter().for_each(|(owner, ticket)| self.issue(owner, ticket, None));
+        lost.into_iter().for_each(|(owner, tag)| self.issue(owner, tag, None));
         self.refuse_queue();
         true
     }
@@ -370,7 +370,7 @@ impl Journal {
     /// The member has closed its logs cleanly. The last one to do so gets the file to remove.
     pub(crate) fn leave(&mut self, me: Member) -> Option<Location> {
         let share = &mut self.shares[me.0];
-        (share.has_left, share.needs) = (true, Needs::default());
+        (share.has_left, share.needs) = (true, PinSummary::default());
         let location = self.location().filter(|_| self.shares.iter().all(|share| share.has_left))?.clone();
         self.state = State::Off;
         Some(location)
@@ -384,7 +384,7 @@ impl Journal {
             self.fail();
         }
         let share = &self.shares[me.0];
-        self.report(me, Needs { is_stuck: share.oldest().is_some(), ..share.needs });
+        self.report(me, PinSummary { is_stuck: share.oldest().is_some(), ..share.needs });
         self.resign(me);
     }
 
@@ -423,11 +423,11 @@ impl Journal {
         (open.full_since, open.began, open.timekeeper) = (None, now, None);
         let was_bypassed = std::mem::take(&mut open.is_bypassed);
 
-        let (batch, tickets, len) = self.queue.take(len_max);
+        let (batch, tags, len) = self.queue.take(len_max);
         let ring = &mut open.ring;
         let block =
             Block { sequence: ring.next_sequence(), nonce: open.nonce, needed: ring.needed(), durable: ring.durable() };
-        ring.begin(offset, len, InFlight { writer: Some(me), tickets });
+        ring.begin(offset, len, InFlight { writer: Some(me), tags });
 
         let position = ring.position();
         for (member, share) in self.shares.iter_mut().enumerate() {
@@ -475,7 +475,8 @@ impl Journal {
         open.was_late |= oldest.is_some_and(|oldest| status.urgency(oldest) > 500);
         let logs: usize = self.shares.iter().map(|share| share.needs.logs).sum();
         let wanted_lap = logs as u64 * self.policy.write_back_period();
-        let (is_small, factor) = (status.lap() < wanted_lap, if 2 * status.lap() < wanted_lap { 4 } else { 2 });
+        let (is_small, factor) =
+            (status.flush_period() < wanted_lap, if 2 * status.flush_period() < wanted_lap { 4 } else { 2 });
         // A journal that is hardly used is not worth zeroing more.
         open.is_growing = (open.was_late || is_small) && status.position >= from / 8;
         open.is_growing.then(|| Step::Grow {
@@ -488,18 +489,18 @@ impl Journal {
 
     /// Refuses the queued batches. Voids and confirmations stay as long as the journal is open: they have no other way.
     fn refuse_queue(&mut self) {
-        for (owner, ticket) in self.queue.refuse(matches!(self.state, State::Open(_))) {
-            self.issue(owner, ticket, None);
+        for (owner, tag) in self.queue.refuse(matches!(self.state, State::Open(_))) {
+            self.issue(owner, tag, None);
         }
     }
 
-    fn issue(&mut self, owner: Member, ticket: Ticket, position: Option<u64>) {
-        let Share { receipts, outstanding_bytes, .. } = &mut self.shares[owner.0];
-        if let Ticket::Batches { len, .. } = ticket {
+    fn issue(&mut self, owner: Member, tag: RecordTag, position: Option<u64>) {
+        let Share { completions, outstanding_bytes, .. } = &mut self.shares[owner.0];
+        if let RecordTag::Batches { len, .. } = tag {
             *outstanding_bytes -= len;
         }
-        self.notified.extend(receipts.is_empty().then_some(owner));
-        receipts.push(Receipt { ticket, position });
+        self.notified.extend(completions.is_empty().then_some(owner));
+        completions.push(Completion { tag, position });
     }
 
     fn change_state(&mut self, state: State) {
@@ -514,7 +515,7 @@ impl Journal {
 
 impl Share {
     fn oldest(&self) -> Option<u64> {
-        let uncollected = self.receipts.iter().find_map(|receipt| receipt.position);
+        let uncollected = self.completions.iter().find_map(|completion| completion.position);
         self.needs.oldest.into_iter().chain(uncollected).min()
     }
 }

@@ -2,10 +2,10 @@
 
 use super::*;
 
-const SHAPE: WriteShape = WriteShape { direct: true, bytes_max: 1 << 20, in_flight_max: 3, synced: false };
+const SHAPE: WriteOptions = WriteOptions { direct: true, bytes_max: 1 << 20, in_flight_max: 3, synced: false };
 
-fn writer(appends: &[u64]) -> Writer {
-    let mut writer = Writer::new(0, Mark { position: 0, offset: 0, header_crc: 0 });
+fn writer(appends: &[u64]) -> SegmentWriter {
+    let mut writer = SegmentWriter::new(0, BatchEnd { position: 0, offset: 0, header_crc: 0 });
     writer.reserved = 64 << 20;
     for (n, &len) in appends.iter().enumerate() {
         writer.appended(len, n as i64 + 1, 0);
@@ -13,12 +13,12 @@ fn writer(appends: &[u64]) -> Writer {
     writer
 }
 
-fn start(writer: &mut Writer) -> Option<Range<u64>> {
+fn start(writer: &mut SegmentWriter) -> Option<Range<u64>> {
     start_with(writer, &SHAPE)
 }
 
-fn start_with(writer: &mut Writer, shape: &WriteShape) -> Option<Range<u64>> {
-    writer.take_directly();
+fn start_with(writer: &mut SegmentWriter, shape: &WriteOptions) -> Option<Range<u64>> {
+    writer.commit_directly();
     let plan = writer.next_write(shape)?;
     writer.submitted(&plan, plan.range.end);
     Some(plan.range)
@@ -60,21 +60,24 @@ fn nothing_behind_a_failed_write_counts() {
             writer.failed(&a);
         }
         assert!(writer.is_quiet());
-        assert_eq!((writer.written(), writer.advance_durable(false), writer.last_written_mark().offset), (0, 0, 0));
+        assert_eq!(
+            (writer.written(), writer.advance_durable(false), writer.last_written_batch_end().offset),
+            (0, 0, 0)
+        );
     }
 }
 
 #[test]
 fn a_direct_write_is_durable_only_after_its_flush_and_the_confirmation() {
     let mut writer = writer(&[100]);
-    writer.naming = Naming::Unconfirmed;
+    writer.creation = CreationState::Unconfirmed;
     let range = start(&mut writer).unwrap();
     writer.completed(&range);
     assert_eq!(writer.advance_durable(true), 0);
     let upto = writer.begin_sync();
     writer.end_sync(Some(upto));
     assert_eq!(writer.advance_durable(true), 0);
-    writer.naming = Naming::Done;
+    writer.creation = CreationState::Done;
     assert_eq!(writer.advance_durable(true), 1);
 }
 
@@ -85,32 +88,32 @@ fn writes_stop_at_the_last_batch_that_fits_the_space() {
     assert_eq!(start(&mut writer), Some(0..3000));
     writer.completed(&(0..3000));
     assert_eq!(start(&mut writer), None);
-    assert_eq!(writer.last_written_mark(), Mark { position: 3000, offset: 1, header_crc: 0 });
-    assert_eq!((writer.take_newly_written(), writer.forget_unwritten()), (3000, 3000));
+    assert_eq!(writer.last_written_batch_end(), BatchEnd { position: 3000, offset: 1, header_crc: 0 });
+    assert_eq!((writer.take_newly_written(), writer.discard_unwritten()), (3000, 3000));
 }
 
 #[test]
 fn old_bytes_never_follow_the_end_of_a_recycled_file() {
-    for (len, stopper) in [(4096, true), (4096 - 60, true), (4096 - 61, false), (100, false)] {
+    for (len, zero_terminator) in [(4096, true), (4096 - 60, true), (4096 - 61, false), (100, false)] {
         let mut writer = writer(&[len]);
-        writer.stale = true;
-        writer.take_directly();
-        assert_eq!(writer.next_write(&SHAPE).unwrap().stopper, stopper, "{len} bytes");
+        writer.is_recycled = true;
+        writer.commit_directly();
+        assert_eq!(writer.next_write(&SHAPE).unwrap().zero_terminator, zero_terminator, "{len} bytes");
         writer.reserved = 4096;
-        assert!(!writer.next_write(&SHAPE).unwrap().stopper, "nothing follows the end of the file");
+        assert!(!writer.next_write(&SHAPE).unwrap().zero_terminator, "nothing follows the end of the file");
     }
 }
 
 #[test]
 fn a_synced_write_needs_no_flush_unless_something_before_it_has_none() {
-    let synced = WriteShape { synced: true, ..SHAPE };
+    let synced = WriteOptions { synced: true, ..SHAPE };
     let mut writer = writer(&[5000]);
     let range = start_with(&mut writer, &synced).unwrap();
     writer.completed(&range);
     assert_eq!((writer.advance_durable(true), writer.needs_sync()), (1, false));
     writer.appended(300_000, 2, 0);
-    writer.journaled(5000..305_000);
-    writer.journal_landed(305_000);
+    writer.submitted_to_journal(5000..305_000);
+    writer.handle_journal_commit(305_000);
     writer.write_back();
     let plan = writer.next_write(&synced).unwrap();
     assert!(!plan.synced, "nobody waits for what the journal has");
@@ -126,20 +129,20 @@ fn a_synced_write_needs_no_flush_unless_something_before_it_has_none() {
 #[test]
 fn the_journal_makes_durable_what_continues_what_is_flushed() {
     let mut writer = writer(&[100, 100, 100]);
-    writer.journaled(0..100);
-    assert_eq!(writer.unrouted(), 200);
-    writer.journal_landed(100);
+    writer.submitted_to_journal(0..100);
+    assert_eq!(writer.unplanned_bytes(), 200);
+    writer.handle_journal_commit(100);
     assert_eq!((writer.advance_durable(true), writer.wants_write()), (1, false));
     writer.direct_upto = 200;
-    assert_eq!(writer.unrouted(), 100);
-    writer.journaled(200..300);
-    writer.journal_landed(300);
+    assert_eq!(writer.unplanned_bytes(), 100);
+    writer.submitted_to_journal(200..300);
+    writer.handle_journal_commit(300);
     assert_eq!(writer.advance_durable(true), 1, "the second batch is on neither side");
-    writer.fill();
+    writer.flush_journaled();
     let range = writer.next_write(&SHAPE).unwrap().range;
-    writer.submitted(&WritePlan { range: range.clone(), stopper: false, synced: false }, range.end);
+    writer.submitted(&WritePlan { range: range.clone(), zero_terminator: false, synced: false }, range.end);
     writer.completed(&range);
-    assert_eq!(writer.last_written_mark().offset, 3, "what is written is told from what is durable");
+    assert_eq!(writer.last_written_batch_end().offset, 3, "what is written is told from what is durable");
     let upto = writer.begin_sync();
     writer.end_sync(Some(upto));
     assert_eq!(writer.advance_durable(true), 3);
@@ -148,12 +151,12 @@ fn the_journal_makes_durable_what_continues_what_is_flushed() {
 #[test]
 fn what_the_journal_refuses_is_written_directly_even_if_it_takes_what_follows() {
     let mut writer = writer(&[100, 100, 100]);
-    [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.journaled(range));
-    writer.journal_landed(100);
-    writer.journal_lost();
-    writer.journal_landed(300);
-    assert_eq!((writer.unrouted(), writer.advance_durable(true)), (0, 1));
-    assert!(writer.is_behind_journal() && writer.wants_write());
+    [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.submitted_to_journal(range));
+    writer.handle_journal_commit(100);
+    writer.handle_journal_failure();
+    writer.handle_journal_commit(300);
+    assert_eq!((writer.unplanned_bytes(), writer.advance_durable(true)), (0, 1));
+    assert!(writer.has_unflushed_journal_data() && writer.wants_write());
 }
 
 #[test]
@@ -161,9 +164,9 @@ fn the_journal_also_serves_a_log_that_needs_no_flush() {
     let mut writer = writer(&[100, 100]);
     let range = start(&mut writer).unwrap();
     writer.appended(100, 3, 0);
-    writer.journaled(200..300);
-    writer.journal_landed(300);
+    writer.submitted_to_journal(200..300);
+    writer.handle_journal_commit(300);
     assert_eq!(writer.advance_durable(false), 0, "what comes before it is not written yet");
     writer.completed(&range);
-    assert_eq!((writer.advance_durable(false), writer.deferred()), (3, 200..300));
+    assert_eq!((writer.advance_durable(false), writer.journal_only_range()), (3, 200..300));
 }

@@ -1,7 +1,7 @@
 //! The first pass over a journal: where its blocks are, without their batches. A journal may be larger than the memory that its
 //! process is restarted with.
 
-use super::block::{Block, CREATION_LEN_MAX, Kind, Link, Place};
+use super::block::{Block, CREATION_LEN_MAX, Link, RecordHeader, RecordKind};
 use crate::log::disk::file_ops;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::limits::{
@@ -21,7 +21,7 @@ const CLAIMED_BYTES_MAX: u64 = 2 * JOURNAL_BLOCK_MAX;
 
 /// The blocks of a journal.
 #[derive(Debug)]
-pub(crate) struct Outline {
+pub(crate) struct BlockIndex {
     /// The file that has them, which is not the link.
     pub(crate) path: PathBuf,
     /// Without a trailer.
@@ -35,9 +35,9 @@ pub(crate) struct Outline {
 #[derive(Debug, Default)]
 pub(crate) struct Region {
     /// The blocks that follow each other from its beginning.
-    pub(crate) run: Vec<Found>,
+    pub(crate) run: Vec<IndexedBlock>,
     /// Blocks behind those: left from an earlier round, or cut off by damage.
-    pub(crate) strays: Vec<Found>,
+    pub(crate) strays: Vec<IndexedBlock>,
     pub(crate) unknown: Vec<UnknownBlock>,
     /// Positions in the file: all of it, and how far it is scanned.
     range: Range<u64>,
@@ -46,7 +46,7 @@ pub(crate) struct Region {
 
 /// A whole block.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct IndexedBlock {
     pub(crate) block: Block,
     /// Its positions in the file.
     pub(crate) range: Range<u64>,
@@ -58,7 +58,7 @@ pub(crate) struct Found {
 pub(crate) struct Control {
     /// Among the records of its block.
     pub(crate) index: usize,
-    pub(crate) place: Place,
+    pub(crate) place: RecordHeader,
     /// Enough of its contents to decode a creation.
     pub(crate) front: Vec<u8>,
 }
@@ -71,15 +71,15 @@ pub(crate) struct UnknownBlock {
     pub(crate) starts_region: bool,
 }
 
-impl Outline {
-    pub(crate) fn of(file: &[u8]) -> Outline {
+impl BlockIndex {
+    pub(crate) fn of(file: &[u8]) -> BlockIndex {
         let file_bytes = without_trailer(file.len() as u64);
         let scan = |range: Range<u64>| {
             let mut region = Region::new(range.clone());
             region.scan(&file[range.start as usize..range.end as usize]);
             region
         };
-        Outline {
+        BlockIndex {
             path: PathBuf::new(),
             file_bytes,
             regions: regions(file_bytes).map(scan).collect(),
@@ -88,9 +88,9 @@ impl Outline {
     }
 
     /// Reads the journal at `path`, or the one that the link there leads to.
-    pub(crate) async fn load(io: &Io, path: &Path) -> io::Result<Outline> {
-        let Some(Link { target }) = link(io, path).await? else { return Outline::read(io, path).await };
-        Outline::read(io, &target).await.map_err(|error| {
+    pub(crate) async fn load(io: &Io, path: &Path) -> io::Result<BlockIndex> {
+        let Some(Link { target }) = link(io, path).await? else { return BlockIndex::read(io, path).await };
+        BlockIndex::read(io, &target).await.map_err(|error| {
             let message = format!(
                 "the journal of this log directory is {}, and may hold acknowledged records: {error}. Mount its device there. \
                  If that is lost, see \"Lost journal device\" in docs/recovery.md",
@@ -101,19 +101,19 @@ impl Outline {
     }
 
     /// Makes a replay pass over its corrupt blocks.
-    pub(crate) fn given_up(self) -> Outline {
-        Outline { is_given_up: true, ..self }
+    pub(crate) fn given_up(self) -> BlockIndex {
+        BlockIndex { is_given_up: true, ..self }
     }
 
     pub(crate) fn bytes_in_use(&self) -> u64 {
-        self.regions.iter().flat_map(|region| &region.run).map(Found::bytes).sum()
+        self.regions.iter().flat_map(|region| &region.run).map(IndexedBlock::bytes).sum()
     }
 
     pub(crate) fn has_journal_length(&self) -> bool {
         is_journal_length(self.file_bytes)
     }
 
-    pub(crate) async fn read(io: &Io, path: &Path) -> io::Result<Outline> {
+    pub(crate) async fn read(io: &Io, path: &Path) -> io::Result<BlockIndex> {
         let file = OpenFile::open(io, path, read_mode(io)).await?;
         let file_bytes = without_trailer(file.len);
         if file_bytes > JOURNAL_BYTES_MAX {
@@ -123,11 +123,11 @@ impl Outline {
 
         let regions = regions(file_bytes).map(|range| Region::read(&file, range));
         let regions = side_by_side(JOURNAL_REGIONS / 2, regions).await.into_iter().collect::<io::Result<_>>()?;
-        Ok(Outline { path: path.to_owned(), file_bytes, regions, is_given_up: false })
+        Ok(BlockIndex { path: path.to_owned(), file_bytes, regions, is_given_up: false })
     }
 }
 
-impl Found {
+impl IndexedBlock {
     pub(crate) fn bytes(&self) -> u64 {
         self.range.end - self.range.start
     }
@@ -181,12 +181,13 @@ impl Region {
                 && last.block.nonce == block.nonce
                 && last.block.sequence.checked_add(1) == Some(block.sequence)
         });
-        let controls = Place::records(records).enumerate().filter(|(_, (place, _))| place.kind != Kind::Batches);
+        let controls =
+            RecordHeader::records(records).enumerate().filter(|(_, (place, _))| place.kind != RecordKind::Batches);
         let controls = controls.map(|(index, (place, bytes))| {
             let front = bytes[..bytes.len().min(CREATION_LEN_MAX)].to_vec();
             Control { index, place, front }
         });
-        let found = Found { block, range: self.scanned..self.scanned + len, controls: controls.collect() };
+        let found = IndexedBlock { block, range: self.scanned..self.scanned + len, controls: controls.collect() };
         if !joins {
             self.strays.push(found);
             return BLOCK_BYTES;

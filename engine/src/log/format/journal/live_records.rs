@@ -1,8 +1,8 @@
 //! Which records of a journal still count, in order, and whether a part of it was lost that should be there. The records are read
 //! a window of blocks at a time.
 
-use super::block::{Block, Creation, HEADER_LEN, Kind, Place};
-use super::outline::{Found, Outline, read_pieces};
+use super::block::{Block, Creation, HEADER_LEN, RecordHeader, RecordKind};
+use super::block_index::{BlockIndex, IndexedBlock, read_pieces};
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::limits::REPLAY_WINDOW_BYTES;
 use crate::shard::Io;
@@ -19,14 +19,14 @@ type Ordinal = (u64, usize);
 
 /// What counts of a journal.
 #[derive(Debug)]
-pub(crate) struct Live<'a> {
+pub(crate) struct LiveRecords<'a> {
     path: &'a Path,
     /// Oldest first.
-    blocks: Vec<&'a Found>,
+    blocks: Vec<&'a IndexedBlock>,
     /// The last void of each log.
     voids: HashMap<LogKey, Ordinal>,
     /// Those that are not confirmed, oldest first.
-    pub(crate) creations: Vec<(Place, Creation<'a>)>,
+    pub(crate) creations: Vec<(RecordHeader, Creation<'a>)>,
 }
 
 /// Consecutive live blocks, in memory and verified.
@@ -46,7 +46,7 @@ pub(crate) struct JournalDamage {
 }
 
 /// The version of a block that [`read_journal`] would take for the end, although it was written in a format unknown to it.
-pub(crate) fn unknown_version(file: &Outline) -> Option<u16> {
+pub(crate) fn unknown_version(file: &BlockIndex) -> Option<u16> {
     let first_blocks = file.regions.iter().filter_map(|region| region.run.first());
     let nonces = Vec::from_iter(first_blocks.map(|found| found.block.nonce));
 
@@ -56,14 +56,14 @@ pub(crate) fn unknown_version(file: &Outline) -> Option<u16> {
 }
 
 /// What counts of `file`. The walk ends at the first block that is missing; that is damage if a later one says that it was durable.
-pub(crate) fn read_journal(file: &Outline) -> Result<Live<'_>, JournalDamage> {
+pub(crate) fn read_journal(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamage> {
     if !file.has_journal_length() {
         return Err(JournalDamage { position: file.file_bytes, sequence: 0 });
     }
     let mut runs = Vec::from_iter(file.regions.iter().map(|region| &region.run[..]).filter(|run| !run.is_empty()));
     let Some(newest) = runs.iter().copied().flatten().map(|found| found.block).max_by_key(|block| block.sequence)
     else {
-        return Live::of(&file.path, Vec::new());
+        return LiveRecords::of(&file.path, Vec::new());
     };
     runs.retain(|run| run[0].block.nonce == newest.nonce);
     runs.sort_by_key(|run| run[0].block.sequence);
@@ -86,11 +86,11 @@ pub(crate) fn read_journal(file: &Outline) -> Result<Live<'_>, JournalDamage> {
     if next <= durable.unwrap_or(0) {
         return Err(JournalDamage { position: blocks.last().map_or(0, |last| last.range.end), sequence: next });
     }
-    Live::of(&file.path, blocks)
+    LiveRecords::of(&file.path, blocks)
 }
 
 /// The intact blocks of a corrupt journal that are still needed, also those after the damage.
-pub(crate) fn salvage(file: &Outline) -> Result<Live<'_>, JournalDamage> {
+pub(crate) fn salvage(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamage> {
     let newest = file.regions.iter().flat_map(|region| &region.run).max_by_key(|found| found.block.sequence);
     let all = file.regions.iter().flat_map(|region| region.run.iter().chain(&region.strays));
     let mut blocks = Vec::from_iter(all.filter(|found| newest.is_some_and(|it| it.block.nonce == found.block.nonce)));
@@ -98,38 +98,41 @@ pub(crate) fn salvage(file: &Outline) -> Result<Live<'_>, JournalDamage> {
     let needed = blocks.iter().map(|found| found.block.needed).max().unwrap_or(0);
     blocks.retain(|found| found.block.sequence >= needed);
     blocks.sort_by_key(|found| found.block.sequence);
-    Live::of(&file.path, blocks)
+    LiveRecords::of(&file.path, blocks)
 }
 
-impl<'a> Live<'a> {
-    fn of(path: &'a Path, blocks: Vec<&'a Found>) -> Result<Live<'a>, JournalDamage> {
+impl<'a> LiveRecords<'a> {
+    fn of(path: &'a Path, blocks: Vec<&'a IndexedBlock>) -> Result<LiveRecords<'a>, JournalDamage> {
         let (mut voids, mut creations, mut unconfirmed) = (HashMap::new(), Vec::new(), HashSet::new());
-        let segment_of = |place: &Place| (place.uid, place.partition, place.base);
+        let segment_of = |place: &RecordHeader| (place.topic_id, place.partition, place.base);
         for &found in &blocks {
             for control in &found.controls {
                 let (place, ordinal) = (control.place, (found.block.sequence, control.index));
                 match place.kind {
-                    Kind::Batches => {}
-                    Kind::Void if marks::planted!("engine: forget what made the journal void") => {}
-                    Kind::Void => {
+                    RecordKind::Batches => {}
+                    RecordKind::Invalidation if marks::planted!("engine: forget what made the journal void") => {}
+                    RecordKind::Invalidation => {
                         marks::reached!("engine: records of the journal were made void");
-                        voids.insert((place.uid, place.partition), ordinal);
+                        voids.insert((place.topic_id, place.partition), ordinal);
                     }
-                    Kind::Creation => {
+                    RecordKind::Creation => {
                         let damage = JournalDamage { position: found.range.end, sequence: found.block.sequence };
                         let (creation, _) = Creation::decode(&control.front).ok_or(damage)?;
                         creations.push((ordinal, place, creation));
                         unconfirmed.insert(segment_of(&place));
                     }
-                    Kind::Confirmation => _ = unconfirmed.remove(&segment_of(&place)),
+                    RecordKind::Confirmation => _ = unconfirmed.remove(&segment_of(&place)),
                 }
             }
         }
 
-        let live = Live { path, blocks, voids, creations: Vec::new() };
+        let live = LiveRecords { path, blocks, voids, creations: Vec::new() };
         creations
             .retain(|(ordinal, place, _)| unconfirmed.contains(&segment_of(place)) && !live.is_void(place, *ordinal));
-        Ok(Live { creations: creations.into_iter().map(|(_, place, creation)| (place, creation)).collect(), ..live })
+        Ok(LiveRecords {
+            creations: creations.into_iter().map(|(_, place, creation)| (place, creation)).collect(),
+            ..live
+        })
     }
 
     /// The logs that it has batches of.
@@ -137,13 +140,13 @@ impl<'a> Live<'a> {
         let mut logs = BTreeSet::new();
         for blocks in self.windows(REPLAY_WINDOW_BYTES) {
             let window = self.read(io, blocks).await?;
-            logs.extend(self.records(&window).map(|(place, _)| (place.uid, place.partition)));
+            logs.extend(self.records(&window).map(|(place, _)| (place.topic_id, place.partition)));
         }
         Ok(logs)
     }
 
     /// The blocks in groups of at most `bytes_max`, or of one block if that is larger.
-    pub(crate) fn windows(&self, bytes_max: usize) -> Vec<&[&'a Found]> {
+    pub(crate) fn windows(&self, bytes_max: usize) -> Vec<&[&'a IndexedBlock]> {
         let (mut windows, mut rest) = (Vec::new(), &self.blocks[..]);
         while !rest.is_empty() {
             let mut bytes = 0;
@@ -158,7 +161,7 @@ impl<'a> Live<'a> {
         windows
     }
 
-    pub(crate) async fn read(&self, io: &Io, blocks: &[&Found]) -> io::Result<Window> {
+    pub(crate) async fn read(&self, io: &Io, blocks: &[&IndexedBlock]) -> io::Result<Window> {
         let file = OpenFile::open(io, self.path, read_mode(io)).await?;
         let mut bytes = Vec::with_capacity(blocks.iter().map(|found| found.bytes() as usize).sum());
         for adjacent in blocks.chunk_by(|first, second| first.range.end == second.range.start) {
@@ -169,27 +172,29 @@ impl<'a> Live<'a> {
     }
 
     /// The batches in `window` that count, and where they belong.
-    pub(crate) fn records<'w>(&self, window: &'w Window) -> impl Iterator<Item = (Place, &'w [u8])> {
+    pub(crate) fn records<'w>(&self, window: &'w Window) -> impl Iterator<Item = (RecordHeader, &'w [u8])> {
         window.blocks.iter().flat_map(move |(sequence, records)| {
-            Place::records(&window.bytes[records.clone()]).enumerate().filter_map(move |(index, (place, bytes))| {
-                let batches = match place.kind {
-                    Kind::Batches => bytes,
-                    Kind::Creation => Creation::decode(bytes)?.1,
-                    Kind::Void | Kind::Confirmation => return None,
-                };
-                (!self.is_void(&place, (*sequence, index))).then_some((place, batches))
-            })
+            RecordHeader::records(&window.bytes[records.clone()]).enumerate().filter_map(
+                move |(index, (place, bytes))| {
+                    let batches = match place.kind {
+                        RecordKind::Batches => bytes,
+                        RecordKind::Creation => Creation::decode(bytes)?.1,
+                        RecordKind::Invalidation | RecordKind::Confirmation => return None,
+                    };
+                    (!self.is_void(&place, (*sequence, index))).then_some((place, batches))
+                },
+            )
         })
     }
 
-    fn is_void(&self, place: &Place, ordinal: Ordinal) -> bool {
-        self.voids.get(&(place.uid, place.partition)).is_some_and(|void| ordinal < *void)
+    fn is_void(&self, place: &RecordHeader, ordinal: Ordinal) -> bool {
+        self.voids.get(&(place.topic_id, place.partition)).is_some_and(|void| ordinal < *void)
     }
 }
 
 impl Window {
     /// `bytes` are those of `blocks`, back to back.
-    fn verified(blocks: &[&Found], bytes: Vec<u8>) -> io::Result<Window> {
+    fn verified(blocks: &[&IndexedBlock], bytes: Vec<u8>) -> io::Result<Window> {
         let (mut verified, mut at) = (Vec::with_capacity(blocks.len()), 0);
         for found in blocks {
             let sequence = found.block.sequence;
@@ -206,8 +211,8 @@ impl Window {
 
 /// The records that count of a journal in memory.
 #[cfg(test)]
-pub(crate) fn records_of(file: &[u8]) -> Result<Vec<(Place, Vec<u8>)>, JournalDamage> {
-    let outline = Outline::of(file);
+pub(crate) fn records_of(file: &[u8]) -> Result<Vec<(RecordHeader, Vec<u8>)>, JournalDamage> {
+    let outline = BlockIndex::of(file);
     let live = read_journal(&outline)?;
     let blocks = Vec::from_iter(live.blocks.iter().map(|it| &file[it.range.start as usize..it.range.end as usize]));
     let window = Window::verified(&live.blocks, blocks.concat()).unwrap();
@@ -223,8 +228,8 @@ mod tests {
 
     const REGION: usize = 4 * BLOCK_BYTES as usize;
 
-    fn place(uid: u8, position: u64) -> Place {
-        Place { kind: Kind::Batches, uid: [uid; 16], partition: 0, base: 0, position }
+    fn place(uid: u8, position: u64) -> RecordHeader {
+        RecordHeader { kind: RecordKind::Batches, topic_id: [uid; 16], partition: 0, base: 0, position }
     }
 
     struct File {
@@ -308,14 +313,14 @@ mod tests {
         for (region, n) in [(0, 0), (0, 1), (1, 0)] {
             let mut file = File::new();
             file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"b").put(1, 0, 3, 1, b"c");
-            assert_eq!(unknown_version(&Outline::of(&file.bytes)), None);
+            assert_eq!(unknown_version(&BlockIndex::of(&file.bytes)), None);
 
             file.bytes[region * REGION + n * BLOCK_BYTES as usize + 8] = 2;
-            assert_eq!(unknown_version(&Outline::of(&file.bytes)), Some(2), "region {region}, block {n}");
+            assert_eq!(unknown_version(&BlockIndex::of(&file.bytes)), Some(2), "region {region}, block {n}");
         }
 
         let other_layout = [&b"RINGLOG\0\x07\0\x04\0"[..], &[0xff; 100]].concat();
-        assert_eq!(unknown_version(&Outline::of(&other_layout)), Some(7));
+        assert_eq!(unknown_version(&BlockIndex::of(&other_layout)), Some(7));
     }
 
     #[test]
@@ -325,7 +330,7 @@ mod tests {
             file.put(0, 0, 1, 1, b"a").put(1, 0, 2, 1, &[b'b'; 100]);
             file.bytes[REGION + written..].fill(0);
             assert_eq!(
-                (unknown_version(&Outline::of(&file.bytes)), file.texts().as_deref()),
+                (unknown_version(&BlockIndex::of(&file.bytes)), file.texts().as_deref()),
                 (None, Ok("a")),
                 "{written} bytes"
             );
@@ -337,7 +342,7 @@ mod tests {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a");
         file.bytes[BLOCK_BYTES as usize..][..12].copy_from_slice(b"RINGLOG\0\x02\0\x04\0");
-        assert_eq!(unknown_version(&Outline::of(&file.bytes)), None);
+        assert_eq!(unknown_version(&BlockIndex::of(&file.bytes)), None);
     }
 
     #[test]

@@ -22,7 +22,7 @@ const KIND: u16 = 4;
 pub(crate) const HEADER_LEN: usize = 64;
 const CRC_LEN: usize = 4;
 /// Bytes of a record before its batches.
-pub(crate) const PLACE_LEN: usize = 40;
+pub(crate) const RECORD_HEADER_LEN: usize = 40;
 /// Bytes of the longest [`Creation`].
 pub(crate) const CREATION_LEN_MAX: usize = 2 + u8::MAX as usize;
 
@@ -40,10 +40,10 @@ pub(crate) struct Block {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum RecordKind {
     Batches,
     /// Every earlier record of its log is void. It has no bytes.
-    Void,
+    Invalidation,
     /// A [`Creation`], and the first batches of that segment.
     Creation,
     /// The creation of its segment is not to be replayed: its name is durable, or its log is gone. It has no bytes.
@@ -56,15 +56,15 @@ pub(crate) struct Creation<'a> {
     /// The name of the log's directory.
     pub(crate) dir: &'a OsStr,
     /// That directory is new as well.
-    pub(crate) is_with_log: bool,
+    pub(crate) has_new_dir: bool,
     pub(crate) has_marker: bool,
 }
 
 /// The header of a record: what it is, and where its batches belong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) kind: Kind,
-    pub(crate) uid: [u8; 16],
+pub(crate) struct RecordHeader {
+    pub(crate) kind: RecordKind,
+    pub(crate) topic_id: [u8; 16],
     pub(crate) partition: i32,
     /// Base offset of the segment.
     pub(crate) base: i64,
@@ -81,7 +81,7 @@ pub(crate) struct Link {
 }
 
 /// A place and the bytes that belong there.
-type Record<'a> = (Place, &'a [u8]);
+type Record<'a> = (RecordHeader, &'a [u8]);
 
 impl Block {
     /// Bytes that a block with `records` bytes of records takes in the file.
@@ -90,9 +90,9 @@ impl Block {
     }
 
     /// The block as it is written; `records` are places with the slices behind them.
-    pub(crate) fn seal<'a>(&self, records: impl Iterator<Item = (Place, &'a [Slice])> + Clone) -> Slice {
+    pub(crate) fn seal<'a>(&self, records: impl Iterator<Item = (RecordHeader, &'a [Slice])> + Clone) -> Slice {
         let bytes = |slices: &[Slice]| slices.iter().map(|slice| slice.len()).sum::<usize>();
-        let payload: usize = records.clone().map(|(_, slices)| PLACE_LEN + bytes(slices)).sum();
+        let payload: usize = records.clone().map(|(_, slices)| RECORD_HEADER_LEN + bytes(slices)).sum();
         let whole = Block::len_with(payload) as usize;
         let mut buf = Buf::with_capacity(whole);
         buf.extend_from_slice(&self.header(payload));
@@ -177,19 +177,19 @@ fn header_of(bytes: &[u8]) -> Option<(u16, &[u8; HEADER_LEN])> {
     (header[..8] == MAGIC && kind == KIND).then_some((version, header))
 }
 
-impl Place {
-    fn encode(&self, len: usize) -> [u8; PLACE_LEN] {
-        let mut place = [0; PLACE_LEN];
-        place[..16].copy_from_slice(&self.uid);
+impl RecordHeader {
+    fn encode(&self, len: usize) -> [u8; RECORD_HEADER_LEN] {
+        let mut place = [0; RECORD_HEADER_LEN];
+        place[..16].copy_from_slice(&self.topic_id);
         place[16..20].copy_from_slice(&self.partition.to_le_bytes());
         let len = u32::try_from(len).unwrap_or_else(|_| unreachable!("a record fits a block"));
         place[20..24].copy_from_slice(&len.to_le_bytes());
         place[24..32].copy_from_slice(&self.base.to_le_bytes());
         place[32..39].copy_from_slice(&self.position.to_le_bytes()[..7]);
         place[39] = match self.kind {
-            Kind::Batches | Kind::Void => 0,
-            Kind::Creation => 1,
-            Kind::Confirmation => 2,
+            RecordKind::Batches | RecordKind::Invalidation => 0,
+            RecordKind::Creation => 1,
+            RecordKind::Confirmation => 2,
         };
         place
     }
@@ -198,27 +198,27 @@ impl Place {
     pub(crate) fn records(mut rest: &[u8]) -> impl Iterator<Item = Record<'_>> {
         std::iter::from_fn(move || {
             let record;
-            (record, rest) = Place::next(rest)?;
+            (record, rest) = RecordHeader::next(rest)?;
             Some(record)
         })
     }
 
     /// The first record of `records` and what follows it; `None` where there is no whole one.
     fn next(records: &[u8]) -> Option<(Record<'_>, &[u8])> {
-        let place: &[u8; PLACE_LEN] = records.first_chunk()?;
+        let place: &[u8; RECORD_HEADER_LEN] = records.first_chunk()?;
         let mut uid = [0; 16];
         uid.copy_from_slice(&place[..16]);
-        let (bytes, rest) = records[PLACE_LEN..].split_at_checked(u32_at(place, 20) as usize)?;
+        let (bytes, rest) = records[RECORD_HEADER_LEN..].split_at_checked(u32_at(place, 20) as usize)?;
         let kind = match place[39] {
-            0 if bytes.is_empty() => Kind::Void,
-            0 => Kind::Batches,
-            1 => Kind::Creation,
-            2 => Kind::Confirmation,
+            0 if bytes.is_empty() => RecordKind::Invalidation,
+            0 => RecordKind::Batches,
+            1 => RecordKind::Creation,
+            2 => RecordKind::Confirmation,
             _ => return None,
         };
-        let place = Place {
+        let place = RecordHeader {
             kind,
-            uid,
+            topic_id: uid,
             partition: u32_at(place, 16) as i32,
             base: u64_at(place, 24) as i64,
             position: u64_at(place, 32) & (u64::MAX >> 8),
@@ -229,7 +229,7 @@ impl Place {
 
 impl<'a> Creation<'a> {
     pub(crate) fn encode(&self) -> Slice {
-        let flags = u8::from(self.is_with_log) | u8::from(self.has_marker) << 1;
+        let flags = u8::from(self.has_new_dir) | u8::from(self.has_marker) << 1;
         let len = u8::try_from(self.dir.len()).unwrap_or_else(|_| unreachable!("the directory exists"));
         Slice::from([&[flags, len][..], self.dir.as_bytes()].concat())
     }
@@ -239,7 +239,7 @@ impl<'a> Creation<'a> {
         let (&[flags, len], rest) = record.split_first_chunk()?;
         let (dir, batches) = rest.split_at_checked(usize::from(len))?;
         let dir = OsStr::from_bytes(dir);
-        let creation = Creation { dir, is_with_log: flags & 1 != 0, has_marker: flags & 2 != 0 };
+        let creation = Creation { dir, has_new_dir: flags & 1 != 0, has_marker: flags & 2 != 0 };
         // The name is joined to the log directory's path, and must not lead out of it.
         (Path::new(dir).file_name() == Some(dir)).then_some((creation, batches))
     }
@@ -263,9 +263,9 @@ mod tests {
 
     const BLOCK: Block = Block { sequence: 7, nonce: 0xfeed, needed: 3, durable: 5 };
 
-    fn place(n: u8) -> Place {
-        let kind = if n == 1 { Kind::Batches } else { Kind::Void };
-        Place { kind, uid: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
+    fn place(n: u8) -> RecordHeader {
+        let kind = if n == 1 { RecordKind::Batches } else { RecordKind::Invalidation };
+        RecordHeader { kind, topic_id: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
     }
 
     fn sealed() -> Slice {
@@ -288,17 +288,17 @@ mod tests {
         assert_eq!(bytes.len() as u64, BLOCK_BYTES);
         let (block, records, len) = Block::open(&bytes).unwrap();
         assert_eq!((block, len), (BLOCK, BLOCK_BYTES));
-        let (first, rest) = Place::next(records).unwrap();
+        let (first, rest) = RecordHeader::next(records).unwrap();
         assert_eq!(first, (place(1), &b"onetwo"[..]));
-        let (second, rest) = Place::next(rest).unwrap();
+        let (second, rest) = RecordHeader::next(rest).unwrap();
         assert_eq!((second, rest.len()), ((place(2), &b""[..]), 0));
-        assert_eq!(Place::next(rest), None);
+        assert_eq!(RecordHeader::next(rest), None);
     }
 
     #[test]
     fn a_creation_names_only_a_directory_of_its_log_directory() {
         for (dir, is_valid) in [("t-0", true), ("", false), ("..", false), ("../t-0", false), ("/t-0", false)] {
-            let creation = Creation { dir: OsStr::new(dir), is_with_log: false, has_marker: true };
+            let creation = Creation { dir: OsStr::new(dir), has_new_dir: false, has_marker: true };
             let record = [&creation.encode()[..], b"batches"].concat();
             assert_eq!(Creation::decode(&record), is_valid.then_some((creation, &b"batches"[..])), "{dir}");
         }
@@ -307,7 +307,7 @@ mod tests {
     #[test]
     fn no_flipped_bit_and_no_cut_goes_unnoticed() {
         let bytes = sealed();
-        let used = HEADER_LEN + 2 * PLACE_LEN + 6 + CRC_LEN;
+        let used = HEADER_LEN + 2 * RECORD_HEADER_LEN + 6 + CRC_LEN;
         for bit in 0..used * 8 {
             let mut bad = bytes.to_vec();
             bad[bit / 8] ^= 1 << (bit % 8);

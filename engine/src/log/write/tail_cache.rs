@@ -11,9 +11,9 @@
 //! chunk: the lent room is then no room of the log any more, and its batch is copied when it comes.
 
 use crate::log::event::{BatchBytes, BatchSummary};
-use crate::log::format::batch_header::Peek;
+use crate::log::format::batch_header::BatchSummary;
 use crate::log::limits::{
-    BLOCK_BYTES, CHUNK_MARK_BYTES, CHUNK_MAX, CHUNK_MIN, CHUNK_SIZES, LEASE_PAUSE_APPENDS, WRITE_SLICES_MAX,
+    BLOCK_BYTES, CHUNK_INDEX_INTERVAL_BYTES, CHUNK_MAX, CHUNK_MIN, CHUNK_SIZES, LEASE_PAUSE_APPENDS, WRITE_SLICES_MAX,
 };
 use crate::mem::{Buf, Lease, Slice, Tail, allocated_bytes};
 use records::batch::layout::HEADER_LEN;
@@ -37,10 +37,10 @@ struct Chunk {
 
 /// Recent batches of one log, oldest first. Consecutive chunks continue each other in offsets.
 #[derive(Default)]
-pub(crate) struct TailMemory {
+pub(crate) struct TailCache {
     chunks: VecDeque<Chunk>,
     /// The begun block of the active segment while no chunk holds it.
-    carry: Vec<u8>,
+    partial_block: Vec<u8>,
     /// Appends before the next lease, after one was revoked.
     lease_pause: u32,
 }
@@ -66,11 +66,11 @@ pub(crate) fn chunk_len(bytes_per_s: u64, last: usize, budget: usize) -> usize {
 }
 
 /// What a read from memory found.
-pub(crate) enum Found {
+pub(crate) enum CacheRead {
     /// Whole batches from the one that contains the offset on.
     Bytes(Vec<Slice>),
     /// The offset lies below what is in memory.
-    Below,
+    Miss,
     /// No batch at or past the offset ends at or below the limit.
     Nothing,
 }
@@ -88,7 +88,7 @@ impl Chunk {
     fn place_of(&self, bytes: &[u8], offset: i64) -> Option<usize> {
         let after = self.marks.partition_point(|&(base, _)| base <= offset);
         let mut at = self.marks.get(after.saturating_sub(1))?.1;
-        while let Some(batch) = Peek::at(bytes.get(at..)?) {
+        while let Some(batch) = BatchSummary::at(bytes.get(at..)?) {
             if batch.last_offset >= offset {
                 return Some(at);
             }
@@ -98,11 +98,11 @@ impl Chunk {
     }
 }
 
-impl TailMemory {
-    /// Memory whose active segment ends inside a block that holds `carry`.
-    pub(crate) fn with_carry(carry: Vec<u8>) -> TailMemory {
-        assert!((carry.len() as u64) < BLOCK_BYTES, "only a begun block is carried");
-        TailMemory { carry, ..TailMemory::default() }
+impl TailCache {
+    /// Memory whose active segment ends inside a block that holds `partial_block`.
+    pub(crate) fn with_partial_block(partial_block: Vec<u8>) -> TailCache {
+        assert!((partial_block.len() as u64) < BLOCK_BYTES, "only a begun block is carried");
+        TailCache { partial_block, ..TailCache::default() }
     }
 
     /// Bytes of memory held.
@@ -145,7 +145,7 @@ impl TailMemory {
         };
         records::batch::patch(chunk.tail.unpublished_mut(), batch.base_offset, batch.leader_epoch);
         chunk.tail.publish();
-        if chunk.marks.last().is_none_or(|&(_, at)| placed.start - at >= CHUNK_MARK_BYTES) {
+        if chunk.marks.last().is_none_or(|&(_, at)| placed.start - at >= CHUNK_INDEX_INTERVAL_BYTES) {
             chunk.marks.push((batch.base_offset, placed.start));
         }
         chunk.len = placed.end;
@@ -208,7 +208,7 @@ impl TailMemory {
             end_offset: base_offset,
             marks: Vec::new(),
         });
-        self.carry = Vec::new();
+        self.partial_block = Vec::new();
         len
     }
 
@@ -222,17 +222,17 @@ impl TailMemory {
                 last.valid()[last.len - begun..].to_vec()
             }
             None => {
-                assert!(self.carry.len() == begun, "{} bytes carried, {begun} begun", self.carry.len());
-                self.carry.clone()
+                assert!(self.partial_block.len() == begun, "{} bytes carried, {begun} begun", self.partial_block.len());
+                self.partial_block.clone()
             }
         }
     }
 
     /// Whole batches from the one that contains `from`, up to `max_bytes`, none that ends past `upto`.
-    pub(crate) fn read(&self, from: i64, upto: i64, max_bytes: usize, at_least_one: bool) -> Found {
-        let Some(first) = self.first_offset() else { return Found::Below };
+    pub(crate) fn read(&self, from: i64, upto: i64, max_bytes: usize, at_least_one: bool) -> CacheRead {
+        let Some(first) = self.first_offset() else { return CacheRead::Miss };
         if from < first {
-            return Found::Below;
+            return CacheRead::Miss;
         }
         let begin = self.chunks.partition_point(|chunk| chunk.end_offset <= from);
         let mut found = Vec::new();
@@ -251,15 +251,15 @@ impl TailMemory {
                 break;
             }
         }
-        if found.is_empty() { Found::Nothing } else { Found::Bytes(found) }
+        if found.is_empty() { CacheRead::Nothing } else { CacheRead::Bytes(found) }
     }
 
     /// The first batch in memory that has records, reaches `from` and whose largest timestamp is at or past `timestamp`.
-    pub(crate) fn first_at_or_after(&self, from: i64, timestamp: i64) -> Option<(Peek, Slice)> {
+    pub(crate) fn first_at_or_after(&self, from: i64, timestamp: i64) -> Option<(BatchSummary, Slice)> {
         self.chunks.iter().find_map(|chunk| {
             let bytes = chunk.valid();
             let mut at = chunk.carried;
-            while let Some(batch) = Peek::at(&bytes[at..]) {
+            while let Some(batch) = BatchSummary::at(&bytes[at..]) {
                 if batch.last_offset >= from && batch.max_timestamp >= timestamp && batch.len > HEADER_LEN {
                     return Some((batch, bytes.slice(at..at + batch.len)));
                 }
@@ -277,7 +277,7 @@ impl TailMemory {
         (slices, end)
     }
 
-    /// As [`TailMemory::write_slices`], appending to `slices`. Returns where they end: one write takes only so many.
+    /// As [`TailCache::write_slices`], appending to `slices`. Returns where they end: one write takes only so many.
     pub(crate) fn push_slices(&self, segment: i64, range: Range<u64>, pad: bool, slices: &mut Vec<Slice>) -> u64 {
         let (mut at, len_max) = (range.start, slices.len() + WRITE_SLICES_MAX - 1);
         let Some(mut index) = self.chunks.iter().rposition(|chunk| chunk.segment == segment && chunk.start <= at)
@@ -297,9 +297,9 @@ impl TailMemory {
     }
 
     /// Replaces everything by a begun block; returns what was freed.
-    pub(crate) fn reset(&mut self, carry: Vec<u8>) -> usize {
+    pub(crate) fn reset(&mut self, partial_block: Vec<u8>) -> usize {
         let held = self.held_bytes();
-        *self = TailMemory::with_carry(carry);
+        *self = TailCache::with_partial_block(partial_block);
         held
     }
 
@@ -313,7 +313,7 @@ impl TailMemory {
     }
 
     /// Gives back the chunks of the segments below `offset`, a border of segments, which are written; returns what was freed.
-    pub(crate) fn forget_below(&mut self, offset: i64) -> usize {
+    pub(crate) fn evict_below(&mut self, offset: i64) -> usize {
         let mut freed = 0;
         while let Some(oldest) = self.chunks.front().filter(|chunk| chunk.segment < offset) {
             freed += oldest.tail.capacity();
@@ -326,10 +326,10 @@ impl TailMemory {
     pub(crate) fn evict_all(&mut self) -> usize {
         let Some(last) = self.chunks.back() else { return 0 };
         let begun = last.len % BLOCK_BYTES as usize;
-        let carry = last.valid()[last.len - begun..].to_vec();
+        let partial_block = last.valid()[last.len - begun..].to_vec();
         let held = self.held_bytes();
         self.chunks.clear();
-        self.carry = carry;
+        self.partial_block = partial_block;
         held
     }
 }
@@ -347,7 +347,7 @@ fn whole_batches(
         return start..chunk.len;
     }
     let mut end = start;
-    while let Some(batch) = Peek::at(&bytes[end..chunk.len]) {
+    while let Some(batch) = BatchSummary::at(&bytes[end..chunk.len]) {
         let first = end == start && at_least_one;
         if batch.last_offset >= upto || (!first && end + batch.len - start > room) {
             break;

@@ -2,10 +2,10 @@
 //! appends received in place, leases that are revoked, rolls, reads, searches by time, writes with and without padding,
 //! evictions. What readers got earlier must not change while the writer goes on behind it.
 
-use super::tail_memory::{Found, TailMemory};
+use super::tail_cache::{CacheRead, TailCache};
 use crate::io::sim::Rng;
 use crate::log::event::{BatchBytes, BatchSummary};
-use crate::log::format::batch_header::Peek;
+use crate::log::format::batch_header::BatchSummary;
 use crate::log::limits::{BLOCK_BYTES, CHUNK_MIN};
 use crate::mem::{Buf, Lease, Slice};
 use records::batch::layout;
@@ -17,7 +17,7 @@ const STEPS: usize = if cfg!(miri) { 60 } else { 250 };
 /// The log as it should be.
 struct World {
     rng: Rng,
-    memory: TailMemory,
+    memory: TailCache,
     /// Bytes of each segment by base offset, and how many of them are on the disk.
     segments: BTreeMap<i64, (Vec<u8>, u64)>,
     active: i64,
@@ -44,11 +44,11 @@ impl World {
     fn new(seed: u64) -> World {
         let mut rng = Rng::new(seed);
         let before: Vec<u8> = (0..BLOCK_BYTES + rng.below(BLOCK_BYTES)).map(|at| at as u8).collect();
-        let carry = before[BLOCK_BYTES as usize..].to_vec();
+        let partial_block = before[BLOCK_BYTES as usize..].to_vec();
         let on_disk = before.len() as u64;
         World {
             rng,
-            memory: TailMemory::with_carry(carry),
+            memory: TailCache::with_partial_block(partial_block),
             segments: BTreeMap::from([(0, (before, on_disk))]),
             active: 0,
             batches: Vec::new(),
@@ -164,7 +164,7 @@ impl World {
             (self.offset(), self.offset(), self.below(30_000) as usize, self.rng.coin());
         let found = self.memory.read(from, upto, max_bytes, at_least_one);
         let Some(first) = self.memory.first_offset().filter(|first| from >= *first) else {
-            return assert!(matches!(found, Found::Below), "{from} is not in memory");
+            return assert!(matches!(found, CacheRead::Miss), "{from} is not in memory");
         };
         let mut expected: Vec<u8> = Vec::new();
         for batch in self.batches.iter().filter(|batch| batch.base >= first && batch.last >= from) {
@@ -175,12 +175,12 @@ impl World {
             expected.extend(&batch.bytes);
         }
         let slices = match found {
-            Found::Bytes(slices) => {
+            CacheRead::Bytes(slices) => {
                 self.reach(if slices.len() > 1 { "read from several chunks" } else { "read from one chunk" });
                 slices
             }
-            Found::Nothing => Vec::new(),
-            Found::Below => panic!("{from} is in memory from {first} on"),
+            CacheRead::Nothing => Vec::new(),
+            CacheRead::Miss => panic!("{from} is in memory from {first} on"),
         };
         assert!(joined(&slices) == expected, "from {from} upto {upto}, {max_bytes} bytes, {at_least_one}");
         self.kept.extend(slices.into_iter().map(|slice| (slice.clone(), slice.to_vec())));
@@ -196,7 +196,7 @@ impl World {
         let expected = self.batches.iter().filter(|batch| batch.bytes.len() > layout::HEADER_LEN).find(is_hit);
         assert_eq!(found.is_some(), expected.is_some());
         if let (Some((peek, slice)), Some(batch)) = (found, expected) {
-            assert!(*slice == *batch.bytes && Peek::at(&slice) == Some(peek) && peek.base_offset == batch.base);
+            assert!(*slice == *batch.bytes && BatchSummary::at(&slice) == Some(peek) && peek.base_offset == batch.base);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The command line. What the values mean together is decided in [`boot`](crate::boot); properties are `config`'s.
+//! The command line's syntax. [`config`](crate::config) and [`boot`](crate::boot) interpret the values.
 
 use crate::commands::cluster::ClusterCommand;
 use crate::commands::gateway::GatewayArgs;
@@ -155,7 +155,7 @@ pub struct StartArgs {
 
 impl StartArgs {
     /// Parses a valid line that cannot be another command's. Defining all commands would take a tenth of a broker's startup.
-    fn parse_alone(line: &[OsString]) -> Option<StartArgs> {
+    fn parse_fast(line: &[OsString]) -> Option<StartArgs> {
         let line = match line.get(1).map(|word| word.to_string_lossy()).as_deref() {
             Some("start") => &line[1..],
             Some(word) if !(word.starts_with("--") || word.contains('/') || word.ends_with(".properties")) => {
@@ -220,8 +220,8 @@ pub enum IoChoice {
 }
 
 impl Cli {
-    /// The command that was meant by a first word that is none. Such a word counts as a properties file, unless no such file
-    /// exists and a command has nearly the same name.
+    /// The command that a misspelled first word is closest to. Such a word counts as a properties file, unless no such
+    /// file exists and a command has nearly the same name.
     pub fn nearest_command(word: &OsStr) -> Option<String> {
         let word =
             word.to_str().filter(|word| *word != "start" && !word.starts_with('-') && !Path::new(word).exists())?;
@@ -233,12 +233,12 @@ impl Cli {
         cli::usage::command_for(word).or_else(|| cli::suggest::nearest(word, names)).map(str::to_owned)
     }
 
-    /// What a whole command line, with the program's name in front, asks for. A [`RescueCommand`] is an error here.
+    /// Parses a whole command line, including the program's name. A [`RescueCommand`] is an error here.
     pub fn command_of(line: Vec<OsString>) -> Result<Command, clap::Error> {
         if let Some(script) = scripts::called(&line) {
             return script.map(Command::Script);
         }
-        if let Some(start) = StartArgs::parse_alone(&line) {
+        if let Some(start) = StartArgs::parse_fast(&line) {
             return Ok(Command::Start(start.resolved()));
         }
         let program = crate::help::grouped(Cli::command());
@@ -252,7 +252,7 @@ impl Cli {
         Cli::from_arg_matches(&matches).map(Cli::into_command).map_err(|error| error.format(&mut Cli::command()))
     }
 
-    /// What a process with this command line serves, if it is a broker.
+    /// The start arguments of a process with this command line, if it is a broker.
     pub fn served_by(line: Vec<OsString>) -> Option<StartArgs> {
         if line.first().is_none_or(|program| cli::applet::named(program).is_some()) {
             return None;
@@ -264,7 +264,7 @@ impl Cli {
         }
     }
 
-    /// The one thing to do.
+    /// The command to run, which is `start` by default.
     pub fn into_command(self) -> Command {
         match self.command.unwrap_or(Command::Start(self.start)) {
             Command::Start(args) => Command::Start(args.resolved()),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_word_that_is_no_command() {
+    fn a_misspelled_command_gets_a_suggestion() {
         for (word, expect) in [
             ("topcis", Some("topics")),
             ("topic", Some("topics")),
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_with_and_without_the_word_start() {
+    fn all_options_parse_with_and_without_start() {
         let rest = "server.properties --override a=b --override c= --transport tcp --listen [::1]:0 --data-dir /d --io posix --shards 2";
         for line in [format!("ringlog {rest}"), format!("ringlog start {rest}")] {
             let args = start(&line);
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn verify_takes_folders_or_the_default_one() {
+    fn verify_takes_directories_or_the_default_one() {
         for (line, expect) in [("ringlog verify", &["ringlog-data"][..]), ("ringlog verify /a /b", &["/a", "/b"])] {
             let cli = Cli::try_parse_from(line.split_whitespace()).expect("it is documented");
             let Command::Verify { dirs } = cli.into_command() else { panic!("{line}") };
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn hand_back_takes_a_file_or_folders() {
+    fn hand_back_takes_a_file_or_directories() {
         for (line, expect, is_dry) in [
             ("ringlog hand-back", &["ringlog-data"][..], false),
             ("ringlog hand-back --dry-run server.properties", &["server.properties"], true),

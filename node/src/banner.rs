@@ -1,5 +1,4 @@
-//! What a start tells the operator, on standard output: where it serves, from what, how, and how safe an
-//! acknowledgement is.
+//! The startup banner on standard output: the listeners, log directories, I/O driver, shards and durability.
 
 use crate::config::Transports;
 use crate::driver::Choice;
@@ -10,44 +9,44 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Everything worth a line.
+/// The contents of the banner.
 pub struct Banner<'a> {
-    /// Where clients are served, by listener name.
+    /// Each client listener's name and bound address.
     pub listeners: &'a [(String, SocketAddr)],
     /// Where the controller listens, in a cluster.
     pub controller: Option<SocketAddr>,
-    /// Where ZooKeeper's clients are served.
+    /// The address of `zookeeper.listener`.
     pub zookeeper: Option<&'a str>,
-    /// What else listens, by name.
+    /// The names and URLs of the metrics and console listeners.
     pub for_operators: &'a [(&'static str, String)],
-    /// Over what.
+    /// The transports that serve clients.
     pub transports: Transports,
     /// The addresses and certificates that the transports add.
     pub quic: &'a Prepared,
-    /// Data folders.
+    /// The log directories.
     pub data_dirs: &'a [PathBuf],
     /// The cluster's id.
     pub cluster_id: &'a str,
     /// This node's id.
     pub node_id: i32,
-    /// Driver and reason.
+    /// The I/O driver, and why it was chosen.
     pub driver: &'a Choice,
-    /// What the driver says of itself.
+    /// The capabilities that the driver reports.
     pub driver_notes: &'a [String],
     /// Number of shards.
     pub shards: usize,
-    /// Their cores, where each has its own.
+    /// The cores that the shards are pinned to, if they are.
     pub cores: Option<&'a [usize]>,
-    /// How many cores' time a control group allows, where that is less than there are.
+    /// The cgroup CPU quota in cores, if it is below the number of cores.
     pub quota: Option<usize>,
     /// Memory that the broker was sized for, in bytes.
     pub memory_bytes: u64,
-    /// When an append is acknowledged.
+    /// The description of the default durability.
     pub durability: &'a str,
 }
 
 impl Banner<'_> {
-    /// The lines before the last one.
+    /// The lines that are printed before the node serves.
     pub fn text(&self) -> String {
         let mut out = format!("ringlog {}\n", crate::version::text());
         let mut line = |name: &str, value: String| {
@@ -82,26 +81,27 @@ impl Banner<'_> {
         out
     }
 
-    /// The last line.
-    pub fn ready(&self, contents: MetadataCounts) -> String {
+    /// The last line, which is printed once clients can connect.
+    pub fn ready(&self, counts: MetadataCounts) -> String {
         if let (Some(address), []) = (self.controller, self.listeners) {
             return format!("ready: brokers can connect to the controller at {address}");
         }
-        let way = if self.transports.tcp { "" } else { " through `ringlog gateway`" };
+        let gateway = if self.transports.tcp { "" } else { " through `ringlog gateway`" };
         let addresses = self.listeners.iter().map(|(_, at)| transports::client_address(self.transports, *at));
-        let topics = counted(contents.topics as u64, "topic");
-        let partitions = counted(contents.partitions as u64, "partition");
-        format!("ready: Kafka clients can connect{way} to {} ({topics}, {partitions})", joined(addresses, ", "))
+        let topics = counted(counts.topics as u64, "topic");
+        let partitions = counted(counts.partitions as u64, "partition");
+        format!("ready: Kafka clients can connect{gateway} to {} ({topics}, {partitions})", joined(addresses, ", "))
     }
 
-    /// The line before it, if clients are told other addresses than those that are bound. Programs parse the last line.
+    /// The line before [`Banner::ready`], if the advertised addresses differ from the bound ones. It is separate
+    /// because programs parse the last line.
     pub(crate) fn advertising(&self, advertised: &[String]) -> Option<String> {
         let (bound, advertised) = (joined(self.listeners.iter().map(|(_, at)| at), ", "), advertised.join(", "));
         (self.transports.tcp && advertised != bound)
             .then(|| format!("advertised: clients must be able to reach {advertised}"))
     }
 
-    /// What Kafka logs once it serves, for those who wait for it: Testcontainers looks for one of these in a container's output.
+    /// The phrases that Kafka logs once it serves. Testcontainers waits for one of them in a container's output.
     pub fn kafka_ready_line(&self) -> String {
         format!(
             "in Kafka's words: Transitioning from RECOVERY to RUNNING, [KafkaServer id={}] started, Kafka Server started",
@@ -118,7 +118,7 @@ impl Banner<'_> {
 
     fn shards_line(&self) -> String {
         let count = counted(self.shards as u64, "shard");
-        let place = match (self.cores, self.quota) {
+        let pinning = match (self.cores, self.quota) {
             (Some(cores), _) => format!("pinned to core {}", joined(cores, ", ")),
             (None, Some(quota)) => format!("not pinned, with the time of {}", counted(quota as u64, "core")),
             (None, None) if self.shards < crate::machine::Machine::probe().cores.len() => {
@@ -126,7 +126,7 @@ impl Banner<'_> {
             }
             (None, None) => "more than cores, not pinned".to_owned(),
         };
-        format!("{count}, {place}; sized for {} MiB of memory", self.memory_bytes >> 20)
+        format!("{count}, {pinning}; sized for {} MiB of memory", self.memory_bytes >> 20)
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
     use crate::driver::{Kind, Rings};
 
     #[test]
-    fn lines() {
+    fn the_banner_has_one_line_per_fact() {
         let driver =
             Choice { kind: Kind::Posix, why: "asked for with --io".into(), warning: None, rings: Rings::default() };
         let banner = Banner {
@@ -170,14 +170,11 @@ mod tests {
         );
         assert_eq!(banner.text(), expect);
         // The patterns of Testcontainers for Java, Go and Python.
-        let said = banner.kafka_ready_line();
+        let line = banner.kafka_ready_line();
         for part in ["Transitioning from RECOVERY to RUNNING", "[KafkaServer id=1] started", "Kafka Server started"] {
-            assert!(said.contains(part), "{said}");
+            assert!(line.contains(part), "{line}");
         }
-        let contents = MetadataCounts { topics: 1, partitions: 2 };
-        assert_eq!(
-            banner.ready(contents),
-            "ready: Kafka clients can connect to 127.0.0.1:9092 (1 topic, 2 partitions)"
-        );
+        let counts = MetadataCounts { topics: 1, partitions: 2 };
+        assert_eq!(banner.ready(counts), "ready: Kafka clients can connect to 127.0.0.1:9092 (1 topic, 2 partitions)");
     }
 }

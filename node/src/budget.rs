@@ -1,5 +1,5 @@
-//! How the memory, threads and descriptors of the process are shared out: how many shards fit, what each may hold in sockets and
-//! logs, and how many connections leave enough for files.
+//! Divides the memory, threads and file descriptors of the process: how many shards fit, what each may hold in network
+//! and log buffers, and how many connections leave enough descriptors for files.
 
 use broker::config::CleanerSettings;
 use broker::internal::MemoryLimit;
@@ -8,52 +8,53 @@ use engine::io::DiskThreads;
 use engine::log::{CompactionPace, LogLimits};
 use std::path::PathBuf;
 
-/// Part of the memory that buffers may take in all; the rest is for indexes, state and the page cache.
+/// All buffers together may take the memory divided by this. The rest is for indexes, state and the page cache.
 const BUFFERS_DIVISOR: u64 = 2;
 
-/// A shard gets no less than this, in bytes: one request of the largest default size must fit.
+/// The minimum of a shard's buffers, in bytes. One request of the largest default size must fit.
 const SHARD_MIN: u64 = 32 << 20;
 
 /// What a shard may hold besides its buffers: idle buffers (16 MiB), sealed indexes (16), the read cache (8 at this size), receive
 /// buffers (4), and mailboxes and stacks.
 const SHARD_OVERHEAD: u64 = 48 << 20;
 
-/// What the process needs whatever its shards: code, metadata and the console.
+/// What the process needs regardless of its shard count: code, metadata and the console.
 const PROCESS_BYTES: u64 = 32 << 20;
 
-/// The cleaner's key map takes at most this part of the memory, which is what all tails may hold.
+/// The log cleaner's offset map takes at most the memory divided by this, which equals all shards' tail caches.
 const KEYS_DIVISOR: u64 = 4 * BUFFERS_DIVISOR;
 
-/// A shard gets no more than this, in bytes: memory beyond serves better as page cache.
+/// The maximum of a shard's buffers, in bytes. Further memory is more useful as page cache.
 const SHARD_MAX: u64 = 1 << 30;
 
 /// The size to which a journal may grow. With 1,000 active partitions, each is then flushed 160 KiB at a time.
 const JOURNAL_BYTES: u64 = 256 << 20;
 
-/// What buffers and the limits on clients are sized for. More shards leave less, so that the peak does not grow with them.
+/// The memory that buffers and client limits are sized for. More shards leave less, so that the peak does not grow with
+/// them.
 fn usable_bytes(memory_bytes: u64, shards: usize) -> u64 {
     let fixed_bytes = PROCESS_BYTES + SHARD_OVERHEAD * shards as u64 + memory_bytes / KEYS_DIVISOR;
     memory_bytes.saturating_sub(fixed_bytes).max(memory_bytes / 2)
 }
 
-/// Bytes for one shard's buffers.
+/// The sizes of one shard's buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardBudget {
-    /// Received and unsent, in bytes.
+    /// Received requests and unsent responses, in bytes.
     pub network_bytes: usize,
-    /// Read from disk and held by anybody, in bytes.
+    /// The results of disk reads, for as long as anything holds them, in bytes.
     pub cold_bytes: usize,
-    /// Recent batches of all its logs, in bytes.
+    /// The tail cache, which has the most recent batches of all its logs, in bytes.
     pub tail_bytes: usize,
     /// Appended and not yet written, in bytes.
     pub unwritten_bytes: usize,
-    /// Rebuilt for clients before 0.11 and held by anybody, in bytes. On top of the share: hardly anybody has such clients, and
-    /// what is not used costs nothing.
+    /// Batches down-converted for clients before Kafka 0.11, in bytes. This is in addition to the shard's share,
+    /// because such clients are rare and an unused limit costs nothing.
     pub legacy_bytes: usize,
 }
 
 impl ShardBudget {
-    /// An equal share of `memory_bytes`, less what the process and the cleaner need, for one of `shards`.
+    /// One of `shards` equal shares of `memory_bytes`, less what the process and the log cleaner need.
     pub fn share(memory_bytes: u64, shards: usize) -> ShardBudget {
         let whole =
             (usable_bytes(memory_bytes, shards) / BUFFERS_DIVISOR / shards as u64).clamp(SHARD_MIN, SHARD_MAX) as usize;
@@ -66,7 +67,7 @@ impl ShardBudget {
         }
     }
 
-    /// How many shards fit into `memory_bytes` when all their limits are reached at once; one always has to.
+    /// How many shards fit into `memory_bytes` if all reach their limits at once; at least one.
     pub fn shards_max(memory_bytes: u64) -> usize {
         let divided = memory_bytes / BUFFERS_DIVISOR + memory_bytes / KEYS_DIVISOR;
         usize::try_from((memory_bytes - divided).saturating_sub(PROCESS_BYTES) / SHARD_OVERHEAD)
@@ -74,7 +75,7 @@ impl ShardBudget {
             .max(1)
     }
 
-    /// The bounds of the shard's logs.
+    /// The limits of the shard's logs.
     pub fn log_limits(self, retention_check_ms: u64) -> LogLimits {
         LogLimits {
             tail_cache_bytes: self.tail_bytes,
@@ -96,7 +97,7 @@ const CLIENT_MEMORY_DIVISORS: [(MemoryLimit, u64); 6] = [
     (MemoryLimit::Responses, 8),
 ];
 
-/// The static settings that give the limits on what clients can claim their defaults.
+/// The defaults of the limits on the memory that clients can claim, as static settings.
 pub(crate) fn client_memory_defaults(memory_bytes: u64, shards: usize) -> [(String, String); 6] {
     CLIENT_MEMORY_DIVISORS.map(|(limit, divisor)| limit.host_default(usable_bytes(memory_bytes, shards) / divisor))
 }
@@ -116,7 +117,8 @@ const RING_WORKERS: usize = 16;
 pub(crate) struct TaskLimit(pub(crate) usize);
 
 impl TaskLimit {
-    /// Each shard needs a thread, a worker for its ring, and its part of the disks' threads. One shard always has to fit.
+    /// How many shards fit; at least one. Each needs a thread, a worker for its ring, and its share of the disk
+    /// threads.
     pub(crate) fn shards_max(self) -> usize {
         (self.0.saturating_sub(OTHER_THREADS) / 4).max(1)
     }
@@ -127,21 +129,23 @@ impl TaskLimit {
         let wanted = (DISK_THREADS.max(2 * shards) / dirs.len()).max(DISK_THREADS_PER_DIR_MIN);
 
         let mut threads = DiskThreads::DEFAULT;
-        // Fewer than four would leave none for commits alone.
+        // With fewer than four threads, none could be reserved for commits.
         threads.per_dir = wanted.min(left.saturating_sub(per_ring * shards) / dirs.len()).max(4);
         (threads.per_ring, threads.dirs) = (per_ring as u32, dirs);
         threads
     }
 }
 
-/// Part of the descriptors that connections leave for the logs' files: a log that cannot open its next file stops taking
-/// records, which no crowd of connections may bring about.
+/// Connections leave the descriptors divided by this for log files. A log that cannot open its next segment rejects
+/// appends, and no number of connections may cause that.
 const FILES_DIVISOR: usize = 4;
 
-/// Part of the descriptors that the inter-broker listener may take from those of files, when clients have all others.
+/// When clients use all of theirs, the inter-broker listener may take the descriptors divided by this from the files'
+/// share.
 const BROKERS_DIVISOR: usize = 16;
 
-/// Part of the descriptors that keep segments open between reads. As many may be in use by reads, which leaves half of the files' part.
+/// The descriptors divided by this keep segments open between reads. As many again may be in use by reads, which leaves
+/// half of the files' share.
 const READS_DIVISOR: usize = 4 * FILES_DIVISOR;
 
 /// How many segments each of `shards` keeps open for reading.
@@ -149,39 +153,40 @@ pub(crate) fn read_files_max(descriptors: usize, shards: usize) -> usize {
     (descriptors / READS_DIVISOR / shards).clamp(1, LogLimits::default().read_files_max)
 }
 
-/// How many connections a process takes.
+/// The connection limits of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionBudget {
-    /// In all.
+    /// `max.connections`.
     pub max: usize,
-    /// From one address.
+    /// `max.connections.per.ip`.
     pub per_ip_max: usize,
 }
 
 impl ConnectionBudget {
-    /// What the operator chose, as far as the process may have so many `descriptors`.
+    /// The configured limits, lowered to what `descriptors` file descriptors allow.
     pub fn share(descriptors: usize, chosen_max: usize, chosen_per_ip: Option<usize>) -> ConnectionBudget {
         let max = chosen_max.min(descriptors - descriptors / FILES_DIVISOR);
         ConnectionBudget { max, per_ip_max: chosen_per_ip.unwrap_or(per_ip_default(max)) }
     }
 
-    /// The same on the inter-broker listener, which `max.connections` does not bound: clients must not lock followers out.
+    /// The limits of the inter-broker listener. `max.connections` does not apply there, so that clients cannot lock
+    /// followers out.
     pub(crate) fn of_brokers(descriptors: usize, chosen_per_ip: Option<usize>) -> ConnectionBudget {
         let ConnectionBudget { max, per_ip_max } = ConnectionBudget::share(descriptors, usize::MAX, chosen_per_ip);
         ConnectionBudget { max: max + descriptors / BROKERS_DIVISOR, per_ip_max }
     }
 }
 
-/// One shard's share of what the operator allows compactions.
+/// One shard's share of the `log.cleaner.*` limits.
 #[derive(Clone, Copy, Debug)]
 pub struct CleanerShare {
     shards: u64,
-    /// No shard's keys take more than its tails may hold, whatever is allowed.
+    /// An offset map is never larger than the tail cache, whatever is configured.
     keys_bytes_max: usize,
 }
 
 impl CleanerShare {
-    /// Of one of `shards` whose tails may hold `tail_bytes`.
+    /// The share of one of `shards` shards, each with a tail cache of `tail_bytes`.
     pub fn new(shards: usize, tail_bytes: usize) -> CleanerShare {
         CleanerShare { shards: shards as u64, keys_bytes_max: tail_bytes.max(SHARD_MIN as usize) }
     }
@@ -191,7 +196,7 @@ impl CleanerShare {
         CleanerShare::new(1, tail_bytes.saturating_mul(shards))
     }
 
-    /// The share of what somebody set.
+    /// This share of the dynamic cleaner settings.
     pub fn pace(self, settings: &CleanerSettings) -> CompactionPace {
         CompactionPace {
             backoff_ms: settings.backoff_ms,
@@ -200,12 +205,12 @@ impl CleanerShare {
         }
     }
 
-    /// Memory for the keys of a compaction, of so much for all shards.
+    /// This share of `log.cleaner.dedupe.buffer.size`, whose value is `all`.
     pub fn keys_bytes(self, all: u64) -> usize {
         usize::try_from(all / self.shards).unwrap_or(usize::MAX).min(self.keys_bytes_max)
     }
 
-    /// Bytes a second, of so many for all shards.
+    /// This share of `log.cleaner.io.max.bytes.per.second`, whose value is `all`.
     pub fn bytes_per_s(self, all: u64) -> u64 {
         (all / self.shards).max(1)
     }

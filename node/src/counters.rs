@@ -1,37 +1,39 @@
-//! What a shard has done so far, in one line of the log: at its end, and whenever the process gets SIGUSR1. In particular how
-//! many bytes were copied in user space, by place, beside those that were produced and fetched.
+//! A shard's counters as one log line, which is written at shutdown and on SIGUSR1. It shows in particular where bytes
+//! are copied in user space, next to the bytes produced and fetched.
 
 use std::fmt;
 use transport::Tally;
 
-/// Counts of one shard since its start.
+/// The counters of one shard since its start.
 ///
 /// ```text
-///  socket ──► receive buffer ──► frame ──► tail ──► disk          tail ──► socket
-///        moved: head of a large frame    copied: unless received there      never
-///               kept: small, and waits   edges: less than a block a write
+/// copied_moved   the start of a large frame, out of the receive buffer
+/// copied_kept    a small request that outlives its turn, out of the receive buffer
+/// copied_tail    a batch into its log's write buffer, unless it was received in place
+/// copied_edges   the partially filled block at the end of a write
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardCounters {
-    /// Of connections and their bytes.
+    /// The transports' counters.
     pub net: Tally,
     /// Connections that are open now.
     pub connections: usize,
-    /// Bytes that the I/O driver copied by itself.
+    /// Bytes that the I/O driver itself copied.
     pub driver_bytes: u64,
-    /// Record bytes of clients that were appended as they came.
+    /// Record bytes that producers sent and that were appended unchanged.
     pub produced_bytes: u64,
-    /// Bytes of batches that were copied into tails: those above that were not received there, and our own.
+    /// Batch bytes that were copied into a log's write buffer: produced batches that were not received in place, and
+    /// the broker's own.
     pub tail_bytes: u64,
-    /// Bytes of begun blocks that were copied, less than a block for each write and chunk.
+    /// Bytes of partially filled disk blocks that were copied: less than one block per write and buffer.
     pub edge_bytes: u64,
-    /// Record bytes in answers.
+    /// Record bytes in fetch responses.
     pub fetched_bytes: u64,
-    /// Bytes of these that had to be copied.
+    /// The part of `fetched_bytes` that had to be copied.
     pub fetch_copied_bytes: u64,
     /// Messages to other shards.
     pub mail: u64,
-    /// Batches of datagrams that came here and were carried to the shard of their connection.
+    /// Batches of datagrams that were forwarded to the shard of their connection.
     pub strays: u64,
 }
 

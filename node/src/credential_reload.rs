@@ -1,5 +1,6 @@
-//! What security needs anew while the node runs: certificates whose files or settings have changed, the keys of OAuth providers, the node's own
-//! tokens. All of it blocks, so it has threads beside the shards. Whatever fails at run time, the old thing stays in use.
+//! Reloads credentials while the node runs: certificates whose files or settings have changed, the keys of OAuth
+//! providers, and the node's own tokens. This blocks, so it runs on threads of its own. If a reload fails, the old
+//! credential stays in use.
 
 use crate::config::listener_security::{ListenerTls, Security};
 use crate::config::providers::{self, PROVIDERS};
@@ -22,33 +23,34 @@ use std::{fs, io, thread};
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::renewal";
 
-/// Between two looks at files and at what is due.
+/// How often files and expiry times are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A certificate that expires within so many days is a warning.
+/// A warning is logged for a certificate that expires within this many days.
 const WARN_DAYS: i64 = 30;
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The certificates of a node.
+/// Keeps the listeners' keystores and truststores up to date.
 #[derive(Debug)]
 pub struct CredentialReloader(Mutex<Watched>);
 
 #[derive(Debug)]
 struct Watched {
     statics: Values,
-    /// What was set for this broker at run time, with its placeholders.
+    /// This broker's dynamic configuration, with its placeholders unresolved.
     dynamic: Values,
     /// Config providers that were set at run time under Kafka. Ringlog refuses them from clients.
     providers: Values,
-    /// Each with what its settings and files were when it was last read.
+    /// Each TLS listener, with the version of its stores that was last loaded.
     listeners: Vec<(ListenerTls, Option<StoreVersion>)>,
     warn_at: Instant,
 }
 
-/// The values that name stores, and inode, size and time of their files.
+/// The settings that name the stores, and the inode, size and change time of their files.
 type StoreVersion = (Vec<(String, String)>, [Option<(u64, u64, i64, i64)>; 2]);
 
 impl CredentialReloader {
-    /// Fetches what logins need, and starts the threads that there is work for. They end with the process.
+    /// Fetches the OAuth keys and tokens, and starts the threads that are needed. They run until the process exits.
+    /// Returns `None` if no listener has a certificate.
     pub fn start(security: &Security, statics: &Values) -> io::Result<Option<Arc<CredentialReloader>>> {
         let offers = security.listeners.values().flat_map(|listener| &listener.offers);
         let validators: Vec<_> = offers
@@ -85,7 +87,7 @@ impl CredentialReloader {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The broker's configuration is this now.
+    /// Applies a new broker configuration.
     pub fn apply_config(&self, layers: Layers<'_>) {
         let watched = &mut *self.watched();
         watched.dynamic.clone_from(layers.broker);
@@ -148,12 +150,13 @@ impl CredentialReloader {
         left.into_iter().collect_map().into_iter().collect()
     }
 
-    /// Keeps these up to date too.
+    /// Reloads these QUIC configurations too.
     pub fn attach_quic(&self, sides: &[Renewable]) {
         self.watched().listeners.iter_mut().for_each(|(listener, _)| listener.attach(sides));
     }
 
-    /// Whether the listeners that the `named` keys are about could change to what `dynamic` values say. Nothing changes.
+    /// Checks that the listeners that the `named` keys refer to could switch to the stores of `dynamic`. Changes
+    /// nothing.
     pub fn validate_stores(&self, dynamic: &Values, named: &[String]) -> Result<(), String> {
         let watched = self.watched();
         let (values, unresolved) = watched.resolve(dynamic);
@@ -200,7 +203,8 @@ impl Watched {
         if is_new_day {
             self.warn_at = Instant::now() + DAY;
         }
-        // Resolved at every look, so that a secret that appears or changes later is picked up like a store.
+        // Placeholders are resolved at every poll, so that a secret that appears or changes later is picked up like a
+        // store.
         let (values, unresolved) = self.resolve(&self.dynamic);
         for (listener, loaded) in &mut self.listeners {
             let name = listener.name.clone();
@@ -215,7 +219,7 @@ impl Watched {
                 if let Err(why) = Stores::of(keys).and_then(|stores| reload(listener, keys, stores)) {
                     tracing::error!(target: LOGGER, "{name} keeps its old certificate: {why}");
                     unresolved.iter().for_each(|why| tracing::error!(target: LOGGER, "{why}"));
-                    // An authority that is taken out must not wait for that.
+                    // A bad keystore must not delay the removal of a CA from the truststore.
                     let of_trust = truststore_keys(&values);
                     if let Ok(Stores { trusted, .. }) = Stores::of(Keys::of_listener(&of_trust, &name)) {
                         let stores = Stores { trusted, identity: listener.stores.identity.clone() };
@@ -253,7 +257,8 @@ fn reload(listener: &mut ListenerTls, keys: Keys<'_>, stores: Stores) -> Result<
     Ok(())
 }
 
-/// What has to be called to make `stores` count. With Kafka's checks: clients and rules know a broker by its subject and its hosts.
+/// Returns the calls that switch the listener to `stores`. As in Kafka, a new certificate must keep the subject and the
+/// host names, by which ACLs and clients identify the broker.
 fn prepare(listener: &ListenerTls, keys: Keys<'_>, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, SettingError> {
     let refuse = |why: String| Err(keys.error(Stores::FILES[0], why));
     if let Some((old, new)) =

@@ -1,4 +1,4 @@
-//! Which driver the shards run on, and why.
+//! Chooses and opens the I/O driver that the shards run on.
 
 use crate::args::IoChoice;
 use crate::sys;
@@ -13,7 +13,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-/// A driver that works here.
+/// The available I/O drivers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// io_uring.
@@ -27,7 +27,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As on the command line.
+    /// The driver's name in `--io`.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Uring => "uring",
@@ -38,20 +38,20 @@ impl Kind {
     }
 }
 
-/// The choice, with its reason for people.
+/// The chosen driver.
 #[derive(Clone, Debug)]
 pub struct Choice {
     /// The driver.
     pub kind: Kind,
-    /// e.g. `io_uring works here`.
+    /// The reason, for the banner; for example `io_uring works here`.
     pub why: String,
-    /// Set when the choice is a second best that the operator should know of.
+    /// A warning for the operator, if the choice is a fallback or has a risk.
     pub warning: Option<String>,
-    /// What the shards' drivers work over, where there is something to share.
+    /// The io_uring instances that were reserved for the shards.
     pub rings: Rings,
 }
 
-/// Rings that were made for all shards at once; each takes one.
+/// io_uring instances that were created for all shards at once. Each shard takes one.
 #[derive(Clone, Debug, Default)]
 pub struct Rings(Arc<Mutex<Vec<Ring>>>);
 
@@ -65,21 +65,21 @@ impl Rings {
     }
 }
 
-/// Why there is no driver.
+/// Why a driver cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// io_uring cannot be had here.
+    /// io_uring is not available.
     #[error("io_uring is refused here: {0}. {advice}", advice = advice(.0))]
     Uring(#[from] UringRefused),
-    /// The process is out of descriptors or threads, mostly.
+    /// The posix driver failed, usually for lack of file descriptors or threads.
     #[error("the posix driver cannot start: {0}")]
     Posix(#[from] io::Error),
-    /// A build that left it out.
+    /// This build does not include the driver.
     #[error("this binary was built without the {0} driver, which is a feature of the package node")]
     Absent(&'static str),
 }
 
-/// What to do where io_uring is refused.
+/// The remedy for an io_uring refusal.
 fn advice(refused: &UringRefused) -> String {
     const ALLOW: &str = "In a container, allow the io_uring system calls in its seccomp profile; on a host, see the sysctl \
                          kernel.io_uring_disabled; or start with --io posix, which uses epoll";
@@ -92,7 +92,8 @@ fn advice(refused: &UringRefused) -> String {
     }
 }
 
-/// Tries what is wished for, for so many shards. An explicit wish that cannot be met is an error, `auto` falls back.
+/// Chooses the driver for `shards` shards. An explicitly requested driver that is unavailable is an error; `auto` falls
+/// back to posix.
 pub fn choose(requested: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Choice, OpenError> {
     let choice = |kind, why: String, warning| Choice { kind, why, warning, rings: Rings::default() };
     let fuse_warning = data_dirs.iter().find(|path| sys::is_fuse(path).unwrap_or(false)).map(|path| on_fuse(path));
@@ -123,13 +124,13 @@ pub fn choose(requested: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Resu
     }
 }
 
-/// A driver over io_uring that was asked for by name, with what is dangerous about it here.
+/// Checks that an explicitly requested io_uring runtime can be opened.
 fn choose_requested(kind: Kind, fuse_warning: Option<String>) -> Result<Choice, OpenError> {
     let rings = Rings::default();
     open(kind, &rings).map(|_| Choice { kind, why: "asked for with --io".to_owned(), warning: fuse_warning, rings })
 }
 
-/// What the operator should know of rings that are smaller than usual.
+/// The warning for rings that are smaller than usual.
 fn shrunk(rings: &[Ring]) -> Option<String> {
     let ring = rings.first().filter(|ring| ring.is_shrunk())?;
     let (count, entries) = (rings.len(), ring.entries());
@@ -145,8 +146,9 @@ fn memory_limit() -> String {
     format!("The locked-memory limit {limit} for this user: raise it (ulimit -l, LimitMEMLOCK in a unit)")
 }
 
-/// Why io_uring must not write there: the kernel finishes a short write by itself, and FUSE, for direct writes, does not tell
-/// it that the position has moved. What is left then overwrites what was written, and all of it is reported as done.
+/// The warning against io_uring on FUSE. The kernel completes a short write itself, and for direct writes FUSE does not
+/// report that the position has moved. The remainder then overwrites what was written, and the whole write is reported
+/// as successful.
 fn on_fuse(path: &std::path::Path) -> String {
     format!(
         "{} is on a file system in user space (FUSE): with io_uring the kernel puts the rest of a short direct write in the \
@@ -155,7 +157,7 @@ fn on_fuse(path: &std::path::Path) -> String {
     )
 }
 
-/// A driver for the calling thread, over one of `rings` if it works over those.
+/// Opens a driver for the calling thread. The `uring` driver takes one of `rings`.
 pub fn open(kind: Kind, rings: &Rings) -> Result<Box<dyn Driver>, OpenError> {
     Ok(match kind {
         Kind::Uring => Box::new(match rings.take() {

@@ -1,5 +1,6 @@
-//! The users of `format --add-scram`. They wait in a file of the data folder until the metadata has a user, as Kafka's do in its
-//! bootstrap.checkpoint; then the file goes, so that a user who is deleted never comes back.
+//! The initial SCRAM users of `format --add-scram`. They are kept in a file in the log directory until the metadata has
+//! a user, like those in Kafka's `bootstrap.checkpoint`. Then the file is deleted, so that a deleted user never comes
+//! back.
 
 use crate::cluster::join::Past;
 use crate::identity;
@@ -14,7 +15,7 @@ use std::{fs, io};
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::first_users";
 
-/// A line for each, as `--add-scram` takes it, without the password.
+/// One line per user, in the syntax of `--add-scram`, with the salted credential instead of the password.
 const FILE: &str = ".ringlog/first-users";
 
 /// A name and its credential.
@@ -30,7 +31,7 @@ pub fn parse(text: &str) -> Result<User, String> {
     Ok((name.filter(|name| !name.is_empty() && !name.contains('\n')).ok_or("expected name=… in the brackets")?, salted))
 }
 
-/// Keeps them in a data folder, if there are any.
+/// Writes `users` to a log directory, unless there are none.
 pub fn write(data: &Path, users: &[User]) -> io::Result<()> {
     let line =
         |(name, salted): &User| format!("{}=[name={name},{}]\n", Mechanism::Scram(salted.hash).name(), salted.words());
@@ -42,15 +43,15 @@ pub fn write(data: &Path, users: &[User]) -> io::Result<()> {
     identity::replace_with_mode(&path, users.iter().map(line).collect::<String>().as_bytes(), 0o600)
 }
 
-/// Those that any of the data folders has.
+/// Reads the users from the first log directory that has the file.
 pub fn read(dirs: &[PathBuf]) -> io::Result<Vec<User>> {
     let Some(path) = dirs.iter().map(|dir| dir.join(FILE)).find(|path| path.exists()) else { return Ok(Vec::new()) };
     let users: Result<Vec<User>, String> = fs::read_to_string(&path)?.lines().map(parse).collect();
     users.map_err(|why| io::Error::other(format!("{}: {why}; remove it, and format again", path.display())))
 }
 
-/// Those of Kafka's own `format`, by name and mechanism. A log that `is_private` gets them only when it is created;
-/// otherwise the controller sees to that.
+/// The users that Kafka's `kafka-storage format` wrote, by name and mechanism. A private metadata log gets them only
+/// when it is created; for a shared one, the controller decides.
 pub fn of_kafka(dirs: &[PathBuf], is_private: bool) -> BTreeMap<(String, i8), Credential> {
     let mut files = dirs.iter().flat_map(|dir| fs::read_dir(dir.join(FOLDER))).flatten().flatten();
     let is_segment = |file: fs::DirEntry| {
@@ -62,7 +63,7 @@ pub fn of_kafka(dirs: &[PathBuf], is_private: bool) -> BTreeMap<(String, i8), Cr
     kafka_bootstrap::read(dirs).map(|image| BTreeMap::clone(&image.clients().credentials)).unwrap_or_default()
 }
 
-/// They are not needed any more.
+/// Deletes the file from every log directory.
 pub fn remove(dirs: &[PathBuf]) {
     for path in dirs.iter().map(|dir| dir.join(FILE)).filter(|path| path.exists()) {
         // Two threads may get here at once.

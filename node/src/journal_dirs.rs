@@ -1,4 +1,4 @@
-//! What the settings and the feature level decide of the journals: their place (`log.journal.dirs`) and their format.
+//! The location (`log.journal.dirs`) and format of the journals, which depend on the settings and the feature level.
 
 use broker::config::Values;
 use broker::internal::{EXTERNAL_JOURNALS_SINCE, JOURNALED_CREATION_SINCE};

@@ -1,7 +1,7 @@
-//! The ringlog binary: command line, boot, the one loop.
+//! The `ringlog` binary: command line, configuration, startup, and the shards' event loop.
 //!
-//! Reading order: [`boot`] tells the story of a start, [`shards`] brings the threads up, [`recover`] opens the logs, and
-//! [`shard`] is the loop that then runs. What requests mean is the `broker` crate's; how bytes get to disk is the engine's.
+//! Reading order: [`boot`] starts a node, [`shards`] runs one thread per shard, [`recover`] opens the logs, and
+//! [`shard`] is the event loop. The `broker` crate handles Kafka requests, and the `engine` crate stores the logs.
 
 pub mod args;
 mod banner;

@@ -1,6 +1,7 @@
-//! How far the process is, known to all its threads: starting, open to clients, stopping, drained.
+//! The state that all threads of the process share: whether it is starting, serving, stopping or drained, and the
+//! progress of a shutdown. It also carries two broadcasts to the shards: the demand for read memory, and SIGUSR1.
 //!
-//! `loom-tests` takes this file as it is and models it, which is why its atomics may be loom's.
+//! `loom-tests` includes this file as it is, which is why its atomics can be loom's.
 
 use engine::io::Waker;
 #[cfg(loom)]
@@ -9,36 +10,41 @@ use std::sync::Arc;
 #[cfg(not(loom))]
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// Longest that open connections are waited for, in milliseconds.
+/// How long a shutdown waits for open connections to get their responses, in milliseconds.
 pub const DRAIN_TIMEOUT_MS: u64 = 700;
 
-/// How long a stop waits for the next step of flushing and closing the logs, in milliseconds: a single flush may have to bring
-/// gigabytes to a slow disk. There is no bound for all steps together, since whoever wants one has it: systemd kills after 90
-/// seconds, Kubernetes after 30, a second signal at once. What is not flushed by then is recovered by the next start.
+/// How long a shutdown waits for the next step of flushing and closing the logs, in milliseconds. A single flush may
+/// have to write gigabytes to a slow disk.
+///
+/// The total has no limit, because supervisors have their own: systemd kills after 90 seconds, Kubernetes after 30, and
+/// a second signal exits at once. The next start recovers what was not flushed.
 pub const STALL_TIMEOUT_MS: u64 = 60_000;
 
-/// Shared by the signal thread and all shards. A shard looks here in a turn after it has reaped its driver: the reap
-/// silences the bell, and what was looked at before it would be slept over.
+/// Shared by the signal thread and all shards.
+///
+/// A shard must read it after it has reaped its driver. Reaping consumes the wake-up, so a change between an earlier
+/// read and the reap would be missed while the shard is parked.
 pub struct Lifecycle {
-    /// The metadata is complete: clients may come.
+    /// The metadata is loaded, so clients may connect.
     open: AtomicBool,
     stop_requested: AtomicBool,
-    /// Shards whose connections are gone; logs close only when all are, because shards answer for each other.
+    /// The number of shards without connections. Logs close only when all shards are drained, because each serves its
+    /// partitions to the connections of the others.
     drained: AtomicUsize,
     shards: usize,
-    /// Steps of flushing and closing logs that were done on all shards.
+    /// The steps of flushing and closing logs that all shards have completed.
     close_steps: AtomicUsize,
-    /// Logs that all shards have yet to flush or close, as of a moment ago.
+    /// The logs of all shards that are not closed yet, as last reported.
     unclosed_logs: AtomicUsize,
-    /// What reads that wait for memory will bring on all shards, in bytes.
+    /// The estimated size of the disk reads that wait for memory on all shards, in bytes.
     read_demand_bytes: AtomicUsize,
-    /// How often somebody asked for the counts of all shards.
+    /// How often the shards have been asked to log their counters.
     counter_requests: AtomicUsize,
     wakers: Vec<Arc<dyn Waker>>,
 }
 
 impl Lifecycle {
-    /// Starting. `wakers` are those of all shards.
+    /// The state of a starting process. `wakers` has one entry per shard.
     pub fn new(wakers: Vec<Arc<dyn Waker>>) -> Lifecycle {
         Lifecycle {
             open: AtomicBool::new(false),
@@ -53,13 +59,13 @@ impl Lifecycle {
         }
     }
 
-    /// Lets every shard take clients.
+    /// Lets every shard accept clients.
     pub fn open(&self) {
         self.open.store(true, Ordering::Release);
         self.wake_all();
     }
 
-    /// True once clients may come.
+    /// Whether clients may connect.
     pub fn is_open(&self) -> bool {
         self.open.load(Ordering::Acquire)
     }
@@ -70,50 +76,50 @@ impl Lifecycle {
         self.wake_all();
     }
 
-    /// True once somebody asked.
+    /// Whether a shutdown has been requested.
     pub fn is_stop_requested(&self) -> bool {
         self.stop_requested.load(Ordering::Acquire)
     }
 
-    /// Asks every shard to log its counts.
+    /// Asks every shard to log its counters.
     pub fn request_counters(&self) {
         self.counter_requests.fetch_add(1, Ordering::Relaxed);
         self.wake_all();
     }
 
-    /// How often somebody asked.
+    /// How often [`Lifecycle::request_counters`] has been called.
     pub fn counter_requests(&self) -> usize {
         self.counter_requests.load(Ordering::Relaxed)
     }
 
-    /// One shard has no connection left; to be said once by each.
+    /// Records that a shard has no connection left. Each shard calls it once.
     pub fn mark_drained(&self) {
         self.drained.fetch_add(1, Ordering::AcqRel);
         self.wake_all();
     }
 
-    /// True once no shard has a connection left.
+    /// Whether no shard has a connection left.
     pub fn is_drained(&self) -> bool {
         self.drained.load(Ordering::Acquire) >= self.shards
     }
 
-    /// A shard got `steps` more of its closing done.
+    /// Records that a shard has completed `steps` more steps of closing its logs.
     pub fn add_close_steps(&self, steps: usize) {
         self.close_steps.fetch_add(steps, Ordering::Relaxed);
     }
 
-    /// A shard has `now` logs yet to close, and had `before` when it last said so.
+    /// Records that the number of a shard's unclosed logs has changed from `before` to `now`.
     pub fn update_unclosed_logs(&self, before: usize, now: usize) {
         self.unclosed_logs.fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
     }
 
-    /// Steps that all shards got done of their closing, and how many logs they have yet to close.
+    /// The completed closing steps and the number of unclosed logs, of all shards.
     pub fn close_progress(&self) -> (usize, usize) {
         (self.close_steps.load(Ordering::Relaxed), self.unclosed_logs.load(Ordering::Relaxed))
     }
 
-    /// A shard's reads wait for `now_bytes`, and waited for `before_bytes` when it last said so. Shards that sleep are woken
-    /// when that begins: it may be theirs to give back.
+    /// Records that the memory that a shard's disk reads wait for has changed from `before_bytes` to `now_bytes`. When
+    /// a shard starts to wait, all shards are woken, because their connections may hold that memory.
     pub fn update_read_demand(&self, before_bytes: usize, now_bytes: usize) {
         if before_bytes != now_bytes {
             self.read_demand_bytes.fetch_add(now_bytes.wrapping_sub(before_bytes), Ordering::Relaxed);
@@ -123,7 +129,8 @@ impl Lifecycle {
         }
     }
 
-    /// What all shards wait for, in bytes: who holds memory that nobody takes should give it back, whosever it was.
+    /// The memory that the disk reads of all shards wait for, in bytes. While it is not 0, every shard evicts clients
+    /// that do not read their responses.
     pub fn read_demand_bytes(&self) -> usize {
         self.read_demand_bytes.load(Ordering::Relaxed)
     }

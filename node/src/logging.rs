@@ -1,7 +1,8 @@
-//! Events for the operator, on standard error. What a level means: error: somebody must act now; warn: somebody should
-//! look; info: worth knowing later; debug and below: for whoever works on ringlog.
+//! Logging to standard error. An error needs action now, a warning needs attention, info is useful later, and debug and
+//! trace are for developers.
 //!
-//! Nobody waits for a line to be written ([`output`]). RUST_LOG says what is shown at the start; clients can change it at run time (BROKER_LOGGER).
+//! Logging never blocks: see [`output`]. `RUST_LOG` sets the initial levels, and clients can change them through the
+//! `BROKER_LOGGER` config resource.
 
 use crate::output;
 use broker::loggers::{Level, Loggers, ROOT};
@@ -16,20 +17,20 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-/// What is shown where RUST_LOG says nothing.
+/// The filter without `RUST_LOG`.
 const DEFAULT: &str = "info";
 
-/// The filter of the process, and what it started with.
+/// The handle that replaces the process's filter, and the initial filter.
 static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, InitialFilter)> = OnceLock::new();
 
-/// What they were last set to.
+/// The levels after the last dynamic change.
 static CHANGED: Mutex<Option<Loggers>> = Mutex::new(None);
 
-/// What RUST_LOG said.
+/// The directives of `RUST_LOG`.
 #[derive(Debug, Default)]
 struct InitialFilter {
     loggers: Loggers,
-    /// Directives about others than our loggers, or about more than a level: they stay whatever is changed.
+    /// Directives for other crates, or with more than a level. Dynamic changes keep them.
     others: Vec<String>,
 }
 
@@ -68,7 +69,7 @@ pub fn init() {
     let (filter, handle) = reload::Layer::new(filter);
     let shown = fmt::layer().with_writer(output::err).with_ansi(std::io::stderr().is_terminal()).with_target(false);
     tracing_subscriber::registry().with(filter).with(shown.fmt_fields(EscapedFields)).init();
-    // Whoever calls twice keeps the first filter, as `init` does.
+    // A second call keeps the first filter.
     let _ = FILTER.set((handle, initial_filter(&rust_log)));
     if let Some(error) = error {
         tracing::warn!("{error}");
@@ -80,12 +81,12 @@ pub fn loggers() -> Loggers {
     FILTER.get().map(|(_, initial_filter)| initial_filter.loggers.clone()).unwrap_or_default()
 }
 
-/// Those of now.
+/// The current levels.
 pub fn current() -> Loggers {
     CHANGED.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(loggers)
 }
 
-/// Gives the loggers these levels. Without [`init`], nothing is shown, whatever the levels.
+/// Sets the levels. It has no effect before [`init`].
 pub fn set(loggers: &Loggers) {
     let Some((handle, initial_filter)) = FILTER.get() else { return };
     *CHANGED.lock().unwrap_or_else(PoisonError::into_inner) = Some(loggers.clone());
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_process_started_with_is_known_and_kept() {
+    fn a_level_change_keeps_the_other_directives_of_rust_log() {
         for (rust_log, changed, expect) in [
             ("info", ("engine", "DEBUG"), "info,engine=debug"),
             ("warn,engine=trace", ("root", "ERROR"), "error,engine=trace"),

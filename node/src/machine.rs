@@ -1,5 +1,5 @@
-//! What this process may use of the machine: cores by affinity and by the time that its control groups get, memory by control
-//! group, never by what is installed. Containers are limited by control groups; a JVM follows the same rules.
+//! The CPU, memory and threads that this process may use. As in a JVM, CPU affinity and cgroup limits take precedence
+//! over the installed hardware.
 
 use crate::sys;
 use std::fs;
@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 /// Cores and memory of this process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// Cores by number, in rising order; at least one.
+    /// The allowed cores in ascending order; at least one.
     pub cores: Vec<usize>,
-    /// How many cores' time the control groups allow, where that is less: half a core counts as one.
+    /// The cgroup CPU quota in cores, rounded up, if it is below the number of cores.
     pub quota: Option<usize>,
-    /// Memory in bytes that the process may fill.
+    /// The memory limit, in bytes.
     pub memory_bytes: u64,
 }
 
-/// Memory assumed where the system tells nothing, in bytes.
+/// The memory that is assumed if the system reports none, in bytes.
 const MEMORY_UNKNOWN: u64 = 1 << 30;
 
 impl Machine {
-    /// Looks around. Never fails: less knowledge means more modest figures.
+    /// Reads the limits. Never fails: a limit that cannot be read gets a conservative default.
     pub fn probe() -> Machine {
         let cores = sys::allowed_cores().ok().filter(|cores| !cores.is_empty()).unwrap_or_else(|| vec![0]);
         let read = |path: &Path| fs::read_to_string(path).ok();
@@ -58,7 +58,7 @@ fn memory_bytes(read: &impl Fn(&Path) -> Option<String>) -> u64 {
     limits.chain(installed).min().unwrap_or(MEMORY_UNKNOWN)
 }
 
-/// The tightest quota of processor time, in whole cores. Without one, version 2 says `max` and version 1 says -1.
+/// The tightest CPU quota, in whole cores. Without one, cgroup v2 reports `max` and v1 reports -1.
 fn quota(read: &impl Fn(&Path) -> Option<String>) -> Option<usize> {
     let quotas = groups(read, "cpu").into_iter().filter_map(|group| {
         let of = |file: &str| read(&group.dir.join(file));

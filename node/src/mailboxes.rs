@@ -1,5 +1,7 @@
-//! A shard's mail: messages to and from the brokers of the other shards, and connections that move between them, in the
-//! engine's mailboxes.
+//! Communication between the shards of one process, over the engine's mailboxes.
+//!
+//! Each partition belongs to one shard, so a request for a partition of another shard is sent there, and its response
+//! is sent back. Migrating connections and misrouted QUIC datagrams use the same mailboxes.
 
 use crate::store::Mem;
 use broker::internal::{ProduceBundle, ShardMessage};
@@ -10,52 +12,52 @@ use engine::shard::Io;
 use std::collections::VecDeque;
 use transport::{Moving, Stray};
 
-/// Messages without room in a mailbox beyond which a shard reads no new requests: they come from there.
+/// A shard stops reading new requests while more than this many of its messages wait for space in full mailboxes.
 const PENDING_MAX: usize = 1024;
 
-/// A bundle leaves with this many entries, so that its receiver can work while the sender's turn goes on.
+/// A bundle is sent once it has this many entries, so that its receiver can work while the sender's turn continues.
 const BUNDLE_MAX: usize = 64;
 
-/// What is in a mailbox.
+/// One entry of a mailbox.
 pub(crate) enum MailboxItem {
-    /// A message from broker to broker.
+    /// A message between the [`broker::Broker`] instances of two shards.
     Message(ShardMessage<Mem>),
     /// The appends and acknowledgements of several Produce requests.
     Bundle(ProduceBundle<Mem>),
-    /// A connection for the receiver.
+    /// A client connection that migrates to the receiving shard.
     Connection(Box<MigratedConnection>),
-    /// Datagrams of a connection that the receiver has.
+    /// QUIC datagrams of a connection that belongs to the receiving shard.
     Datagrams(Box<Stray>),
 }
 
-/// A connection without requests, with all that is known of it.
+/// A client connection on its way to another shard. It has no request in flight.
 pub struct MigratedConnection {
     /// Its socket, released by the sender's driver.
     pub socket: Loose,
-    /// For the transport.
+    /// The transport's state of the connection.
     pub moving: Moving,
-    /// For the broker.
+    /// The broker's state of the connection; `None` if it was just accepted.
     pub state: Option<MovedState>,
 }
 
-/// One shard's end of all its links.
+/// One shard's mailboxes to and from all other shards.
 pub struct Mailboxes {
     endpoint: Endpoint<MailboxItem>,
-    /// By receiver.
+    /// The unsent bundle for each receiving shard.
     bundles: Vec<ProduceBundle<Mem>>,
-    /// The receivers whose bundles were begun in this turn.
+    /// The shards whose bundles were started in this turn.
     bundled: Vec<ShardId>,
     /// The rest of a bundle that the released `receive` has unpacked.
     pub(crate) unbundled: VecDeque<(ShardId, ShardMessage<Mem>)>,
-    /// Messages sent, ever.
+    /// The total number of messages sent.
     sent: u64,
-    /// Batches of datagrams sent, ever.
+    /// The total number of datagram batches forwarded.
     forwarded_datagrams: u64,
-    /// Sleeping shards that were woken, ever.
+    /// The total number of wake-ups sent to parked shards.
     wakeups: u64,
 }
 
-/// The links of `shards` shards, by their number.
+/// Creates the connected mailboxes of `shards` shards, indexed by shard id.
 pub fn mesh(shards: usize) -> Vec<Mailboxes> {
     let mailboxes = |endpoint| Mailboxes {
         endpoint,
@@ -70,7 +72,7 @@ pub fn mesh(shards: usize) -> Vec<Mailboxes> {
 }
 
 impl Mailboxes {
-    /// Sends a message; in order for each receiver.
+    /// Sends a message. Messages to one shard arrive in order, so its bundle is sent first.
     pub(crate) fn send_message(&mut self, to: ShardId, msg: ShardMessage<Mem>) {
         self.send_bundle(to);
         self.send_item(to, MailboxItem::Message(msg));
@@ -95,12 +97,12 @@ impl Mailboxes {
     }
 
     fn send_item(&mut self, to: ShardId, item: MailboxItem) {
-        // A shard that has ended gets no mail: nobody has a connection any more that could wait for the answer.
+        // A message to a stopped shard is dropped. Shards stop only when no connection is left to wait for a response.
         self.sent += 1;
         let _ = self.endpoint.send(EngineShard(to.0), item);
     }
 
-    /// Sends a connection; it comes back when that shard has ended.
+    /// Sends a connection to another shard, or returns it if that shard has stopped.
     pub fn send_connection(
         &mut self,
         to: ShardId,
@@ -113,25 +115,26 @@ impl Mailboxes {
         }
     }
 
-    /// Sends datagrams. While a mailbox is full they are lost, as on any way: a flood must not queue up here.
-    pub fn forward_datagrams(&mut self, to: ShardId, stray: Stray) {
+    /// Forwards datagrams. They are dropped while any mailbox is full, so that a flood cannot queue up here; QUIC
+    /// retransmits them.
+    pub fn forward_datagrams(&mut self, to: ShardId, datagrams: Stray) {
         if self.endpoint.pending_total() == 0 {
             self.forwarded_datagrams += 1;
-            let _ = self.endpoint.send(EngineShard(to.0), MailboxItem::Datagrams(Box::new(stray)));
+            let _ = self.endpoint.send(EngineShard(to.0), MailboxItem::Datagrams(Box::new(datagrams)));
         }
     }
 
-    /// Batches of datagrams sent, ever.
+    /// The total number of datagram batches forwarded.
     pub fn forwarded_datagrams(&self) -> u64 {
         self.forwarded_datagrams
     }
 
-    /// Whose links these are.
+    /// The shard that owns these mailboxes.
     pub fn shard_id(&self) -> ShardId {
         ShardId(self.endpoint.me().0)
     }
 
-    /// Messages sent, ever. A bundle counts once, and connections do not count.
+    /// The total number of messages sent. A bundle counts once, and connections do not count.
     pub fn sent(&self) -> u64 {
         self.sent
     }
@@ -141,7 +144,7 @@ impl Mailboxes {
         self.endpoint.recv().map(|(from, item)| (ShardId(from.0), item))
     }
 
-    /// Ends a turn: wakes everybody who sleeps on what it did.
+    /// Ends a turn: sends the remaining bundles, and wakes the parked shards that have work because of this turn.
     pub fn flush(&mut self, io: &Io) {
         while let Some(to) = self.bundled.pop() {
             self.send_bundle(to);
@@ -152,17 +155,17 @@ impl Mailboxes {
         });
     }
 
-    /// Sleeping shards that were woken for mail, ever.
-    pub fn wakeups(&self) -> u64 {
+    /// The total number of wake-ups sent to parked shards.
+    pub(crate) fn wakeups(&self) -> u64 {
         self.wakeups
     }
 
-    /// True while others cannot keep up with this shard.
+    /// Whether other shards cannot keep up with this shard's messages.
     pub fn is_congested(&self) -> bool {
         self.endpoint.pending_total() > PENDING_MAX
     }
 
-    /// Permission to sleep, to be held meanwhile; `None` when there is mail.
+    /// Returns a guard to hold while the shard is parked, or `None` if a message is waiting.
     pub fn park(&mut self) -> Option<Parking> {
         self.endpoint.park()
     }

@@ -1,4 +1,4 @@
-//! Entry point: one command, one exit code.
+//! The entry point: parses the command line, runs one command, and returns its exit code.
 
 use clap::CommandFactory;
 use node::args::{Cli, Command, StartArgs};
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     }
     let command = match parsed.map_err(|error| cli::usage::explain(error, &args)) {
         Ok(command) => command,
-        // For a check, 2 means that a group is ill.
+        // `groups --check` exits with 2 for an unhealthy group, so its usage errors exit with 3.
         Err(error)
             if error.use_stderr() && ["groups", "--check"].iter().all(|word| args.iter().any(|it| it == word)) =>
         {
@@ -95,10 +95,10 @@ fn serve(args: &StartArgs) -> ExitCode {
     }
 }
 
-/// A broken invariant of one shard ends the process: nothing it holds can be believed any more, and its partitions would be
-/// silent.
+/// A panic on any thread aborts the process. The state of a shard that has panicked cannot be trusted, and its
+/// partitions would stop responding.
 fn abort_on_panic() {
-    /// A report that nobody reads keeps no process.
+    /// The process aborts after this time even if printing the panic blocks.
     const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

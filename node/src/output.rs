@@ -1,7 +1,7 @@
-//! What the broker says on standard output and standard error. A thread writes for each, so that no shard, start or stop waits
-//! for a reader: the other end may be a pipe that nobody reads, a terminal that is stopped, or a full disk.
+//! Non-blocking standard output and standard error. Each has a writer thread, so that no shard, startup or shutdown
+//! waits for a full pipe, a stopped terminal or a full disk.
 //!
-//! Lines that find no room are dropped, and their number stands where they are missing.
+//! Lines that do not fit into the buffer are dropped, and a line with their count takes their place.
 
 use crate::sys;
 use std::fs::File;
@@ -12,19 +12,19 @@ use std::time::{Duration, Instant};
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-/// Text that may wait to be written, in bytes: some ten thousand lines.
+/// The size of a stream's buffer, in bytes: about ten thousand lines.
 const WAITING_MAX: usize = 1 << 20;
 
-/// What the console can show of it, in bytes.
+/// The recent output that is kept for the web console, in bytes.
 const RECENT_MAX: usize = 128 << 10;
 
-/// Longest that anybody waits for a reader, at the end of the process and where one stream is to come before the other.
+/// How long a flush waits for a blocked stream.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Pause before a descriptor is tried again that somebody else made non-blocking.
+/// The pause before a write is retried, if another process has made the descriptor non-blocking.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 
-/// A pipe takes this many bytes in one piece, whoever else writes to it (`PIPE_BUF`).
+/// A pipe write of up to this many bytes is not interleaved with other writers' (`PIPE_BUF`).
 const ATOMIC_WRITE_BYTES: usize = 4096;
 
 static OUT: OnceLock<Output> = OnceLock::new();
@@ -46,12 +46,12 @@ pub(crate) fn copy_to(file: File) {
     COPY.get_or_init(|| Output::to(Ok(file), "log file"));
 }
 
-/// Waits until everything was written, or nobody has read for a moment. To be called before the process ends.
+/// Flushes all streams. Call it before the process exits.
 pub fn flush() {
     [&OUT, &ERR, &COPY].into_iter().filter_map(OnceLock::get).for_each(Output::flush);
 }
 
-/// One stream.
+/// One output stream.
 #[derive(Debug)]
 pub struct Output(Arc<Shared>);
 
@@ -64,19 +64,19 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Waiting {
     text: Vec<u8>,
-    /// Lines that found no room after `text`. While there are some, no line is taken: it would hide the gap.
+    /// The lines dropped after `text`. While there are any, later lines are dropped too, so that there is only one gap.
     dropped: usize,
-    /// Text that was taken out of here is being written.
+    /// The thread is writing text that it has taken from here.
     is_writing: bool,
-    /// Somebody waited in vain for that; nobody else has to.
-    is_unread: bool,
-    /// The end of all that was said.
+    /// A flush has timed out on that write, so further flushes do not wait.
+    is_blocked: bool,
+    /// The most recent output.
     recent: std::collections::VecDeque<u8>,
 }
 
 impl Output {
-    /// Writes to `sink` from a thread of its own. Without a thread or a sink, all that is said is dropped: a process that gets
-    /// neither starts no shard.
+    /// Writes to `sink` from a new thread. If the thread or the sink cannot be created, all output is dropped; such a
+    /// process cannot start a shard either.
     fn to(sink: io::Result<impl Write + Send + 'static>, name: &str) -> Output {
         let shared = Arc::new(Shared::default());
         if let Ok(sink) = sink {
@@ -86,7 +86,7 @@ impl Output {
         Output(shared)
     }
 
-    /// Says whole lines, without waiting.
+    /// Queues whole lines, without blocking.
     pub fn print(&self, lines: &[u8]) {
         self.enqueue(lines);
         if let Some(copy) = COPY.get() {
@@ -107,7 +107,7 @@ impl Output {
         }
     }
 
-    /// The last whole lines that were said, without a terminal's colours.
+    /// The most recent whole lines, without colour codes.
     pub fn recent(&self) -> String {
         let bytes = Vec::from(self.0.lock().recent.clone());
         let text = String::from_utf8_lossy(&bytes);
@@ -115,13 +115,13 @@ impl Output {
         without_colours(text)
     }
 
-    /// Waits until everything was written, or nobody has read for a moment.
+    /// Waits until the buffer is written, but at most half a second.
     pub fn flush(&self) {
         let end = Instant::now() + FLUSH_TIMEOUT;
         let mut waiting = self.0.lock();
-        while (waiting.is_writing || !waiting.text.is_empty()) && !waiting.is_unread {
+        while (waiting.is_writing || !waiting.text.is_empty()) && !waiting.is_blocked {
             let left = end.saturating_duration_since(Instant::now());
-            waiting.is_unread = left.is_zero();
+            waiting.is_blocked = left.is_zero();
             waiting = self.0.changed.wait_timeout(waiting, left).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -140,7 +140,7 @@ impl Write for &Output {
 }
 
 impl Shared {
-    /// A panic leaves text and numbers whole.
+    /// A panic cannot leave the buffer inconsistent, so poisoning is ignored.
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -165,7 +165,7 @@ impl Shared {
     /// Waits for text, and takes it out with the number of lines that are missing after it.
     fn take(&self) -> (Vec<u8>, usize) {
         let mut waiting = self.lock();
-        (waiting.is_writing, waiting.is_unread) = (false, false);
+        (waiting.is_writing, waiting.is_blocked) = (false, false);
         self.changed.notify_all();
         while waiting.text.is_empty() {
             waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
@@ -193,19 +193,19 @@ fn count_lines(text: &[u8]) -> usize {
     text.iter().filter(|byte| **byte == b'\n').count()
 }
 
-/// Says how many lines are missing here, if any are.
+/// Writes the line that marks a gap of `lines` lines, unless that is 0.
 fn write_gap(sink: &mut impl Write, lines: usize) -> io::Result<()> {
     if lines == 0 {
         return Ok(());
     }
     let mut text = String::new();
-    // Without a time the line is still true.
+    // The line is useful even without its timestamp.
     let _ = SystemTime.format_time(&mut format::Writer::new(&mut text));
     let line = format!("{text}  WARN {lines} lines are missing here: the log output was blocked or full\n");
     write_lines(sink, &mut line.as_bytes())
 }
 
-/// Writes whole lines in pieces that nobody else's output can divide. What could not be written stays in `text`.
+/// Writes whole lines in chunks that other processes' output cannot split. What could not be written stays in `text`.
 fn write_lines(sink: &mut impl Write, text: &mut &[u8]) -> io::Result<()> {
     while !text.is_empty() {
         let near = &text[..text.len().min(ATOMIC_WRITE_BYTES)];
@@ -226,18 +226,18 @@ mod tests {
     use super::*;
     use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 
-    /// Takes a piece whenever the test lets it, or refuses it.
+    /// A sink that accepts or refuses each write when the test says so.
     struct Reader {
-        may: Receiver<bool>,
-        took: Sender<String>,
+        permits: Receiver<bool>,
+        written: Sender<String>,
     }
 
     impl Write for Reader {
         fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-            if !self.may.recv().unwrap_or(true) {
+            if !self.permits.recv().unwrap_or(true) {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            let _ = self.took.send(String::from_utf8_lossy(text).into_owned());
+            let _ = self.written.send(String::from_utf8_lossy(text).into_owned());
             Ok(text.len())
         }
 
@@ -247,16 +247,16 @@ mod tests {
     }
 
     fn output() -> (Output, SyncSender<bool>, Receiver<String>) {
-        let (let_it, may) = sync_channel(0);
-        let (took, pieces) = channel();
-        (Output::to(Ok(Reader { may, took }), "test"), let_it, pieces)
+        let (permit, permits) = sync_channel(0);
+        let (written, pieces) = channel();
+        (Output::to(Ok(Reader { permits, written }), "test"), permit, pieces)
     }
 
     #[test]
-    fn who_speaks_never_waits_and_what_was_dropped_is_counted() {
-        let (output, let_it, pieces) = output();
+    fn printing_never_blocks_and_dropped_lines_are_counted() {
+        let (output, permit, pieces) = output();
         output.print(b"first\n");
-        // Only once the first line is on its way, all others share the room behind it.
+        // Wait until the thread has taken the first line, so that the others have the whole buffer.
         while !output.0.lock().is_writing {
             std::thread::yield_now();
         }
@@ -265,7 +265,7 @@ mod tests {
             output.print(&line);
         }
         output.print(b"small, but behind the gap\n");
-        drop(let_it);
+        drop(permit);
         output.flush();
         output.print(b"last\n");
         output.flush();
@@ -277,14 +277,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_full_disk_refused_is_counted_once_it_has_room() {
-        let (output, let_it, pieces) = output();
+    fn lines_lost_to_a_full_disk_are_counted_once_it_has_space() {
+        let (output, permit, pieces) = output();
         for (line, taken) in [(&b"a\n"[..], true), (b"b\nc\n", false), (b"d\n", false)] {
             output.print(line);
-            let_it.send(taken).expect("the thread writes");
+            permit.send(taken).expect("the thread writes");
             output.flush();
         }
-        drop(let_it);
+        drop(permit);
         output.print(b"e\n");
         output.flush();
         let text: String = pieces.try_iter().collect();

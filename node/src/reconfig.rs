@@ -1,5 +1,5 @@
-//! What changes at run time outside the shards: bounds of connections, certificates and the levels of loggers. The shard of the
-//! controller says what is to change; the main thread, which is pinned to no core, does it.
+//! Applies the dynamic settings that belong to the process rather than to a shard: connection limits, certificates and
+//! log levels. Shard 0 sends each change to the main thread, which may block and is not pinned to a core.
 
 use crate::budget::ConnectionBudget;
 use crate::zookeeper::ZooKeeper;
@@ -20,52 +20,52 @@ use transport::{Admission, ListenerLimits};
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::live";
 
-/// Something to be done outside the shards.
+/// Work that a shard hands to the main thread.
 #[derive(Debug)]
 pub enum MainThreadTask {
-    /// Broker configuration is that of this image now.
+    /// Apply the dynamic broker configuration of this metadata image.
     Configs(Arc<MetadataImage>),
-    /// The metadata is this now. Only with `zookeeper.listener`.
+    /// Show this metadata image to ZooKeeper clients. Sent only with `zookeeper.listener`.
     Image(Arc<MetadataImage>),
-    /// The metadata has a user, so those of `--add-scram` are not needed any more.
+    /// Delete the users of `--add-scram`, because the metadata has a user now.
     Users,
-    /// The loggers have these levels now.
+    /// Set these log levels.
     Loggers(Loggers),
-    /// As [`broker::Effect::TryStores`].
+    /// Validate the keystores and truststores of a config change, for [`broker::Effect::TryStores`].
     #[expect(missing_docs, reason = "see there")]
     TryStores { values: Values, named: Vec<String>, answer: Sender<Result<(), String>> },
 }
 
-/// Lets a task of a shard wait for what another thread sends; `None` if that is nothing.
+/// Lets a shard's task wait for a value from another thread. Returns `None` if the sender is dropped first.
 pub async fn recv_from_thread<T>(io: &Io, from: Receiver<T>) -> Option<T> {
     const POLL_MS: u64 = 2;
     loop {
         match from.try_recv() {
             Err(TryRecvError::Empty) => io.sleep_until(io.now().plus_millis(POLL_MS)).await,
-            ended => return ended.ok(),
+            result => return result.ok(),
         }
     }
 }
 
-/// What of the process follows configuration at run time.
+/// The parts of the process that dynamic settings affect.
 #[derive(Clone, Debug)]
 pub struct Reconfigurer {
-    /// Connections of all shards.
+    /// The connection counts and limits, which all shards share.
     pub admission: Arc<Admission>,
-    /// Descriptors that the process may have.
+    /// The file descriptor limit.
     pub descriptors: usize,
     /// The thread of `zookeeper.listener`.
     pub zookeeper: Option<Arc<ZooKeeper>>,
-    /// The certificates of listeners with TLS.
+    /// Reloads the certificates of the TLS listeners.
     pub renewal: Option<Arc<crate::credential_reload::CredentialReloader>>,
-    /// Where the users of `--add-scram` may wait.
+    /// The log directories, which may hold the users of `--add-scram`.
     pub data_dirs: Vec<std::path::PathBuf>,
 }
 
 impl Reconfigurer {
-    /// Does it.
-    pub fn apply(&self, change: &MainThreadTask) {
-        match change {
+    /// Runs one task; may block.
+    pub fn apply(&self, task: &MainThreadTask) {
+        match task {
             MainThreadTask::Configs(image) => {
                 warn_of_durability(image.layers());
                 report_ineffective(image.settings(), image.layers());
@@ -111,7 +111,7 @@ impl Reconfigurer {
     }
 }
 
-/// A number that is not Kafka's default.
+/// The value of a numeric setting, or `None` if Kafka's default applies.
 fn configured_number(layers: Layers<'_>, name: &'static str) -> Option<usize> {
     let (value, source) = layers.broker_value(name)?;
     value.trim().parse().ok().filter(|_| source != Source::Default)
@@ -166,7 +166,7 @@ mod tests {
     use std::collections::HashMap;
     use std::net::IpAddr;
 
-    fn live(admission: &Arc<Admission>, descriptors: usize) -> Reconfigurer {
+    fn reconfigurer(admission: &Arc<Admission>, descriptors: usize) -> Reconfigurer {
         Reconfigurer {
             admission: Arc::clone(admission),
             descriptors,
@@ -177,9 +177,9 @@ mod tests {
     }
 
     #[test]
-    fn bounds_of_connections_follow_the_configuration() {
+    fn connection_limits_follow_the_dynamic_configuration() {
         let admission = Arc::new(Admission::new(10, 10, HashMap::new()));
-        let live = live(&admission, 1_000);
+        let reconfigurer = reconfigurer(&admission, 1_000);
         let config = |key: &str, value: &str| record::config(ResourceType::Broker, "", key, Some(value));
         let records = [
             config("max.connections", "100"),
@@ -187,11 +187,11 @@ mod tests {
             config(PER_IP_OVERRIDES, "10.0.0.1:7,localhost:8"),
         ];
         let image = MetadataImage::default().with(&records, 3).expect("records fit");
-        live.apply(&MainThreadTask::Configs(Arc::new(image)));
+        reconfigurer.apply(&MainThreadTask::Configs(Arc::new(image)));
         let of = |last: u8| admission.limits_of(IpAddr::from([10, 0, 0, last]));
         assert_eq!((of(1), of(2)), ((100, 7), (100, 5)));
         assert_eq!(admission.limits_of(IpAddr::from([127, 0, 0, 1])), (100, 8), "by its name");
-        live.apply(&MainThreadTask::Configs(Arc::default()));
+        reconfigurer.apply(&MainThreadTask::Configs(Arc::default()));
         assert_eq!(of(1), (750, 675), "what descriptors allow, as at a start");
     }
 
@@ -200,7 +200,7 @@ mod tests {
         use broker::settings::{ClusterSettings, ListenerSettings};
         use std::net::SocketAddr;
         let admission = Arc::new(Admission::new(3, 2, HashMap::new()));
-        let live = live(&admission, 16);
+        let reconfigurer = reconfigurer(&admission, 16);
         let listener = |(name, port): (&str, u16)| {
             let bind = SocketAddr::from(([0, 0, 0, 0], port));
             admission.add_listener(name.to_owned(), vec![bind]);
@@ -210,7 +210,7 @@ mod tests {
         let mut settings = BrokerSettings::new(1, [("OUT", 1), ("IN", 2)].map(listener).into(), none.clone());
         settings.cluster =
             Some(ClusterSettings { inter_broker_listener_name: "IN".to_owned(), ..ClusterSettings::new(&none) });
-        live.limit_listeners(&settings, Layers { broker: &none, cluster: &none, statics: &none });
+        reconfigurer.limit_listeners(&settings, Layers { broker: &none, cluster: &none, statics: &none });
 
         let admitted = |port: u16, host: u8| {
             let (ip, local) = (IpAddr::from([10, 0, 0, host]), SocketAddr::from(([10, 0, 0, 9], port)));

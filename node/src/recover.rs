@@ -1,4 +1,5 @@
-//! What a shard does before it serves: find the logs in the data folders, open its share of them, hand them to its broker.
+//! Log recovery at startup. Shard 0 scans the log directories, and then each shard opens its partitions' logs and
+//! passes them to its broker.
 
 #[doc(hidden)]
 pub use crate::compat::in_recover::*;
@@ -25,44 +26,44 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Ids of topics that the metadata is about to get, one a line, in the first data folder.
+/// A file in the first log directory: the ids of the topics that are being imported into the metadata, one per line.
 const TAKE_OVER: &str = ".ringlog/take-over";
 
-/// Bytes of a text file that is read whole, at most: a checkpoint of a hundred thousand epochs is far below.
+/// The largest text file that is read whole, in bytes. A checkpoint of 100,000 leader epochs is far smaller.
 const TEXT_BYTES_MAX: u64 = 64 << 20;
 
-/// Logs that are opened side by side: a disk answers many small reads in the time of one.
+/// How many logs are opened concurrently. A disk serves many small reads in the time of one.
 const OPEN_CONCURRENCY: usize = 32;
 
-/// Partitions of one topic that are believed from folder names: numbers beyond are no topic's.
+/// Directory names with a partition number from this one up are ignored as implausible.
 const PARTITIONS_MAX: usize = 100_000;
 
-/// What the data folders hold.
+/// The contents of the log directories.
 #[derive(Clone, Debug)]
 pub struct ScanResult {
-    /// All folders that logs may lie in.
+    /// The online log directories.
     dirs: Vec<ShardDir>,
-    /// Those of partitions.
+    /// The partitions' logs.
     logs: Vec<FoundLog>,
-    /// The metadata log began with this start, and with all that is taken over.
+    /// This start has created the metadata log, with all imported topics in it.
     is_metadata_log_new: bool,
     /// No log shows a clean shutdown, or one shows a crash.
     may_have_crashed: bool,
-    /// Logs that were being moved, by topic id and partition, and the folder that they were on their way to.
+    /// Interrupted moves between log directories: topic id, partition and destination.
     moves: Vec<([u8; 16], i32, PathBuf)>,
-    /// What checkpoints promise of logs without a folder: most are of deleted topics.
+    /// The checkpointed offsets of logs whose directory is missing. Most belong to deleted topics.
     promised: Vec<CheckpointedLog>,
-    /// Folders that do not say whose logs they hold, and whether they cannot be read.
+    /// Partition directories without a topic id, and for each whether that is due to a read error.
     unidentified: BTreeMap<PathBuf, bool>,
     /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints require.
     shard_map: Option<Arc<ShardMap>>,
     /// The shared metadata log, if it was read. Shard 0 reads it again when it opens it, but need not decode it again.
     metadata: Option<Arc<Inspected>>,
-    /// What the shards share of the disks; `None` only during the scan.
+    /// The per-disk state that the shards share; `None` only during the scan.
     devices: Option<Devices>,
-    /// Topics that this broker has never served, for the controller.
+    /// Topics that another broker has written, which the controller is to import.
     pub topics: Vec<FoundTopic>,
-    /// What Kafka's metadata say of them.
+    /// Kafka's own metadata for those topics.
     pub kafka: Kafka,
 }
 
@@ -101,13 +102,14 @@ impl ScanResult {
         ScanResult { devices: Some(Devices::new(shards, policy)), ..self }
     }
 
-    /// What the controller is to take over.
+    /// The topics that the controller is to import.
     pub fn take_over(&self) -> TakeOver {
         let Kafka { ref image, was_told, .. } = self.kafka;
         TakeOver { topics: self.topics.clone(), kafka: image.clone(), was_told: was_told || self.is_metadata_log_new }
     }
 
-    /// What each shard opens. The number of shards may change at any start: nothing on disk names one.
+    /// Divides the logs among `shards` shards. The count may change at any start, because nothing on disk names a
+    /// shard.
     pub fn split_by_shard(&self, shards: usize) -> Vec<ScanResult> {
         let none = ScanResult { logs: Vec::new(), promised: Vec::new(), ..self.clone() };
         let (mut shares, map) = (vec![none; shards], self.shard_map.clone().unwrap_or_default());
@@ -126,8 +128,8 @@ fn owner(map: &ShardMap, uid: Option<[u8; 16]>, partition: i32, shards: usize) -
     uid.map_or(0, |uid| usize::from(map.owner(Uuid(uid), partition, count).0))
 }
 
-/// What was promised of logs that lie in none of the folders. Of several promises the highest counts: a log that was moved left one
-/// behind.
+/// The checkpoint entries of logs that are in no log directory. If a log has several, because it was moved, the one
+/// with the highest end offset counts.
 fn missing_logs(dirs: &[log::DataDir]) -> Vec<CheckpointedLog> {
     let found: HashSet<_> = dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.uid, log.partition)).collect();
     let mut missing: BTreeMap<([u8; 16], i32), &CheckpointedLog> = BTreeMap::new();
@@ -142,7 +144,8 @@ fn missing_logs(dirs: &[log::DataDir]) -> Vec<CheckpointedLog> {
     missing.into_values().cloned().collect()
 }
 
-/// Lists the data folders. Takes their clean marks: a crash from here on is one.
+/// Lists the log directories. It removes their clean-shutdown markers, so that the next start notices a crash from here
+/// on.
 pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<ScanResult, RecoverError> {
     scan_with(io, settings, None).await
 }
@@ -166,7 +169,7 @@ async fn scan_dirs(
     let stage = share::Stage::of(io, data).await?;
     let stays_private = !settings.broker.cluster().has_quorum_address() && !stage.is_shared();
     create_private_dirs(io, data, &data.join(if stays_private { released::HOME } else { ".ringlog" })).await?;
-    // No shard has a tail yet, so the replay can use their memory.
+    // The tail caches are still empty, so the journal replay can use their memory.
     let window_bytes = settings.log_limits.tail_cache_bytes.saturating_mul(settings.shards);
     let (mut dirs, node) = (Vec::new(), journal::Owner { home: data, node_id: Some(settings.broker.node_id) });
     for path in data_dirs {
@@ -186,18 +189,18 @@ async fn scan_dirs(
     let (found, image) = if is_private && !stays_private && is_empty && share::begin_new(io, data, &first()).await? {
         (ScanResult::of(dirs, Kafka::default()), Some(MetadataImage::default()))
     } else if is_private {
-        let (found, ours) = scan_private(io, settings, dirs).await?;
+        let (found, private_log) = scan_private(io, settings, dirs).await?;
         if stays_private {
             return Ok(found);
         }
 
-        let known = ours.read(io, MetadataImage::new(settings.broker.clone())).await?;
+        let known = private_log.read(io, MetadataImage::new(settings.broker.clone())).await?;
         let is_unknown = |topic: &FoundTopic| known.topic(&topic.name).is_none() && !known.was_deleted(topic.id);
         if found.topics.iter().any(is_unknown) && !has_optional_listener(io, data).await {
             let why = "these topics are not in the metadata yet. Start once without --join and --controller";
             return Err(metadata_log::at(&data.join(TAKE_OVER))(why).into());
         }
-        share::begin(io, data, &ours, &settings.broker).await?;
+        share::begin(io, data, &private_log, &settings.broker).await?;
         (found, Some(known))
     } else {
         scan_shared(io, settings, dirs, &mut metadata).await?
@@ -220,8 +223,11 @@ async fn scan_dirs(
     Ok(ScanResult { shard_map, metadata, ..found })
 }
 
-/// In a cluster, the controllers say which logs count. A single node with an optional listener takes over another broker's topics.
-/// Also returns the metadata, if that or the choice of shards needs it. Damage is reported when the log is opened.
+/// The scan for a shared metadata log. In a cluster, the controllers decide which logs count; only a single node with
+/// an optional controller listener imports another broker's topics.
+///
+/// It also returns the metadata, if the import or the shard map needs it. Corruption is reported when the log is
+/// opened.
 async fn scan_shared(
     io: &Io,
     settings: &ShardSettings,
@@ -245,7 +251,7 @@ async fn scan_shared(
 
     kafka_folder::give_ids(io, &mut dirs, None).await?;
     let mut found = ScanResult::of(dirs, Kafka::default());
-    found.topics = never_served(io, &found.logs, &pending).await;
+    found.topics = foreign_topics(io, &found.logs, &pending).await;
     write_take_over(io, data, &found.topics).await?;
     Ok((found, image))
 }
@@ -262,48 +268,48 @@ async fn scan_private(
 ) -> Result<(ScanResult, MetadataLog), RecoverError> {
     let (data_dirs, data) = (&settings.data_dirs, &settings.data_dirs[0]);
     let metadata_dir = settings.broker.statics.get("metadata.log.dir").map(Path::new);
-    let ours = MetadataLog::find(io, data).await?;
+    let private_log = MetadataLog::find(io, data).await?;
     let mut known = MetadataImage::new(settings.broker.clone());
-    match &ours {
-        Some(ours) => ours.prepare(io, &dirs[0]).await?,
+    match &private_log {
+        Some(private_log) => private_log.prepare(io, &dirs[0]).await?,
         None => known = released::open(io, data, known).await?,
     }
-    let kafka = kafka_folder::look(io, &mut dirs, ours.as_ref(), metadata_dir).await?;
-    let is_first = ours.is_none() && known.version() == 0;
+    let kafka = kafka_folder::look(io, &mut dirs, private_log.as_ref(), metadata_dir).await?;
+    let is_first = private_log.is_none() && known.version() == 0;
     if let Some(image) = kafka.image.as_deref().filter(|_| is_first) {
         kafka_folder::refuse_missing(io, &dirs, image, settings.broker.node_id).await?;
     }
     let mut found = ScanResult::of(dirs, kafka);
     let pending = pending_take_over(io, data).await;
-    found.topics = never_served(io, &found.logs, &pending).await;
+    found.topics = foreign_topics(io, &found.logs, &pending).await;
     let offline = settings.broker.log_dirs.iter().find(|dir| dir.is_offline);
     if let Some(dir) = offline.filter(|_| is_first && !found.topics.is_empty()) {
         return Err(RecoverError::Partial { path: dir.path.clone() });
     }
     write_take_over(io, data, &found.topics).await?;
-    let ours = match ours {
-        Some(ours) => ours,
+    let private_log = match private_log {
+        Some(private_log) => private_log,
         None => {
             let image = first_image(known, &found.take_over(), &mut || kafka_folder::random_id(io));
             found.is_metadata_log_new = true;
             begin::begin(io, data_dirs, &image).await?
         }
     };
-    Ok((found, ours))
+    Ok((found, private_log))
 }
 
-/// Topics of an earlier start that ended before the metadata had them: checkpoints may know their logs by now.
+/// The ids of topics whose import an earlier start did not finish. Their logs may have checkpoints by now.
 async fn pending_take_over(io: &Io, data_dir: &Path) -> String {
     text(io, &data_dir.join(TAKE_OVER)).await
 }
 
-/// What a small text file holds; nothing where there is none.
+/// The contents of a small text file, or an empty string if it cannot be read.
 async fn text(io: &Io, path: &Path) -> String {
     let bytes = log::read_whole(io, path, TEXT_BYTES_MAX).await.unwrap_or_default();
     String::from_utf8(bytes).unwrap_or_default()
 }
 
-/// Writes down, durably, whose topics are to be taken over, before a checkpoint makes their logs look like ours.
+/// Durably records the topics to import, before a checkpoint makes their logs look like this broker's own.
 async fn write_take_over(io: &Io, data_dir: &Path, topics: &[FoundTopic]) -> Result<(), RecoverError> {
     if topics.is_empty() {
         return Ok(());
@@ -313,10 +319,10 @@ async fn write_take_over(io: &Io, data_dir: &Path, topics: &[FoundTopic]) -> Res
     log::replace(io, &path, text.into_bytes()).await.map_err(|error| RecoverError::Home { path, error })
 }
 
-/// The metadata has all of them.
+/// Records that the metadata has all imported topics.
 pub async fn finish_take_over(io: &Io, data_dir: &Path, kafka: &Kafka) {
     kafka_folder::told(io, data_dir, kafka).await;
-    // One that stays names topics that are known already, which does no harm.
+    // If the file stays, it names topics that are already known, which is harmless.
     let _ = log::unlink(io, &data_dir.join(TAKE_OVER)).await;
 }
 
@@ -329,8 +335,9 @@ async fn create_private_dirs(io: &Io, data_dir: &Path, home: &Path) -> Result<()
     Ok(())
 }
 
-/// Topics of logs without a durable-offset checkpoint of ours: another broker wrote them. And those whose ids are `pending`.
-async fn never_served(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundTopic> {
+/// The topics that another broker has written, whose logs have no recovery point of ours, and those whose ids are in
+/// `pending`.
+async fn foreign_topics(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundTopic> {
     let mut topics: BTreeMap<(&str, [u8; 16]), Vec<Option<i32>>> = BTreeMap::new();
     let is_pending = |log: &FoundLog| {
         !pending.is_empty() && log.uid.is_some_and(|uid| pending.lines().any(|id| id == Uuid(uid).to_string()))
@@ -359,8 +366,8 @@ async fn never_served(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundTop
     topics.into_iter().map(topic).collect()
 }
 
-/// One above the last epoch in Kafka's checkpoint (version, count, then a line for each epoch), so that epochs never go
-/// back; 0 where there is none.
+/// The epoch after the last one in Kafka's `leader-epoch-checkpoint`, so that epochs never decrease; 0 if there is
+/// none. The file has a version, a count, and then one line per epoch.
 async fn next_leader_epoch(io: &Io, dir: &Path) -> i32 {
     let text = text(io, &dir.join("leader-epoch-checkpoint")).await;
     let last = text.lines().skip(2).filter_map(|line| line.split_once(' ')?.0.parse::<i32>().ok()).max();
@@ -368,17 +375,17 @@ async fn next_leader_epoch(io: &Io, dir: &Path) -> i32 {
 }
 
 fn report_unidentified(log: &FoundLog) {
-    let folder = log.name.dir.display();
+    let dir = log.name.dir.display();
     if let Some(reason) = &log.unreadable {
         tracing::error!(
-            "{reason}: cannot identify the topic of {folder}, so the partition is offline until this is fixed and the broker restarted"
+            "{reason}: cannot identify the topic of {dir}, so the partition is offline until this is fixed and the broker restarted"
         );
     } else {
-        tracing::warn!("{folder} has no usable partition.metadata, so its topic id is unknown: it is ignored");
+        tracing::warn!("{dir} has no usable partition.metadata, so its topic id is unknown: it is ignored");
     }
 }
 
-/// Opens this shard's share and gives it to a broker.
+/// Opens this shard's logs, and returns a broker that has them.
 pub async fn open(
     io: &Io,
     me: ShardId,
@@ -389,7 +396,7 @@ pub async fn open(
     let Some(devices) = &found.devices else { unreachable!("a scan ends with the devices") };
     let logs = LogSet::sharing(devices, io.clone(), limits, me.0, found.dirs);
     let share = CleanerShare::whole(settings.shards, settings.log_limits.tail_cache_bytes);
-    let mut store = EngineStore::new(logs, me.0, folders(settings), share);
+    let mut store = EngineStore::new(logs, me.0, store_dirs(settings), share);
     store.miss(found.promised, found.unidentified);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
@@ -401,7 +408,7 @@ pub async fn open(
         broker.note_crash();
     }
 
-    // Nothing can be served without the metadata; without one partition, all others can.
+    // Unreadable metadata fails the start. An unreadable log only takes its partition offline.
     ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
     if let Some((log, restored)) = found.metadata.as_ref().and_then(|log| Some((log, log.restored()?))) {
         broker.reuse_snapshot(&log.found, restored);
@@ -423,15 +430,15 @@ pub async fn open(
     Ok(broker)
 }
 
-/// The folders of `log.dirs` as the store knows them.
-fn folders(settings: &ShardSettings) -> Vec<Folder> {
-    let folder = |(at, (dir, path)): (usize, (&LogDir, &PathBuf))| Folder {
+/// The entries of `log.dirs`, in the store's form.
+fn store_dirs(settings: &ShardSettings) -> Vec<Folder> {
+    let store_dir = |(at, (dir, path)): (usize, (&LogDir, &PathBuf))| Folder {
         path: path.clone(),
         is_online: !dir.is_offline && settings.broker.is_for_partitions(at),
         is_cordoned: settings.broker.is_cordoned(&dir.path),
         logs: 0,
     };
-    settings.broker.log_dirs.iter().zip(&settings.log_dirs).enumerate().map(folder).collect()
+    settings.broker.log_dirs.iter().zip(&settings.log_dirs).enumerate().map(store_dir).collect()
 }
 
 type Opened = (FoundLog, Result<log::RecoveredLog, log::RecoverError>);
@@ -449,7 +456,7 @@ fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &
     broker.adopt_unreadable(store::broker_id(log), &found.topic, Uuid(found.uid.unwrap_or_default()), found.partition);
 }
 
-/// `moves` are those that the last run did not end.
+/// Passes a recovered log to the store and the broker, and resumes its move if that is among `moves`.
 fn adopt(
     broker: &mut Broker<EngineStore>,
     name: String,
@@ -471,14 +478,14 @@ fn adopt(
     let (missing_start, was_truncated) = (recovered.missing_start(), recovered.was_truncated());
     let store = broker.store_mut();
     store.count(&dir);
-    // The metadata image gives it its settings before anything is appended, but perhaps after the first look at retention;
-    // and a log that no image names stays as it is.
+    // The log gets its topic's configuration from the metadata before any append, but perhaps after the first retention
+    // check. Until then, and if no metadata names it, nothing is deleted from it.
     let log = store::broker_id(store.logs.adopt(recovered, log::LogConfig::unknown()));
     if missing_start.is_some() {
         store.logs.set_missing_start(store::engine_id(log), missing_start);
     }
     if let Some((_, _, to)) = moves.iter().find(|(uid, partition, _)| (*uid, *partition) == (topic_id, index)) {
-        // One that must not be changed stays where it is; it was reported above.
+        // A damaged log stays where it is, and was reported above.
         let _ = store.logs.relocate(store::engine_id(log), to);
     }
     let topic_id = Uuid(topic_id);

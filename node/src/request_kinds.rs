@@ -2,8 +2,8 @@
 
 use protocol::ApiKey;
 
-/// The requests that a connection serves one at a time. Fetch is one because its response can be very large, and so are those that
-/// copy state from other shards.
+/// Whether a connection may have only one request of this kind in flight. That applies to Fetch, because its response
+/// can be very large, and to the requests that copy state from other shards.
 ///
 /// ListOffsets must wait for an earlier Fetch. Otherwise its response, which arrives later, could carry an older high
 /// watermark. The Java consumer then computes a negative lag, and Kafka Streams can stall the task.
@@ -34,12 +34,14 @@ pub fn is_serialized(frame: &[u8]) -> bool {
     matches!(frame, [0, key @ 0..128, ..] if KEYS & (1 << key) != 0)
 }
 
-/// ApiVersions depends on no request before it. With it a follower ends the wait of its fetches.
+/// Whether a request may be dispatched ahead of those that wait for a serialized one. ApiVersions depends on no earlier
+/// request, and a follower sends it to end its delayed fetches.
 pub fn may_overtake(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
 }
 
-/// Record sets are appended in the turn that they come in; what else a request holds may have to wait.
+/// Whether a request is a Produce. Its records are appended in the turn that receives it, so it can stay in the receive
+/// buffer; other requests may outlive the turn.
 pub fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
 }

@@ -1,5 +1,5 @@
-//! What a start does about security once it knows the metadata: it keeps other users of the machine from the secrets in it, and tells the
-//! operator if nobody can get in, or if dynamic settings are not applied.
+//! The security checks of a start that need the metadata. They make the directories with secrets private, and warn if
+//! no user can authenticate or administer ACLs, or if dynamic settings are not applied.
 
 use crate::config::providers::PROVIDERS;
 use crate::initial_users;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::safekeeping";
 
-/// Before the listeners open; blocks.
+/// Runs the checks. Call it before the listeners open; it blocks.
 pub fn run(image: &MetadataImage, data_dirs: &[PathBuf]) {
     let (settings, clients) = (&image.settings().security, image.clients());
     let unapplied = unapplied(image.layers()).join(", ");
@@ -42,7 +42,7 @@ pub fn run(image: &MetadataImage, data_dirs: &[PathBuf]) {
             });
         }
     }
-    // A properties file eats single backslashes, which changes a pattern without a word.
+    // A properties file drops single backslashes, which silently changes a pattern.
     for (name, listener) in settings.listeners.iter().filter(|(_, it)| it.rules.to_string() != "DEFAULT") {
         tracing::info!(target: LOGGER, "{name} maps certificates to principals with {}", listener.rules);
     }

@@ -1,5 +1,5 @@
-//! The few system calls that boot needs and std has no name for: affinity, descriptors, backlogs, record locks, signals, what a
-//! file system is. Shards never come here; their calls are the drivers'.
+//! System calls that the standard library lacks: CPU affinity, descriptor limits, backlogs, signals and child
+//! processes. A shard's I/O goes through its driver instead.
 
 #[doc(hidden)]
 pub use crate::compat::in_sys::*;
@@ -21,13 +21,13 @@ pub use node_storage::sys::{HeldBy, free_bytes, held_by, lock_holder, lock_whole
 
 const THIS_THREAD: Pid = Pid::from_raw(0);
 
-/// The cores that this thread may run on, in rising order.
+/// The cores that this thread may run on, in ascending order.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
     let set = sched_getaffinity(THIS_THREAD)?;
     Ok((0..CpuSet::count()).filter(|core| set.is_set(*core) == Ok(true)).collect())
 }
 
-/// Keeps this thread on one core.
+/// Pins this thread to one core.
 pub fn pin_to(core: usize) -> io::Result<()> {
     assert!(core < CpuSet::count(), "core {core} came from allowed_cores");
     let mut set = CpuSet::new();
@@ -35,22 +35,22 @@ pub fn pin_to(core: usize) -> io::Result<()> {
     Ok(sched_setaffinity(THIS_THREAD, &set)?)
 }
 
-/// Lets this process have as many descriptors as it may, as a JVM does by itself; how many that are.
+/// Raises the soft limit on file descriptors to the hard limit, as a JVM does. Returns the new limit.
 pub fn raise_descriptors() -> io::Result<usize> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let limit = if setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok() { hard } else { soft };
     Ok(usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// Makes the kernel's table of descriptors large enough for a crowd of clients, for half a megabyte. Before any thread starts: with several,
-/// each doubling stops the one that needs it for tens of milliseconds.
+/// Grows the kernel's descriptor table for many connections, which costs half a megabyte. Call it before any thread
+/// starts: in a multi-threaded process, each doubling of the table stalls its thread for tens of milliseconds.
 pub fn reserve_descriptors() {
     let highest = raise_descriptors().unwrap_or(0).clamp(1, 1 << 16) - 1;
     // SAFETY: calls without pointers; the descriptor that is closed is the one that was just made, or none.
     unsafe { libc::close(libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, highest as libc::c_int)) };
 }
 
-/// The number behind `key` in a file of /proc/self.
+/// The number that follows `key` in a file of `/proc/self`.
 pub(crate) fn read_proc_number(file: &str, key: &str) -> Option<u64> {
     std::fs::read_to_string(format!("/proc/self/{file}"))
         .ok()?
@@ -72,7 +72,7 @@ pub(crate) fn release_free_memory() {
     }
 }
 
-/// Lowers the priority of the calling thread, and of those that it starts, by so much niceness.
+/// Increases the niceness of the calling thread, and of the threads that it starts.
 pub fn lower_priority(niceness: i32) {
     // SAFETY: a call without pointers. On Linux it concerns the one thread, and a refusal changes nothing.
     unsafe { libc::nice(niceness) };
@@ -84,30 +84,30 @@ pub fn locked_memory() -> Option<u64> {
     (soft != RLIM_INFINITY).then_some(soft)
 }
 
-/// Lets up to `connections` wait on a listening socket to be accepted; the system may allow fewer.
+/// Sets the accept backlog of a listening socket. The system may cap it.
 pub fn set_backlog(socket: &TcpListener, connections: i32) -> io::Result<()> {
     // SAFETY: a call without pointers on a descriptor that is open; on a listening socket it changes the backlog only.
     check(unsafe { libc::listen(socket.as_raw_fd(), connections) })
 }
 
-/// What the operator wants.
+/// What a signal asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// An end, by the signal of this name.
+    /// A shutdown, with the signal's name.
     Stop(&'static str),
-    /// SIGUSR1, or SIGQUIT, for which a JVM lists its threads: all counts in the log.
+    /// Logging the shards' counters: SIGUSR1, or SIGQUIT, which makes a JVM dump its threads.
     Counts,
 }
 
 /// The name of the signal that a closed terminal sends.
 pub const HANGUP: &str = "SIGHUP";
 
-/// The signals that the broker answers to, blocked in every thread that starts after this; to be waited for.
+/// The signals that the broker handles. They are blocked, so that one thread can wait for them.
 #[derive(Clone, Copy)]
 pub struct Signals(SigSet);
 
 impl Signals {
-    /// Blocks them in this thread and those it starts. SIGHUP stays ignored where it is: `nohup` asked for that.
+    /// Blocks them in this thread and in those that it starts. SIGHUP is left out if it is ignored, as under `nohup`.
     pub fn block() -> io::Result<Signals> {
         let mut set = SigSet::from_iter([SIGINT, SIGTERM, SIGUSR1, SIGQUIT]);
         if !is_ignored(libc::SIGHUP)? {
@@ -117,7 +117,7 @@ impl Signals {
         Ok(Signals(set))
     }
 
-    /// Waits for the next one.
+    /// Waits for the next signal.
     pub fn wait(&self) -> Signal {
         loop {
             match self.0.wait() {
@@ -158,7 +158,7 @@ fn is_ignored(signal: libc::c_int) -> io::Result<bool> {
     Ok(unsafe { action.assume_init() }.sa_sigaction == libc::SIG_IGN)
 }
 
-/// Starts a thread that gets no signals: others wait for them, or are ended by them.
+/// Starts a thread with all signals blocked, so that they reach the thread that waits for them.
 pub fn spawn_without_signals(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
@@ -171,7 +171,7 @@ pub(crate) fn hostname() -> Option<String> {
     std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())
 }
 
-/// Starts a program in a session of its own: no terminal that closes takes it along.
+/// Starts a program in a new session, so that it survives its terminal.
 pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
     let leave = || setsid().map(drop).map_err(io::Error::from);
     // SAFETY: between fork and exec only what is safe in a signal handler may be called: setsid is, and nothing else is.
@@ -185,12 +185,12 @@ pub fn spawn_dependent(command: &mut Command) -> io::Result<Child> {
     unsafe { command.pre_exec(bind) }.spawn()
 }
 
-/// Asks a process to end.
+/// Sends SIGTERM.
 pub fn terminate(pid: i32) -> io::Result<()> {
     send(pid, SIGTERM)
 }
 
-/// Ends a process without asking.
+/// Sends SIGKILL.
 pub fn kill(pid: i32) -> io::Result<()> {
     send(pid, SIGKILL)
 }

@@ -1,5 +1,5 @@
-//! What the service manager is told, where one started the process: systemd's protocol (`sd_notify(3)`) is one datagram to the socket
-//! that `NOTIFY_SOCKET` names, which takes no crate.
+//! Notifies systemd of readiness and shutdown. The protocol (`sd_notify(3)`) is one datagram to the socket that
+//! `NOTIFY_SOCKET` names.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -8,16 +8,16 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::service";
 
-/// How far the broker is.
+/// The states that systemd is notified of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// Clients can connect.
     Ready,
-    /// It was asked to stop, and flushes.
+    /// The broker is shutting down.
     Stopping,
 }
 
-/// Tells the service manager, if there is one.
+/// Notifies the service manager, if one started this process.
 pub fn notify(state: State) {
     let Ok(socket) = std::env::var("NOTIFY_SOCKET") else { return };
     let message = match state {
@@ -29,7 +29,7 @@ pub fn notify(state: State) {
     }
 }
 
-/// A name with an `@` before it is in Linux' abstract namespace.
+/// A name that starts with `@` is in Linux's abstract socket namespace.
 fn send(socket: &str, message: &str) -> io::Result<()> {
     let address = match socket.strip_prefix('@') {
         Some(name) => SocketAddr::from_abstract_name(name)?,
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_of_sockets() {
+    fn notifies_over_path_and_abstract_sockets() {
         let temp = tempfile::tempdir().expect("a temporary directory");
         let path = temp.path().join("notify").display().to_string();
         let name = format!("ringlog-test-{}", std::process::id());
@@ -51,7 +51,7 @@ mod tests {
         for (socket, receiver) in
             [(path.clone(), UnixDatagram::bind(&path)), (format!("@{name}"), UnixDatagram::bind_addr(&abstract_name))]
         {
-            send(&socket, "READY=1").expect("somebody listens");
+            send(&socket, "READY=1").expect("the receiver is bound");
             let mut bytes = [0; 16];
             let length = receiver.expect("a free name").recv(&mut bytes).expect("it was sent");
             assert_eq!(&bytes[..length], b"READY=1");

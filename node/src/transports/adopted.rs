@@ -18,11 +18,11 @@ use transport_tcp::TcpTransport;
 
 /// The controller's QUIC listener.
 pub struct ControllerQuic {
-    /// Who the controller is there.
+    /// The controller's QUIC server configuration.
     pub server: Server,
-    /// Its socket, and where that is bound.
+    /// Its socket and bound address.
     pub socket: (UdpId, SocketAddr),
-    /// Of that socket.
+    /// The ICMP errors of that socket.
     pub refusals: Refusals,
     /// See [`QuicTransport::new`].
     pub seed: Option<[u8; 32]>,
@@ -48,13 +48,13 @@ impl Shard {
         self.listen_with(listener, None);
     }
 
-    /// The same, with optional TLS.
+    /// As [`Shard::listen`], with optional TLS.
     pub fn listen_with(&mut self, listener: ListenerId, tls: Option<Acceptor>) {
         let Some(tcp) = self.transports.find::<TcpTransport>() else { panic!("the shard has no TCP transport") };
         tcp.listen_with(listener, tls);
     }
 
-    /// Serves the clients of `quic`, which has all its sockets, unless the shard stops already.
+    /// Adds a QUIC transport that has all its sockets, unless the shard is shutting down.
     pub fn listen_quic(&mut self, quic: QuicTransport) {
         if self.is_serving() {
             self.transports.insert(quic);
@@ -76,7 +76,7 @@ impl Shard {
         }
     }
 
-    /// Reaches other nodes over QUIC. Before the first turn.
+    /// Connects to other nodes over QUIC. Call it before the first turn.
     pub fn set_quic_dialer(&mut self, quic: QuicLinks) {
         self.set_dialer(Box::new(quic));
     }

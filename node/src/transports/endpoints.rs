@@ -1,5 +1,5 @@
-//! The sockets that shards accept from: one for each listener, shared by all, or one for each core (`core.endpoints`). What
-//! clients are told of them is the broker's ([`broker::cores`]).
+//! Binds the listeners' sockets: one port per listener for all shards, or one per shard with `core.endpoints`.
+//! [`broker::cores`] decides what is advertised for them.
 
 #[doc(hidden)]
 pub use crate::compat::in_endpoints::*;
@@ -15,7 +15,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use transport_quic::SHARDS_MAX;
 
-/// Ports that the system may choose for TCP until one is free for UDP too.
+/// With port 0, how many TCP ports are tried until one is also free for UDP.
 const BIND_ATTEMPTS: usize = 8;
 
 /// The listening sockets of one listener.
@@ -23,7 +23,7 @@ const BIND_ATTEMPTS: usize = 8;
 pub struct BoundListener {
     /// The listener's name.
     pub name: String,
-    /// One for all shards, or one for each in their order.
+    /// One port for all shards, or one per shard in shard order.
     ports: Vec<Port>,
 }
 
@@ -35,12 +35,12 @@ struct Port {
     udp: Option<SharedDatagrams>,
 }
 
-/// What one shard serves, in the order of the listeners.
+/// One shard's sockets, in the order of the listeners.
 #[derive(Debug, Default)]
 pub struct ShardSockets {
-    /// Shared with the other shards.
+    /// The TCP sockets, which all shards share.
     pub tcp: Vec<TcpListener>,
-    /// Its own, each with its address.
+    /// The shard's own UDP sockets, each with its address.
     pub udp: Vec<(UdpSocket, SocketAddr)>,
 }
 
@@ -49,12 +49,12 @@ pub struct ShardSockets {
 pub struct ControllerSockets {
     /// For nodes without QUIC, for those that join, and for tools.
     pub tcp: TcpListener,
-    /// With its address, where the links run over QUIC.
+    /// The UDP socket and its address, if nodes connect to each other over QUIC.
     pub udp: Option<(UdpSocket, SocketAddr)>,
 }
 
 impl ControllerSockets {
-    /// Binds them at `address`.
+    /// Binds the controller's sockets at `address`.
     pub fn bind(address: SocketAddr, config: &Config) -> Result<ControllerSockets, EndpointError> {
         let explain = |error| for_controller(error, &config.listeners);
         let udp = config.link_tls.as_ref().map(|_| listen::bind_datagrams(address, 1)).transpose().map_err(explain)?;
@@ -89,21 +89,21 @@ fn for_controller(refusal: ListenError, clients: &[Listener]) -> ListenError {
     ListenError::Bind { address, error, hint }
 }
 
-/// Why the sockets cannot be had.
+/// Why the listeners cannot be bound.
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
-    /// An address.
+    /// An address cannot be resolved or bound.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// A system call.
+    /// A socket option or query failed.
     #[error("cannot {what}: {error}")]
     System {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// The system's answer.
+        /// Its error.
         error: io::Error,
     },
-    /// The ports of the last cores are none.
+    /// The per-core ports of a listener would exceed 65535.
     #[error(
         "core.endpoints=true: listener {name} needs the ports {first} to {last} for {cores} cores, and ports end at 65535. \
          Choose a lower port, or fewer shards with --shards"
@@ -113,9 +113,9 @@ pub enum EndpointError {
         name: String,
         /// Its port.
         first: u16,
-        /// The last core's.
+        /// The last core's port.
         last: u32,
-        /// How many.
+        /// The number of cores.
         cores: u16,
     },
     /// Two listeners would share ports.
@@ -124,27 +124,27 @@ pub enum EndpointError {
          listeners"
     )]
     Overlap {
-        /// Whether clients are told so, or we listen there.
+        /// Whether the bound or the advertised ports overlap.
         what: &'static str,
-        /// A listener.
+        /// One listener's address.
         one: String,
-        /// Another one.
+        /// The other listener's address.
         other: String,
-        /// How many.
+        /// The number of cores.
         cores: u16,
     },
-    /// More cores than ids.
+    /// There are more cores than per-core broker ids.
     #[error(
         "core.endpoints=true: {cores} cores are more than the {CORES_MAX} that have ids; choose fewer with --shards"
     )]
     TooMany {
-        /// How many.
+        /// The number of cores.
         cores: usize,
     },
-    /// More shards than a connection id can name.
+    /// There are more shards than a QUIC connection id can encode.
     #[error("QUIC: {0} shards are more than the {SHARDS_MAX} that can share a port; choose fewer with --shards")]
     TooManyForQuic(usize),
-    /// The node's id lies where ids of cores are.
+    /// `node.id` is in the range of the per-core broker ids.
     #[error(
         "core.endpoints=true: node.id is {node_id}, and must be below {ID_STRIDE}, because core c is broker \
          c x {ID_STRIDE} + node.id"
@@ -188,12 +188,12 @@ pub fn check(listeners: &[Listener], cores: usize) -> Result<u16, EndpointError>
     Ok(cores)
 }
 
-/// Refuses a node id with which ids of cores would meet those of other nodes.
+/// Refuses a node id that could collide with the per-core broker ids of other nodes.
 pub fn check_id(node_id: i32) -> Result<(), EndpointError> {
     if node_id < ID_STRIDE { Ok(()) } else { Err(EndpointError::NodeId { node_id }) }
 }
 
-/// Binds every listener: once, or at `cores` neighbouring ports; at any free ports where port 0 was asked for.
+/// Binds every listener, at one port or at `cores` consecutive ports. Port 0 takes any free ports.
 pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Vec<BoundListener>, EndpointError> {
     let sharing = if cores.is_some() { 1 } else { shards };
     if (config.transports.quic || config.link_tls.is_some()) && sharing > SHARDS_MAX {
@@ -213,7 +213,7 @@ pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Ve
     config.listeners.iter().enumerate().map(bind).collect()
 }
 
-/// Logs what the kernel has not granted to datagram sockets; it treats all alike.
+/// Logs the UDP features and buffer sizes that the kernel has not granted. They are the same for all sockets.
 pub fn log_udp_limits(sockets: &[BoundListener]) {
     let Some(udp) = sockets.iter().find_map(|bound| bound.ports[0].udp.as_ref()) else { return };
     if let Some(error) = &udp.unsteered {
@@ -241,12 +241,12 @@ impl Port {
 }
 
 impl BoundListener {
-    /// Where the first core, or every core, is reached.
+    /// The address of the first core, or of all cores.
     pub fn address(&self) -> SocketAddr {
         self.ports[0].address
     }
 
-    /// Where each core is reached, or all.
+    /// The address of each core, or the one that all share.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.ports.iter().map(|port| port.address)
     }
@@ -268,8 +268,8 @@ impl BoundListener {
 }
 
 impl ShardSockets {
-    /// Descriptors of its own for `shard`. Those in `listeners` keep each datagram socket at its place in the kernel's group, which
-    /// steering counts on, when a shard ends.
+    /// Duplicates the descriptors for `shard`. The originals in `listeners` keep each UDP socket at its index in the
+    /// kernel's reuseport group when a shard stops, which datagram steering relies on.
     pub fn of(listeners: &[BoundListener], shard: usize) -> io::Result<ShardSockets> {
         let mut sockets = ShardSockets::default();
         for bound in listeners {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_says_why() {
+    fn impossible_core_endpoints_are_refused_with_the_reason() {
         for (listeners, cores, expected) in [
             (vec![listener("127.0.0.1:65534", None)], 3, "needs the ports 65534 to 65536 for 3 cores"),
             (vec![listener("127.0.0.1:9092", Some(("k", 65535)))], 2, "needs the ports 65535 to 65536"),

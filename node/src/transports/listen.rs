@@ -1,6 +1,6 @@
-//! Listening sockets. They are bound first of all, so that the port answers while logs are still being recovered: clients
-//! wait in the backlog. One socket is shared by all shards, each with a descriptor of its own; without SO_REUSEPORT, so
-//! that a second broker on the port fails.
+//! Resolves and binds listening sockets. They are bound before log recovery, so that clients wait in the backlog
+//! instead of being refused. All shards share one TCP socket, without `SO_REUSEPORT`, so that a second broker on the
+//! same port fails.
 
 use engine::io::SharedDatagrams;
 use std::collections::HashMap;
@@ -8,13 +8,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-/// How long a port may stay taken after the process that had it was killed.
+/// How long a port may stay in use after its process was killed.
 const PORT_RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Why there is no listening socket.
+/// Why a socket cannot be bound.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
-    /// Nothing is known of the name.
+    /// The host cannot be resolved.
     #[error(
         "{host} cannot be resolved ({why}); name a host or an address of this machine, or none to serve all of its \
          addresses"
@@ -22,15 +22,15 @@ pub enum ListenError {
     Host {
         /// The name.
         host: String,
-        /// What the resolver said.
+        /// The resolver's error.
         why: String,
     },
-    /// The system refuses.
+    /// The bind failed.
     #[error("cannot listen on {address}: {error}. {hint}")]
     Bind {
         /// The address.
         address: SocketAddr,
-        /// The system's answer.
+        /// Its error.
         error: io::Error,
         /// What the operator can do.
         hint: &'static str,
@@ -42,7 +42,7 @@ pub fn everywhere(port: u16) -> SocketAddr {
     (Ipv6Addr::UNSPECIFIED, port).into()
 }
 
-/// The address of a listener, as Java finds it: no host is all addresses, and a name's first IPv4 address comes before IPv6.
+/// Resolves a listener's address as Java does: an empty host means all addresses, and IPv4 is preferred to IPv6.
 pub fn resolve(host: &str, port: u16) -> Result<SocketAddr, ListenError> {
     if host.is_empty() {
         return Ok(everywhere(port));
@@ -60,7 +60,7 @@ pub fn addresses_of(host: &str) -> Result<Vec<IpAddr>, ListenError> {
     Ok(found.map(|address| address.ip()).collect())
 }
 
-/// What was set for hosts, by address, and a sentence for each host that has none.
+/// Resolves per-host limits to per-address limits. Also returns a warning for each host that cannot be resolved.
 pub fn addresses_of_all(hosts: Vec<(String, usize)>) -> (HashMap<IpAddr, usize>, Vec<String>) {
     let (mut found, mut unknown) = (HashMap::new(), Vec::new());
     for (host, value) in hosts {
@@ -101,7 +101,7 @@ fn refusal(address: SocketAddr, error: io::Error) -> ListenError {
     ListenError::Bind { address, error, hint }
 }
 
-/// A killed predecessor's sockets are closed by the kernel a moment after its process is gone.
+/// Retries a bind, because the kernel closes the sockets of a killed process shortly after the process is gone.
 fn retry_while_in_use<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
     let begin = Instant::now();
     loop {
@@ -138,7 +138,7 @@ mod tests {
     use std::net::TcpStream;
 
     #[test]
-    fn hosts_as_java_understands_them() {
+    fn hosts_resolve_as_in_java() {
         for (host, address) in
             [("127.0.0.1", "127.0.0.1:9"), ("", "[::]:9"), ("::1", "[::1]:9"), ("localhost", "127.0.0.1:9")]
         {
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn everywhere_is_both_families() {
+    fn the_wildcard_address_serves_ipv4_and_ipv6() {
         let socket = bind(everywhere(0)).expect("a free port");
         let address = socket.local_addr().expect("bound");
         TcpStream::connect((Ipv4Addr::LOCALHOST, address.port())).expect("IPv4");

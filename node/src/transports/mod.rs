@@ -87,7 +87,8 @@ pub(crate) fn count(config: &Config) -> usize {
     usize::from(config.transports.tcp) + usize::from(config.transports.quic || config.link_tls.is_some())
 }
 
-/// What a shard starts with: TCP, so that it gets its share of the connections from shards that listen sooner.
+/// A shard's transports before its listeners open. TCP is there already, so that the shard gets its share of the
+/// connections that other shards accept sooner.
 pub(crate) fn initial(context: &ListenContext) -> TransportSet {
     let mut transports = TransportSet::default();
     transports.insert(TcpTransport::new(context.limits.clone(), Arc::clone(&context.admission)));
@@ -117,7 +118,7 @@ pub(crate) fn connect_blocking(address: SocketAddr, timeout: Duration) -> io::Re
     Ok(socket)
 }
 
-/// What a client is given to reach the listener at `address`.
+/// The bootstrap address by which a client reaches the listener at `address`.
 pub(crate) fn client_address(transports: Transports, address: SocketAddr) -> String {
     match transports.tcp {
         true => address.to_string(),

@@ -1,5 +1,5 @@
-//! What a start prepares for QUIC: a certificate for each listener, each shard's place in a server, and the links between nodes. The
-//! sockets that are listened at are [`endpoints`](crate::endpoints)'.
+//! Prepares QUIC at startup: each listener's certificate, each shard's server, and the TLS between nodes.
+//! [`endpoints`](crate::endpoints) binds the sockets.
 
 pub use transport_quic::Linking;
 pub use transport_quic::tls::Policy;
@@ -18,13 +18,13 @@ use transport_quic::congestion::Congestion;
 use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Renewed, Stores, TlsError};
 use transport_quic::{Greeting, Handshake, Server};
 
-/// In a data folder: the key and certificate of a broker that was given none.
+/// The self-signed key and certificate of a broker without a keystore, relative to a log directory.
 const SELF_SIGNED_FILE: &str = ".ringlog/quic.pem";
 
 /// Why QUIC cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum QuicError {
-    /// The certificate that an earlier start made.
+    /// The self-signed certificate of an earlier start cannot be loaded.
     #[error("{}: {why}. Restore the file, or remove it: the next start generates another, with a new fingerprint", .path.display())]
     Kept {
         /// Its file.
@@ -32,15 +32,15 @@ pub enum QuicError {
         /// What is wrong.
         why: TlsError,
     },
-    /// A new one cannot be kept.
+    /// A new self-signed certificate cannot be written.
     #[error("cannot write {}: {error}. Free some space there, or name a certificate in ssl.keystore.location", .path.display())]
     Write {
         /// Its file.
         path: PathBuf,
-        /// The system's answer.
+        /// The write error.
         error: io::Error,
     },
-    /// TLS does not take what it was given.
+    /// The TLS configuration is invalid.
     #[error("the certificate for QUIC: {0}")]
     Tls(#[from] TlsError),
 }
@@ -54,31 +54,31 @@ impl From<CongestionChoice> for Congestion {
     }
 }
 
-/// QUIC, ready for the shards.
+/// The QUIC configuration of all shards.
 #[derive(Default)]
 pub struct Quic {
-    /// By shard: its server, and its number among the shards of that. Empty without QUIC.
+    /// For each shard, its server and its index among that server's shards. Empty without QUIC.
     pub servers: Vec<(Server, usize)>,
-    /// By listener: the address that a gateway is given, with the certificate's fingerprint.
+    /// For each listener, the `quic://` address for a gateway, with the certificate's fingerprint.
     pub addresses: Vec<String>,
-    /// Where the broker's own certificate is, if a listener shows that.
+    /// The path of the self-signed certificate, if a listener uses it.
     pub made: Option<PathBuf>,
-    /// With `inter.broker.transport=quic`.
+    /// The TLS between nodes, with `inter.broker.transport=quic`.
     pub links: Option<Linking>,
-    /// What shows certificates that the settings name.
+    /// The TLS configurations to rebuild when a store changes.
     pub renewables: Vec<Renewable>,
 }
 
 type Remake = dyn Fn(&Stores) -> Result<Box<dyn FnOnce()>, TlsError> + Send + Sync;
 
-/// One side of handshakes at a listener, for [`renewal`](crate::renewal).
+/// A listener's client or server TLS configuration, which can be rebuilt when its stores change.
 #[derive(Clone)]
 pub struct Renewable {
     /// The listener's name.
     pub listener: String,
-    /// Other nodes have to believe it.
+    /// It secures connections between nodes, so they must trust its certificate.
     pub is_of_nodes: bool,
-    /// Makes it anew from stores; that counts when the result is called.
+    /// Builds a new configuration from the stores, and returns the call that switches to it.
     pub remake: Arc<Remake>,
 }
 
@@ -94,10 +94,10 @@ impl ListenerTls {
         self.connector.is_some() || self.over_quic.iter().any(|side| side.is_of_nodes)
     }
 
-    /// Takes those of `sides` that belong to this listener, and gives them its current certificates.
+    /// Attaches those of `sides` that belong to this listener, and gives them its current certificates.
     pub(crate) fn attach(&mut self, sides: &[Renewable]) {
         self.over_quic.extend(sides.iter().filter(|side| side.listener == self.name).cloned());
-        // A node may have waited long for its cluster.
+        // The stores may have changed while the node waited for its cluster.
         self.over_quic.iter().flat_map(|side| (side.remake)(&self.stores)).for_each(|change| change());
     }
 
@@ -108,7 +108,7 @@ impl ListenerTls {
 }
 
 impl Quic {
-    /// For the listeners of `config`, which are bound to `sockets`.
+    /// Prepares the listeners of `config`, which are bound to `sockets`.
     pub fn prepare(
         config: &Config,
         sockets: &[BoundListener],
@@ -123,7 +123,7 @@ impl Quic {
             let identity = match &tls.identity {
                 Some(identity) => identity.clone(),
                 None => {
-                    // The folders may have changed their order since.
+                    // The order of `log.dirs` may have changed since the file was written.
                     let kept = data_dirs.iter().map(|dir| dir.join(SELF_SIGNED_FILE)).find(|path| path.exists());
                     self_signed_identity(
                         quic.made.insert(kept.unwrap_or_else(|| data_dirs[0].join(SELF_SIGNED_FILE))),
@@ -147,7 +147,8 @@ impl Quic {
             };
             handshakes.push(quic.renewable(&listener.name, false, made, remake) as Handshake);
         }
-        // Brokers may share a key, and so do a node's controller and cores that have ports of their own.
+        // The stateless reset secret also depends on the node and the port, because brokers may share a key, as do a
+        // node's controller and its per-core ports.
         let secret =
             |key: &Identity, port: &str| key.secret(&format!("resets of {} {} {port}", node.cluster_id, node.node_id));
         if let Some((LinkTls { brokers, controllers }, cluster)) = config.link_tls.as_ref().zip(config.cluster.as_ref())
@@ -186,7 +187,7 @@ impl Quic {
         self.links.as_ref().map(|_| "QUIC to other nodes, with certificates on both sides")
     }
 
-    /// Both sides of the links at a listener.
+    /// The server and client TLS configurations between nodes on one listener.
     fn of_nodes(
         &mut self,
         config: &Config,
@@ -226,7 +227,7 @@ impl Quic {
     }
 }
 
-/// What is kept at `path`, made now if nothing is.
+/// Loads the self-signed certificate at `path`, and first creates it if it is missing.
 fn self_signed_identity(path: &Path, config: &Config) -> Result<Identity, QuicError> {
     if !path.exists() {
         let advertised = config.listeners.iter().filter_map(|listener| Some(listener.advertised.as_ref()?.0.clone()));

@@ -1,4 +1,5 @@
-//! What Kafka's `ssl.*` keys come to for listeners and links over QUIC. A listener's own (`listener.name.NAME.ssl.…`) come before those of all.
+//! Reads Kafka's `ssl.*` settings for QUIC, for client listeners and between nodes. `listener.name.NAME.ssl.*` takes
+//! precedence over the unprefixed keys.
 
 use crate::config::listeners::{self, Listener};
 use crate::config::{ConfigError, Notice, RawConfig};
@@ -6,28 +7,28 @@ use broker::settings::ClusterSettings;
 use security::Keys;
 use transport_quic::tls::{ClientAuth, Identity, NodeTls, Policy, StoreError, Stores};
 
-/// What the links between nodes run over.
+/// The setting that selects the transport between nodes.
 pub const LINKS: &str = "inter.broker.transport";
 
 /// TLS of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// `None` where the broker is to show a certificate of its own making.
+    /// The key and certificate, or `None` for a self-signed certificate.
     pub identity: Option<Identity>,
-    /// What clients show.
+    /// Whether client certificates are requested or required.
     pub clients: ClientAuth,
 }
 
 /// TLS of the links between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkTls {
-    /// The place of `inter.broker.listener.name` among the listeners, and its stores; none on a node that is only a controller.
+    /// The index of the inter-broker listener and its stores; `None` on a dedicated controller.
     pub brokers: Option<(usize, NodeTls)>,
-    /// Those of the controllers' listener.
+    /// The stores of the controller listener.
     pub controllers: NodeTls,
 }
 
-/// Reads the stores of the listeners that nodes reach each other at, if they do that over QUIC.
+/// Reads the stores of the inter-broker and controller listeners, if nodes connect over QUIC.
 pub(crate) fn of_links(
     raw: &RawConfig,
     cluster: Option<&ClusterSettings>,

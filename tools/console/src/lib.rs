@@ -133,25 +133,25 @@ pub enum Subject {
     Log,
 }
 
-/// How a node's cluster is reached.
+/// The client settings with which the console reaches a node's cluster.
 #[derive(Clone, Debug)]
 pub struct ClientRoutes {
-    /// This node's.
+    /// This node's id.
     pub node_id: i32,
-    /// As the node itself.
+    /// The settings for connecting as the node itself.
     pub watcher: ClientSettings,
-    /// As a person; or why that cannot be.
+    /// The settings for connecting as a user, or why that is impossible.
     pub guests: Result<UserRoute, String>,
     /// Where the token for changes is put.
     pub token_file: PathBuf,
 }
 
-/// How people at the console come to the cluster.
+/// How the console's users connect to the cluster.
 #[derive(Clone, Debug)]
 pub struct UserRoute {
-    /// Without a login.
+    /// The client settings, without credentials.
     pub settings: ClientSettings,
-    /// With which they may have a password there; none if they come as `User:ANONYMOUS`.
+    /// The SASL mechanisms for their passwords; empty if they connect as `User:ANONYMOUS`.
     pub mechanisms: Vec<Mechanism>,
 }
 

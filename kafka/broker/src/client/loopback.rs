@@ -1,44 +1,45 @@
-//! The way of a node's own console into a broker that is alone, whatever its listeners demand: a port on loopback that takes only the
-//! connections which this process has announced.
+//! The loopback listener, by which the web console of a single node reaches its broker whatever the other listeners
+//! require. It accepts only connections that this process has announced.
 
 use super::Identity;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Who watches lag, and may do everything. No login comes to it, for those begin with `User:`.
+/// The node's own principal, which may do everything. No client can authenticate as it, because their principals start
+/// with `User:`.
 pub(crate) const NODE_PRINCIPAL: &str = "Ringlog:watcher";
 
-/// Connections that were announced and have not come, as when the node had too many.
+/// The most announced connections that have not arrived. Some never do, as when the node is at its connection limit.
 const EXPECTED_MAX: usize = 128;
 
-/// As whom a connection comes in.
+/// The principal that a loopback connection gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoopbackUser {
-    /// The node itself.
+    /// The node itself, which monitors consumer lag.
     Watcher,
-    /// A person at a console without logins.
+    /// A user of a console without authentication.
     Anonymous,
 }
 
-/// Anything that is kept for its sake.
+/// A value that is only kept alive.
 pub trait Held: Send + std::fmt::Debug {}
 
 impl<T: Send + std::fmt::Debug> Held for T {}
 
-/// With a handle of its socket, which keeps the port from strangers until it has come.
+/// An announced connection. The handle of its socket keeps other processes from binding its port until it has arrived.
 type Expected = (LoopbackUser, Box<dyn Held>);
 
-/// Shared by all shards and the console.
+/// The loopback listener's state, which the shards and the console share.
 #[derive(Debug, Default)]
 pub struct LoopbackListener {
-    /// Set before a shard listens there.
+    /// Its address, which is set before a shard listens there.
     pub address: OnceLock<SocketAddr>,
     expected: Mutex<BTreeMap<SocketAddr, Expected>>,
 }
 
 impl LoopbackListener {
-    /// The connection from `peer`, to which `socket` is bound, is this guest's.
+    /// Announces a connection of `user` from `peer`, to which `socket` is bound.
     pub fn expect(&self, peer: SocketAddr, user: LoopbackUser, socket: Box<dyn Held>) {
         let mut expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner);
         if expected.len() >= EXPECTED_MAX {
@@ -51,7 +52,7 @@ impl LoopbackListener {
         self.address.get() == Some(&local)
     }
 
-    /// `None` for a stranger.
+    /// The identity of the connection from `peer`, or `None` if it was not announced.
     pub(crate) fn admit(&self, peer: SocketAddr) -> Option<Option<Arc<Identity>>> {
         let (user, _) = self.expected.lock().unwrap_or_else(PoisonError::into_inner).remove(&peer)?;
         Some(

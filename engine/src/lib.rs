@@ -30,6 +30,8 @@ mod sync;
 
 pub mod time;
 
+mod histogram;
+
 pub mod mem;
 
 pub mod io;
@@ -39,6 +41,9 @@ pub mod mailbox;
 pub mod shard;
 
 pub mod log;
+
+#[doc(hidden)]
+pub mod internal;
 
 mod compat;
 

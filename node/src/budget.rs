@@ -4,7 +4,7 @@
 use broker::config::CleanerSettings;
 use broker::internal::MemoryLimit;
 use broker::internal::per_ip_default;
-use engine::io::DiskThreads;
+use engine::internal::DiskThreads;
 use engine::log::{CompactionPace, LogLimits};
 use std::path::PathBuf;
 
@@ -191,7 +191,7 @@ impl CleanerShare {
         CleanerShare { shards: shards as u64, keys_bytes_max: tail_bytes.max(SHARD_MIN as usize) }
     }
 
-    /// For shards that [share](engine::log::Devices) the cleaner's limits. Each may use all of them.
+    /// For shards that [share](engine::internal::Devices) the cleaner's limits. Each may use all of them.
     pub(crate) fn whole(shards: usize, tail_bytes: usize) -> CleanerShare {
         CleanerShare::new(1, tail_bytes.saturating_mul(shards))
     }

@@ -15,8 +15,9 @@ use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
+use engine::internal::{CommitPolicy, Devices};
 use engine::io::Op;
-use engine::log::{self, CheckpointedLog, CommitPolicy, Devices, FoundLog, LogSet, ShardDir};
+use engine::log::{self, CheckpointedLog, FoundLog, LogSet, ShardDir};
 use engine::shard::{Io, side_by_side};
 pub use node_storage::RecoverError;
 use node_storage::journal;
@@ -444,7 +445,7 @@ fn store_dirs(settings: &ShardSettings) -> Vec<Folder> {
 type Opened = (FoundLog, Result<log::RecoveredLog, log::RecoverError>);
 
 async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
-    let recovered = log::recover_each(io, OPEN_CONCURRENCY, &logs).await;
+    let recovered = engine::internal::recover_each(io, OPEN_CONCURRENCY, &logs).await;
     logs.into_iter().zip(recovered).collect()
 }
 

@@ -392,7 +392,7 @@ impl Store for EngineStore {
 
     fn retain_from(&mut self, log: LogId, offset: i64) {
         self.logs.mark_replicated(engine_id(log));
-        self.logs.set_retention_hold(engine_id(log), log::RetentionHold::Replication, offset);
+        self.logs.set_retention_hold(engine_id(log), engine::internal::RetentionHold::Replication, offset);
     }
 
     fn keep_tombstones(&mut self, log: LogId, on: bool) {

@@ -1,6 +1,7 @@
 //! The released names of methods of [`LogSet`] and [`Shutdown`].
 
-use crate::log::{AppendError, AppendInfo, FutureLog, LogId, LogSet, RetentionHold, Shutdown, VerbatimError};
+use crate::internal::RetentionHold;
+use crate::log::{AppendError, AppendInfo, FutureLog, LogId, LogSet, Shutdown, VerbatimError};
 use records::batch::BatchView;
 
 impl LogSet {

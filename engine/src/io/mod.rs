@@ -7,7 +7,7 @@
 #[cfg(feature = "glommio")]
 pub mod glommio;
 pub(crate) mod host;
-mod kernel;
+pub(crate) mod kernel;
 mod limits;
 #[cfg(feature = "embedded")]
 pub(crate) mod overlay;
@@ -19,7 +19,6 @@ pub mod tokio_uring;
 pub mod uring;
 
 pub use host::is_fuse;
-pub use kernel::pool::DiskThreads;
 pub use kernel::shared_datagrams::{SharedDatagrams, SteeringByte};
 
 use crate::mem::{Buf, Slice};

@@ -55,7 +55,7 @@ impl RetentionHolds {
 }
 
 /// Bounds of all logs of one shard. Those of the journal, the cleaner, the scrubber and moves apply to all sets together that share
-/// their [`Devices`](super::Devices).
+/// their [`Devices`](crate::internal::Devices).
 #[derive(Clone, Debug)]
 pub struct LogLimits {
     /// Most memory of recent batches, in bytes; what is not yet written may exceed it. The read cache takes up to a quarter more.

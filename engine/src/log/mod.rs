@@ -34,15 +34,15 @@ mod set;
 
 mod offline;
 
+pub(crate) mod internal;
+
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use config::{Durability, LogConfig, LogId, LogLimits, LogName, RetentionHold};
+pub use config::{Durability, LogConfig, LogId, LogLimits, LogName};
 pub use damage::Damage;
-pub use device::Devices;
 pub use dirs::partition_dir::create_partition_dir;
 pub use dirs::recover_hints::RecoverHints;
-pub use dirs::strays::{StrayLabel, list_strays, remove_stray};
 #[cfg(feature = "embedded")]
 pub(crate) use disk::file_ops::free_bytes;
 pub use disk::file_ops::{read_through, read_whole, replace, unlink};
@@ -54,31 +54,24 @@ pub use format::envelope::{EnvelopeError, first_difference};
 pub use format::epochs::Epochs;
 pub use format::index::{IndexEntry, SegmentIndex};
 pub use format::scan::Stop;
-pub use format::versions::check_version;
 pub use kafka::checksum_files::{TopicSeal, open_copy, seal_copy};
 pub use kafka::text_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
-pub use limits::REPLAY_WINDOW_BYTES;
 pub use maintenance::repair::lost_markers::KnownTransactions;
 pub use maintenance::repair::{RepairError, RepairEvent, RepairPolicy};
-pub use offline::accept_corruption::{accept_corruption, preview_corruption_and_loss};
-pub use offline::accept_journal_loss::{accept_journal_loss, preview_journal_loss};
-pub use offline::accept_loss::{accept_loss, preview_loss};
+pub use offline::accept_loss::accept_loss;
 pub use offline::dump::{DumpEnd, DumpError, UNDERSTOOD, dump};
 pub use offline::hand_back::{remove_at_once, remove_our_files, remove_private_dir};
 pub use offline::snapshot::read_snapshot;
 pub use offline::verify::{Advice, Finding, Verified, verify};
 pub use read::reader::{Read, ReadPlan, TimeHit};
-pub use recovery::journal::orphans::LogKey;
 pub use recovery::{
     Action, CheckpointedLog, DataDir, DataDirError, FoundLog, RecoverError, RecoveredLog, Repair, recover,
-    recover_each, scan_data_dir, scan_data_dir_keeping, scan_data_dir_within, settle_moves,
+    scan_data_dir, settle_moves,
 };
 pub use set::{
     CompactionPace, CompactionTerms, DiskWork, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError,
 };
 pub use shortage::Shortage;
-pub use write::policy::CommitPolicy;
-pub use write::stats::CommitStats;
 
 #[doc(hidden)]
 pub use crate::compat::in_log::*;

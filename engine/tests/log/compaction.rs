@@ -2,8 +2,9 @@
 //! back, whatever crashes when. Without it a key's last value could be lost, or a deleted one return.
 
 use crate::rig::{Rig, limits, new_log, small, world};
+use engine::internal::RetentionHold;
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{CompactionPace, LogConfig, LogId, LogLimits, ReadError, RetentionHold};
+use engine::log::{CompactionPace, LogConfig, LogId, LogLimits, ReadError};
 use engine::mem::Slice;
 use records::batch::{BatchBuilder, BatchView, Limits, iter_batches};
 use records::compress::Codec;

@@ -3,8 +3,9 @@
 
 use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, block_on, has_journal, new_log, recover_all, small, world};
+use engine::internal::recover_each;
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, ShutdownError, recover_each, scan_data_dir};
+use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, ShutdownError, scan_data_dir};
 use std::path::Path;
 
 const JOURNAL: &str = "/data/.ringlog/journal-0.rjnl";

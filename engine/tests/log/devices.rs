@@ -2,10 +2,9 @@
 
 use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, UID, block_on, has_journal, world};
+use engine::internal::{CommitPolicy, Devices, accept_journal_loss};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{
-    CommitPolicy, Devices, Durability, LogConfig, LogEvent, LogId, LogLimits, LogName, accept_journal_loss,
-};
+use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, LogName};
 use engine::shard::Io;
 use std::path::Path;
 use std::time::Duration;

@@ -1,10 +1,9 @@
 //! Repair by range: a damaged log gets its lost batches from a replica, takes only the right ones, and survives a crash at any step.
 
 use crate::rig::{DATA, Rig, batch, limits, small, stored_batch, unscrubbed, world};
+use engine::internal::RetentionHold;
 use engine::io::sim::SimWorld;
-use engine::log::{
-    KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy, RetentionHold,
-};
+use engine::log::{KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy};
 use records::batch::{BatchBuilder, Marker, iter_batches};
 use std::ops::Range;
 use std::path::Path;

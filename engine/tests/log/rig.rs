@@ -1,14 +1,15 @@
 //! The door to the log tests: a shard's loop over any driver, batches whose content follows from their offset and timestamp, and
 //! reading everything back from memory or disk.
 
+use engine::internal::Devices;
 use engine::io::glommio::GlommioDriver;
 use engine::io::sim::SimWorld;
 use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::UringDriver;
 use engine::io::{Done, Driver, Owner};
 use engine::log::{
-    Append, AppendError, AppendInfo, CompactionTerms, Devices, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet,
-    Read, ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
+    Append, AppendError, AppendInfo, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet, Read,
+    ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
 };
 use engine::mem::Slice;
 use engine::shard::Io;

@@ -3,8 +3,9 @@
 
 use crate::counting::peak_of;
 use crate::rig::{Rig, UID, block_on, small, stored_batch};
+use engine::internal::scan_data_dir_within;
 use engine::io::posix::PosixDriver;
-use engine::log::{LogLimits, create_partition_dir, scan_data_dir_within};
+use engine::log::{LogLimits, create_partition_dir};
 use engine::shard::Io;
 use std::fs;
 use std::os::unix::fs::FileExt;

@@ -1,7 +1,8 @@
 //! Gives up the corrupt batches of a partition's only replica, on a stopped broker.
 
 use broker::partition::snapshot;
-use engine::log::{KnownTransactions, accept_corruption, read_snapshot};
+use engine::internal::accept_corruption;
+use engine::log::{KnownTransactions, read_snapshot};
 use engine::shard::Io;
 use protocol::strays::{Cause, Label};
 use std::io;

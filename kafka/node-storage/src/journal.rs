@@ -4,7 +4,8 @@ use crate::metadata_log::read_at_rest;
 use crate::metadata_log::share::Stage;
 use crate::quorum_log::Inspected;
 use broker::metadata::MetadataImage;
-use engine::log::{self, DataDir, DataDirError, LogKey, StrayLabel};
+use engine::internal::{LogKey, StrayLabel};
+use engine::log::{self, DataDir, DataDirError};
 use engine::shard::Io;
 use protocol::Uuid;
 use protocol::strays::{Cause, Label};
@@ -19,13 +20,13 @@ pub struct Owner<'a> {
     pub node_id: Option<i32>,
 }
 
-/// As [`log::scan_data_dir_within`]. If a partition of `owner` misses a segment, its records in the journal become a stray directory.
+/// As [`engine::internal::scan_data_dir_within`]. If a partition of `owner` misses a segment, its records in the journal become a stray directory.
 pub async fn scan(io: &Io, dir: &Path, owner: Owner<'_>, window_bytes: usize) -> Result<DataDir, DataDirError> {
     let choose = async move |logs: Vec<LogKey>| {
         let image = Box::pin(read_metadata(io, owner.home)).await;
         Vec::from_iter(logs.into_iter().filter_map(|log| stray_of(image.as_ref(), owner.node_id, log)))
     };
-    log::scan_data_dir_keeping(io, dir, window_bytes, choose).await
+    engine::internal::scan_data_dir_keeping(io, dir, window_bytes, choose).await
 }
 
 /// `None` if it is missing or damaged.

@@ -15,7 +15,7 @@ pub(crate) fn check(data: &Path) -> Result<(), LogDirsError> {
     let entries = fs::read_dir(data.join(PRIVATE)).into_iter().flatten().flatten();
     for path in entries.map(|entry| entry.path()).filter(|path| path.is_file()) {
         let Ok(file) = read(&path) else { continue };
-        engine::log::check_version(&path, &file)
+        engine::internal::check_version(&path, &file)
             .map_err(|error| LogDirsError::Io { path: data.join(PRIVATE), error })?;
     }
     Ok(())

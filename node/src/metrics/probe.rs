@@ -65,8 +65,8 @@ pub(crate) struct Supplement {
     pub(crate) replication: ReplicationCounters,
     pub(crate) shares: ShareCounters,
     pub(crate) client_memory: Vec<broker::internal::MemoryUsage>,
-    pub(crate) commits: engine::log::CommitStats,
-    pub(crate) turn_times: engine::time::LatencyHistogram,
+    pub(crate) commits: engine::internal::CommitStats,
+    pub(crate) turn_times: engine::internal::LatencyHistogram,
     /// To other shards.
     pub(crate) messages: u64,
     pub(crate) wakeups: u64,

@@ -3,8 +3,7 @@
 use super::probe::Supplement;
 use console::exposition::Exposition;
 use console::exposition::Kind::{Counter, Histogram};
-use engine::log::CommitStats;
-use engine::time::LatencyHistogram;
+use engine::internal::{CommitStats, LatencyHistogram};
 
 type Named<F> = (&'static str, &'static str, F);
 type Count<T> = fn(&T) -> u64;

@@ -2,7 +2,7 @@
 
 use super::Shard;
 use broker::internal::StrayTask;
-use engine::log::{list_strays, remove_stray};
+use engine::internal::{list_strays, remove_stray};
 use engine::shard::Io;
 use protocol::strays::Stray;
 use std::cell::Cell;

@@ -4,10 +4,8 @@
 
 use crate::Outcome;
 use cli::progress::{Progress, Signs};
-use engine::log::{
-    Advice, Finding, TopicSeal, Verified, accept_journal_loss, accept_loss, parse_partition_dir,
-    preview_corruption_and_loss, preview_journal_loss, preview_loss, verify,
-};
+use engine::internal::{accept_journal_loss, preview_corruption_and_loss, preview_journal_loss, preview_loss};
+use engine::log::{Advice, Finding, TopicSeal, Verified, accept_loss, parse_partition_dir, verify};
 use node_storage::member::is_member;
 use node_storage::metadata_log;
 use node_storage::quorum_log::FLUSHED;

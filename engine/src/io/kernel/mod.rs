@@ -8,7 +8,7 @@ pub(super) mod driver;
 pub(super) mod files;
 pub(super) mod fs;
 pub(super) mod nic;
-pub(super) mod pool;
+pub(crate) mod pool;
 mod reclaim;
 pub(super) mod ring_op;
 pub(super) mod ring_sockets;

@@ -1,7 +1,7 @@
 //! What the write path has decided, and how long its commits took.
 
 use super::policy::{Plan, Wait};
-use crate::time::LatencyHistogram;
+use crate::histogram::LatencyHistogram;
 
 /// Counts of one set since it was created. A log is planned again at every append and completion, so it may wait several times for
 /// one commit.

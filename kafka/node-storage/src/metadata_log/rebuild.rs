@@ -19,6 +19,7 @@ use broker::metadata::replay::Replay;
 use broker::metadata::{MetadataImage, first_segment};
 use broker::partition::{METADATA_LOG, snapshot};
 use broker::replication::checkpoint::HighWatermarks;
+use engine::internal::REPLAY_WINDOW_BYTES;
 use engine::io::Op;
 use engine::log::{self, RecoveredLog};
 use engine::shard::Io;
@@ -94,7 +95,7 @@ impl Partitions {
         let mut partitions = Partitions::default();
         for dir in dirs {
             let owner = journal::Owner { home: &dirs[0], node_id: None };
-            for found in journal::scan(io, dir, owner, log::REPLAY_WINDOW_BYTES).await.map_err(at(dir))?.logs {
+            for found in journal::scan(io, dir, owner, REPLAY_WINDOW_BYTES).await.map_err(at(dir))?.logs {
                 let Some(id) = found.uid.filter(|_| found.topic != TOPIC) else { continue };
                 let log = Box::pin(log::recover(io, found.name, found.hints)).await.map_err(at(dir))?;
                 partitions.add(&found.topic, id, found.partition, log.epochs.entries().last().map_or(0, |it| it.0));

@@ -4,10 +4,11 @@ use super::limits::{SHUTDOWN_MS, TURNS_MAX};
 use super::model::Recovered;
 use super::violation::Violation;
 use crate::cluster::process::{DATA, Slot};
+use engine::internal::{CommitPolicy, Devices};
 use engine::io::sim::SimWorld;
 use engine::log::{
-    CommitPolicy, Devices, LogId, LogLimits, LogSet, Read, ReadError, RecoveredLog, ShardDir, ShutdownError, recover,
-    scan_data_dir, settle_moves,
+    LogId, LogLimits, LogSet, Read, ReadError, RecoveredLog, ShardDir, ShutdownError, recover, scan_data_dir,
+    settle_moves,
 };
 use engine::mem::Slice;
 use engine::shard::Io;

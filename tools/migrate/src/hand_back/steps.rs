@@ -21,6 +21,7 @@ use broker::metadata::replay::Replay;
 use broker::partition::kafka_snapshot;
 use broker::partition::lifecycle::recover_producers;
 use broker::{BrokerSettings, LogId};
+use engine::internal::REPLAY_WINDOW_BYTES;
 use engine::io::Op;
 use engine::log::{self, DataDir, FoundLog, RecoverHints, RecoveredLog};
 use engine::shard::{Io, side_by_side};
@@ -122,7 +123,7 @@ pub(super) async fn scan(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     let mut dirs = Vec::new();
     let owner = journal::Owner { home: &job.folders[0].path, node_id: None };
     for folder in &job.folders {
-        dirs.push(journal::scan(io, &folder.path, owner, log::REPLAY_WINDOW_BYTES).await.map_err(Trouble::unusable)?);
+        dirs.push(journal::scan(io, &folder.path, owner, REPLAY_WINDOW_BYTES).await.map_err(Trouble::unusable)?);
     }
     log::settle_moves(io, &mut dirs).await.map_err(Trouble::unusable)?;
     Ok(dirs)

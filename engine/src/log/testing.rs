@@ -5,7 +5,7 @@
 pub use crate::compat::in_testing::*;
 
 use crate::log::disk::names::{self, FileKind};
-use crate::log::format::batch_header::BatchSummary;
+use crate::log::format::batch_header::StoredBatch;
 use crate::log::format::checkpoint::CheckpointFile;
 use crate::log::format::envelope::{self, EnvelopeError, Kind};
 use crate::log::format::epochs::Epochs;
@@ -107,7 +107,7 @@ pub fn topic_partition(folder: &str) -> Option<(&str, i32)> {
 /// Base offset, last offset, largest timestamp and bytes of the batch at the front, as the hot path reads them from
 /// batches that were validated before.
 pub fn peek(bytes: &[u8]) -> Option<(i64, i64, i64, usize)> {
-    BatchSummary::at(bytes).map(|peek| (peek.base_offset, peek.last_offset, peek.max_timestamp, peek.len))
+    StoredBatch::at(bytes).map(|peek| (peek.base_offset, peek.last_offset, peek.max_timestamp, peek.len))
 }
 
 /// What recovery takes the bytes for, `remaining` bytes before the end of the file.

@@ -6,7 +6,7 @@ use records::batch::layout::{
 
 /// One batch inside memory that holds whole, validated batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BatchSummary {
+pub(crate) struct StoredBatch {
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) max_timestamp: i64,
@@ -14,9 +14,9 @@ pub(crate) struct BatchSummary {
     pub(crate) len: usize,
 }
 
-impl BatchSummary {
+impl StoredBatch {
     /// The batch at the front of `bytes`; `None` where they are too short for the batch, or it is none.
-    pub(crate) fn at(bytes: &[u8]) -> Option<BatchSummary> {
+    pub(crate) fn at(bytes: &[u8]) -> Option<StoredBatch> {
         let header: &[u8; HEADER_LEN] = bytes.first_chunk()?;
         let base_offset = i64::from_be_bytes(field(header, BASE_OFFSET));
         let rest = usize::try_from(i32::from_be_bytes(field(header, BATCH_LENGTH))).ok()?;
@@ -24,7 +24,7 @@ impl BatchSummary {
         let delta = i32::from_be_bytes(field(header, LAST_OFFSET_DELTA));
         let max_timestamp = i64::from_be_bytes(field(header, MAX_TIMESTAMP));
         let last_offset = base_offset.checked_add(i64::from(delta))?;
-        (len >= HEADER_LEN && len <= bytes.len()).then_some(BatchSummary {
+        (len >= HEADER_LEN && len <= bytes.len()).then_some(StoredBatch {
             base_offset,
             last_offset,
             max_timestamp,

@@ -11,7 +11,7 @@
 //! chunk: the lent room is then no room of the log any more, and its batch is copied when it comes.
 
 use crate::log::event::{BatchBytes, BatchSummary};
-use crate::log::format::batch_header::BatchSummary;
+use crate::log::format::batch_header::StoredBatch;
 use crate::log::limits::{
     BLOCK_BYTES, CHUNK_INDEX_INTERVAL_BYTES, CHUNK_MAX, CHUNK_MIN, CHUNK_SIZES, LEASE_PAUSE_APPENDS, WRITE_SLICES_MAX,
 };
@@ -88,7 +88,7 @@ impl Chunk {
     fn place_of(&self, bytes: &[u8], offset: i64) -> Option<usize> {
         let after = self.marks.partition_point(|&(base, _)| base <= offset);
         let mut at = self.marks.get(after.saturating_sub(1))?.1;
-        while let Some(batch) = BatchSummary::at(bytes.get(at..)?) {
+        while let Some(batch) = StoredBatch::at(bytes.get(at..)?) {
             if batch.last_offset >= offset {
                 return Some(at);
             }
@@ -255,11 +255,11 @@ impl TailCache {
     }
 
     /// The first batch in memory that has records, reaches `from` and whose largest timestamp is at or past `timestamp`.
-    pub(crate) fn first_at_or_after(&self, from: i64, timestamp: i64) -> Option<(BatchSummary, Slice)> {
+    pub(crate) fn first_at_or_after(&self, from: i64, timestamp: i64) -> Option<(StoredBatch, Slice)> {
         self.chunks.iter().find_map(|chunk| {
             let bytes = chunk.valid();
             let mut at = chunk.carried;
-            while let Some(batch) = BatchSummary::at(&bytes[at..]) {
+            while let Some(batch) = StoredBatch::at(&bytes[at..]) {
                 if batch.last_offset >= from && batch.max_timestamp >= timestamp && batch.len > HEADER_LEN {
                     return Some((batch, bytes.slice(at..at + batch.len)));
                 }
@@ -347,7 +347,7 @@ fn whole_batches(
         return start..chunk.len;
     }
     let mut end = start;
-    while let Some(batch) = BatchSummary::at(&bytes[end..chunk.len]) {
+    while let Some(batch) = StoredBatch::at(&bytes[end..chunk.len]) {
         let first = end == start && at_least_one;
         if batch.last_offset >= upto || (!first && end + batch.len - start > room) {
             break;

@@ -5,7 +5,7 @@
 use super::tail_cache::{CacheRead, TailCache};
 use crate::io::sim::Rng;
 use crate::log::event::{BatchBytes, BatchSummary};
-use crate::log::format::batch_header::BatchSummary;
+use crate::log::format::batch_header::StoredBatch;
 use crate::log::limits::{BLOCK_BYTES, CHUNK_MIN};
 use crate::mem::{Buf, Lease, Slice};
 use records::batch::layout;
@@ -196,7 +196,7 @@ impl World {
         let expected = self.batches.iter().filter(|batch| batch.bytes.len() > layout::HEADER_LEN).find(is_hit);
         assert_eq!(found.is_some(), expected.is_some());
         if let (Some((peek, slice)), Some(batch)) = (found, expected) {
-            assert!(*slice == *batch.bytes && BatchSummary::at(&slice) == Some(peek) && peek.base_offset == batch.base);
+            assert!(*slice == *batch.bytes && StoredBatch::at(&slice) == Some(peek) && peek.base_offset == batch.base);
         }
     }
 

@@ -1,4 +1,5 @@
-//! Connects the broker's links to a transport's [`Dialer`](transport::Dialer). The sockets are in the transport crates.
+//! The broker's outgoing connections to other nodes, called links: replica fetchers, Raft and controller requests use
+//! them. A transport's [`Dialer`](transport::Dialer) has the sockets.
 
 pub use crate::transports::QuicLinks;
 pub use transport::limits::RESPONSE_BYTES_MAX as FRAME_BYTES_MAX;
@@ -19,10 +20,10 @@ use transport::Dial;
 pub struct Dialer {
     io: Io,
     inbox: Inbox,
-    /// For brokers, and for controllers.
+    /// The TLS configurations for brokers and for controllers.
     tls: [Option<Connector>; 2],
     pub(crate) resolver: Resolver,
-    /// What carries the links. Replace it before the first one.
+    /// The transport of the links. Replace it before the first link is opened.
     pub transport: Box<dyn transport::Dialer>,
     /// Overrides `transport`.
     #[deprecated(note = "set `transport`")]
@@ -30,7 +31,7 @@ pub struct Dialer {
 }
 
 impl Dialer {
-    /// One that uses TCP.
+    /// A dialer that uses TCP.
     #[expect(deprecated)]
     pub fn new(io: Io, inbox: Inbox) -> Dialer {
         let transport = crate::transports::default_dialer(&io);
@@ -54,7 +55,7 @@ impl Dialer {
             .for_each(|at| prefetch(&at.host));
     }
 
-    /// Opens a link.
+    /// Opens a link. Each response frame, and a failure, becomes an input in the inbox.
     pub fn connect(&mut self, id: LinkId, Destination { address, is_controller }: Destination) {
         let inbox = Rc::clone(&self.inbox);
         let sink = Rc::new(move |received| {
@@ -70,12 +71,12 @@ impl Dialer {
         self.active().connect(transport::LinkId(id.0), dial);
     }
 
-    /// Sends a frame, once the link is connected.
+    /// Sends a request frame, which is queued until the link is connected.
     pub fn send(&mut self, id: LinkId, frame: Vec<u8>) {
         self.active().send(transport::LinkId(id.0), frame);
     }
 
-    /// Ends a link.
+    /// Closes a link.
     pub fn close(&mut self, id: LinkId) {
         self.active().close(transport::LinkId(id.0));
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// It is overwritten in place, so a probe needs no free space and no journal commit of the file system.
 const FILE: &str = ".ringlog/disk-probe";
 
-/// More than the file has.
+/// An upper bound on the file's size.
 const FILE_BYTES_MAX: u64 = 4 << 10;
 
 /// The contents of the last probe in `dir`. Empty if the file is missing or torn, or if a release up to 0.3 wrote it.
@@ -73,7 +73,7 @@ async fn write_and_measure(io: &Io, dir: &Path, contents: &[u8]) -> io::Result<V
 }
 
 fn classify(error: &io::Error) -> Probed {
-    // The next probe replaces the file's contents, so a flush that failed for lack of space is only that.
+    // The next probe rewrites the file, so a flush that failed for lack of space does not mean a failed disk.
     let cause = error.get_ref().and_then(|wrapper| wrapper.source()?.downcast_ref::<io::Error>()).unwrap_or(error);
     match (cause.kind(), cause.raw_os_error()) {
         (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded, _) => Probed::NoSpace,

@@ -1,4 +1,5 @@
-//! What a shard stores beside its partitions, in the first data folder; `kafka/broker/METADATA.md` lists the files.
+//! The metadata log and the high watermark checkpoints, in the first log directory. `kafka/broker/METADATA.md` lists
+//! the files.
 
 use super::quorum_log::{Membership, QuorumLog, scrub};
 use super::{Inbox, checkpoints, disk_probe};
@@ -31,21 +32,21 @@ struct Scrub {
     bytes_per_s: u64,
 }
 
-/// Work on the metadata log.
+/// An operation on the metadata log.
 pub enum Work {
-    /// The quorum's.
+    /// A disk operation of the Raft quorum.
     Op(DiskOp),
-    /// A snapshot of this node's.
+    /// Write a snapshot that this node has taken.
     Snapshot(OffsetAndEpoch, Vec<u8>),
 }
 
 /// The files of one shard, and the tasks that write them.
 pub struct ClusterFiles {
     io: Io,
-    /// On shard 0, while no task has it. After a failure it never comes back.
+    /// The metadata log, on shard 0 and while no task is using it. It is not put back after a failure.
     log: Cell<Option<QuorumLog>>,
     work: RefCell<VecDeque<Work>>,
-    /// A file of the log seems to be lost, which the next task looks into.
+    /// A file of the log seems to be lost or corrupt, which the next task verifies.
     is_suspect: Cell<bool>,
     /// `None` while a pass runs, or if scrubbing is off.
     scrub: Cell<Option<Scrub>>,
@@ -54,9 +55,9 @@ pub struct ClusterFiles {
     /// The node serves clients. Until then a full disk fails the start instead of delaying it.
     pub(crate) is_serving: Rc<Cell<bool>>,
     is_log_busy: Cell<bool>,
-    /// At the end of the quorum's log, as of its last operation.
+    /// The voters at the end of the metadata log, as of its last operation.
     pub(crate) membership: Cell<Option<Membership>>,
-    /// How far the log was committed then.
+    /// The log's committed offset at that time.
     pub(crate) committed: Cell<Option<OffsetAndEpoch>>,
     high_watermarks: PathBuf,
     unwritten: Cell<Option<Vec<u8>>>,
@@ -66,7 +67,7 @@ pub struct ClusterFiles {
 }
 
 impl ClusterFiles {
-    /// Reads them, and gives `broker` what they say.
+    /// Opens the metadata log on shard 0, reads the checkpoints, and passes both to `broker`.
     pub async fn open(io: &Io, me: ShardId, data: &Path, broker: &mut Broker<EngineStore>) -> Result<(), RecoverError> {
         let private = data.join(PRIVATE);
         let (mut log, mut metadata) = (None, FoundMetadata::default());
@@ -126,7 +127,7 @@ impl ClusterFiles {
         Ok(())
     }
 
-    /// Does `work` behind what came before it, and tells `inbox`.
+    /// Queues `work` behind earlier operations. Its result goes to `inbox`.
     pub fn begin(self: Rc<Self>, work: Work, inbox: Inbox) {
         self.work.borrow_mut().push_back(work);
         self.resume(inbox);
@@ -222,12 +223,13 @@ impl ClusterFiles {
         });
     }
 
-    /// Writes the high watermarks; of several in a row the last counts.
+    /// Writes the high watermark checkpoint. Of several that arrive during one write, only the last is written.
     pub fn store_high_watermarks(self: Rc<Self>, bytes: Vec<u8>) {
         self.store_high_watermarks_for(bytes, Inbox::default());
     }
 
-    /// The same, and tells `inbox` how each write has ended. A salvage waits for that.
+    /// As [`ClusterFiles::store_high_watermarks`], and reports each write's result to `inbox`. Salvaging a damaged log
+    /// waits for that.
     pub fn store_high_watermarks_for(self: Rc<Self>, bytes: Vec<u8>, inbox: Inbox) {
         self.unwritten.set(Some(bytes));
         if self.is_writing.replace(true) {

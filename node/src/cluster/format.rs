@@ -1,4 +1,5 @@
-//! `ringlog format`, and `kafka-storage format` for the file of a cluster's node: the operator's word that a cluster begins.
+//! `ringlog format`, and `kafka-storage format` for a cluster's node: the operator's explicit command to create a
+//! cluster.
 
 #[doc(hidden)]
 pub use crate::compat::in_format::*;
@@ -28,7 +29,7 @@ pub struct FormatArgs {
     #[arg(value_name = "server.properties")]
     file: PathBuf,
     #[command(flatten)]
-    founding: BootstrapArgs,
+    bootstrap: BootstrapArgs,
 }
 
 /// Which cluster, and who votes first.
@@ -55,18 +56,18 @@ impl FormatArgs {
     /// Formats for a cluster, even where the file names no other node.
     pub fn run(&self, io: &mut Io<'_>) -> Outcome {
         let args = StartArgs { properties: Some(self.file.clone()), is_member: true, ..StartArgs::default() };
-        self.founding.format(&Config::load(&args).map_err(failed)?, io)
+        self.bootstrap.format(&Config::load(&args).map_err(failed)?, io)
     }
 }
 
 impl BootstrapArgs {
-    /// Those of `--add-scram`.
+    /// The users of `--add-scram`.
     pub fn users(&self) -> Result<Vec<initial_users::User>, Failure> {
         let users: Result<_, String> = self.add_scram.iter().map(|text| initial_users::parse(text)).collect();
         users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))
     }
 
-    /// Gives the data folders their cluster. Folders that have one keep it.
+    /// Writes the cluster id to the log directories, unless they already have one.
     pub fn format(&self, config: &Config, io: &mut Io<'_>) -> Outcome {
         let (data, shown) = (&config.data_dirs[0], config.data_dirs[0].display());
         let cluster = config.cluster.as_ref().filter(|_| Past::of(&config.data_dirs) != Past::Alone);
@@ -87,10 +88,10 @@ impl BootstrapArgs {
         }
         let cluster_id = self.cluster_id.clone().or(running).map_or_else(identity::random_id, Ok).map_err(failed)?;
         check_id(&cluster_id)?;
-        let drawn: Uuid = identity::random_id().map_err(failed)?.parse().map_err(failed)?;
-        let voters = self.voters(cluster, ReplicaKey { id: node_id, directory_id: drawn })?;
-        // The script that began the cluster runs again when this node has lost its disk.
-        // Other initial controllers may still be waiting for this one, under the directory id that they were given.
+        let random_directory_id: Uuid = identity::random_id().map_err(failed)?.parse().map_err(failed)?;
+        let voters = self.voters(cluster, ReplicaKey { id: node_id, directory_id: random_directory_id })?;
+        // The script that created the cluster runs again when this node has lost its disk. Other initial controllers
+        // may still be waiting for this one, under the directory id that they were given.
         let has_begun = || join::has_metadata(cluster, &config.security.to_controllers);
         let rejoins = past.is_some() && (self.standalone || (self.initial_controllers.is_some() && has_begun()));
         if rejoins {
@@ -98,7 +99,7 @@ impl BootstrapArgs {
         }
         let voters = voters.filter(|_| !rejoins);
         let write = || {
-            // Without static voters the operator has said who votes, and adds further ones.
+            // Without static voters, the operator names the initial ones and adds further ones explicitly.
             past.filter(|_| rejoins || !cluster.voters.is_empty()).unwrap_or(Past::Member).mark(data)?;
             initial_users::write(data, &users)?;
             let Some(voters) = &voters else { return Ok(()) };
@@ -107,8 +108,9 @@ impl BootstrapArgs {
             identity::replace(&data.join(FOLDER).join(name), &raft::bootstrap_snapshot(voters, NO_TIMESTAMP))
         };
         write().map_err(|error| failed(format!("{shown}: {error}")))?;
-        // A node that waits goes on when this file is there; it gives further folders theirs.
-        let directory = voters.as_ref().and_then(|all| all.by_id(node_id)).map_or(drawn, |own| own.key.directory_id);
+        // A waiting node continues once `meta.properties` exists, and then writes it to the other directories.
+        let directory =
+            voters.as_ref().and_then(|all| all.by_id(node_id)).map_or(random_directory_id, |own| own.key.directory_id);
         identity::write_as(data, &Identity { cluster_id: cluster_id.clone(), node_id }, &directory.to_string())
             .map_err(failed)?;
         Ok(writeln!(
@@ -117,7 +119,7 @@ impl BootstrapArgs {
         )?)
     }
 
-    /// The first voters, where they go into the log.
+    /// The initial voters of a dynamic quorum, which are written to the bootstrap snapshot.
     fn voters(&self, cluster: &ClusterSettings, own: ReplicaKey) -> Result<Option<VoterSet>, Failure> {
         let chosen = usize::from(self.standalone) + usize::from(self.initial_controllers.is_some());
         let Some(listener) = cluster.controller.as_ref().filter(|_| cluster.voters.is_empty()) else {
@@ -163,7 +165,7 @@ fn entry(word: &str) -> Option<(ReplicaKey, Address)> {
     Some((ReplicaKey { id, directory_id: directory.parse().ok()? }, at))
 }
 
-/// Kafka's ids are 16 bytes in base64 for addresses; others are kept too, if they fit into a line.
+/// Validates a cluster id. Kafka's are 16 bytes in URL-safe base64; other ids of such characters are accepted too.
 pub fn check_id(id: &str) -> Result<(), Failure> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if !id.is_empty() && id.chars().all(is_plain) {

@@ -1,5 +1,6 @@
-//! How data folders without a cluster come to one at a start: the node asks the controllers that its file names, or waits until the
-//! operator has formatted. It never draws an id by itself, because nodes that cannot reach each other would each draw their own.
+//! How empty log directories get their cluster id at startup: the node queries the configured controllers, or waits
+//! until the operator formats it. It never generates an id itself, because nodes that cannot reach each other would
+//! each generate their own.
 
 pub(crate) mod quorum_probe;
 pub(crate) mod waiting;
@@ -58,11 +59,11 @@ pub(crate) fn check_same_cluster(config: &Config, args: &StartArgs) -> Result<()
     }
 }
 
-/// Returns once the data folders have a cluster's id, or `config` has one for them. No folder is locked meanwhile.
+/// Blocks until the log directories have a cluster id, or `config` has one for them. No directory is locked meanwhile.
 pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past, IdentityError> {
     let Some(cluster) = &mut config.cluster else { return Ok(Past::Alone) };
 
-    // The other folders know the cluster, but not how this node has voted.
+    // If only the first directory is empty, the others have the cluster id, but this node's Raft votes are lost.
     let has_lost_metadata = Past::of(&config.data_dirs) == Past::Unused
         && stored(&config.data_dirs[..1])?.is_none()
         && config.data_dirs[1..].iter().any(|dir| matches!(identity::stored(dir), Ok(Some(_))));
@@ -132,14 +133,14 @@ pub(crate) fn check_levels(config: &Config) -> Result<(), String> {
     image.map_or(Ok(()), |image| features::check(image.levels()))
 }
 
-/// The identity that any of the folders has.
+/// The identity in the first log directory that has one.
 pub fn stored(dirs: &[PathBuf]) -> Result<Option<Identity>, IdentityError> {
     dirs.iter()
         .find_map(|dir| identity::stored(dir).ok().flatten())
         .map_or_else(|| identity::stored(&dirs[0]), |found| Ok(Some(found)))
 }
 
-/// The cluster's id, if a controller says it, and what a folder is that joins now.
+/// The cluster id that a controller reports, and the membership to record for a node that joins now.
 pub fn ask_controllers(cluster: &ClusterSettings, protection: &Protection) -> Option<(String, Past)> {
     addresses(cluster)
         .filter_map(|(host, address)| describe_cluster(address, host, protection))

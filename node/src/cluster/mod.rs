@@ -1,7 +1,8 @@
-//! What a node of a cluster needs of files and sockets. [`format`] and [`join`] give empty data folders a cluster, [`files`] and
-//! [`quorum_log`] are what it stores, [`dial`] connects to other nodes, and [`refusals`] says which have ended.
-//! [`lost_quorum`] makes a surviving controller the only voter.
-//! The rules are the `broker` and `raft` crates'.
+//! The file and socket I/O of a cluster's node. The `broker` and `raft` crates make the decisions.
+//!
+//! [`mod@format`] and [`join`] give empty log directories a cluster id. [`files`] and [`quorum_log`] store the metadata
+//! log and checkpoints. [`dial`] connects to other nodes, and [`refusals`] detects closed QUIC ports. [`lost_quorum`]
+//! makes a surviving controller the only voter.
 
 pub(crate) mod addresses;
 pub mod dial;
@@ -22,5 +23,5 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// Where tasks leave what the broker is to hear.
+/// The queue in which a shard's tasks leave inputs for its broker.
 pub type Inbox = Rc<RefCell<VecDeque<Input<Mem>>>>;

@@ -1,8 +1,9 @@
 //! The controller listener of a node that `kafka-storage format --standalone` has formatted.
 //!
-//! In Kafka, other nodes can join such a node. But the same command precedes most single-node setups, whose sample files have a
-//! plaintext controller listener, and release 19c43844 never opened it. So the listener is *optional*: each start opens it only if that
-//! gives no one more access and changes nothing for clients. It becomes required with the first peer, or with `--join`.
+//! In Kafka, other nodes can join such a node. But the same command precedes most single-node setups, whose sample
+//! files have a plaintext controller listener, and release 0.2 never opened it. So the listener is *optional*: each
+//! start opens it only if that gives no one more access and changes nothing for clients. It becomes required with the
+//! first peer, or with `--join`.
 
 use crate::args::StartArgs;
 use crate::config::cluster::{is_bound_to, reachable};
@@ -36,7 +37,7 @@ pub(crate) fn mark(config: &Config) -> io::Result<()> {
     identity::replace(&path, &[])
 }
 
-/// Makes it required from the next start on.
+/// Makes the listener required from the next start on.
 pub(crate) fn unmark(dir: &Path) {
     // If the marker stays, the metadata still shows any peer.
     let _ = fs::remove_file(dir.join(MARKER));

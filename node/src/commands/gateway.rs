@@ -1,5 +1,5 @@
-//! `ringlog gateway`: Kafka clients on TCP here, Kafka over QUIC to the brokers. What it does is the `gateway` crate's; here are its
-//! options, its first lines, and its end.
+//! `ringlog gateway`: proxies Kafka clients from TCP to brokers over QUIC. The `gateway` crate has the proxy; this file
+//! has its options, banner and shutdown.
 
 use crate::args::CongestionChoice;
 use clap::Args;
@@ -110,7 +110,7 @@ mod with_quic {
         let system = |what| move |error| Failure::failed(format!("cannot {what}: {error}"));
         // Blocked before any thread starts, so that only this one gets them.
         let signals = Signals::block().map_err(system("block signals"))?;
-        // Each client takes one.
+        // Each client needs a file descriptor.
         sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
         let connect_timeout = Duration::from_millis(args.connect_timeout);
         let settings = Settings { listen, upstream, stores, congestion: args.congestion.into(), connect_timeout };
@@ -161,7 +161,7 @@ mod with_quic {
         }
     }
 
-    /// What a client's properties name; later ones count.
+    /// Reads the TLS settings of a client's properties. Later entries take precedence.
     fn read_tls(entries: &[Entry], notices: &mut dyn Write) -> Result<(Stores, Policy), Failure> {
         let is_of_librdkafka = |entry: &&Entry| {
             ["ssl.ca.", "ssl.certificate.", "ssl.key.location", "ssl.key.pem"]

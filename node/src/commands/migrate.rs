@@ -42,7 +42,7 @@ pub enum MigrateCommand {
 }
 
 impl MigrateCommand {
-    /// Does what was asked.
+    /// Runs the command.
     pub fn run(&self, io: &mut Io<'_>) -> Outcome {
         match self {
             MigrateCommand::Plan(whose) => show::plan(whose, load, io),
@@ -118,7 +118,7 @@ impl Server for Configured {
             .filter(|it| it.broker_id != self.identity.node_id)
             .flat_map(|it| &it.end_points);
         let others = others.filter(|at| at.name.eq_ignore_ascii_case(name));
-        // This node is last: it is the one that may not answer.
+        // This node comes last, because it may be down.
         let addresses: Vec<_> = others
             .map(|at| (at.host.to_string(), at.port))
             .chain(own)

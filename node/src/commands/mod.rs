@@ -1,4 +1,4 @@
-//! Commands that are no broker, and need more than a client has, one a module.
+//! The commands that do not start a broker, but need more than a client connection. Each has a module.
 
 pub mod cluster;
 pub mod gateway;

@@ -1,4 +1,5 @@
-//! `ringlog principal`: what the mapping rules of a file make of a certificate, before anybody is locked out by them.
+//! `ringlog principal`: shows the principal that a file's mapping rules give a certificate, before the rules lock a
+//! client out.
 
 use crate::args::StartArgs;
 use crate::commands::failed;

@@ -221,8 +221,8 @@ impl Bitnami {
         }
     }
 
-    /// The initial controllers found the quorum as static voters do. Their directory ids are dropped: a node that got the same id
-    /// again after losing its disk would vote as if it still had its log.
+    /// The initial controllers bootstrap the quorum as static voters do. Their directory ids are dropped: a node that
+    /// got the same id again after losing its disk would vote as if it still had its log.
     fn add_voters(&self, raw: &mut RawConfig) -> Result<(), ConfigError> {
         let Some(list) = self.value(INITIAL_CONTROLLERS) else { return Ok(()) };
         let voters = words_of(list).map(|entry| {

@@ -155,7 +155,7 @@ fn check_own_access(raw: &RawConfig) -> Result<(), ConfigError> {
     Err(raw.unusable("authorizer.class.name", why))
 }
 
-/// The key by which there are nodes besides this one.
+/// The key that implies other nodes, if there is one.
 pub(super) fn key_naming_peers(raw: &RawConfig) -> Option<&'static str> {
     let key = [VOTERS, BOOTSTRAP].into_iter().find(|key| raw.is_set(key))?;
     let is_elsewhere = |at: &Address| listeners::of_controller(raw).ok().flatten().is_some_and(|own| !is_own(at, &own));
@@ -271,7 +271,7 @@ pub(super) fn additional_listeners(
     Ok(additional)
 }
 
-/// What the folders have been. That of `metadata.log.dir` counts only if it was a member's.
+/// How the log directories have been used. `metadata.log.dir` counts only if it belonged to a member of a cluster.
 pub(super) fn past(raw: &RawConfig, log_dirs: &[PathBuf]) -> Past {
     match (Past::of(log_dirs), Past::of(log_dirs::metadata_dir(raw).as_slice())) {
         (Past::Unused, apart) if apart != Past::Alone => apart,
@@ -279,7 +279,7 @@ pub(super) fn past(raw: &RawConfig, log_dirs: &[PathBuf]) -> Past {
     }
 }
 
-/// Puts the folder of `metadata.log.dir` first among `dirs`, which is where a member begins its metadata log.
+/// Moves `metadata.log.dir` to the front of `dirs`, which is where a member creates its metadata log.
 pub(super) fn order_metadata_dir(
     raw: &RawConfig,
     cluster: &mut ClusterSettings,
@@ -341,7 +341,7 @@ fn check_inter_broker_protocol(raw: &RawConfig, cluster: &ClusterSettings) -> Re
     Ok(())
 }
 
-/// What other nodes are told of a listener: the machine's name where nothing else is said, as in Kafka.
+/// A listener's advertised host and port. As in Kafka, the host defaults to the machine's name.
 pub(crate) fn reachable(listener: &Listener) -> (String, u16) {
     let (host, port) = listener.advertised.clone().unwrap_or_default();
     let host = match listener.bind.ip() {
@@ -358,14 +358,14 @@ pub(crate) fn voter(word: &str) -> Option<(i32, Address)> {
     Some((id.parse().ok().filter(|id| *id >= 0)?, address(at)?))
 }
 
-/// `HOST:PORT`; Kafka lets a listener's name stand before it.
+/// Parses `HOST:PORT`. As in Kafka, a listener name may precede it.
 fn address(word: &str) -> Option<Address> {
     let (host, port) = word.split_once("://").map_or(word, |(_, rest)| rest).rsplit_once(':')?;
     let (host, port) = (host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?);
     (!host.is_empty() && !host.contains('@') && port != 0).then_some(Address { host, port })
 }
 
-/// Warns of settings that take several nodes for granted.
+/// Warns of settings that assume several nodes.
 fn warn_single_node(raw: &RawConfig, notices: &mut Vec<Notice>) {
     let number = |key: &str| raw.optional::<i32>(key).unwrap_or(1);
     let zookeepers = raw.list(ZOOKEEPER);

@@ -19,17 +19,17 @@ pub(crate) const TOKEN: &str = "admin.token";
 const TOKEN_LENGTH_MIN: usize = 16;
 const CLUSTERS: &str = "burrow.clusters";
 const WEBHOOK: &str = "burrow.webhook.url";
-/// What their `listener.name.NAME.ssl.…` keys are called by.
+/// The names of the two listeners in `listener.name.NAME.ssl.*` keys.
 pub(super) const NAMES: [&str; 2] = ["METRICS", "ADMIN"];
 
-/// What they come to.
+/// The configuration of the metrics and console listeners.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// `metrics.listener`.
     pub metrics: Option<Port>,
     /// `admin.listener`.
     pub admin: Option<Port>,
-    /// The others.
+    /// The `burrow.*` settings.
     pub settings: ::console::Settings,
 }
 
@@ -38,15 +38,15 @@ pub struct Plan {
 pub struct Port {
     /// Its key.
     pub key: &'static str,
-    /// Where it is to listen.
+    /// Its address.
     pub bind: SocketAddr,
-    /// The operator has not chosen that, so any free port does as well.
+    /// The address is a default, so any free port may replace it.
     pub is_default: bool,
-    /// For `https://`.
+    /// Its TLS configuration, with `https://`.
     pub tls: Option<Acceptor>,
 }
 
-/// Whether either speaks TLS.
+/// Whether either listener uses TLS.
 pub(super) fn has_tls(raw: &RawConfig) -> bool {
     ["metrics.listener", ADMIN].iter().any(|key| raw.value(key).is_some_and(|it| it.trim().starts_with("https://")))
 }

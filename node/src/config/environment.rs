@@ -1,6 +1,6 @@
-//! Settings from the environment, in the place of a properties file: `KAFKA_LOG_DIRS` is `log.dirs`, as in the images
-//! `apache/kafka` and `confluentinc/cp-kafka`, and so is `KAFKA_CFG_LOG_DIRS`, as in `bitnami/kafka`. A compose file goes on working
-//! when nothing but its `image` changes.
+//! Settings from environment variables. `KAFKA_LOG_DIRS` sets `log.dirs`, as in the images `apache/kafka` and
+//! `confluentinc/cp-kafka`, and so does `KAFKA_CFG_LOG_DIRS`, as in `bitnami/kafka`. A compose file keeps working when
+//! only its `image` changes.
 //!
 //! `RINGLOG_ENV_OVERRIDES_FILE` says whether variables override a file. By default they do in the container image, as in `apache/kafka`, and not
 //! elsewhere, as for Kafka's scripts. One notice names the variables that are not read.
@@ -17,16 +17,16 @@ use protocol::btree::CollectBTree;
 use security::Protocol;
 use std::path::Path;
 
-/// What holds where nobody wrote a file, and is not what it is in one that leaves the key out: whoever tries a broker out
-/// has one consumer and waits for it, who runs one has many that start together; and nobody else is to come in.
+/// The defaults without a properties file, which differ from Kafka's. They suit a trial: a first consumer does not wait
+/// for others to join, and only this machine can connect.
 const DEFAULTS_WITHOUT_FILE: &[(&str, &str)] =
     &[("group.initial.rebalance.delay.ms", "0"), ("listeners", "PLAINTEXT://127.0.0.1:9092")];
 
 const PREFIX: &str = "KAFKA_";
-/// Bitnami's prefix; mostly the stronger one where both are there.
+/// Bitnami's prefix. It usually takes precedence if a setting has both variables.
 const PREFIX_CFG: &str = "KAFKA_CFG_";
-/// Where both are there, Bitnami's image takes these without `CFG` (`kafka_create_alias_environment_variables`); of all others it
-/// reads the variable with `CFG` only.
+/// The settings for which Bitnami's image prefers the variable without `CFG`
+/// (`kafka_create_alias_environment_variables`). For all others it reads only the one with `CFG`.
 const PLAIN_TAKES_PRECEDENCE: &[&str] = &[
     "ADVERTISED_LISTENERS",
     "AUTO_CREATE_TOPICS_ENABLE",
@@ -63,10 +63,10 @@ const PLAIN_TAKES_PRECEDENCE: &[&str] = &[
     "ZOOKEEPER_CONNECTION_TIMEOUT_MS",
 ];
 
-/// What a new cluster is to be called, by image.
+/// The variables that set a new cluster's id in the various images.
 const CLUSTER_ID: [&str; 3] = ["KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "CLUSTER_ID"];
 
-/// Variables of Kafka's scripts, of its clients and of the images themselves: no image makes a setting of them.
+/// Variables of Kafka's scripts, its clients and the images themselves, which no image turns into a setting.
 const OF_TOOLS: &[&str] = &[
     "KAFKA_BASE_DIR",
     "KAFKA_BOOTSTRAP_SERVERS",
@@ -108,7 +108,7 @@ const WITHOUT_EFFECT: [(&str, &str); 3] = [
     ("KAFKA_LOG4J_ROOT_LOGLEVEL", "set RUST_LOG instead"),
 ];
 
-/// Settings that say who is served. With one of them the variables describe a broker as a file does.
+/// The listener settings. With one of them, the variables describe a broker as a file does.
 const OF_LISTENERS: [&str; 4] = ["listeners", "advertised.listeners", "host.name", "advertised.host.name"];
 
 /// Besides [`OF_LISTENERS`], settings that an empty variable does not replace, although a file may leave them empty. The node would
@@ -120,12 +120,12 @@ const CONTAINER: &str = "RINGLOG_CONTAINER";
 /// Whether the variables are read although a file is named.
 const OVERRIDE: &str = "RINGLOG_ENV_OVERRIDES_FILE";
 
-/// What the environment has for a broker.
+/// The broker's environment variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// The stronger of two with one key stands behind the other.
+    /// In increasing precedence.
     settings: Vec<Variable>,
-    /// The variable and its value.
+    /// The variable that sets the cluster id, and its value.
     cluster_id: Option<(&'static str, String)>,
     /// What `KAFKA_OPTS` gives the JVM with `-D`.
     system_properties: Values,
@@ -147,7 +147,7 @@ struct Variable {
 }
 
 impl Environment {
-    /// The process's own.
+    /// The variables of this process.
     pub fn of_process() -> Self {
         let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
             Some((name.into_string().ok()?, value.to_string_lossy().into_owned()))
@@ -155,14 +155,14 @@ impl Environment {
         Self::new(std::env::vars_os().filter_map(text))
     }
 
-    /// The process's own if it counts for this start, and otherwise an empty one.
+    /// The variables of this process if they apply to this start, and otherwise none.
     pub(crate) fn of_start(args: &StartArgs) -> Self {
         Some(Self::of_process())
             .filter(|it| args.properties.is_none() || it.overrides_file().unwrap_or(false))
             .unwrap_or_default()
     }
 
-    /// Takes what is meant for a broker out of `variables`. An empty one is an empty value, as in `apache/kafka`.
+    /// Selects the broker's variables. As in `apache/kafka`, an empty variable sets an empty value.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         // The images write them to a properties file, whose values are trimmed.
         let mut variables = variables.into_iter().map(|(name, value)| (name, value.trim().to_owned())).collect_map();
@@ -231,12 +231,12 @@ impl Environment {
         &self.system_properties
     }
 
-    /// Whether the variables describe a broker as a file does: what they leave out has Kafka's meaning.
+    /// Whether the variables describe a broker as a file does, so that Kafka's defaults apply to the rest.
     pub(super) fn describes_broker(&self) -> bool {
         self.settings.iter().any(|variable| OF_LISTENERS.contains(&variable.key.as_str()) && !variable.value.is_empty())
     }
 
-    /// What a new cluster is to be called. An id that is none has a notice.
+    /// The id for a new cluster. An invalid one is reported and ignored.
     pub(super) fn cluster_id(&self, notices: &mut Vec<Notice>) -> Option<String> {
         let (name, text) = self.cluster_id.as_ref()?;
         let id = as_kafka_writes_it(text);
@@ -281,7 +281,7 @@ impl Environment {
 }
 
 impl RawConfig {
-    /// Takes the variables in the place of a file.
+    /// Adds the variables of a start without a properties file.
     pub(super) fn add_environment(&mut self, environment: &Environment, notices: &mut Vec<Notice>) {
         if !environment.describes_broker() {
             DEFAULTS_WITHOUT_FILE.iter().for_each(|&(key, value)| self.set(key, value, Origin::Default));
@@ -333,7 +333,7 @@ fn may_be_empty(key: &str) -> bool {
     is_valid && !OF_LISTENERS.contains(&key) && !NEVER_EMPTY.contains(&key)
 }
 
-/// Of two variables with one key the one with more counts.
+/// Of two variables for one key, the one with the higher number wins.
 fn precedence(name: &str) -> u8 {
     match name.strip_prefix(PREFIX_CFG) {
         Some(setting) if PLAIN_TAKES_PRECEDENCE.contains(&setting) => 0,
@@ -356,14 +356,14 @@ fn key(name: &str) -> Option<String> {
     (!key.is_empty()).then_some(key)
 }
 
-/// How `key` is written beside a variable that is there.
+/// The variable for `key`, with the same prefix as the variable `beside`.
 pub(super) fn spell(beside: &str, key: &str) -> String {
     let prefix = if beside.starts_with(PREFIX_CFG) { PREFIX_CFG } else { PREFIX };
     let name = key.replace('_', "__").replace('-', "___").replace('.', "_");
     format!("{prefix}{}", name.to_ascii_uppercase())
 }
 
-/// What Kubernetes tells each container of services whose names begin with `kafka`, as Docker does of linked containers:
+/// Whether Kubernetes set the variable for a service whose name starts with `kafka`, or Docker for a linked container:
 /// `KAFKA_SERVICE_HOST`, `KAFKA_PORT=tcp://10.0.0.1:9092`, `KAFKA_PORT_9092_TCP_ADDR`.
 fn is_of_a_service(name: &str, value: &str) -> bool {
     let behind_port = name.split_once("_PORT_").map_or("", |(_, rest)| rest);
@@ -373,8 +373,8 @@ fn is_of_a_service(name: &str, value: &str) -> bool {
         || name.ends_with("_PORT") && value.contains("://")
 }
 
-/// The id in the one spelling that Kafka writes to its folders: of the last letter only two bits count, and people pass ids around
-/// in which it has more.
+/// The id in the canonical form that Kafka writes to `meta.properties`. Only two bits of the last character are
+/// significant, but widely copied ids have others set.
 fn as_kafka_writes_it(id: &str) -> Option<String> {
     let id = id.trim_end_matches('=');
     let last = match id.chars().next_back()? {

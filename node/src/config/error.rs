@@ -4,7 +4,7 @@ use super::Origin;
 use std::io;
 use std::path::PathBuf;
 
-/// Why the configuration makes no start.
+/// Why the configuration prevents a start.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -12,12 +12,12 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// The system's answer.
+        /// The read error.
         error: io::Error,
         /// What the operator can do.
         hint: String,
     },
-    /// It sets things, and none of them is a broker's.
+    /// The file has settings, but none is a broker setting.
     #[error(
         "{path} is not a broker configuration: it sets {keys}, which no broker has. Name the broker's server.properties"
     )]
@@ -27,7 +27,7 @@ pub enum ConfigError {
         /// Its first keys.
         keys: String,
     },
-    /// The file is not written in Java's syntax.
+    /// The file is not in Java properties syntax.
     #[error("{path}:{line}: {what}")]
     Syntax {
         /// The file.
@@ -37,13 +37,13 @@ pub enum ConfigError {
         /// What is wrong.
         what: String,
     },
-    /// `--listen` with something else than an address.
+    /// The value of `--listen` is not an address.
     #[error("--listen {0} is not HOST:PORT, as in --listen 127.0.0.1:9092")]
     Listen(String),
-    /// The value of `--controller` or `--join`.
+    /// The value of `--controller` or `--join` is not an address that other nodes can reach.
     #[error("--controller and --join need a HOST:PORT that other nodes can reach, got {0:?}")]
     PeerAddress(String),
-    /// A node of a cluster cannot do without this key.
+    /// A node of a cluster requires this key.
     #[error(
         "the settings or the log directory belong to a node of a cluster, but the configuration has no {key}: add a line like {key}={example} to server.properties, or pass the node's --node-id, --controller and --join"
     )]
@@ -53,10 +53,10 @@ pub enum ConfigError {
         /// A value of the right form.
         example: &'static str,
     },
-    /// Not an assignment.
+    /// The value of `--override` is not `KEY=VALUE`.
     #[error("--override {0:?} is not KEY=VALUE")]
     Override(String),
-    /// A value that its key does not take.
+    /// A value is invalid for its key.
     #[error("{place}: {key}: expected {expected}, got `{value}`")]
     Value {
         /// Where it was set.
@@ -65,10 +65,10 @@ pub enum ConfigError {
         key: String,
         /// The value.
         value: String,
-        /// What it takes.
+        /// The valid values.
         expected: String,
     },
-    /// A value that its key takes, and that does not go with the others or with this machine.
+    /// A value is valid by itself, but conflicts with other settings or with this machine.
     #[error("{place}: {key}={value}: {why}")]
     Unfit {
         /// Where it was set.
@@ -77,10 +77,10 @@ pub enum ConfigError {
         key: String,
         /// The value.
         value: String,
-        /// What is in its way.
+        /// The conflict.
         why: String,
     },
-    /// A key that the others need.
+    /// Other settings require this key.
     #[error("{key} is not set: {why}")]
     Unset {
         /// The key.
@@ -88,7 +88,7 @@ pub enum ConfigError {
         /// What it is needed for.
         why: String,
     },
-    /// A setting that must not be ignored and cannot be followed.
+    /// A setting is unsupported, and unsafe to ignore.
     #[error("{place}: {key}={value} is refused: {why}")]
     Refused {
         /// Where it was set.
@@ -97,7 +97,7 @@ pub enum ConfigError {
         key: String,
         /// The value.
         value: String,
-        /// What would be lost.
+        /// Why it cannot be ignored.
         why: String,
     },
 }

@@ -1,4 +1,4 @@
-//! What a key takes, in words that end a sentence which begins with "expected".
+//! Describes a key's valid values, for the error message `expected …`.
 
 use broker::config::broker::BrokerKey;
 use broker::config::value::{Kind, Rule};

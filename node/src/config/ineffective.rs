@@ -93,7 +93,7 @@ const UNSIGNED: &[&str] = &[
     "sasl.server.max.receive.size",
 ];
 
-/// What the settings have come to.
+/// The planned node, against which each setting is checked.
 pub(super) struct Node<'a> {
     pub(super) raw: &'a RawConfig,
     pub(super) cluster: Option<&'a ClusterSettings>,

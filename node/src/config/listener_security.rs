@@ -1,5 +1,5 @@
-//! What the `ssl.*` and `sasl.*` keys come to over TCP: for each listener, and for this node as a client of the others. QUIC's are
-//! [`tls`](super::tls)'.
+//! Reads the `ssl.*` and `sasl.*` settings for TCP: for each listener, and for this node as a client of other nodes.
+//! [`tls`](super::tls) reads those for QUIC.
 
 use super::listeners::{self, Listener};
 use super::{ConfigError, Environment, Notice, RawConfig};
@@ -22,38 +22,38 @@ pub(super) const REGION_JAAS: &str = "region.sasl.jaas.config";
 pub(super) const REGION_MECHANISM: &str = "region.sasl.mechanism";
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 
-/// See the module.
+/// The node's TLS and SASL configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
-    /// By name.
+    /// Each listener's protocol and mechanisms, by name.
     pub listeners: BTreeMap<String, Arc<ListenerSecurity>>,
-    /// Those that have stores.
+    /// The listeners that have a keystore or truststore.
     pub certified: Vec<ListenerTls>,
-    /// What this node shows to other brokers.
+    /// How this node authenticates to other brokers.
     pub to_brokers: Protection,
-    /// What it shows to controllers.
+    /// How it authenticates to controllers.
     pub to_controllers: Protection,
 }
 
 /// TLS of one listener.
 #[derive(Clone, Debug)]
 pub struct ListenerTls {
-    /// The listener's.
+    /// The listener's name.
     pub name: String,
-    /// What its settings name.
+    /// Its keystore and truststore.
     pub stores: Stores,
-    /// What its clients show.
+    /// Whether it requests or requires client certificates.
     pub certificates: Certificates,
-    /// Where this node listens there.
+    /// The server configuration, if this node accepts connections on the listener.
     pub acceptor: Option<Acceptor>,
-    /// Where it reaches other nodes there.
+    /// The client configuration, if this node connects to other nodes on the listener.
     pub connector: Option<Connector>,
-    /// The same over QUIC, once the start has got that far.
+    /// The QUIC configurations, which are attached later in the start.
     pub over_quic: Vec<crate::quic::Renewable>,
 }
 
 impl Security {
-    /// How the listener of that name shakes hands over TCP.
+    /// The TLS server configuration of a TCP listener.
     pub fn acceptor(&self, name: &str) -> Option<Acceptor> {
         self.certified.iter().find(|it| it.name == name)?.acceptor.clone()
     }
@@ -68,7 +68,7 @@ impl Security {
         Ok(Some(Arc::new(Credentials::of_client(Keys::new(&values))?)))
     }
 
-    /// Tells the broker.
+    /// Copies the listeners and credentials into the broker's settings.
     pub fn fill(&self, settings: &mut SecuritySettings) {
         settings.listeners.clone_from(&self.listeners);
         (settings.broker_login, settings.controller_login) =
@@ -77,7 +77,8 @@ impl Security {
     }
 }
 
-/// Reads all of it. The `environment` has what the JVM would have been given.
+/// Reads the security settings of all listeners. The `environment` has the JAAS file and system properties of
+/// `KAFKA_OPTS`.
 pub(super) fn plan(
     raw: &RawConfig,
     cluster: Option<&ClusterSettings>,
@@ -117,19 +118,19 @@ pub(super) fn plan(
                 true => ListenerSecurity::read(keys, protocol, has_tls, jaas.as_deref(), &mut warnings)?,
                 false => ListenerSecurity { protocol, ..ListenerSecurity::default() },
             };
-            let mut shown = Protection::default();
+            let mut outbound = Protection::default();
             if protocol.has_tls() && raw.transports.tcp {
                 let (stores, certificates) = (Stores::of(keys)?, listener.certificates);
                 let acceptor =
                     listens.then(|| Acceptor::read(keys, &stores, certificates, &mut warnings)).transpose()?;
-                shown.tls = mechanism.map(|_| Connector::with(keys, &stores)).transpose()?;
+                outbound.tls = mechanism.map(|_| Connector::with(keys, &stores)).transpose()?;
                 warnings.extend(mechanism.filter(|_| listens).and_then(|_| stores.check_mutual(keys).err()));
                 security.certified.push(ListenerTls {
                     name: name.to_owned(),
                     stores,
                     certificates,
                     acceptor,
-                    connector: shown.tls.clone(),
+                    connector: outbound.tls.clone(),
                     over_quic: Vec::new(),
                 });
             } else if has_tls || (mechanism.is_some() && raw.has_quic_links()) {
@@ -145,12 +146,12 @@ pub(super) fn plan(
                 ));
             }
             if let Some(key) = mechanism {
-                shown.login = protocol
+                outbound.login = protocol
                     .has_sasl()
                     .then(|| Credentials::of_node(keys, key, jaas.as_deref()))
                     .transpose()?
                     .map(Arc::new);
-                *if is_of_controllers { &mut security.to_controllers } else { &mut security.to_brokers } = shown;
+                *if is_of_controllers { &mut security.to_controllers } else { &mut security.to_brokers } = outbound;
             }
             security.listeners.insert(name.to_owned(), Arc::new(listener));
             Ok(())
@@ -188,7 +189,7 @@ fn check_names(raw: &RawConfig, served: &[Listener]) -> Result<(), ConfigError> 
     Ok(())
 }
 
-/// Of rules that do not do what their operator thinks.
+/// Warns of authorizer settings that probably do not do what was intended.
 fn warn_of_access(raw: &RawConfig, settings: &SecuritySettings, security: &Security, notices: &mut Vec<Notice>) {
     let Some(authorizer) = &settings.authorizer else { return };
     let mut warn = |key, text: String| notices.push(raw.warning(key, text));

@@ -1,5 +1,5 @@
-//! What `listeners` and its relatives come to: the addresses to open, and what clients are told. They mean what they mean in
-//! Kafka (`SocketServer`, `KafkaConfig`), and so do the keys that files from before Kafka 3.0 have in their place.
+//! The addresses to bind and to advertise. `listeners`, `advertised.listeners` and their predecessors from before Kafka
+//! 3.0 mean what they mean in Kafka (`SocketServer`, `KafkaConfig`).
 
 use super::listener_security::Security;
 use super::{ConfigError, Notice, Origin, RawConfig};
@@ -17,12 +17,14 @@ pub struct Listener {
     pub name: String,
     /// Where it listens; port 0 lets the system choose.
     pub bind: SocketAddr,
-    /// Host and port that clients are told, when that differs. An empty host and port 0 are those that the client reached.
+    /// The advertised host and port, if they differ. An empty host or port 0 stands for the one that the client
+    /// connected to.
     pub advertised: Option<(String, u16)>,
 }
 
 impl Listener {
-    /// `HOST:PORT` as a client names this listener, which is bound to `address`. The host is the word HOST where any will do.
+    /// The `HOST:PORT` by which a client reaches this listener, which is bound to `address`. For a wildcard address the
+    /// host is the literal `HOST`.
     pub fn reached_at(&self, address: SocketAddr) -> String {
         let (host, port) = self.advertised.clone().unwrap_or_default();
         let port = if port == 0 { address.port() } else { port };
@@ -42,7 +44,7 @@ const CONTROLLERS: &str = "controller.listener.names";
 const PORT: u16 = 9092;
 const PROTOCOLS: [&str; 4] = Protocol::NAMES;
 
-/// The keys of former times, with the one that counts in their place where it is set.
+/// The keys from before Kafka 3.0, each with the key that supersedes it.
 const LEGACY_KEYS: [(&str, &str); 4] = [
     ("host.name", LISTENERS),
     ("port", LISTENERS),
@@ -50,7 +52,7 @@ const LEGACY_KEYS: [(&str, &str); 4] = [
     ("advertised.port", ADVERTISED),
 ];
 
-/// Whether a key of former times says where to serve, or what clients are told: nothing newer does.
+/// Whether `key` is a legacy listener key that takes effect, because its successor is not set.
 pub(super) fn is_legacy_key_in_use(raw: &RawConfig, key: &str) -> bool {
     LEGACY_KEYS.iter().any(|(former, newer)| *former == key && !raw.is_set(newer))
 }
@@ -71,8 +73,8 @@ pub(super) fn remove_replaced(raw: &mut RawConfig) {
     }
 }
 
-/// Where variables say what clients are told and not where to serve, those ports are served, on all addresses. So it is in the
-/// images; in a file a listener that is told and not served is an error.
+/// Derives `listeners` from an `advertised.listeners` variable, as Kafka's images do: the same ports, on all addresses.
+/// In a file, an advertised listener that is not bound is an error.
 pub(super) fn derive(raw: &mut RawConfig) {
     let place = raw.origin(ADVERTISED);
     if raw.is_set(LISTENERS) || !raw.is_set(ADVERTISED) || !matches!(place, Origin::Variable(_)) {
@@ -93,7 +95,7 @@ pub(super) fn from_flag(address: &str) -> Option<String> {
     listener.split(',').all(|word| endpoint(word.trim()).is_some()).then_some(listener)
 }
 
-/// Whether nobody can come through TLS or SASL.
+/// Whether no listener uses TLS or SASL.
 pub(super) fn are_plaintext(raw: &RawConfig) -> bool {
     let controllers = controller_names(raw);
     let Ok((_, served)) = served(raw) else { return false };
@@ -109,7 +111,7 @@ pub(super) fn protocols(raw: &RawConfig) -> Vec<(String, Protocol)> {
     names.into_iter().filter_map(|name| protocol(raw, &name).ok().map(|protocol| (name, protocol))).collect()
 }
 
-/// What the listener of that name speaks. One of the controllers that the map leaves out is plaintext.
+/// The security protocol of a listener. A controller listener that the map omits is plaintext.
 pub(crate) fn protocol(raw: &RawConfig, name: &str) -> Result<Protocol, ConfigError> {
     let is_of_controllers = controller_names(raw).iter().any(|it| it == name);
     let known = protocol_map(raw)?
@@ -119,7 +121,7 @@ pub(crate) fn protocol(raw: &RawConfig, name: &str) -> Result<Protocol, ConfigEr
     known.ok_or_else(|| raw.unusable(LISTENERS, format!("{name} has no protocol in listener.security.protocol.map")))
 }
 
-/// `NAME://HOST:PORT`, taken apart.
+/// A parsed `NAME://HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Endpoint {
     name: String,
@@ -134,7 +136,7 @@ pub(super) fn plan(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
     let (key, endpoints) = served(raw)?;
     let advertised = advertised(raw, &endpoints)?;
     let mut listeners: Vec<Listener> = Vec::new();
-    // No client may come to the listener that controllers have for each other.
+    // Controller listeners are not for clients.
     for endpoint in endpoints.iter().filter(|endpoint| !controllers.contains(&endpoint.name)) {
         protocol(raw, &endpoint.name)?;
         let listener = opened(raw, key, endpoint, &advertised)?;
@@ -177,7 +179,7 @@ fn opened(raw: &RawConfig, key: &str, endpoint: &Endpoint, advertised: &[Endpoin
     Ok(Listener { name: endpoint.name.clone(), bind, advertised })
 }
 
-/// Of listeners that let more clients in than the operator may think, or fewer.
+/// Warns of listeners that are more exposed, or less reachable, than the operator may expect.
 pub(super) fn warn(raw: &RawConfig, listeners: &[Listener], security: &Security, notices: &mut Vec<Notice>) {
     let has_login = |at: usize| security.listeners.get(&listeners[at].name).is_some_and(|it| it.has_login());
     if let Some(at) = (0..listeners.len()).find(|at| !listeners[*at].bind.ip().is_loopback() && !has_login(*at)) {
@@ -194,7 +196,7 @@ pub(super) fn text(raw: &RawConfig) -> Result<String, ConfigError> {
     Ok(served(raw)?.1.iter().map(word).collect::<Vec<_>>().join(","))
 }
 
-/// Where to serve, with the key that says so: all addresses where none does, as Kafka.
+/// The endpoints to bind, and the key that sets them. As in Kafka, the default is all addresses.
 fn served(raw: &RawConfig) -> Result<(&'static str, Vec<Endpoint>), ConfigError> {
     if raw.is_set(LISTENERS) {
         return Ok((LISTENERS, endpoints(raw, LISTENERS)?));
@@ -205,7 +207,7 @@ fn served(raw: &RawConfig) -> Result<(&'static str, Vec<Endpoint>), ConfigError>
     Ok((key, vec![Endpoint { name: PROTOCOLS[0].to_owned(), host, port }]))
 }
 
-/// What clients are told, by listener; those that are left out are told by their own host.
+/// The advertised endpoints. A listener without one advertises its own host.
 fn advertised(raw: &RawConfig, served: &[Endpoint]) -> Result<Vec<Endpoint>, ConfigError> {
     let (key, configured) = if raw.is_set(ADVERTISED) {
         (ADVERTISED, endpoints(raw, ADVERTISED)?)
@@ -226,7 +228,7 @@ fn advertised(raw: &RawConfig, served: &[Endpoint]) -> Result<Vec<Endpoint>, Con
     }
 }
 
-/// Java opens IPv4 and IPv6 for either address that stands for all. On our own command line 0.0.0.0 is what it says.
+/// In Java, either wildcard address binds both IPv4 and IPv6. Only in `--listen` does 0.0.0.0 mean IPv4 alone.
 fn bind_address(raw: &RawConfig, endpoint: &Endpoint) -> Result<SocketAddr, String> {
     let all_v4 = IpAddr::from(Ipv4Addr::UNSPECIFIED);
     let is_all_v4 = endpoint.host.parse() == Ok(all_v4);
@@ -237,7 +239,8 @@ fn bind_address(raw: &RawConfig, endpoint: &Endpoint) -> Result<SocketAddr, Stri
     }
 }
 
-/// What clients are told where nothing says: the name that the listener has, which others may resolve to another address.
+/// The default advertised address of a listener with a host name: that name, which clients may resolve to another
+/// address.
 fn own_name(endpoint: &Endpoint) -> Option<(String, u16)> {
     let is_name = !endpoint.host.is_empty() && endpoint.host.parse::<IpAddr>().is_err();
     is_name.then(|| (endpoint.host.clone(), endpoint.port))
@@ -249,7 +252,7 @@ pub(crate) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     one.port() != 0 && one.port() == other.port() && (all || one.ip() == other.ip())
 }
 
-/// The image's start script says so.
+/// Whether this runs in the container image, whose start script sets the variable.
 fn is_container() -> bool {
     std::env::var_os("RINGLOG_CONTAINER").is_some()
 }
@@ -259,7 +262,7 @@ fn warn_beyond_loopback(raw: &RawConfig, open: &Listener, notices: &mut Vec<Noti
     let everyone =
         if open.bind.ip().is_unspecified() { "all addresses are served" } else { "other machines can connect" };
     let closed = match raw.origin(LISTENERS) {
-        // Loopback of a container is nobody's but its own.
+        // A container's loopback cannot be reached from its host.
         _ if is_container() => format!("publishing the port as 127.0.0.1:{port}:{port}"),
         Origin::Flag => format!("--listen 127.0.0.1:{port}"),
         place => format!("{}={}://127.0.0.1:{port}", place.spell(LISTENERS), open.name),
@@ -270,7 +273,7 @@ fn warn_beyond_loopback(raw: &RawConfig, open: &Listener, notices: &mut Vec<Noti
     notices.push(raw.warning(LISTENERS, text));
 }
 
-/// Clients are told a host that only other machines have, and only this one is served.
+/// Warns of a listener on loopback that advertises another host.
 fn warn_out_of_reach(raw: &RawConfig, listeners: &[Listener], notices: &mut Vec<Notice>) {
     for Listener { name, bind, advertised } in listeners {
         let Some((host, _)) = advertised else { continue };

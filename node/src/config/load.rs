@@ -18,11 +18,11 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-/// The one number that may have a fraction.
+/// The only numeric setting here that may have a fraction.
 const CLEAN_BYTES: &str = "log.cleaner.io.max.bytes.per.second";
 
 impl Config {
-    /// Reads the properties file, if one is named, or else the environment, and puts everything together.
+    /// Loads the configuration from the command line, the properties file that it names, and the environment.
     pub fn load(args: &StartArgs) -> Result<Self, ConfigError> {
         Self::load_keeping(args, &mut None)
     }
@@ -41,7 +41,7 @@ impl Config {
         Self::from_sources(args, file, &zookeeper::environment(file), log)
     }
 
-    /// As [`Config::load`], with the file's bytes at hand, in an environment without a word for a broker.
+    /// As [`Config::load`], with the file's contents given and an empty environment.
     pub fn from_parts(args: &StartArgs, file: Option<(&Path, &[u8])>) -> Result<Self, ConfigError> {
         Self::from_sources(args, file, &Environment::default(), &mut None)
     }
@@ -194,7 +194,7 @@ fn hint(path: &Path, error: &io::Error) -> String {
         io::ErrorKind::IsADirectory => {
             format!("It is a directory; name the file in it, e.g. {}", path.join("server.properties").display())
         }
-        // No file of settings: who types this wants something done.
+        // This looks like a mistyped command rather than a file.
         io::ErrorKind::NotFound if path.extension().is_none() && path.components().count() == 1 => {
             "There is no such command either: ringlog --help lists them, and kafka-server-stop stops a broker"
                 .to_owned()
@@ -216,7 +216,7 @@ pub(super) fn node_id(raw: &RawConfig) -> Result<Option<i32>, ConfigError> {
     }
 }
 
-/// With addresses of their own, cores are chosen by clients: connections do not move.
+/// Reads `core.endpoints`. Clients then choose a core by its port, so connections must not migrate.
 pub(super) fn core_endpoints(raw: &RawConfig) -> Result<bool, ConfigError> {
     let is_on = |key: &str| raw.value(key).is_some_and(|text| text.eq_ignore_ascii_case("true"));
     if is_on("core.endpoints") && is_on("core.connection.moves") {
@@ -227,7 +227,8 @@ pub(super) fn core_endpoints(raw: &RawConfig) -> Result<bool, ConfigError> {
     Ok(is_on("core.endpoints"))
 }
 
-/// Names are looked up once, as by Kafka. One that nobody knows is no client's.
+/// Reads the per-host connection limits. As in Kafka, host names are resolved once; one that cannot be resolved is
+/// ignored.
 fn per_ip(raw: &RawConfig, notices: &mut Vec<Notice>) -> Result<HashMap<IpAddr, usize>, ConfigError> {
     let text = raw.value(PER_IP_OVERRIDES).unwrap_or_default();
     let wrong = |_| raw.unexpected(PER_IP_OVERRIDES, "a list of ADDRESS:NUMBER or NAME:NUMBER");

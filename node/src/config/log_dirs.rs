@@ -1,15 +1,15 @@
-//! The data folders that `log.dirs` and its relatives name.
+//! The log directories that `log.dirs`, `log.dir` and `metadata.log.dir` name.
 
 use super::{ConfigError, Notice, Origin, RawConfig};
 pub use node_storage::kafka_folder::read_by_kafka;
 use std::path::{Path, PathBuf};
 
-/// Where a broker keeps its logs when nothing is said.
+/// The default log directory.
 const DEFAULT: &str = "ringlog-data";
-/// Where Kafka does.
+/// Kafka's default log directory.
 const KAFKA_DEFAULT: &str = "/tmp/kafka-logs";
 
-/// The folders, in order; at least one.
+/// The log directories, in order; at least one.
 pub(super) fn data_dirs(raw: &RawConfig, notices: &mut Vec<Notice>) -> Result<Vec<PathBuf>, ConfigError> {
     check_literal(raw, "metadata.log.dir", metadata_dir(raw).as_slice(), notices)?;
     if raw.origin("log.dirs") == Origin::Flag {
@@ -64,13 +64,14 @@ pub(crate) fn shell_syntax(path: &Path) -> Option<(PathBuf, &'static str)> {
     None
 }
 
-/// That of `metadata.log.dir`. `--data-dir` takes its place too.
+/// The value of `metadata.log.dir`, unless `--data-dir` overrides it.
 pub(super) fn metadata_dir(raw: &RawConfig) -> Option<PathBuf> {
     let word = raw.value("metadata.log.dir").map(str::trim).filter(|word| !word.is_empty());
     word.filter(|_| raw.origin("log.dirs") != Origin::Flag).map(PathBuf::from)
 }
 
-/// The folder of a file that names none: Kafka's, if its data is there and none of ours.
+/// The log directory if none is configured. With a properties file it is Kafka's default, if that has data and
+/// Ringlog's default does not exist.
 fn default_dir(raw: &RawConfig, kafkas: &Path, ours: &Path, notices: &mut Vec<Notice>) -> PathBuf {
     let has_file = raw.settings.values().any(|(_, place)| matches!(place, Origin::File { .. }));
     if !has_file || ours.exists() || !kafkas.join("meta.properties").exists() {
@@ -81,8 +82,8 @@ fn default_dir(raw: &RawConfig, kafkas: &Path, ours: &Path, notices: &mut Vec<No
     kafkas.to_owned()
 }
 
-/// Kafka reads its file as ISO-8859-1, so that a file in UTF-8 has it write `/data/für` to `/data/fÃ¼r`. The folder that exists
-/// is the one with the data.
+/// Kafka reads its file as ISO-8859-1, so `/data/für` in a UTF-8 file makes it write to `/data/fÃ¼r`. Whichever of the
+/// two directories exists has the data.
 fn as_kafka_named_it(raw: &RawConfig, key: &str, word: &str, notices: &mut Vec<Notice>) -> PathBuf {
     let (path, kafkas) = (PathBuf::from(word), read_by_kafka(word));
     if path == kafkas || path.exists() || !kafkas.exists() {
@@ -102,7 +103,7 @@ mod tests {
     use crate::config::Config;
     use std::fs;
 
-    /// The folder that a file in UTF-8 names, and how many warnings it costs.
+    /// The log directory that a UTF-8 file yields, and the number of notices.
     fn used(parent: &Path) -> (PathBuf, usize) {
         let text = format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}/für", parent.display());
         let file = Some((Path::new("server.properties"), text.as_bytes()));
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_folders_finds_kafkas_data() {
+    fn a_file_without_log_dirs_finds_kafkas_data() {
         let parent = tempfile::tempdir().expect("a temporary directory");
         let (kafkas, ours) = (parent.path().join("kafka-logs"), parent.path().join("ringlog-data"));
         let mut raw = RawConfig::default();
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_readings_of_a_name_the_one_that_exists_counts() {
+    fn the_existing_directory_decides_the_encoding_of_its_name() {
         let parent = tempfile::tempdir().expect("a temporary directory");
         let (written, kafkas) = (parent.path().join("für"), parent.path().join("fÃ¼r"));
         assert_eq!(used(parent.path()), (written.clone(), 0), "a new directory");

@@ -1,9 +1,8 @@
-//! What a start comes to: flags, then `--override`, then variables of the environment (unless a file disables them), then the
-//! properties file, then defaults. Which keys there are and what becomes of each is a table of the `broker` crate; here they get
-//! their file and line.
+//! A node's static configuration. In order of precedence, it comes from flags, `--override`, environment variables
+//! (unless a file disables them), the properties file, and defaults. The `broker` crate has the table of keys.
 //!
-//! Nothing is printed and nothing is read but the file, the certificates that it names and whose the data folder is:
-//! notices are returned, an error stops the start.
+//! Loading prints and changes nothing. It reads the file, the certificates that it names and the log directories'
+//! identity. Warnings are returned as notices, and an error fails the start.
 
 mod bitnami;
 pub(crate) mod cluster;
@@ -46,57 +45,57 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-/// What every listener is served over; at least one.
+/// The transports of every client listener; at least one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Transports {
-    /// Its TCP port.
+    /// TCP on the listener's port.
     pub tcp: bool,
-    /// The UDP port of the same number.
+    /// QUIC on the UDP port with the same number.
     pub quic: bool,
 }
 
-/// Everything that a start needs to know.
+/// The validated configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The quorum and replication settings; `None` for a node that has no listener for other nodes.
     pub cluster: Option<ClusterSettings>,
-    /// Where to listen for clients; at least one, unless the node is only a controller.
+    /// The client listeners; at least one, unless the node is a dedicated controller.
     pub listeners: Vec<Listener>,
-    /// Over what.
+    /// The transports of those listeners.
     pub transports: Transports,
-    /// TLS over TCP, and logins.
+    /// TLS over TCP, and SASL.
     pub security: listener_security::Security,
-    /// For each listener, where QUIC is served.
+    /// The QUIC TLS settings of each listener; empty without QUIC.
     pub tls: Vec<tls::Tls>,
-    /// Where the links between nodes run over QUIC.
+    /// The TLS between nodes, if they connect over QUIC.
     pub link_tls: Option<tls::LinkTls>,
-    /// Data folders, the first is the default; at least one.
+    /// The log directories; at least one. The first is the default for the metadata log.
     pub data_dirs: Vec<PathBuf>,
-    /// A file says who is served, or the environment does: this is a broker that somebody set up.
+    /// A properties file was given, or the environment configures listeners.
     pub is_set_up: bool,
-    /// The environment describes a broker, as for Kafka's images: somebody may wait for what these print.
+    /// The environment configures listeners as for Kafka's images, so a tool may be waiting for Kafka's log lines.
     pub is_in_kafkas_place: bool,
-    /// What a new cluster is to be called.
+    /// The id to give a new cluster.
     pub cluster_id: Option<String>,
-    /// Nobody set this broker up, nor said a word about how long records are kept.
+    /// The node is not set up, and no `log.retention.*` setting was given.
     pub is_retention_unknown: bool,
     /// An explicit `node.id` or `broker.id`.
     pub node_id: Option<i32>,
     /// `socket.request.max.bytes`.
     pub request_bytes_max: usize,
-    /// `connections.max.idle.ms`; `None` keeps idle connections for ever.
+    /// `connections.max.idle.ms`; `None` keeps idle connections indefinitely.
     pub idle_ms: Option<u64>,
     /// `max.connections`.
     pub connections_max: usize,
-    /// `max.connections.per.ip`; `None` where nobody chose.
+    /// `max.connections.per.ip`, if it is set.
     pub connections_per_ip_max: Option<usize>,
     /// `max.connections.per.ip.overrides`.
     pub connections_per_ip_overrides: HashMap<IpAddr, usize>,
-    /// `socket.listen.backlog.size`; `None` where nobody chose, which is as many as the system allows.
+    /// `socket.listen.backlog.size`, if it is set. The default is the system's maximum.
     pub listen_backlog: Option<i32>,
     /// `core.endpoints`.
     pub core_endpoints: bool,
-    /// What operators see over HTTP.
+    /// The metrics and console listeners.
     pub console: console::Plan,
     /// `zookeeper.listener`.
     pub zookeeper: Option<crate::zookeeper::Plan>,
@@ -116,7 +115,7 @@ pub struct Config {
     pub clean_bytes_per_s: u64,
     /// Every key that was set and that the broker knows, for [`broker::BrokerSettings`].
     pub statics: Values,
-    /// What the operator is told.
+    /// The warnings, and the settings without effect.
     pub notices: Vec<Notice>,
 }
 

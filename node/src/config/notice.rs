@@ -1,4 +1,4 @@
-//! What the operator is told of settings at the start, and where each was made.
+//! The warnings about settings that are logged at startup, and the origin of each setting.
 
 #[doc(hidden)]
 pub use crate::compat::in_notice::*;
@@ -13,18 +13,18 @@ use std::path::PathBuf;
 pub enum Origin {
     /// In a file.
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// On which line, from 1.
+        /// The line number, from 1.
         line: usize,
     },
-    /// By this variable of the environment.
+    /// By this environment variable.
     Variable(String),
     /// By `--override`.
     Override,
-    /// By a flag of its own.
+    /// By a dedicated flag, such as `--listen`.
     Flag,
-    /// Nowhere: the default.
+    /// It is a default.
     Default,
 }
 
@@ -53,22 +53,22 @@ impl fmt::Display for Origin {
 /// What the operator should do about a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// Nothing: the setting changes nothing here, for a good reason.
+    /// Nothing: the setting has no effect here, which is harmless.
     WithoutEffect,
-    /// Look at it.
+    /// Check the setting.
     Warning,
 }
 
-/// Something that the operator is told at the start.
+/// A startup message about one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// How much it matters.
+    /// Its severity.
     pub level: Level,
     /// Where the setting was made.
     pub place: Origin,
     /// The key.
     pub key: String,
-    /// What becomes of it.
+    /// The message.
     pub text: String,
 }
 
@@ -81,7 +81,7 @@ impl fmt::Display for Notice {
     }
 }
 
-/// Logs all of them: a warning has a line of its own, and what is without effect shares one.
+/// Logs the notices. Each warning gets its own line, and the settings without effect share one.
 pub fn log_all(notices: &[Notice]) {
     for notice in notices {
         match notice.level {

@@ -1,6 +1,6 @@
-//! Values that stand elsewhere: `${file:PATH:KEY}`, `${dir:PATH:FILE}` and `${env:NAME}` by `config.providers` (KIP-297), and the files of
-//! secrets that Kafka's images know. Those of the file are read once, at the start. Of the values that a client sets, only keystore and
-//! truststore settings are resolved, by [`CredentialReloader`](crate::renewal::Renewal).
+//! Externalized values: the placeholders `${file:PATH:KEY}`, `${dir:PATH:FILE}` and `${env:NAME}` of `config.providers`
+//! (KIP-297), and the secret files of Kafka's images. Static settings are resolved once, at startup. Of the dynamic
+//! ones, only keystore and truststore settings are resolved, by `CredentialReloader`.
 
 use super::{ConfigError, RawConfig, listeners, properties};
 use broker::config::broker::is_secret;
@@ -13,11 +13,12 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// Where the images look for the files that their variables name.
 const SECRETS: &str = "/etc/kafka/secrets";
 
-/// Puts the values in. What cannot be found stops the start: in Kafka the text would stay, and become the password.
+/// Replaces the placeholders. One that cannot be resolved fails the start; Kafka would keep its text, which would
+/// become the password.
 pub(super) fn resolve(raw: &mut RawConfig) -> Result<(), ConfigError> {
     let declared = raw.settings.keys().filter_map(|key| key.strip_prefix("config.providers.")?.strip_suffix(".class"));
     let starts = Vec::from_iter(declared.chain(["file", "dir", "env"]).map(|provider| format!("${{{provider}:")));
-    // In a JAAS configuration the placeholder stands in the middle of the value.
+    // In a JAAS configuration the placeholder is in the middle of the value.
     let is_meant = |key: &str, value: &str| {
         starts.iter().any(|start| value.starts_with(start) || is_secret(key) && value.contains(start))
     };
@@ -78,7 +79,7 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
                 .map(|entry| entry.value)
                 .ok_or_else(|| format!("{path} has no {key}"))
         }
-        // Whoever writes a secret with `echo` leaves the end of a line behind it.
+        // A secret that was written with `echo` ends in a newline.
         Some("DirectoryConfigProvider") => {
             // A generated secret may be any bytes.
             let bytes = read(&Path::new(path).join(key))?;
@@ -103,7 +104,7 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
     }
 }
 
-/// `KAFKA_SSL_KEYSTORE_FILENAME`, `KAFKA_SSL_KEY_CREDENTIALS` and their like become the settings that the images make of them.
+/// Translates `KAFKA_SSL_KEYSTORE_FILENAME`, `KAFKA_SSL_KEY_CREDENTIALS` and similar variables as Kafka's images do.
 pub(super) fn of_images(raw: &mut RawConfig) -> Result<(), ConfigError> {
     for store in ["ssl.keystore", "ssl.truststore", "ssl.key"] {
         if let Some((name, place)) = raw.settings.remove(&format!("{store}.filename")) {

@@ -9,10 +9,10 @@ use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Names of one setting, the strongest first; beside these there are those in other units.
+/// Keys that name the same setting, in order of precedence. `table::UNITS` has those that differ only in their unit.
 const SYNONYMS: [&[&str]; 2] = [&["log.dirs", "log.dir"], &["node.id", "broker.id"]];
 
-/// Settings of all sources, the strongest for each key, with the place where it was made.
+/// The value with the highest precedence for each key, and its origin.
 #[derive(Debug, Default)]
 pub(crate) struct RawConfig {
     pub(super) settings: BTreeMap<String, (String, Origin)>,
@@ -51,7 +51,7 @@ impl RawConfig {
             let pair = text.split_once('=').map(|(key, value)| (key.trim(), value.trim()));
             let (key, value) =
                 pair.filter(|(key, _)| !key.is_empty()).ok_or_else(|| ConfigError::Override(text.clone()))?;
-            // Of keys that mean the same one is stronger than the others: not than what is asked for here.
+            // An override must win even against a synonym that normally takes precedence.
             let others =
                 SYNONYMS.iter().chain(&table::UNITS).filter(|keys| keys.contains(&key)).flat_map(|keys| keys.iter());
             for other in others.filter(|other| **other != key) {
@@ -64,7 +64,7 @@ impl RawConfig {
         Ok(())
     }
 
-    /// Flags of their own are stronger than everything; `--listen` also replaces what clients were to be told.
+    /// Adds the flags, which take precedence over everything. `--listen` also replaces the advertised listeners.
     pub(super) fn add_flags(&mut self, args: &StartArgs, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         if let Some(listen) = &args.listen {
             if self.origin("advertised.listeners") == Origin::Override {
@@ -104,12 +104,13 @@ impl RawConfig {
         self.value(tls::LINKS).is_some_and(|word| word.trim() == "quic")
     }
 
-    /// Whether it has a value that says something.
+    /// Whether the key has a non-empty value.
     pub(crate) fn is_set(&self, key: &str) -> bool {
         self.value(key).is_some_and(|text| !text.is_empty())
     }
 
-    /// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
+    /// `key` with the listener's prefix if that is set, and otherwise `key`. The prefix matches in any case: Kafka
+    /// ignores one that is not in lower case, which leaves the listener unprotected.
     pub(crate) fn listener_key(&self, listener: &str, key: &str) -> String {
         let own = format!("listener.name.{listener}.{key}");
         self.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
@@ -151,12 +152,12 @@ impl RawConfig {
     }
 }
 
-/// A value as messages have it: a log is read by many.
+/// A value for messages and logs, which must not contain secrets.
 pub(super) fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
     if table::is_secret(key) { "(secret)" } else { value }
 }
 
-/// Whether a key says how listeners with TLS or SASL work, and nothing else: Kafka does not look at it without one.
+/// Whether a key only configures TLS or SASL. Kafka ignores it unless a listener uses them.
 pub(super) fn is_tls_or_sasl_key(key: &str) -> bool {
     let bare = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(key, |(_, bare)| bare);
     bare.starts_with("ssl.") || bare.starts_with("sasl.") || bare.contains(".sasl.")

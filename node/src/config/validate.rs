@@ -6,7 +6,7 @@ use super::{
 use broker::config::broker::{self as table, Standing};
 
 impl RawConfig {
-    /// Checks every setting. Those that nobody here knows stay: clients are shown that they were set.
+    /// Checks every setting. Unknown keys are kept, so that DescribeConfigs lists them.
     pub(super) fn validate(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         let plaintext = listeners::are_plaintext(self) && !console::has_tls(self);
         for (key, (value, place)) in &self.settings {

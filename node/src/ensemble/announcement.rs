@@ -22,7 +22,7 @@ pub(super) struct Announcement {
     pub(super) is_empty: bool,
 }
 
-/// What is at an address.
+/// The result of querying an address.
 #[derive(Debug)]
 pub(super) enum Probe {
     Controller(Announcement),

@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long a person's request may take, with all its tries.
+/// The timeout of a console request, including its retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// `None` for a node that is only a controller.
@@ -34,10 +34,10 @@ pub(super) fn of(
 ) -> Option<ClientRoutes> {
     let opening = Arc::new(Mutex::new(()));
     let over_loopback = |user| {
-        let (door, probes, opening) = (Arc::clone(&broker.security.door), Arc::clone(probes), Arc::clone(&opening));
+        let (loopback, probes, opening) = (Arc::clone(&broker.security.door), Arc::clone(probes), Arc::clone(&opening));
         Way {
             protection: Protection::default(),
-            door: Some(Arc::new(move || connect_loopback(&door, &probes, &opening, user))),
+            door: Some(Arc::new(move || connect_loopback(&loopback, &probes, &opening, user))),
         }
     };
     let watcher = match broker.inter_broker_listener() {
@@ -51,7 +51,7 @@ pub(super) fn of(
     let passwords = |it: &ListenerSecurity| {
         Vec::from_iter(it.offers.iter().map(|it| it.mechanism()).filter(|it| *it != Mechanism::Bearer))
     };
-    // The console has no certificate of a person to show.
+    // The console cannot present a user's certificate.
     let with_login = listeners().find(|(_, it)| {
         !passwords(it).is_empty() && it.certificates != Certificates::Required && config.transports.tcp
     });
@@ -74,13 +74,13 @@ pub(super) fn of(
     Some(ClientRoutes { node_id: broker.node_id, watcher, guests, token_file })
 }
 
-/// Believes what the listener believes, and its own certificate; shows none.
+/// A TLS client that trusts the listener's truststore and its own certificate, and presents none.
 fn connector(config: &Config, listener: &ListenerTls) -> Result<Connector, String> {
     Connector::to_own_listener(Keys::of_listener(&config.statics, &listener.name), &listener.stores)
         .map_err(|it| it.to_string())
 }
 
-/// Begins at the address that clients are told, which a certificate names. Without TLS, the bound address is the fallback.
+/// Bootstraps from the advertised address, which a certificate names. Without TLS, the bound address is the fallback.
 fn settings(listener: &ListenerSettings, way: Way) -> Settings {
     let own = if listener.bind.ip().is_unspecified() {
         SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listener.bind.port())
@@ -94,9 +94,9 @@ fn settings(listener: &ListenerSettings, way: Way) -> Settings {
     Settings { bootstrap, client_id, request_timeout: REQUEST_TIMEOUT, way: Some(way), ..Settings::default() }
 }
 
-/// The door is opened when it is first needed.
+/// Connects as `user` through the loopback listener, which is opened on first use.
 fn connect_loopback(
-    door: &LoopbackListener,
+    loopback: &LoopbackListener,
     probes: &Probes,
     opening: &Mutex<()>,
     user: LoopbackUser,
@@ -104,11 +104,11 @@ fn connect_loopback(
     let any = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
     let address = {
         let _alone = opening.lock().unwrap_or_else(PoisonError::into_inner);
-        match door.address.get() {
+        match loopback.address.get() {
             Some(address) => *address,
             None => {
                 let listener = TcpListener::bind(any)?;
-                let address = *door.address.get_or_init(|| listener.local_addr().unwrap_or(any));
+                let address = *loopback.address.get_or_init(|| listener.local_addr().unwrap_or(any));
                 probes.send(0, Probe::Listen(listener));
                 address
             }
@@ -117,7 +117,7 @@ fn connect_loopback(
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&any.into())?;
     let own = socket.local_addr()?.as_socket().unwrap_or(any);
-    door.expect(own, user, Box::new(socket.try_clone()?));
+    loopback.expect(own, user, Box::new(socket.try_clone()?));
     socket.connect_timeout(&address.into(), REQUEST_TIMEOUT)?;
     Ok(socket.into())
 }

@@ -1,4 +1,5 @@
-//! The metrics of this node: by our names, and by those that Strimzi's rules give Kafka's beans. docs/metrics.md lists them.
+//! This node's metrics, under Ringlog's names and under those that Strimzi's JMX exporter rules give Kafka's.
+//! docs/metrics.md lists them.
 
 use super::probe::{Readings, ShardReading, Supplement};
 use super::{NodeMonitor, Running};
@@ -15,7 +16,7 @@ use std::time::UNIX_EPOCH;
 /// A name, its kind and help, and what gives its values.
 type Family<Value> = (&'static str, Kind, &'static str, Value);
 
-pub(super) fn of_process(observed: &NodeMonitor, is_serving: bool, out: &mut Exposition<'_>) {
+pub(super) fn of_process(monitor: &NodeMonitor, is_serving: bool, out: &mut Exposition<'_>) {
     let build = Build::current();
     out.family("ringlog_build_info", Gauge, "Ringlog version and commit.")
         .series(&[("version", &build.version), ("commit", &build.commit)], 1);
@@ -41,7 +42,7 @@ pub(super) fn of_process(observed: &NodeMonitor, is_serving: bool, out: &mut Exp
             "process_start_time_seconds",
             Gauge,
             "Process start time in seconds since the Unix epoch.",
-            observed.started.duration_since(UNIX_EPOCH).ok().map(|it| it.as_secs() as f64),
+            monitor.started.duration_since(UNIX_EPOCH).ok().map(|it| it.as_secs() as f64),
         ),
     ];
     for (name, kind, help, value) in each {
@@ -49,13 +50,13 @@ pub(super) fn of_process(observed: &NodeMonitor, is_serving: bool, out: &mut Exp
     }
 }
 
-/// Since Linux 6.2 the folder's size is their number.
+/// Since Linux 6.2, the directory's size is the number of descriptors.
 fn open_descriptors() -> Option<u64> {
     let reported = fs::metadata("/proc/self/fd").ok().map(|it| it.len()).filter(|len| *len > 0);
     reported.or_else(|| Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64))
 }
 
-pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(String, i64)], out: &mut Exposition<'_>) {
+pub(super) fn native(readings: &Readings, running: &Running, certificates: &[(String, i64)], out: &mut Exposition<'_>) {
     out.family(
         "ringlog_request_duration_seconds",
         Histogram,
@@ -143,7 +144,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
                 .series(&[("shard", &shard), ("use", &"tails")], values[1]);
         }
     }
-    let (image, partition_counts, folders) = (readings.image(), readings.partition_counts(), readings.log_dirs());
+    let (image, partition_counts, log_dirs) = (readings.image(), readings.partition_counts(), readings.log_dirs());
     let (alive, fenced): (Vec<i32>, Vec<i32>) = image.brokers().into_iter().partition(|id| image.is_alive(*id));
     let duplicates = image.duplicates().iter().filter(|it| it.address.is_some()).count();
     let unhealthy = readings.replicas.iter().filter(|it| it.is_ailing).count();
@@ -183,7 +184,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     ];
     for (name, kind, help, value) in each {
         out.family(name, kind, help);
-        folders.iter().for_each(|it| _ = out.series(&[("folder", &it.path)], value(it)));
+        log_dirs.iter().for_each(|it| _ = out.series(&[("folder", &it.path)], value(it)));
     }
     out.family(
         "ringlog_certificate_left_seconds",
@@ -207,8 +208,8 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     );
     let (records, bytes) =
         (readings.sum(|it| it.counters.appended.records), readings.sum(|it| it.counters.appended.bytes));
-    let mut ever = (Appended { records, bytes }, TopicCounts::default());
-    counts.values().for_each(|it| ever.1.add(it));
+    let mut total = (Appended { records, bytes }, TopicCounts::default());
+    counts.values().for_each(|it| total.1.add(it));
     type OfTopic = fn(&(Appended, TopicCounts)) -> u64;
     let each: [(&str, &str, OfTopic); 7] = [
         ("messagesin", "Records that producers have appended.", |it| it.0.records),
@@ -221,12 +222,12 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     ];
     for (name, help, value) in each {
         out.family(&format!("kafka_server_brokertopicmetrics_{name}_total"), Counter, help);
-        // As in Kafka, the series without a topic is the sum, with topics that are gone.
-        out.series(&[], value(&ever));
+        // As in Kafka, the series without a topic is the total, including deleted topics.
+        out.series(&[], value(&total));
         topics.iter().for_each(|(topic, all)| _ = out.series(&[("topic", topic)], value(all)));
     }
     let alive = image.brokers().into_iter().filter(|id| image.is_alive(*id)).count();
-    // Only the active controller tells these, so that a sum over nodes is right.
+    // Only the active controller reports these, so that a sum over the nodes is correct.
     let once = |value: usize| if is_controller { value } else { 0 };
     for (name, help, value) in [
         ("server_replicamanager_partitioncount", "Replicas on this node.", readings.replicas.len()),
@@ -281,7 +282,7 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
             out.family(&family, Untyped, "Disk I/O bytes of the process, as counted by the kernel.").series(&[], bytes)
         });
     }
-    // Of a replica, with how many more are in sync than are needed, if this node leads.
+    // The second argument is the ISR size less the min ISR, if this node is the leader.
     type OfReplica = fn(&ReplicaReading, Option<i64>) -> i64;
     let each: [(&str, &str, OfReplica); 5] = [
         ("kafka_log_log_size", "Log size in bytes.", |it, _| it.size_bytes as i64),

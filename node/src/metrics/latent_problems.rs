@@ -1,4 +1,5 @@
-//! What needs an operator although every partition may be online, for Prometheus and for the console.
+//! Problems that need an operator although every partition may be online: stray directories and stalled controller
+//! jobs.
 
 use super::probe::Readings;
 use broker::cluster::health::DirHealth;

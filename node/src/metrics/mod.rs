@@ -1,5 +1,8 @@
-//! This process as the `console` crate shows it. Shards count in plain numbers of their own; who asks sends each a [`Probe`], and adds up.
-//! `families` writes the sums for Prometheus, `summary` for people; `ways` is how the console comes to the brokers.
+//! This node's metrics and health, for the `console` crate. Each shard keeps its own counters, without atomics. A
+//! scrape sends every shard a [`Probe`] and sums the responses.
+//!
+//! `families` formats the sums for Prometheus, and `summary` for the web console. `client_routes` decides how the
+//! console connects to the brokers.
 
 mod authenticator;
 mod client_memory;
@@ -40,12 +43,12 @@ use std::time::{Duration, SystemTime};
 
 /// Where the console puts its token, in the first log directory.
 pub(crate) const TOKEN_FILE: &str = ".ringlog/console-token";
-/// The console's threads give way to shards that share their cores, and still get a tenth.
+/// The console's threads yield to the shards on their cores, but still get a tenth of the CPU.
 const NICENESS: i32 = 10;
-/// Pushes of clients that wait to be decoded; further ones are lost.
+/// The most client telemetry pushes that wait to be decoded. Further ones are dropped.
 const PUSHES_MAX: usize = 16;
 
-/// See the module.
+/// This node, as the console queries it.
 pub struct NodeMonitor {
     started: SystemTime,
     renewal: Option<Arc<CredentialReloader>>,
@@ -54,7 +57,7 @@ pub struct NodeMonitor {
     latency_window: Mutex<requests::Window>,
     /// Never reset, or one lagging partition could take every broker out of a load balancer.
     has_caught_up: AtomicBool,
-    /// Once all shards serve.
+    /// Set once all shards serve.
     running: OnceLock<Running>,
 }
 
@@ -62,25 +65,26 @@ struct Running {
     probes: Arc<Probes>,
     lifecycle: Arc<Lifecycle>,
     routes: Option<ClientRoutes>,
-    /// Of one shard: what connections, tails and reads from disk may hold.
+    /// One shard's memory budgets: for connections, the tail cache and disk reads.
     budgets: [usize; 3],
     connections_max: usize,
 }
 
-/// What runs for operators.
+/// The running metrics and console listeners.
 pub struct Monitoring {
-    observed: Arc<NodeMonitor>,
-    /// Name and address of each listener, for the start's report.
+    monitor: Arc<NodeMonitor>,
+    /// The name and URL of each listener, for the banner.
     pub addresses: Vec<(&'static str, String)>,
-    /// Takes what clients push.
+    /// Receives the metrics that clients push (KIP-714).
     pub pushes: Option<SyncSender<Box<Pushed>>>,
 }
 
-/// Listens at once, so that probes are answered while logs are recovered. A port that cannot be had is no reason not to start.
+/// Opens the listeners at once, so that health probes get responses during log recovery. A port that cannot be bound
+/// does not fail the start.
 pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::Result<Monitoring> {
     let access_token =
         config.statics.get(crate::config::console::TOKEN).map(|it| it.trim()).filter(|it| !it.is_empty());
-    let observed = Arc::new(NodeMonitor {
+    let monitor = Arc::new(NodeMonitor {
         started: SystemTime::now(),
         authenticator: authenticator::Listeners::of(config, renewal.clone()),
         renewal,
@@ -94,14 +98,14 @@ pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::R
         config.console.metrics.as_ref().map(|port| bind(port, config)),
         config.console.admin.as_ref().filter(|_| is_broker).map(|port| bind(port, config)),
     );
-    let mut started = Monitoring { observed: Arc::clone(&observed), addresses: Vec::new(), pushes: None };
+    let mut started = Monitoring { monitor: Arc::clone(&monitor), addresses: Vec::new(), pushes: None };
     if metrics.is_none() && admin.is_none() && config.console.settings.webhook.is_none() {
         return Ok(started);
     }
-    let console = Console::new(observed, config.console.settings.clone());
+    let console = Console::new(monitor, config.console.settings.clone());
     let url = |it: &Listener| format!("http{}://{}", if it.tls.is_some() { "s" } else { "" }, it.address);
     if let Some(admin) = admin.as_ref().filter(|it| it.socket.is_some()) {
-        // A terminal is a person's; a file or a journal may be anybody's.
+        // The token is printed only to a terminal, because others may read a file or the journal.
         let token = if io::stdout().is_terminal() && access_token.is_none() {
             format!("#token={}", console.token())
         } else {
@@ -130,7 +134,7 @@ pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::R
     Ok(started)
 }
 
-/// Without waiting for a port: that would delay the start of every second node of a machine.
+/// Binds a listener without retries, which would delay the start of every further node on a machine.
 fn bind(port: &Port, config: &Config) -> Listener {
     let additional = broker::settings::ControllerListener::additional(&config.statics).map(|(_, it)| it.bind);
     let controller = config.controller().map(|it| it.bind).into_iter().chain(additional);
@@ -156,10 +160,10 @@ fn bind(port: &Port, config: &Config) -> Listener {
 impl Monitoring {
     /// How the node reaches its cluster as itself; `None` before it is attached, and on a controller.
     pub(crate) fn own_client(&self) -> Option<client::Settings> {
-        self.observed.ways().map(|routes| routes.watcher)
+        self.monitor.ways().map(|routes| routes.watcher)
     }
 
-    /// The shards serve from now on.
+    /// Connects the metrics to the shards, once they serve.
     pub fn attach(
         &self,
         config: &Config,
@@ -170,7 +174,7 @@ impl Monitoring {
         self.attach_with(config, settings, probes, Vec::new(), lifecycle);
     }
 
-    /// The same, with each shard's [`Supplement`].
+    /// As [`Monitoring::attach`], with each shard's [`Supplement`].
     pub(crate) fn attach_with(
         &self,
         config: &Config,
@@ -183,7 +187,7 @@ impl Monitoring {
         let routes = client_routes::of(config, broker, &probes, settings.data_dirs[0].join(TOKEN_FILE));
         let budgets = [settings.limits.budget_bytes, settings.log_limits.tail_cache_bytes, settings.cold_bytes];
         let connections_max = settings.live.admission.limits_of(std::net::Ipv4Addr::UNSPECIFIED.into()).0;
-        let _ = self.observed.running.set(Running { probes, lifecycle, routes, budgets, connections_max });
+        let _ = self.monitor.running.set(Running { probes, lifecycle, routes, budgets, connections_max });
     }
 }
 
@@ -193,7 +197,7 @@ impl NodeMonitor {
         Some((running, running.probes.read(with_replicas)?))
     }
 
-    /// Each listener with when its certificate expires, in days from now.
+    /// Each listener with the days until its certificate expires.
     fn certificates(&self) -> Vec<(String, i64)> {
         self.renewal.as_ref().map(|it| it.days_left()).unwrap_or_default()
     }
@@ -258,12 +262,12 @@ impl Node for NodeMonitor {
         self.read(false).map_or(0, |(_, readings)| readings.sum(|it| it.counters.appended.records))
     }
 
-    fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>) {
+    fn expose(&self, native: bool, jmx: bool, out: &mut Exposition<'_>) {
         let read = self.read(true);
         families::of_process(self, read.is_some(), out);
         let Some((running, readings)) = read else { return };
-        if ours {
-            families::ours(&readings, running, &self.certificates(), out);
+        if native {
+            families::native(&readings, running, &self.certificates(), out);
             latent_problems::families(&readings, out);
             regions::families(&readings, out);
             retention::families(&readings, out);

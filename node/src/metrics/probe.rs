@@ -1,4 +1,4 @@
-//! Questions to the shards from other threads, and their answers taken together.
+//! Requests from other threads for the shards' metrics, and the aggregation of the responses.
 
 use crate::store::Folder;
 use broker::PartitionKey;
@@ -18,24 +18,24 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use transport::Tally;
 
-/// A shard that is silent for so long is stuck.
+/// A shard that does not respond within this time is reported as stuck.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a shard is asked.
+/// A request to a shard.
 #[derive(Debug)]
 pub enum Probe {
-    /// Its counts.
+    /// Return the shard's counters.
     Read(Sender<ShardReading>),
-    /// Some of its replicas, from the one behind this on; none when there are no more.
+    /// Return the next page of replicas after this partition. An empty page is the last.
     Replicas(Option<PartitionKey>, Sender<Vec<ReplicaReading>>),
-    /// To listen at the [door](broker::client::loopback).
+    /// Accept connections on the console's [loopback listener](broker::client::loopback).
     Listen(TcpListener),
 }
 
-/// How one shard is asked.
+/// The channel for probes to one shard, and its waker.
 pub type ProbeSender = (Sender<Probe>, Arc<dyn Waker>);
 
-/// One shard at one moment.
+/// A snapshot of one shard's metrics.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "each is described at its type")]
 pub struct ShardReading {
@@ -47,7 +47,7 @@ pub struct ShardReading {
     pub folders: Vec<Folder>,
     pub connections: usize,
     pub connections_by_listener: Vec<(String, usize)>,
-    /// What connections and tails hold, and what reads from disk wait for.
+    /// The bytes that connections hold, that the tail cache holds, and that disk reads wait for.
     pub memory_bytes: [usize; 3],
     pub cpu_seconds: f64,
 }
@@ -67,7 +67,7 @@ pub(crate) struct Supplement {
     pub(crate) client_memory: Vec<broker::internal::MemoryUsage>,
     pub(crate) commits: engine::internal::CommitStats,
     pub(crate) turn_times: engine::internal::LatencyHistogram,
-    /// To other shards.
+    /// Messages sent to other shards.
     pub(crate) messages: u64,
     pub(crate) wakeups: u64,
 }
@@ -77,21 +77,21 @@ pub(crate) type SupplementSlot = Arc<Mutex<Supplement>>;
 
 pub(super) struct Probes(pub(super) Vec<ProbeSender>, pub(super) Vec<SupplementSlot>);
 
-/// Of all shards; at least one.
+/// The readings of all shards; at least one.
 pub(super) struct Readings {
     pub(super) shards: Vec<ShardReading>,
     /// One for each shard.
     pub(super) supplements: Vec<Supplement>,
-    /// Those of topics that the image has.
+    /// The replicas of the topics in the metadata image.
     pub(super) replicas: Vec<ReplicaReading>,
 }
 
-/// What the metadata says of partitions.
+/// Counts of unhealthy partitions, from the metadata.
 #[derive(Default)]
 pub(super) struct PartitionCounts {
-    /// Of the whole cluster: without a leader, with a replica out of sync, with fewer in sync than `acks=all` needs.
+    /// The cluster's offline, under-replicated and under-min-ISR partitions.
     pub(super) all: [usize; 3],
-    /// The same of those that this node leads.
+    /// The same for the partitions that this node leads.
     pub(super) led: [usize; 3],
     /// The same for internal topics.
     pub(super) internal: [usize; 3],
@@ -157,7 +157,7 @@ impl Readings {
         self.image().topics().flat_map(|topic| &topic.partitions).any(|it| it.leader < 0 && it.replicas.contains(own))
     }
 
-    /// Each way in which a node can be sick: its label, whether it holds, and its description.
+    /// Each cause of an unhealthy node: its label, whether it applies, and its description.
     pub(super) fn health_causes(&self) -> [(&'static str, bool, &'static str); 5] {
         let health = self.image().health();
         let is_isolated = health.has_lost_controller && self.supplements.iter().any(|shard| shard.is_stranded);
@@ -219,7 +219,7 @@ impl Readings {
         partition_counts
     }
 
-    /// Asks the file systems; blocks.
+    /// Each log directory's state and free space; blocks.
     pub(super) fn log_dirs(&self) -> Vec<console::Folder> {
         let folder = |(at, folder): (usize, &Folder)| {
             let is_online = self.shards.iter().all(|shard| shard.folders.get(at).is_some_and(|it| it.is_online));

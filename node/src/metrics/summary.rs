@@ -1,4 +1,4 @@
-//! A node in a few numbers, and what is wrong as far as it knows, in sentences.
+//! The console's overview of a node: its main figures, and the problems that it knows of.
 
 use super::Running;
 use super::probe::Readings;

@@ -19,12 +19,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The variable that names the log's folder, as for Kafka's scripts.
-const FOLDER: &str = "LOG_DIR";
+/// The variable that names the directory of `server.log`, as for Kafka's scripts.
+const DIR_VARIABLE: &str = "LOG_DIR";
 /// The log's name, which is Kafka's.
 const FILE: &str = "server.log";
-/// Where a command without a place of its own has it, and one whose place cannot be written.
-const HERE: &str = "logs";
+/// The fallback directory, if the script has none or it is not writable.
+const FALLBACK_DIR: &str = "logs";
 /// How the last line of a start begins.
 pub(crate) const READY: &str = "ready: ";
 /// In the last line of the banner, which a node prints once its ports and logs are open.
@@ -33,8 +33,8 @@ const BANNER_END: &str = "\n  durability ";
 const WAITS: &str = "this node waits";
 /// How long a node may take to join controllers that are running.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause between two looks at the log.
-const PAUSE: Duration = Duration::from_millis(20);
+/// How often the log is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node to run in the background.
 pub(super) struct Daemon<'a> {
@@ -58,23 +58,26 @@ pub(super) fn start(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
 
 /// Copies this process's output to `server.log`, as Kafka does in the foreground. A script in a system directory has no place for it.
 pub(super) fn copy_output() {
-    let Some(folder) = variable(FOLDER).or_else(|| beside(&script()?)) else { return };
-    if is_redirected_to(&folder) {
+    let Some(dir) = variable(DIR_VARIABLE).or_else(|| beside(&script()?)) else { return };
+    if is_redirected_to(&dir) {
         return;
     }
-    match open(&folder, FILE) {
+    match open(&dir, FILE) {
         (_, Ok(log)) => output::copy_to(log),
         (path, Err(error)) => {
-            tracing::warn!("{} is not written: {error}. Name a writable directory with {FOLDER}=DIR", path.display())
+            tracing::warn!(
+                "{} is not written: {error}. Name a writable directory with {DIR_VARIABLE}=DIR",
+                path.display()
+            )
         }
     }
 }
 
-/// Whether standard error is a broker's log in `folder` already, as with `-daemon`.
-fn is_redirected_to(folder: &Path) -> bool {
+/// Whether standard error is already a broker's log in `dir`, as with `-daemon`.
+fn is_redirected_to(dir: &Path) -> bool {
     let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
     let Some(own) = identity(Path::new("/proc/self/fd/2")) else { return false };
-    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.any(|entry| {
         entry.file_name().as_encoded_bytes().starts_with(b"server") && identity(&entry.path()) == Some(own)
     })
@@ -84,16 +87,16 @@ impl Daemon<'_> {
     /// Returns two lines: the node's state, and its process and log.
     pub(super) fn start(self, io: &mut Io<'_>) -> Result<String, Failure> {
         let Daemon { role, line, log_dir, log_name, args } = self;
-        let (path, opened) = match log_dir.or_else(|| variable(FOLDER)) {
+        let (path, opened) = match log_dir.or_else(|| variable(DIR_VARIABLE)) {
             Some(named) => open(&named, &log_name),
-            None => match script().and_then(|script| beside(&script)).map(|folder| open(&folder, &log_name)) {
+            None => match script().and_then(|script| beside(&script)).map(|dir| open(&dir, &log_name)) {
                 Some((path, Ok(log))) => (path, Ok(log)),
-                _ => open(Path::new(HERE), &log_name),
+                _ => open(Path::new(FALLBACK_DIR), &log_name),
             },
         };
         let no_log = |error: io::Error| {
             Failure::failed(format!("the {role}'s log {}: {error}", path.display()))
-                .hint(format!("name a writable directory with {FOLDER}=DIR"))
+                .hint(format!("name a writable directory with {DIR_VARIABLE}=DIR"))
         };
         let mut log = opened.map_err(no_log)?;
         let before = log.seek(SeekFrom::End(0)).map_err(no_log)?;
@@ -107,9 +110,9 @@ impl Daemon<'_> {
         let progress = Progress::begin(signs(io), format!("waiting for the {role}; its log is {}", path.display()));
         let mut deadline = None;
         let (state, said) = loop {
-            // In this order, so that the last words of one that has ended are seen.
+            // The exit is checked first, so that the last lines of an exited node are read.
             let ended = node.try_wait().map_err(|error| Failure::failed(format!("the {role}: {error}")))?;
-            let said = said_since(&path, before).map_err(no_log)?;
+            let said = read_log_since(&path, before).map_err(no_log)?;
             if ended.is_some() {
                 io.err.write_all(said.as_bytes())?;
                 return Err(Failure::failed(format!("the {role} did not start; its log is {}", path.display())));
@@ -123,7 +126,7 @@ impl Daemon<'_> {
             if is_overdue || said.contains(WAITS) {
                 break (format!("started: the {role} serves once it has reached a controller quorum"), said);
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(POLL_INTERVAL);
         };
         drop(progress);
 
@@ -136,7 +139,7 @@ impl Daemon<'_> {
     }
 }
 
-/// This program once more.
+/// A command that runs this program again.
 pub(crate) fn program() -> Result<Command, Failure> {
     let path = std::env::current_exe().map_err(|error| Failure::failed(format!("this program: {error}")))?;
     let mut command = Command::new(path);
@@ -166,18 +169,18 @@ fn join_deadline(args: &StartArgs) -> Option<Instant> {
 ///
 /// Nodes on one host may share the directory, but must not take each other's lines for their own. A node inherits the lock on its log,
 /// so a second one gets `server-2.log`.
-fn open(folder: &Path, name: &str) -> (PathBuf, io::Result<File>) {
-    let (mut opened, mut count) = (open_file(folder, name), 1);
+fn open(dir: &Path, name: &str) -> (PathBuf, io::Result<File>) {
+    let (mut opened, mut count) = (open_file(dir, name), 1);
     while opened.1.as_ref().is_ok_and(|log| matches!(log.try_lock(), Err(fs::TryLockError::WouldBlock))) {
         count += 1;
-        opened = open_file(folder, &name.replace(".log", &format!("-{count}.log")));
+        opened = open_file(dir, &name.replace(".log", &format!("-{count}.log")));
     }
     opened
 }
 
-fn open_file(folder: &Path, name: &str) -> (PathBuf, io::Result<File>) {
-    let path = std::path::absolute(folder.join(name)).unwrap_or_else(|_| folder.join(name));
-    let log = fs::create_dir_all(folder).and_then(|()| OpenOptions::new().create(true).append(true).open(&path));
+fn open_file(dir: &Path, name: &str) -> (PathBuf, io::Result<File>) {
+    let path = std::path::absolute(dir.join(name)).unwrap_or_else(|_| dir.join(name));
+    let log = fs::create_dir_all(dir).and_then(|()| OpenOptions::new().create(true).append(true).open(&path));
     (path, log)
 }
 
@@ -186,8 +189,8 @@ pub(super) fn script() -> Option<PathBuf> {
     called_as(std::env::var_os(SCRIPT_VARIABLE), std::env::args_os().next())
 }
 
-/// The script that this program was called by: one of `install-links` says so, and a link is the program's first word, which the shell
-/// has found in `PATH` if it has no folder.
+/// The path that this program was invoked by. A script of `install-links` passes it in a variable. A link is the
+/// program's first argument, which the shell has found in `PATH` if it has no directory.
 fn called_as(script: Option<OsString>, first: Option<OsString>) -> Option<PathBuf> {
     let is_script =
         |word: &OsString| Path::new(word).file_name().and_then(cli::applet::bare).is_some_and(cli::applet::is_kafkas);
@@ -195,22 +198,23 @@ fn called_as(script: Option<OsString>, first: Option<OsString>) -> Option<PathBu
     if called.components().count() > 1 {
         return std::path::absolute(called).ok();
     }
-    let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders).map(|folder| folder.join(&called)).find(|path| path.is_file())
+    let dirs = std::env::var_os("PATH")?;
+    std::env::split_paths(&dirs).map(|dir| dir.join(&called)).find(|path| path.is_file())
 }
 
-/// Kafka's place for logs: beside the folder of the script. The system's own folders have none there.
+/// Kafka's directory for logs, next to the script's directory; `None` for a script in a system directory.
 fn beside(script: &Path) -> Option<PathBuf> {
-    let place = script.parent()?.parent()?;
-    let is_systems = ["/", "/usr", "/usr/local"].iter().any(|folder| place == Path::new(folder));
-    (!is_systems).then(|| place.join(HERE))
+    let prefix = script.parent()?.parent()?;
+    let is_systems = ["/", "/usr", "/usr/local"].iter().any(|dir| prefix == Path::new(dir));
+    (!is_systems).then(|| prefix.join(FALLBACK_DIR))
 }
 
 fn is_name(word: &OsStr) -> bool {
     Path::new(word).file_name().and_then(cli::applet::bare) == Some("kafka-server-start")
 }
 
-/// The same line without `-daemon`. A program that was called by the script's name is called by its own, with that as first word.
+/// The same command line without `-daemon`. If the program was invoked by the script's name, that becomes its first
+/// argument.
 fn foreground(line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let is_daemon = |word: &OsString| ["-daemon", "--daemon"].iter().any(|known| word == known);
     let mut rest = line.into_iter().skip(1).peekable();
@@ -218,7 +222,7 @@ fn foreground(line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     std::iter::once("kafka-server-start".into()).chain(rest.filter(|word| !is_daemon(word))).collect()
 }
 
-pub(crate) fn said_since(path: &Path, position: u64) -> io::Result<String> {
+pub(crate) fn read_log_since(path: &Path, position: u64) -> io::Result<String> {
     let mut file = File::open(path)?;
     file.seek(SeekFrom::Start(position))?;
     let mut bytes = Vec::new();
@@ -231,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_lies_beside_the_folder_of_the_script() {
+    fn the_log_is_next_to_the_scripts_directory() {
         let at = |script: Option<&str>, first: &str| {
             called_as(script.map(OsString::from), Some(first.into())).and_then(|script| beside(&script))
         };
@@ -251,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_gets_the_same_line_without_the_wish_to_leave() {
+    fn the_broker_gets_the_same_line_without_daemon() {
         for line in [
             "ringlog kafka-server-start.sh -daemon a.properties --override a=b",
             "/bin/kafka-server-start --daemon a.properties --override a=b",

@@ -1,5 +1,5 @@
-//! Kafka's scripts about a broker itself, by their names: starting and stopping one, formatting its folders, looking into its files.
-//! The tools that talk to a cluster are `cli`'s.
+//! Kafka's server scripts, under their own names: start, stop, format and dump logs. The `cli` crate has the tools that
+//! connect to a cluster.
 //!
 //! `kafka-server-start`, `kafka-server-start.sh` and `ringlog kafka-server-start` are the same.
 
@@ -9,7 +9,7 @@ mod stop;
 mod storage;
 mod zookeeper;
 
-pub(crate) use background::{READY, program, said_since};
+pub(crate) use background::{READY, program, read_log_since};
 pub(crate) use stop::command_line;
 
 use crate::args::StartArgs;
@@ -55,12 +55,12 @@ pub struct Ignored {
     rest: Vec<OsString>,
 }
 
-/// What a script comes to.
+/// The result of running a script.
 #[derive(Debug)]
 pub enum Todo {
-    /// A broker shall run in this process.
+    /// Start a broker in this process.
     Start(Box<StartArgs>),
-    /// Everything is done.
+    /// Exit with this code.
     Ended(ExitCode),
 }
 
@@ -72,14 +72,14 @@ struct Called {
     script: Script,
 }
 
-/// The script whose name the program was called by, if it was.
+/// The script that the program was invoked as, if any.
 pub fn called(args: &[OsString]) -> Option<Result<Script, clap::Error>> {
     let line = cli::applet::is_called_as_kafkas(args).then(|| cli::applet::as_called(&Called::command(), args))??;
     Some(Called::try_parse_from(line).map(|called| called.script))
 }
 
 impl Script {
-    /// Does what was asked, but for a broker in this process.
+    /// Runs the script. Starting a broker in this process is left to the caller.
     pub fn run(self) -> Todo {
         match self {
             Script::ServerStart(args) => start::run(args),

@@ -20,7 +20,7 @@ pub struct ServerStartArgs {
 }
 
 impl ServerStartArgs {
-    /// What this process serves; nothing where another one does.
+    /// The broker that this process runs; `None` with `-daemon`, where another process does.
     pub(super) fn served(self) -> Option<StartArgs> {
         (!self.daemon && !self.version).then_some(self.start.resolved())
     }
@@ -31,7 +31,7 @@ pub(super) fn run(mut args: ServerStartArgs) -> Todo {
     if args.version {
         return Todo::Ended(cli::io::on_process(cli::applet::print_version));
     }
-    // As Kafka's script: an empty variable in its place must not serve defaults.
+    // As in Kafka's script, the file is required: an empty variable in its place must not start with the defaults.
     if args.start.properties.is_none() {
         let failure = Failure::usage("the properties file is missing")
             .hint("kafka-server-start server.properties; `ringlog start` needs no file");

@@ -1,5 +1,5 @@
-//! `kafka-server-stop`: finds the brokers that run this program, asks them to end and waits for it. Users have their own stopped, and
-//! root everybody's, as with Kafka's script.
+//! `kafka-server-stop`: finds the brokers that run this program, sends them SIGTERM, and waits for them to exit. As
+//! with Kafka's script, a user stops only their own brokers, and root stops all.
 
 use crate::args::{Cli, StartArgs};
 use crate::config::Config;
@@ -19,10 +19,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long a broker may take for its last flush before the command gives up waiting; the broker goes on.
-const ENDS_WITHIN: Duration = Duration::from_secs(90);
-/// Pause between two looks.
-const PAUSE: Duration = Duration::from_millis(20);
+/// How long the command waits for a broker's last flush. After that the broker continues to shut down.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(90);
+/// How often the processes are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The options of `kafka-server-stop`.
 #[derive(Clone, Debug, Args)]
@@ -44,25 +44,25 @@ enum Role {
     Controller,
 }
 
-/// A process that serves.
+/// A running broker.
 #[derive(Debug)]
 struct Broker {
     pid: i32,
-    /// Whose it is.
+    /// The user that it runs as.
     uid: u32,
-    /// Its command line, for people.
+    /// Its command line, for messages.
     line: String,
-    /// What it was started with, its paths absolute.
+    /// Its start arguments, with absolute paths.
     args: StartArgs,
-    /// What other paths begin at.
-    folder: PathBuf,
+    /// Its working directory.
+    cwd: PathBuf,
 }
 
 pub(super) fn run(args: &ServerStopArgs, io: &mut Io<'_>) -> Outcome {
     let mut brokers = Vec::from_iter(processes()?.into_iter().filter_map(|(pid, uid)| broker(pid, uid)));
     brokers.retain(|broker| is_selected(args, broker));
     if brokers.is_empty() {
-        // Kafka's words, and its exit code.
+        // Kafka's message and exit code.
         writeln!(io.out, "No kafka server to stop")?;
         let which = args.node_id.map_or_else(String::new, |id| format!(" with node.id {id}"));
         let whose = if me()? == 0 { "no user runs a" } else { "this user runs no" };
@@ -85,12 +85,12 @@ pub(super) fn wait_for_exit(role: &str, pid: i32, io: &Io<'_>) -> Outcome {
     let begun = Instant::now();
     let _progress = Progress::begin(signs(io), format!("waiting for the {role}, process {pid}, to stop"));
     while process::is_running(pid) {
-        if begun.elapsed() > ENDS_WITHIN {
+        if begun.elapsed() > EXIT_TIMEOUT {
             let text =
-                format!("process {pid} was signalled to stop and is still writing after {} s", ENDS_WITHIN.as_secs());
+                format!("process {pid} was signalled to stop and is still writing after {} s", EXIT_TIMEOUT.as_secs());
             return Err(Failure::new(Exit::TimedOut, text));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -110,12 +110,13 @@ fn name_of(uid: u32) -> String {
     name.map_or_else(|| format!("user {uid}"), str::to_owned)
 }
 
-/// Who runs this command.
+/// The user id of this process.
 fn me() -> std::io::Result<u32> {
     Ok(fs::metadata("/proc/self")?.uid())
 }
 
-/// Id and user of the processes that run this program, also where its file was replaced since: this user's, or root's and everybody's.
+/// The process and user ids of the processes that run this program, even if its file has been replaced: this user's, or
+/// every user's for root.
 pub(super) fn processes() -> Result<Vec<(i32, u32)>, Failure> {
     let me = me()?;
     let (program, system) = (program_of("self"), system_of("self"));
@@ -132,23 +133,23 @@ pub(super) fn processes() -> Result<Vec<(i32, u32)>, Failure> {
     Ok(found)
 }
 
-/// The file that a process runs; none once it has ended.
+/// The executable of a process, or `None` once it has exited.
 fn program_of(process: &str) -> Option<PathBuf> {
     let path = fs::read_link(Path::new("/proc").join(process).join("exe")).ok()?;
-    // The kernel adds this to the name of a file that is not there any more.
+    // The kernel appends this to the name of a deleted file.
     let kept = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
     Some(kept.unwrap_or(path))
 }
 
-/// Where a process lives: its list of processes, and what `/` is to it. One in a container has others, and the same path is another
-/// program there; a service has those of the machine, though some of its folders may be its own.
+/// A process's PID namespace and root directory. In a container both differ, and the same path is another program. A
+/// systemd service shares the machine's, even if it has private directories.
 fn system_of(process: &str) -> Option<(PathBuf, u64, u64)> {
     let process = Path::new("/proc").join(process);
     let root = fs::metadata(process.join("root")).ok()?;
     Some((fs::read_link(process.join("ns/pid")).ok()?, root.dev(), root.ino()))
 }
 
-/// None for a process that is exiting, which has lost it.
+/// A process's command line, or `None` if it is exiting.
 pub(crate) fn command_line(pid: i32) -> Option<Vec<OsString>> {
     Some(words(&fs::read(format!("/proc/{pid}/cmdline")).ok().filter(|line| !line.is_empty())?))
 }
@@ -156,15 +157,15 @@ pub(crate) fn command_line(pid: i32) -> Option<Vec<OsString>> {
 /// The process, if it is a broker.
 fn broker(pid: i32, uid: u32) -> Option<Broker> {
     let words = command_line(pid)?;
-    let folder = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
+    let cwd = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
     let line = words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
     let mut args = Cli::served_by(words)?;
-    args.properties = args.properties.map(|path| folder.join(path));
-    args.data_dir = args.data_dir.map(|path| folder.join(path));
-    Some(Broker { pid, uid, line, args, folder })
+    args.properties = args.properties.map(|path| cwd.join(path));
+    args.data_dir = args.data_dir.map(|path| cwd.join(path));
+    Some(Broker { pid, uid, line, args, cwd })
 }
 
-/// The kernel ends each word with a zero.
+/// Splits a command line, in which the kernel ends each argument with a zero byte.
 fn words(line: &[u8]) -> Vec<OsString> {
     let line = line.strip_suffix(b"\0").unwrap_or(line);
     line.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec())).collect()
@@ -185,10 +186,10 @@ fn has_role(broker: &Broker, role: Role) -> bool {
     })
 }
 
-/// What its settings say, or else its first data folder.
+/// The id in the node's settings, or else in its first log directory.
 fn node_id(broker: &Broker) -> Option<i32> {
     let config = Config::load(&broker.args).ok()?;
-    let stored = |dir: &PathBuf| identity::stored(&broker.folder.join(dir)).ok().flatten();
+    let stored = |dir: &PathBuf| identity::stored(&broker.cwd.join(dir)).ok().flatten();
     config.node_id.or_else(|| Some(config.data_dirs.iter().find_map(stored)?.node_id))
 }
 
@@ -197,9 +198,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_told_by_its_process_user_and_command_line() {
+    fn a_broker_is_described_by_its_process_user_and_command_line() {
         let line = "ringlog a.properties".to_owned();
-        let broker = Broker { pid: 7, uid: 0, line, args: StartArgs::default(), folder: PathBuf::new() };
+        let broker = Broker { pid: 7, uid: 0, line, args: StartArgs::default(), cwd: PathBuf::new() };
         assert_eq!(broker.to_string(), "process 7 of root (ringlog a.properties)");
         assert_eq!(name_of(4_000_000_000), "user 4000000000");
     }
@@ -210,7 +211,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("server.properties");
         let args = StartArgs { properties: Some(path.clone()), ..StartArgs::default() };
-        let node = Broker { pid: 7, uid: 0, line: String::new(), args, folder: dir.path().to_owned() };
+        let node = Broker { pid: 7, uid: 0, line: String::new(), args, cwd: dir.path().to_owned() };
         let selects = |process_role, node_id| is_selected(&ServerStopArgs { process_role, node_id }, &node);
         let roles = |node_id| [Role::Broker, Role::Controller].map(|role| selects(Some(role), node_id));
 

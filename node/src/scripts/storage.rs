@@ -1,5 +1,5 @@
-//! `kafka-storage`: what scripts and tutorials do before a first start. A node that is alone needs none of it, and keeps a cluster id
-//! that is given; for the others see [`format`](crate::cluster::format).
+//! `kafka-storage`, which scripts and tutorials run before a first start. A single node needs no formatting, but keeps
+//! a cluster id that is given. For a cluster's node, see [`format`](mod@crate::cluster::format).
 
 use crate::args::StartArgs;
 use crate::cluster::format::{BootstrapArgs, check_id};
@@ -44,7 +44,7 @@ struct FormatArgs {
     #[arg(short, long, value_name = "server.properties")]
     config: PathBuf,
     #[command(flatten)]
-    founding: BootstrapArgs,
+    bootstrap: BootstrapArgs,
     /// No effect: log directories that are already formatted are always skipped.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
@@ -76,7 +76,7 @@ fn load(path: &Path) -> Result<Config, Failure> {
 }
 
 fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
-    let users = args.founding.users()?;
+    let users = args.bootstrap.users()?;
     let config = load(&args.config)?;
     let ignored = [("--release-version", args.release_version.is_some()), ("--feature", !args.feature.is_empty())];
     for (option, _) in ignored.into_iter().filter(|(_, is_given)| *is_given) {
@@ -98,16 +98,16 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         }
     }
     if config.cluster.is_some() {
-        return args.founding.format(&config, io);
+        return args.bootstrap.format(&config, io);
     }
-    if args.founding.no_initial_controllers {
+    if args.bootstrap.no_initial_controllers {
         let keys = "log.dirs, controller.quorum.bootstrap.servers and advertised.listeners";
         io.notice(format!("this node will be a separate single-node cluster. To join another, check {keys}"));
     }
     for dir in &config.data_dirs {
         let stored = identity::stored(dir).map_err(failed)?;
         let shown = dir.display();
-        match (&args.founding.cluster_id, stored) {
+        match (&args.bootstrap.cluster_id, stored) {
             (Some(id), Some(stored)) if stored.cluster_id != *id => {
                 io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
             }
@@ -123,7 +123,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
                 let identity =
                     Identity { cluster_id: id.clone(), node_id: config.node_id.unwrap_or(identity::NODE_ID_DEFAULT) };
                 made.and_then(|()| identity::complete(dir, &identity).map_err(failed))?;
-                if args.founding.standalone && *dir == config.data_dirs[0] {
+                if args.bootstrap.standalone && *dir == config.data_dirs[0] {
                     crate::cluster::standalone::mark(&config).map_err(|error| failed(format!("{shown}: {error}")))?;
                 }
                 writeln!(io.out, "{shown} belongs to cluster {id}.")?;
@@ -135,12 +135,12 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
     Ok(writeln!(io.out, "Nothing has to be formatted: start the broker.")?)
 }
 
-/// Whether something else than an empty file system is there.
+/// Whether the directory has more than a new file system does.
 fn has_more(dir: &Path) -> bool {
     fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| entry.file_name() != "lost+found")
 }
 
-/// In Kafka's words.
+/// Prints the log directories' identity in Kafka's format.
 fn info(config: &Config, io: &mut Io<'_>) -> Outcome {
     let (found, missing): (Vec<_>, Vec<_>) = config.data_dirs.iter().partition(|dir| dir.is_dir());
     let mut problems: Vec<String> = missing.iter().map(|dir| format!("{} does not exist", dir.display())).collect();
@@ -191,9 +191,9 @@ mod tests {
     }
 
     #[test]
-    fn what_a_tutorial_does_before_the_first_start() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let data = folder.path().join("data");
+    fn formatting_is_idempotent() {
+        let temp = tempfile::tempdir().expect("a directory");
+        let data = temp.path().join("data");
         let id = storage("random-uuid", &data).expect("random bytes").0;
         let id = id.trim_end();
         assert_eq!(id.len(), 22);
@@ -202,7 +202,7 @@ mod tests {
         assert!(out.ends_with("Nothing has to be formatted: start the broker.\n"), "{out}");
         let stored = identity::stored(&data).expect("readable").expect("written");
         assert_eq!((stored.cluster_id.as_str(), stored.node_id), (id, 7));
-        let (out, _) = storage("info -c FILE", &data).expect("a folder with an id");
+        let (out, _) = storage("info -c FILE", &data).expect("a directory with an id");
         assert!(out.contains(&format!("Found metadata: {{cluster.id={id}, directory.id=")), "{out}");
         // Again, with the same id and another: nothing changes, and scripts go on.
         let (_, err) = storage("format -N -t other -c FILE", &data).expect("no error");
@@ -212,9 +212,9 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_followed_is_refused() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let data = folder.path().join("data");
+    fn invalid_options_are_refused() {
+        let temp = tempfile::tempdir().expect("a directory");
+        let data = temp.path().join("data");
         for line in
             ["format -t a=b -c FILE", "format -t x -S SCRAM-SHA-256=[name=a] -c FILE", "format -t x -c /nowhere"]
         {

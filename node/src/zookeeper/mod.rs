@@ -17,34 +17,34 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use view::View;
 use zookeeper::{Chroot, Mode, Server};
 
-/// After an image the thread takes no other for this many times as long as that one took. A large cluster in turmoil
-/// then costs a fifth of a core at most.
+/// After an image, the thread pauses for this many times as long as the image took. Frequent metadata changes in a
+/// large cluster then cost at most a fifth of a core.
 const REST_FACTOR: u64 = 4;
 
 /// The listener that was started before boot, which boot then takes over without closing the port.
 static STARTED: OnceLock<Arc<ZooKeeper>> = OnceLock::new();
 
-/// What `zookeeper.listener` says.
+/// The value of `zookeeper.listener`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// Where to listen; port 0 lets the system choose.
     pub bind: SocketAddr,
-    /// Under which path the cluster is shown.
+    /// The path under which the cluster is shown.
     pub chroot: Chroot,
 }
 
 /// Why ZooKeeper's clients cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum ZooKeeperError {
-    /// The address.
+    /// The address cannot be bound.
     #[error("zookeeper.listener: {0}")]
     Listen(ListenError),
-    /// A socket or the thread.
+    /// A socket or the thread cannot be created.
     #[error("zookeeper.listener: {0}")]
     System(#[from] io::Error),
 }
 
-/// The way to the thread, which lives as long as the process.
+/// The handle of the thread, which runs until the process exits.
 #[derive(Debug)]
 pub struct ZooKeeper {
     /// `HOST:PORT/CHROOT`, with the port that was bound.

@@ -10,10 +10,11 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Instant;
 use zookeeper::{ConnectionId, Server};
 
-/// What one turn reads of one client.
+/// The most bytes that one turn reads from one client.
 const READ_BYTES: usize = 16 << 10;
 
-/// How long the listener rests after a failure. Without descriptors it stays ready, and the thread would spin.
+/// How long accepting pauses after a failure. Without file descriptors the listener stays ready, and the thread would
+/// spin.
 const ACCEPT_PAUSE_MS: u64 = 100;
 
 pub(super) struct Sockets {

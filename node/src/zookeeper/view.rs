@@ -1,4 +1,4 @@
-//! What of a metadata image ZooKeeper's clients see. Secrets are left out here.
+//! Converts a metadata image into the ZooKeeper view. Secrets are left out here.
 
 use crate::sys;
 use broker::config::resource::ResourceType;

@@ -1,7 +1,8 @@
 //! Finds out whether a running cluster has a voter at this node's controller address, before the node creates a cluster there.
 //!
-//! A first node names no other controller, so nothing on its empty or outdated disk says that it has had peers. But those peers keep
-//! calling it, with requests that only a voter gets. Nodes that merely wait to join send others.
+//! A first node names no other controller, so nothing on its empty or outdated disk shows that it has had peers. But
+//! those peers keep sending it Vote and BeginQuorumEpoch requests, which only a voter gets. Nodes that merely wait to
+//! join send other requests.
 
 use protocol::ApiKey;
 use protocol::messages::ApiVersionsResponse;
@@ -11,14 +12,14 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// By default, a leader calls a silent voter twice a second, and a candidate at least once.
+/// By default, a leader contacts a silent voter twice per second, and a candidate at least once.
 const LISTEN_FOR: Duration = Duration::from_millis(1_200);
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 const REQUEST_WITHIN: Duration = Duration::from_millis(300);
-/// More than any request has that is read here.
+/// An upper bound on the requests that are read here.
 const REQUEST_BYTES_MAX: u32 = 64 << 10;
 
-/// Fails if a node calls `address` as one of its voters; blocks. Callers that use TLS or SASL are not recognized.
+/// Fails if a node treats `address` as one of its voters; blocks. Peers that use TLS or SASL are not recognized.
 pub(crate) fn check_none(address: SocketAddr) -> Result<(), String> {
     // If the port cannot be bound, the start reports that later.
     match first_raft_peer(address).ok().flatten() {

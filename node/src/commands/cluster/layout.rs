@@ -1,4 +1,4 @@
-//! The folder and the ports of a cluster on one machine.
+//! The directories and ports of a cluster on one machine.
 //!
 //! ```text
 //! DIR/cluster.properties   how many nodes, and the first address; written when all nodes are formatted
@@ -8,7 +8,8 @@
 //!                          9644 … for the consoles and 9404 … for metrics, moved by as much as PORT is from 9092
 //! ```
 //!
-//! Once `cluster.properties` is there nothing is formatted again: a voter that lost its data must not pass for a founder.
+//! Once `cluster.properties` exists, nothing is formatted again: a voter that lost its data must not bootstrap a new
+//! quorum.
 
 use super::{ClusterStartArgs, at, secure};
 use crate::args::StartArgs;
@@ -26,14 +27,15 @@ use std::net::{IpAddr, TcpListener};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 
-/// More processes than one machine has use for.
+/// The most nodes of a local cluster.
 pub(super) const NODES_MAX: u16 = 64;
 /// Further nodes are only brokers.
 pub(super) const VOTERS_MAX: u16 = 5;
 const NODES_DEFAULT: u16 = 3;
-/// Controllers listen here whatever brokers do: their peers are all on this machine.
+/// Controllers always listen on loopback, because all their peers are on this machine.
 const LOOPBACK: &str = "127.0.0.1";
-/// Where port 0 looks: below the ports that the kernel gives to clients, so that a node finds its own free when it comes back.
+/// The range that port 0 chooses from. It is below the kernel's ephemeral ports, so that a restarted node finds its
+/// port free.
 const FREE_PORTS: Range<u16> = 10_000..32_000;
 /// The distance between the first ports that port 0 tries. Clusters of a few nodes then do not meet at their HTTP ports either.
 const FREE_PORTS_STEP: usize = 100;
@@ -41,7 +43,7 @@ const FREE_PORTS_STEP: usize = 100;
 const HTTP_PORTS: [(&str, u16); 2] = [("admin.listener", 9644), ("metrics.listener", 9404)];
 const RECORD: &str = "cluster.properties";
 const NODES_PEM: &str = "nodes.pem";
-/// What differs from node to node, or holds them together.
+/// The settings that are generated per node, or that connect the nodes.
 const OWN_KEYS: [&str; 11] = [
     "node.id",
     "broker.id",
@@ -93,7 +95,8 @@ pub(super) fn property(text: &str) -> Result<(String, String), String> {
 }
 
 impl Layout {
-    /// Makes the folder ready for a start, and locks it for as long as the file is open. Wrong options leave nothing behind.
+    /// Prepares the cluster's directory, which stays locked while the returned file is open. Invalid options leave
+    /// nothing behind.
     pub(super) fn prepare(args: &ClusterStartArgs) -> Result<(Layout, File), Failure> {
         let dir = std::path::absolute(&args.data_dir).map_err(at(&args.data_dir))?;
         if dir.to_str().is_none_or(|path| path.contains(',')) {
@@ -112,13 +115,13 @@ impl Layout {
                 true => layout.properties(node.id),
                 false => client::input::read(&node.properties).map_err(at(&node.properties))?,
             };
-            // The line is written anew because the folder may be a copy, which must not serve the original's data.
+            // The line is rewritten because the directory may be a copy, which must not serve the original's data.
             let text = with(&text, "log.dirs", &node.data.to_string_lossy());
             let mut text = args.overrides.iter().fold(text, |text, (key, value)| with(&text, key, value));
             text = layout.with_http_ports(text, node.id, &mut http_ports);
             let has_no_key =
                 text.lines().any(|line| line == format!("{LINKS}=quic")) && !text.contains("ssl.keystore.");
-            // Its key is made only when all files are good.
+            // Its key is generated only once all files are valid.
             let mut checked = if has_no_key { with(&text, LINKS, "tcp") } else { text.clone() };
             if args.secure && is_new {
                 checked = ["admin.listener", "metrics.listener"].iter().fold(checked, |text, key| with(&text, key, ""));
@@ -194,7 +197,7 @@ impl Layout {
         let first = args.listen.clone().unwrap_or_else(|| Address::new(LOOPBACK, DEFAULT_PORT));
         let mut layout = Layout { dir, node_count: args.nodes.unwrap_or(NODES_DEFAULT), first };
         if layout.first.port == 0 {
-            // Each process begins elsewhere, so that two at a time seldom want the same.
+            // Each process starts at another port, so that concurrent ones rarely collide.
             let blocks = FREE_PORTS.step_by(FREE_PORTS_STEP);
             let count = blocks.len();
             for port in blocks.cycle().skip(std::process::id() as usize % count).take(count) {
@@ -232,7 +235,7 @@ impl Layout {
         1..=self.node_count.min(VOTERS_MAX)
     }
 
-    /// None if there are not so many ports; the addresses below are for a layout that has them.
+    /// `None` if the ports would exceed 65535. The address methods below assume that they do not.
     fn last_port(&self) -> Option<u16> {
         self.first.port.checked_add(self.node_count + self.voters().end() - 1)
     }
@@ -281,7 +284,7 @@ impl Layout {
         Ok(())
     }
 
-    /// A node's first server.properties, but for its folder.
+    /// A node's initial `server.properties`, without its log directory.
     fn properties(&self, id: u16) -> String {
         let (roles, controller) = match self.voters().contains(&id) {
             true => ("broker,controller", format!(",CONTROLLER://{}", self.controller(id))),
@@ -306,15 +309,15 @@ impl Layout {
     }
 
     fn lock(&self) -> Result<File, Failure> {
-        let folder = fs::create_dir_all(&self.dir).and_then(|()| File::open(&self.dir)).map_err(at(&self.dir))?;
-        match folder.try_lock() {
+        let handle = fs::create_dir_all(&self.dir).and_then(|()| File::open(&self.dir)).map_err(at(&self.dir))?;
+        match handle.try_lock() {
             Err(TryLockError::WouldBlock) => Err(at(&self.dir)("another `ringlog cluster start` runs this cluster")),
-            // Where folders cannot be locked, the nodes' own locks still guard the data.
-            Ok(()) | Err(TryLockError::Error(_)) => Ok(folder),
+            // If the file system cannot lock directories, the nodes' own locks still protect the data.
+            Ok(()) | Err(TryLockError::Error(_)) => Ok(handle),
         }
     }
 
-    /// Gives all nodes one cluster id: that of an attempt that was cut short, or a new one.
+    /// Gives all nodes one cluster id: that of an interrupted attempt, or a new one.
     fn format(&self) -> Outcome {
         let (mut known, mut empty) = (None, Vec::new());
         for node in self.ids().map(|id| self.node(id)) {
@@ -340,7 +343,7 @@ impl Layout {
 
 /// A properties file whose last line gives this key this value.
 fn with(text: &str, key: &str, value: &str) -> String {
-    // An entry of several lines stays, and loses to the new one.
+    // A multi-line entry stays, and the new line overrides it.
     let is_old =
         |line: &str| line.split_once('=').is_some_and(|(old, _)| old.trim_end() == key) && !line.ends_with('\\');
     let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");

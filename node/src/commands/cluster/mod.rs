@@ -1,5 +1,5 @@
-//! `ringlog cluster`: a cluster on this machine, one process a node. [`layout`] has its files and [`process`] its processes;
-//! here is the story of a run. [`recover`] restores a lost quorum, and the other commands are `cli`'s.
+//! `ringlog cluster`. `start` runs a cluster on this machine with one process per node: [`layout`] has its files, and
+//! [`process`] its processes. [`recover`] restores a lost quorum. The `cli` crate has the other commands.
 
 mod layout;
 mod process;
@@ -24,14 +24,14 @@ use std::process::ExitCode;
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-/// Pause between two looks at nodes that start or stop.
+/// The poll interval for nodes that are starting or stopping.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Pause between two looks at nodes that serve.
+/// The poll interval for nodes that serve.
 const PAUSE_SERVING: Duration = Duration::from_millis(100);
-/// After so long the user is told which nodes are not ready.
+/// After this time, the nodes that are not ready are reported.
 const SLOW_START: Duration = Duration::from_secs(10);
-/// A node that has not ended so long after it was asked to is killed.
-const ENDS_WITHIN: Duration = Duration::from_secs(30);
+/// A node that has not exited this long after SIGTERM is killed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What can be done with a cluster.
 #[derive(Clone, Debug, Subcommand)]
@@ -85,7 +85,7 @@ pub struct ClusterStartArgs {
 }
 
 impl ClusterCommand {
-    /// Does what was asked.
+    /// Runs the command.
     pub fn run(self) -> ExitCode {
         cli::io::on_process(|io| match self {
             ClusterCommand::Start(args) => start(&args, io),
@@ -106,15 +106,15 @@ fn start(args: &ClusterStartArgs, io: &mut Io<'_>) -> Outcome {
     let stops = stops()?;
     let mut nodes = Vec::new();
     let served = serve(&layout, &mut nodes, &stops, io);
-    // Brokers end first, while there is a controller to take leave of.
+    // Brokers stop first, while a controller can still approve their controlled shutdown.
     let voter_count = nodes.len().min(VOTERS_MAX.into());
     let (voters, brokers) = nodes.split_at_mut(voter_count);
-    let mut end = Instant::now() + ENDS_WITHIN;
+    let mut end = Instant::now() + EXIT_TIMEOUT;
     let stopped = [brokers, voters].map(|nodes| stop(nodes, &stops, &mut end));
     served.and(cli::failure::all(stopped.concat()))
 }
 
-/// A message for each signal that asks for an end.
+/// A channel with one message per stop signal.
 fn stops() -> Result<Receiver<()>, Failure> {
     let signals = Signals::block().map_err(|error| Failure::failed(format!("signals: {error}")))?;
     let (tell, stops) = mpsc::channel();
@@ -122,7 +122,7 @@ fn stops() -> Result<Receiver<()>, Failure> {
     Ok(stops)
 }
 
-/// Starts the nodes and watches them until an end is asked for. The caller stops `nodes`, however this ends.
+/// Starts the nodes and monitors them until a stop signal. The caller stops `nodes`, whatever the result.
 fn serve(layout: &Layout, nodes: &mut Vec<Process>, stops: &Receiver<()>, io: &mut Io<'_>) -> Outcome {
     for id in layout.ids() {
         nodes.push(Process::start(layout.node(id), io)?);
@@ -134,7 +134,7 @@ fn serve(layout: &Layout, nodes: &mut Vec<Process>, stops: &Receiver<()>, io: &m
         for node in nodes.iter_mut() {
             let is_ready = node.is_ready()?;
             if is_slow && !is_ready {
-                io.notice(format!("waiting for node {}; {}", node.files.id, node.last_words()));
+                io.notice(format!("waiting for node {}; {}", node.files.id, node.log_tail()));
             }
             are_ready &= is_ready;
         }
@@ -147,7 +147,7 @@ fn serve(layout: &Layout, nodes: &mut Vec<Process>, stops: &Receiver<()>, io: &m
     }
     announce(layout, nodes, io)?;
     while stops.recv_timeout(PAUSE_SERVING).is_err() {
-        nodes.iter_mut().filter_map(Process::poll_news).for_each(|news| io.notice(news));
+        nodes.iter_mut().filter_map(Process::poll_change).for_each(|news| io.notice(news));
     }
     io.notice("stopping the nodes; another Ctrl-C kills them");
     Ok(())
@@ -159,7 +159,7 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
         writeln!(io.out, "node {id}: {}, process {pid}, log {}", layout.reached_at(id), node.files.log.display())?;
     }
     for (node, url) in nodes.iter().filter_map(|node| Some((node, node.url("console")?))) {
-        // As for a single broker: a terminal is a person's, and a file may be anybody's.
+        // As for a single broker, the token is printed only to a terminal, because others may read a file.
         let token = std::io::stdout().is_terminal().then(|| node.console_token()).flatten();
         let fragment = token.map(|token| format!("#token={token}")).unwrap_or_default();
         writeln!(io.out, "console of {}: {url}{fragment}", node.files.id)?;
@@ -179,7 +179,7 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
     Ok(io.out.flush()?)
 }
 
-/// Ends the nodes by `end`, which another signal brings forward; a failure for each that did not end well.
+/// Stops the nodes by the deadline `end`, which another signal brings forward. Returns a failure for each unclean exit.
 fn stop(nodes: &mut [Process], stops: &Receiver<()>, end: &mut Instant) -> Vec<Failure> {
     nodes.iter_mut().for_each(Process::terminate);
     while nodes.iter_mut().any(Process::runs) && Instant::now() < *end {

@@ -1,13 +1,13 @@
-//! The process of one node: a child of ours, or one that the user started again alone.
+//! The process of one node of a local cluster: a child of this command, or one that the user has restarted.
 //!
-//! The file `pid` is written for people and never read: its number may be another program's by now. A process that is no child
-//! is known by the lock that it holds on the node's data folder.
+//! The file `pid` is for the user and is never read, because another program may have that id by now. A process that is
+//! not a child is identified by its lock on the node's log directory.
 
 use super::at;
 use super::layout::NodeFiles;
 use crate::args::Cli;
 use crate::metrics::TOKEN_FILE;
-use crate::scripts::{READY, command_line, program, said_since};
+use crate::scripts::{READY, command_line, program, read_log_since};
 use crate::sys;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -18,12 +18,13 @@ use std::net::TcpStream;
 use std::process::Child;
 use std::time::Duration;
 
-/// Lines of a log that are shown when a node has trouble.
+/// How many lines of a failed node's log are shown.
 const LAST_LINES: usize = 5;
 /// How long a node's console may take to respond.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `start`, `is_ready` until it is, `poll_news` while it serves; then `terminate`, `runs` for a while, and `finish`.
+/// One node. Call `start`, then `is_ready` until it is true, and `poll_change` while it serves. To stop it, call
+/// `terminate`, poll `runs`, and call `finish`.
 pub(super) struct Process {
     pub files: NodeFiles,
     state: State,
@@ -86,13 +87,13 @@ impl Process {
     /// Whether clients can connect; a failure if the node has given up.
     pub(super) fn is_ready(&mut self) -> Result<bool, Failure> {
         if !self.runs() {
-            return Err(Failure::failed(format!("node {} did not start; {}", self.files.id, self.last_words())));
+            return Err(Failure::failed(format!("node {} did not start; {}", self.files.id, self.log_tail())));
         }
-        Ok(matches!(self.state, State::Alone { .. }) || self.said().lines().any(|line| line.starts_with(READY)))
+        Ok(matches!(self.state, State::Alone { .. }) || self.log_text().lines().any(|line| line.starts_with(READY)))
     }
 
-    /// That the node has ended or is back, once.
-    pub(super) fn poll_news(&mut self) -> Option<String> {
+    /// A message, once, when the node has exited or is back.
+    pub(super) fn poll_change(&mut self) -> Option<String> {
         let id = self.files.id;
         if self.runs() {
             return None;
@@ -110,12 +111,12 @@ impl Process {
         Some(format!("node {id} has exited{how}; `ringlog start {}` restarts it", self.files.properties.display()))
     }
 
-    /// Asks the node to end.
+    /// Sends the node SIGTERM.
     pub(super) fn terminate(&mut self) {
         if !self.runs() {
             self.enter(serving(&self.files).map_or(State::Ended, |pid| State::Alone { pid }));
         }
-        // `finish` tells of a node that goes on.
+        // `finish` reports a node that keeps running.
         let _ = self.pid().map(sys::terminate);
     }
 
@@ -129,15 +130,15 @@ impl Process {
         match (killed, status.filter(|status| !status.success())) {
             (Some(()), _) => Err(Failure::failed(format!("node {id} did not stop and was killed"))),
             (None, Some(status)) => {
-                Err(Failure::failed(format!("node {id} exited with {status}; {}", self.last_words())))
+                Err(Failure::failed(format!("node {id} exited with {status}; {}", self.log_tail())))
             }
             (None, None) => Ok(()),
         }
     }
 
     /// Where the log is, and its last lines.
-    pub(super) fn last_words(&self) -> String {
-        let said = self.said();
+    pub(super) fn log_tail(&self) -> String {
+        let said = self.log_text();
         let last = said.lines().skip(said.lines().count().saturating_sub(LAST_LINES));
         last.fold(format!("its log is {}", self.files.log.display()), |text, line| text + "\n  " + line)
     }
@@ -145,7 +146,7 @@ impl Process {
     /// The URL of `console` or `metrics`, as its last start has printed it.
     pub(super) fn url(&self, name: &str) -> Option<String> {
         let prefix = format!("  {name} ");
-        Some(self.said().lines().filter_map(|line| line.strip_prefix(&prefix)).next_back()?.trim().to_owned())
+        Some(self.log_text().lines().filter_map(|line| line.strip_prefix(&prefix)).next_back()?.trim().to_owned())
     }
 
     /// The token that allows changes in its console, unless that has logins or `admin.token`. A node keeps the token out of its log,
@@ -162,9 +163,9 @@ impl Process {
         Some(fs::read_to_string(self.files.data.join(TOKEN_FILE)).ok()?.trim().to_owned())
     }
 
-    fn said(&self) -> String {
-        // A log that was taken away says nothing.
-        said_since(&self.files.log, self.log_position).unwrap_or_default()
+    fn log_text(&self) -> String {
+        // A deleted log counts as empty.
+        read_log_since(&self.files.log, self.log_position).unwrap_or_default()
     }
 
     fn enter(&mut self, state: State) {
@@ -177,7 +178,7 @@ impl Process {
     }
 }
 
-/// The broker that has the node's data folder. Commands such as `verify` lock it too, and are left alone.
+/// The broker that has locked the node's log directory. Commands such as `verify` lock it too, and are ignored.
 fn serving(files: &NodeFiles) -> Option<i32> {
     as_broker(sys::lock_holder(&File::open(files.data.join(".lock")).ok()?)?)
 }

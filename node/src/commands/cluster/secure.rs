@@ -1,4 +1,4 @@
-//! `cluster start --secure`: an authority, a certificate for the nodes, and a first user.
+//! `cluster start --secure`: creates a CA, a certificate for the nodes, and an initial user.
 //!
 //! ```text
 //! DIR/ca.pem              the authority's certificate; its key is kept nowhere
@@ -18,9 +18,9 @@ pub(super) const CLIENT: &str = "client.properties";
 pub(super) const AUTHORITY: &str = "ca.pem";
 const MECHANISM: &str = "SCRAM-SHA-512";
 
-/// What the nodes are given.
+/// The nodes' security settings and initial users.
 pub(super) struct Secured {
-    /// For their files.
+    /// The settings for their `server.properties`.
     pub(super) settings: Vec<(&'static str, String)>,
     pub(super) users: Vec<User>,
 }

@@ -18,7 +18,7 @@ fn listen_takes_an_address_with_or_without_its_name() {
     }
 }
 
-/// Where the first listener is bound, and what clients are told of it.
+/// The bound and the advertised address of the first listener.
 fn served(text: &str) -> (String, Option<(String, u16)>) {
     let config = file(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     (config.listeners[0].bind.to_string(), config.listeners[0].advertised.clone())

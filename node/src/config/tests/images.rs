@@ -1,4 +1,4 @@
-//! Environments as compose files give them to Kafka's images: each starts the broker that its author meant.
+//! The environments of compose files for Kafka's images: each must start the broker that its author meant.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn start(text: &str) -> Result<Config, ConfigError> {
     Config::from_sources(&args(&[]), None, &environment(text), &mut None)
 }
 
-/// What is served, as `NAME BIND`, with ` as HOST:PORT` where clients are told so.
+/// Each listener as `NAME BIND`, followed by ` as HOST:PORT` if it advertises that.
 fn served(config: &Config) -> Vec<String> {
     let line = |listener: &Listener| match &listener.advertised {
         Some((host, port)) => format!("{} {} as {host}:{port}", listener.name, listener.bind),
@@ -42,7 +42,7 @@ const APACHE: &str = "
     KAFKA_LOG4J_ROOT_LOGLEVEL=WARN
     CLUSTER_ID=4L6g3nShT-eMCtK--X86sw";
 
-/// `confluentinc/cp-kafka` with ZooKeeper, which is told no listeners.
+/// `confluentinc/cp-kafka` with ZooKeeper, without `listeners`.
 const CONFLUENT: &str = "
     KAFKA_BROKER_ID=1
     KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181
@@ -53,7 +53,7 @@ const CONFLUENT: &str = "
     KAFKA_JMX_PORT=9101
     KAFKA_JMX_HOSTNAME=localhost";
 
-/// The same image without ZooKeeper, and without a word about what the controllers' listener speaks.
+/// The same image in KRaft mode, without a protocol for the controller listener.
 const CONFLUENT_KRAFT: &str = "
     KAFKA_NODE_ID=1
     KAFKA_PROCESS_ROLES=broker,controller

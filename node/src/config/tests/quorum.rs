@@ -24,7 +24,7 @@ fn a_single_node_warns_of_settings_that_imply_peers() {
     assert_eq!(warned(&format!("listeners=PLAINTEXT://127.0.0.1:1\n{single}")), []);
 }
 
-/// A combined node 1, but for its quorum.
+/// A combined node 1, without its quorum settings.
 const NODE: &str = "node.id=1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://127.0.0.1:1,C://127.0.0.1:2\n";
 
 #[test]

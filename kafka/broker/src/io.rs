@@ -1,4 +1,4 @@
-//! Shards, connections, partitions, offsets, epochs and clocks: the words for where something comes from and when.
+//! The identifiers of shards, connections, requests and partitions, and the time types that all modules share.
 
 #[doc(hidden)]
 pub use crate::compat::in_io::*;
@@ -6,7 +6,7 @@ pub use crate::compat::in_io::*;
 pub(crate) use log_types::{LeaderEpoch, Offset};
 use protocol::Uuid;
 
-/// One core of this process.
+/// A shard: one thread of this process, which owns some connections and partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ShardId(pub u16);
 
@@ -22,7 +22,7 @@ pub(crate) struct PartitionEpoch(pub(crate) i32);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BrokerEpoch(pub(crate) i64);
 
-/// Both clocks, as of this turn.
+/// The monotonic clock and the wall clock, as of this iteration of the event loop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Now {
     /// Monotonic milliseconds.
@@ -31,7 +31,7 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-/// The time of a turn, and the nearest deadline that was looked at in it and had not come.
+/// Checks deadlines against the current time, and remembers the earliest one that has not passed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timer {
     pub(crate) now_ms: u64,
@@ -43,7 +43,7 @@ impl Timer {
         Timer { now_ms: now.mono_ms, wake_ms: u64::MAX }
     }
 
-    /// Whether the deadline has come. If not, there will be a turn for it.
+    /// Whether the deadline has passed. If not, a wake-up is scheduled for it.
     pub(crate) fn is_due(&mut self, deadline_ms: u64) -> bool {
         if deadline_ms > self.now_ms {
             self.wake_ms = self.wake_ms.min(deadline_ms);
@@ -51,7 +51,7 @@ impl Timer {
         deadline_ms <= self.now_ms
     }
 
-    /// A deadline in so many milliseconds, for which there will be a turn.
+    /// Returns the deadline `ms` milliseconds from now, and schedules a wake-up for it.
     pub(crate) fn after(&mut self, ms: u64) -> u64 {
         let deadline_ms = self.now_ms.saturating_add(ms);
         self.wake_ms = self.wake_ms.min(deadline_ms);
@@ -59,38 +59,38 @@ impl Timer {
     }
 }
 
-/// Where a request came from and where its answer belongs.
+/// Identifies a request, and so the connection that gets its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Origin {
     /// The shard that holds the connection.
     pub shard: ShardId,
     /// The connection.
     pub conn: ConnId,
-    /// Position of the request on its connection, from 0; the transport sends answers in this order.
+    /// The request's sequence number on its connection, from 0. The transport sends responses in this order.
     pub seq: u64,
 }
 
 /// Why reading from disk failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadFault {
-    /// The bytes there do not match their checksum; the text names file, position and offsets.
+    /// The bytes do not match their checksum. The text names the file, position and offsets.
     Corrupt(String),
-    /// The device or file system answered with an error.
+    /// The device or file system returned an error.
     Io(String),
     /// The log was deleted or truncated meanwhile.
     Gone,
 }
 
-/// A piece of an answer, in sending order.
+/// A piece of a response frame. The pieces are sent in order.
 #[derive(Clone, Debug)]
 pub enum ReplyPart<C> {
     /// Encoded bytes.
     Bytes(Vec<u8>),
-    /// Log memory, sent as it is.
+    /// Record batches in the log's memory, sent without copying.
     Chunk(C),
 }
 
-/// Names a partition across re-creations of its topic.
+/// Identifies a partition by topic id, so that a re-created topic has other keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionKey {
     /// The topic's id.

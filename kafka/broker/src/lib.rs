@@ -1,9 +1,11 @@
-//! Kafka's semantics as a state machine: one [`Broker`] per shard, driven by [`Input`]s, answering with [`Effect`]s.
+//! Kafka's semantics as a state machine: one [`Broker`] per shard, which takes [`Input`]s and returns [`Effect`]s.
 //!
-//! Calling order: build with `Broker::new`, adopt what recovery found, then for every turn call `Broker::handle` for
-//! each input, drain `Broker::poll_shard_effect`, and wake it again at `Broker::next_deadline` with [`Input::Tick`].
-//! There is no clock, no I/O and no thread in here: time comes in with each call, effects go out as values, and storage
-//! is the synchronous [`Store`] trait. Sockets, files and mailboxes are the `node` crate's.
+//! A shard is one thread, which owns some of the node's connections and partitions. [`serve`] describes the path of a
+//! request, and [`Broker`] the order of calls.
+//!
+//! This crate has no clock, I/O or threads: the time is passed with each call, effects are returned as values, and
+//! storage is a synchronous trait (see [`store`]). The host, which is the `node` crate, provides sockets, files and the
+//! mailboxes between shards.
 
 pub mod io;
 pub mod limits;
@@ -39,7 +41,7 @@ mod share_state;
 pub mod txn;
 
 #[cfg(feature = "testing")]
-#[expect(clippy::expect_used, reason = "a mistake of a test ends the test")]
+#[expect(clippy::expect_used, reason = "a failure in a test helper fails the test")]
 pub mod testing;
 
 pub use client::Client;

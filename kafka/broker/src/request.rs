@@ -1,5 +1,5 @@
-//! A request off the wire: who sent it, its header, and the frame that its body borrows from. Decoding bodies is each API's
-//! own file.
+//! A received request: its sender, its decoded header, and the frame that its body borrows from. Each API's handler
+//! decodes the body.
 
 #[doc(hidden)]
 pub use crate::compat::in_request::*;
@@ -13,48 +13,48 @@ use protocol::messages::keys::ApiKey;
 use protocol::{DecodeError, EncodeError, Reader};
 use std::sync::Arc;
 
-/// What every request starts with.
+/// A request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Which API.
+    /// The API key.
     pub key: ApiKey,
-    /// Its version; for ApiVersions any number, else one that is served.
+    /// The API version. The header is decoded even if that version is not supported.
     pub version: i16,
-    /// Comes back in the answer.
+    /// Echoed in the response header.
     pub correlation_id: i32,
-    /// The client's name for itself.
+    /// The client's `client.id`.
     pub client_id: Option<Arc<str>>,
-    /// How long its answer says that quotas hold the client back, in milliseconds.
+    /// The `throttle_time_ms` of the response.
     pub throttle_ms: i32,
 }
 
-/// One request whose header is known.
+/// A request whose header has been decoded.
 #[derive(Clone, Debug)]
 pub struct Request<C> {
-    /// Where its answer belongs.
+    /// The connection and sequence number of the request.
     pub origin: Origin,
-    /// Its header.
+    /// The request header.
     pub header: Header,
     /// The whole frame.
     pub frame: C,
     /// Index in the frame where the body starts.
     pub body: usize,
-    /// Who asks.
+    /// The client that sent it.
     pub client: Client,
 }
 
-/// Why a request ends its connection instead of being answered.
+/// Why a request closes its connection instead of getting a response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Disconnect {
-    /// The header or body is not what its key and version demand.
+    /// The header or body is malformed for its API key and version.
     #[error("undecodable {what}: {error}")]
     Decode {
         /// The header, or the API's name.
         what: &'static str,
-        /// What is wrong.
+        /// The decoder's error.
         error: DecodeError,
     },
-    /// A key that Kafka does not have, or that is not served here.
+    /// An API key that is unknown or not supported.
     #[error("api key {key} is not served")]
     Key {
         /// The key.
@@ -68,13 +68,14 @@ pub enum Disconnect {
         /// The version.
         version: i16,
     },
-    /// The client lacks a right, and the answer has no room to say so.
+    /// The client is not authorized, and the response has no field for an error code.
     #[error("{} is not authorized", .0.name())]
     Denied(ApiKey),
-    /// The answer could not be encoded: a mistake of ours, and the client must not wait for it.
+    /// The response could not be encoded. That is a bug in the broker, but the client must not be left waiting.
     #[error("the response cannot be encoded: {0}")]
     Answer(EncodeError),
-    /// A request without an answer failed (acks=0), or the answer would take too much memory.
+    /// No response is possible, for the given reason: for example, a Produce with acks=0 failed, or the response would
+    /// take too much memory.
     #[error("{0}")]
     Unanswerable(String),
 }
@@ -98,14 +99,14 @@ impl Header {
 }
 
 impl<C: Chunk> Request<C> {
-    /// Reads the header of `frame`. Whether key and version are served is not asked here.
+    /// Decodes the header of `frame`. Does not check whether its API key and version are supported.
     pub fn decode(origin: Origin, client: Client, frame: C) -> Result<Self, Disconnect> {
         let (mut header, body) = Header::decode(&frame)?;
         header.throttle_ms = client.throttle_ms;
         Ok(Request { origin, header, frame, body, client })
     }
 
-    /// Decodes the body with `decode`. Bytes behind it are ignored, as Kafka does.
+    /// Decodes the body with `decode`. Trailing bytes are ignored, as in Kafka.
     pub fn body<'a, T>(
         &'a self,
         decode: impl FnOnce(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
@@ -114,11 +115,12 @@ impl<C: Chunk> Request<C> {
         decode(&mut reader, self.header.version).map_err(|error| self.undecodable(&reader, error))
     }
 
-    /// The requests of nodes have no limit on their items, because a node would retry a refused one forever.
+    /// Limits the number of array items, except in requests between nodes: a node would retry a rejected request
+    /// forever.
     fn reader(&self) -> Reader<'_> {
-        let is_of_node = self.client.is_at_controller || self.header.key == ApiKey::WriteTxnMarkers;
+        let is_from_node = self.client.is_at_controller || self.header.key == ApiKey::WriteTxnMarkers;
         let body = &self.frame[self.body..];
-        if is_of_node { Reader::new(body) } else { Reader::of_request(body) }
+        if is_from_node { Reader::new(body) } else { Reader::of_request(body) }
     }
 
     #[cold]

@@ -1,7 +1,8 @@
-//! The log of administrative changes: one line for each, with the client that requested it. Denied requests are in `access::audit`.
+//! The log of administrative changes: one line for each, with the client that requested it. Denied requests are in
+//! `access::audit`.
 //!
-//! The active controller logs changes of the metadata once they are committed. An Envelope carries the client's principal, client
-//! id and IP address, so the line is the same whichever broker got the request.
+//! The active controller logs changes of the metadata once they are committed. An Envelope carries the client's
+//! principal, client id and IP address, so the line is the same whichever broker got the request.
 
 use crate::controller::ChangeTicket;
 use crate::controller::plan::Plan;
@@ -41,7 +42,7 @@ impl Requester {
 pub(super) struct Uncommitted(BTreeMap<ChangeTicket, (Requester, Vec<String>)>);
 
 impl Uncommitted {
-    /// What a plan changes; nothing if that would not be logged.
+    /// The log lines for a plan; none if INFO is disabled.
     pub(super) fn summary(plan: Option<&Plan>, before: &MetadataImage) -> Vec<String> {
         plan.filter(|_| tracing::enabled!(tracing::Level::INFO)).map(|plan| plan.summary(before)).unwrap_or_default()
     }
@@ -54,7 +55,7 @@ impl Uncommitted {
         let Some((requester, changes)) = self.0.remove(&ticket) else { return };
         match result {
             Ok(()) => changes.iter().for_each(|change| requester.log(change)),
-            // The records may be in the log all the same, and count after an election or a restart.
+            // The records may be in the log nonetheless, and take effect after an election or a restart.
             Err(code) => {
                 changes.iter().for_each(|change| requester.log(format_args!("Unconfirmed ({code}): {change}")))
             }

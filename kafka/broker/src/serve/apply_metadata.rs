@@ -1,4 +1,7 @@
-//! Following the metadata image: which partitions a shard opens, configures and removes.
+//! Applies a new metadata image to a shard: opens, reconfigures and removes its replicas, like Kafka's
+//! `BrokerMetadataPublisher`.
+//!
+//! Shard 0 builds each image from the committed metadata log, and publishes it to the other shards.
 
 use crate::Broker;
 use crate::controller::CONTROLLER;
@@ -20,38 +23,42 @@ use protocol::Uuid;
 use std::sync::Arc;
 
 /// What the partitions of a topic have in common, resolved once for all of them.
-struct Template {
+struct TopicTemplate {
     spec: LogSpec,
     rules: AppendRules,
     compressed: CompressedRules,
 }
 
-impl Template {
-    fn of(image: &MetadataImage, topic: &TopicImage) -> Template {
+impl TopicTemplate {
+    fn of(image: &MetadataImage, topic: &TopicImage) -> TopicTemplate {
         let (name, settings) = (String::from(&*topic.name), log_settings(image, topic));
         let spec = LogSpec { topic: name, topic_id: topic.id.0, partition: 0, settings, home: Home::Any };
-        Template { spec, rules: AppendRules::of(&topic.settings), compressed: CompressedRules::of(image, topic) }
+        TopicTemplate { spec, rules: AppendRules::of(&topic.settings), compressed: CompressedRules::of(image, topic) }
     }
 }
 
 impl<S: Store> Broker<S> {
-    /// Takes the owners by which a cluster node has recovered its logs. Call it as [`Broker::adopt`].
+    /// Sets the assignment of partitions to shards with which the logs were recovered. Call it before
+    /// [`Broker::start`].
     pub fn adopt_shard_map(&mut self, map: Arc<ShardMap>) {
         assert!(!self.has_image, "partitions cannot change their shard");
         self.cluster.has_shard_map = true;
         self.image = Arc::new(self.image.with_shard_map(map));
     }
 
-    /// Makes `image` current on this shard: makes, configures and deletes its partitions.
+    /// Makes `image` this shard's metadata, and creates, reconfigures and deletes its replicas to match.
     pub fn apply_image(&mut self, image: Arc<MetadataImage>) {
         let changes = diff_of_shard(&self.image, &image, self.shard, self.shard_count);
         let old = std::mem::replace(&mut self.image, image);
+
+        // Replication costs nothing until some replica may have a peer.
         let is_replicated =
             |it: &PartitionChange| it.topic.partition(it.partition).is_some_and(|it| it.replicas.len() > 1);
-        let is_linked = self.image.round().is_some() || self.image.region_role().follows();
-        if self.image.has_peers() || is_linked || changes.iter().any(is_replicated) {
+        let has_other_region = self.image.round().is_some() || self.image.region_role().follows();
+        if self.image.has_peers() || has_other_region || changes.iter().any(is_replicated) {
             self.partitions.enable_replication();
         }
+
         self.apply_image_to_coordinators(&old);
         self.fetch_sessions.follow_image(&old, &self.image);
         self.connections.follow_brokers(&old, &self.image, self.now.mono_ms);
@@ -62,13 +69,16 @@ impl<S: Store> Broker<S> {
                 self.effects.push_back(Effect::Reconfigured);
             }
         }
+
         self.partitions.apply_baselines(&self.image);
         self.partitions.permits_expiry = self.image.permits_expiry();
         self.partitions.producer_memory.expiration_ms = self.image.layers().broker_parsed("producer.id.expiration.ms");
-        let mut last: Option<Template> = None;
+
+        // The changes are grouped by topic, so consecutive ones share a template.
+        let mut last: Option<TopicTemplate> = None;
         for PartitionChange { topic, partition, what } in changes {
             last.take_if(|template| template.spec.topic_id != topic.id.0);
-            let template = last.get_or_insert_with(|| Template::of(&self.image, &topic));
+            let template = last.get_or_insert_with(|| TopicTemplate::of(&self.image, &topic));
             let key = PartitionKey { topic: topic.id, index: partition };
             if let Some(state) = topic.partition(partition).filter(|it| it.leader == self.settings.node_id)
                 && let Some(before) = old.partition(key)
@@ -79,8 +89,9 @@ impl<S: Store> Broker<S> {
             let is_wanted = self.settings.cluster().is_broker
                 && what != Change::Removed
                 && self.partitions.is_assigned(&topic, partition);
+
             self.partitions.apply_election_history(&self.image, key);
-            let led = topic.internal && self.partitions.leads(&key);
+            let was_leader = topic.internal && self.partitions.leads(&key);
             match (is_wanted, self.partitions.is_open(&key)) {
                 (true, false) => self.create_partition(key, &topic, template),
                 (true, true) => {
@@ -89,14 +100,18 @@ impl<S: Store> Broker<S> {
                 }
                 (false, _) => self.partitions.apply_removal(&self.image, key),
             }
+
+            // The leader may have changed, so the replica may need another fetcher.
             if self.partitions.has_peers {
                 self.cluster.fetchers.reassign(key);
             }
-            if topic.internal && led != self.partitions.leads(&key) {
+            if topic.internal && was_leader != self.partitions.leads(&key) {
                 self.load_or_unload_coordinator(&topic.name, key);
             }
             self.drain_partitions();
         }
+
+        // Cluster-wide retention rules apply to unchanged partitions too.
         if self.has_image && Retention::of(&self.image) != Retention::of(&old) {
             for key in Vec::from_iter(self.partitions.keys().copied()) {
                 if let Some(topic) = self.image.topic_by_id(key.topic) {
@@ -104,19 +119,20 @@ impl<S: Store> Broker<S> {
                 }
             }
         }
+
         self.apply_image_to_cluster(&old);
         if !std::mem::replace(&mut self.has_image, true) {
             self.partitions.store_mut().forget_absent_logs();
             if self.shard == CONTROLLER {
                 warn_of_disabled_retention(&self.image);
             }
-            // Without peers no election or ISR waits for a review, so the periodic one will do.
+            // Without peers, no election or ISR change waits for the replica review, so the periodic one is enough.
             self.partitions.needs_review &= self.partitions.has_peers;
         }
         self.drive_idle_fetches();
     }
 
-    /// Makes `image` current here and sends it to all other shards, each of which answers `ImageApplied`.
+    /// Applies `image` to this shard and sends it to all others. Each replies with `ImageApplied`.
     pub fn publish_image(&mut self, image: &Arc<MetadataImage>) {
         let image = self.with_owners(image);
         self.apply_image(Arc::clone(&image));
@@ -124,7 +140,8 @@ impl<S: Store> Broker<S> {
         self.broadcast(|| ShardMessage::Image(Arc::clone(&image)));
     }
 
-    /// Sends the first image to the other shards before this one applies it, so that all open their partitions in parallel.
+    /// Sends the first image to the other shards before this one applies it, so that all open their partitions in
+    /// parallel.
     pub(super) fn send_first_image(&mut self, image: &Arc<MetadataImage>) {
         let image = self.with_owners(image);
         self.broadcast(|| ShardMessage::Image(Arc::clone(&image)));
@@ -140,6 +157,7 @@ impl<S: Store> Broker<S> {
         self.cluster.shard_applied(self.shard, self.image.version());
     }
 
+    /// Assigns the image's new partitions to shards. Existing ones keep their owners.
     fn with_owners(&self, image: &Arc<MetadataImage>) -> Arc<MetadataImage> {
         if !self.cluster.has_shard_map || self.shard_count == 1 {
             return Arc::clone(image);
@@ -147,17 +165,24 @@ impl<S: Store> Broker<S> {
         Arc::new(image.with_owners_after(&self.image, self.shard_count))
     }
 
-    fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, template: &mut Template) {
+    /// Opens this broker's replica of a partition, with its recovered log or a new one.
+    fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, template: &mut TopicTemplate) {
         let spec = &mut template.spec;
         (spec.partition, spec.home) = (key.index, self.home_of(key, &topic.name));
-        // A replica that was moved away and comes back has been deleted on purpose.
+
+        // Storage reports a log that it once had as lost. That is wrong for a replica that was reassigned away and now
+        // returns.
         let was_moved = topic.partition(key.index).is_some_and(|state| is_dispensable(state, self.settings.node_id));
-        // So has a topic that a follower region creates again, under the same id. Before the first baseline, nothing relies on a shadow.
+
+        // It is also wrong for a topic that a follower region re-creates under the same id, and for a shadow topic
+        // before the first baseline, when nothing relies on it.
         let is_recreated =
             (self.has_image && !topic.internal) || (is_shadow_name(&topic.name) && self.image.baselines() == Some(0));
         if was_moved || (is_recreated && self.image.region_role().follows()) {
             self.partitions.store_mut().write_off(spec);
         }
+
+        // Tell the operator if the only complete copy is in a log directory that this node no longer has.
         if let Some(state) = topic.partition(key.index).filter(|it| self.image.awaits_own_directory(it)) {
             if self.image.awaits_only_directories(state) {
                 tracing::error!(
@@ -181,18 +206,20 @@ impl<S: Store> Broker<S> {
                 key.index
             );
         }
+
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), spec, template.rules, epoch);
         self.partitions.apply_partition_state(key, topic, template.compressed);
         self.partitions.apply_election_history(&self.image, key);
         self.hanging_transactions.suspect(&self.partitions, topic, key);
-        // The review's passes would each load it from memory again. With peers, they have to see it once.
+
+        // Quiesce it while it is in the CPU cache. With peers, the replica review must see it once first.
         if self.has_image && !self.partitions.has_peers {
             self.partitions.try_quiesce(key, &self.image, self.settings.cluster());
         }
     }
 
-    /// Puts a replica that is not well, or too old, aside, and begins an empty one, which its leader fills.
+    /// Sets a damaged or outdated replica aside, and creates an empty one that replicates from the leader.
     pub(super) fn replace_replica(&mut self, key: PartitionKey) {
         let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return };
         marks::reached!("follower: a damaged replica was copied anew");
@@ -203,22 +230,23 @@ impl<S: Store> Broker<S> {
             key.index
         );
         self.partitions.set_aside_replica(key);
-        self.create_partition(key, &topic, &mut Template::of(&self.image, &topic));
+        self.create_partition(key, &topic, &mut TopicTemplate::of(&self.image, &topic));
     }
 
-    /// Where the log of a partition goes that was not found. One that the metadata knew at the start may lie in a directory
-    /// that cannot be read: an empty log in its place would be taken for all there ever was.
+    /// Chooses the log directory for a new log. A partition that existed at startup may be in an offline directory. It
+    /// then stays offline, because an empty log in its place would look like the whole partition.
     fn home_of(&mut self, key: PartitionKey, topic: &Arc<str>) -> Home {
         let may_be_hidden = !self.has_image && self.settings.log_dirs.iter().any(|dir| dir.is_offline);
         let is_blocked = self.partitions.store().is_blocked(topic, key.index);
         if (may_be_hidden || is_blocked) && !self.partitions.has_recovered_log(&key) {
             return Home::Offline;
         }
-        let wish = self.log_dirs.take_preferred_dir(topic, key.index).or_else(|| self.planned_dir(key));
-        wish.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(Home::Any, Home::Dir)
+        let preferred = self.log_dirs.take_preferred_dir(topic, key.index).or_else(|| self.planned_dir(key));
+        preferred.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(Home::Any, Home::Dir)
     }
 
-    /// The directory that the balancer has chosen for a replica that it adds. At startup, a crash may have left one elsewhere.
+    /// The directory that the balancer has chosen for a replica that it adds. At startup, a crash may have left one
+    /// elsewhere.
     fn planned_dir(&self, key: PartitionKey) -> Option<DirId> {
         let me = self.settings.node_id;
         let state = self.image.partition(key).filter(|it| self.has_image && it.adding_replicas.contains(&me))?;

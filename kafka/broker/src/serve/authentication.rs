@@ -1,9 +1,12 @@
-//! Who a connection is: by its certificate when it opens, by SASL before its first request, and again before its session ends (KIP-368).
+//! Authenticates connections: by client certificate when they open, by SASL before their first request, and again
+//! before their SASL session expires (KIP-368).
 //!
 //! ```text
 //! opened ─► ApiVersions ─► SaslHandshake ─► SaslAuthenticate … ─► requests ─► SaslHandshake ─► …
 //! ```
-//! A client that is to blame is told SASL_AUTHENTICATION_FAILED, which it does not try again; where we are, it is told nothing.
+//!
+//! Bad credentials get SASL_AUTHENTICATION_FAILED, which clients do not retry. If the broker is at fault, it closes the
+//! connection without a response, so that the client retries.
 
 use super::connections::{Context, connection_context};
 use super::effects::{Control, Effect};
@@ -28,7 +31,7 @@ use std::sync::Arc;
 pub(super) type Failure = (String, u64);
 
 impl Connections {
-    /// Takes a new connection in, as its listener demands.
+    /// Adds a new connection, and authenticates it or starts to, as its listener requires.
     pub(super) fn open(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
@@ -37,6 +40,8 @@ impl Connections {
         quorum_epoch: Option<i32>,
     ) {
         let (settings, subject) = (cx.settings, client.identity.take());
+
+        // The loopback listener serves only this process's own console, which has registered its connections.
         if settings.security.door.is_at(client.local) {
             let identity = settings.security.door.admit(client.peer);
             client.identity = identity.clone().flatten();
@@ -47,11 +52,14 @@ impl Connections {
             }
             return;
         }
+
+        // SASL takes precedence over a client certificate.
         let name = match &settings.cluster {
             Some(_) if client.is_at_controller => settings.controller_listener_at(client.local),
             _ => settings.listener_at(client.local),
         };
-        let (listener, mut login, mut refusal) = (settings.security.listeners.get(name), None, None);
+
+        let (listener, mut auth, mut refusal) = (settings.security.listeners.get(name), None, None);
         match (listener, subject) {
             (None, _) if settings.security.listeners.is_empty() => {}
             (None, _) => refusal = Some(format!("no listener is known at {}", client.local)),
@@ -59,10 +67,9 @@ impl Connections {
                 refusal = Some("the client presented no certificate, and ssl.client.auth is required".to_owned());
             }
             (Some(it), _) if it.protocol.has_sasl() => {
-                login =
-                    Some(Authentication::new(Arc::clone(it), SaslState::Handshake, Some(cx.now.mono_ms + LOGIN_MS)));
-                let late = ConnTimer::Close(format!("it did not authenticate on {name} within {LOGIN_MS} ms"), None);
-                self.timers.insert((cx.now.mono_ms + LOGIN_MS, conn), late);
+                auth = Some(Authentication::new(Arc::clone(it), SaslState::Handshake, Some(cx.now.mono_ms + LOGIN_MS)));
+                let timeout = ConnTimer::Close(format!("it did not authenticate on {name} within {LOGIN_MS} ms"), None);
+                self.timers.insert((cx.now.mono_ms + LOGIN_MS, conn), timeout);
                 cx.control(conn, Control::FrameBytesMax(Some(settings.security.login_bytes_max)));
             }
             (Some(it), Some(subject)) if it.certificates != Certificates::None => {
@@ -81,34 +88,35 @@ impl Connections {
             }
             (Some(_), _) => {}
         }
-        let is_of_nodes = client.is_at_controller || settings.inter_broker_listener() == Some(name);
+
+        let is_inter_broker = client.is_at_controller || settings.inter_broker_listener() == Some(name);
         let quorum_epoch = quorum_epoch.filter(|_| client.is_at_controller);
-        self.add(conn, Conn { auth: login, quorum_epoch, ..Conn::new(client) });
+        self.add(conn, Conn { auth, quorum_epoch, ..Conn::new(client) });
         match refusal {
             Some(reason) => self.reject(cx, conn, 0, reason, None),
-            None => self.limit_connection_rate(cx, conn, is_of_nodes),
+            None => self.limit_connection_rate(cx, conn, is_inter_broker),
         }
     }
 
-    pub(super) fn login_of(&mut self, conn: ConnId) -> Option<&mut Authentication> {
+    pub(super) fn auth_of(&mut self, conn: ConnId) -> Option<&mut Authentication> {
         self.by_id.get_mut(&conn)?.auth.as_deref_mut()
     }
 
-    /// Takes one message of the mechanism. `None` if it gets no response.
+    /// Runs one step of the SASL exchange. Returns the response and any failure, or `None` if there is no response.
     fn authenticate(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
         conn: ConnId,
         message: &[u8],
     ) -> Option<(SaslAuthenticateResponse<'static>, Option<Failure>)> {
-        let Conn { auth: Some(login), client, .. } = self.by_id.get_mut(&conn)? else { return None };
-        let SaslState::Authenticate { exchange, is_raw } = std::mem::replace(&mut login.state, SaslState::Failed)
-        else {
+        let Conn { auth: Some(auth), client, .. } = self.by_id.get_mut(&conn)? else { return None };
+        let SaslState::Authenticate { exchange, is_raw } = std::mem::replace(&mut auth.state, SaslState::Failed) else {
             return None;
         };
-        let (offer, is_first) = (&login.listener.offers[login.offer_index], login.deadline_ms.is_some());
+
+        let (offer, is_first) = (&auth.listener.offers[auth.offer_index], auth.deadline_ms.is_some());
         let mut users =
-            KnownUsers { image: cx.image, kept: cx.users, is_at_controller: client.is_at_controller, now: cx.now };
+            KnownUsers { image: cx.image, state: cx.scram, is_at_controller: client.is_at_controller, now: cx.now };
         let step = match exchange.step(offer, message, cx.now.wall_ms, &mut users) {
             Step::Proven(_, Proven { name, .. }) if !is_first && client.principal() != format!("User:{name}") => {
                 let (old, new) = (client.principal().replacen(':', ".", 1), printable(&name));
@@ -117,6 +125,7 @@ impl Connections {
             }
             step => step,
         };
+
         let (mut response, mut refusal) =
             (SaslAuthenticateResponse { error_message: None, ..Default::default() }, None);
         let mut delay_ms = cx.settings.security.refusal_delay_ms;
@@ -130,7 +139,7 @@ impl Connections {
                 return None;
             }
             Step::Challenge(message, exchange) => {
-                (login.state, response.auth_bytes) = (SaslState::Authenticate { exchange, is_raw }, message.into())
+                (auth.state, response.auth_bytes) = (SaslState::Authenticate { exchange, is_raw }, message.into())
             }
             Step::Refused(Refusal { told, why, guessed }) => {
                 let meters = &cx.settings.security.meters;
@@ -151,17 +160,17 @@ impl Connections {
                     (Some(told.unwrap_or_else(general).into()), Some(format!("{mechanism}: {why}")));
             }
             Step::Proven(message, Proven { name, expires_ms, by_token }) => {
-                // 0 would say that it never ends.
-                let left_ms = expires_ms.map(|ms| ms.saturating_sub(cx.now.wall_ms).max(1).unsigned_abs());
-                let life_ms = left_ms.into_iter().chain(offer.reauth_ms).min();
-                (login.state, login.session_expiry_ms) =
-                    (SaslState::Complete, life_ms.map(|ms| cx.now.mono_ms.saturating_add(ms)));
+                // A lifetime of 0 would mean that the session never expires.
+                let remaining_ms = expires_ms.map(|ms| ms.saturating_sub(cx.now.wall_ms).max(1).unsigned_abs());
+                let lifetime_ms = remaining_ms.into_iter().chain(offer.reauth_ms).min();
+                (auth.state, auth.session_expiry_ms) =
+                    (SaslState::Complete, lifetime_ms.map(|ms| cx.now.mono_ms.saturating_add(ms)));
                 (response.auth_bytes, response.session_lifetime_ms) =
-                    (message.into(), life_ms.map_or(0, u64::cast_signed));
+                    (message.into(), lifetime_ms.map_or(0, u64::cast_signed));
                 cx.counters.logins += 1;
                 tracing::debug!(peer = %client.peer, "User:{} authenticated", printable(&name));
                 client.identity = Some(Arc::new(Identity { principal: format!("User:{name}"), by_token }));
-                if let Some(ms) = login.deadline_ms.take() {
+                if let Some(ms) = auth.deadline_ms.take() {
                     self.timers.remove(&(ms, conn));
                     cx.control(conn, Control::FrameBytesMax(None));
                 }
@@ -170,25 +179,26 @@ impl Connections {
         Some((response, refusal.zip(Some(delay_ms))))
     }
 
-    /// Answer and end both wait, which slows down who guesses passwords.
+    /// Sends the response and closes the connection after a delay, which slows down password guessing.
     fn fail_authentication(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
         conn: ConnId,
         (why, delay_ms): Failure,
-        answer: Option<(u64, Vec<u8>)>,
+        response_frame: Option<(u64, Vec<u8>)>,
     ) {
         cx.counters.failed_logins += 1;
-        self.reject(cx, conn, delay_ms, format!("authentication failed: {why}"), answer);
+        self.reject(cx, conn, delay_ms, format!("authentication failed: {why}"), response_frame);
     }
 }
 
 impl<S: Store> Broker<S> {
-    /// Takes a frame of a connection whose login does not hold.
+    /// Handles a frame from a connection that is not authenticated, or whose session has expired. Anything but a step
+    /// of the SASL exchange closes the connection.
     pub(super) fn receive_unauthenticated_frame(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
-        let Some(login) = self.connections.login_of(origin.conn) else { return };
-        let is_first = login.deadline_ms.is_some();
-        let why = match login.state {
+        let Some(auth) = self.connections.auth_of(origin.conn) else { return };
+        let is_first = auth.deadline_ms.is_some();
+        let why = match auth.state {
             SaslState::Failed => return,
             SaslState::Authenticate { is_raw: true, .. } => return self.handle_sasl_message(origin, None, &frame),
             SaslState::Authenticate { ref exchange, .. } => {
@@ -202,18 +212,19 @@ impl<S: Store> Broker<S> {
             SaslState::Handshake => {
                 format!(
                     "this listener requires SASL authentication: give the client security.protocol={} and sasl.mechanism",
-                    login.listener.protocol.name()
+                    auth.listener.protocol.name()
                 )
             }
         };
-        let is_greeting = is_first && matches!(login.state, SaslState::Handshake);
-        let is_exchanging = is_first && matches!(login.state, SaslState::Authenticate { .. });
+
+        let awaits_handshake = is_first && matches!(auth.state, SaslState::Handshake);
+        let is_in_exchange = is_first && matches!(auth.state, SaslState::Authenticate { .. });
         let reason = match Request::decode(origin, client, frame) {
             Ok(request) => match request.header.key {
                 ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return self.serve_request(&request),
-                ApiKey::ApiVersions if is_greeting => return self.serve_request(&request),
+                ApiKey::ApiVersions if awaits_handshake => return self.serve_request(&request),
                 ApiKey::ApiVersions
-                    if is_exchanging && ApiVersionsRequest::VERSIONS.contains(request.header.version) =>
+                    if is_in_exchange && ApiVersionsRequest::VERSIONS.contains(request.header.version) =>
                 {
                     // As in Kafka, a client that negotiates versions too late learns why it is disconnected.
                     let response =
@@ -228,12 +239,14 @@ impl<S: Store> Broker<S> {
             },
             Err(refusal) => format!("{refusal}; {why}"),
         };
-        // In this request's turn: records that were appended before it are acknowledged, or the client would send them again.
+
+        // Close after the earlier responses. Otherwise the client would resend records that have been appended.
         self.connections.stop_serving(connection_context!(self), origin.conn);
         self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
     }
 
-    /// Responds to one message of the mechanism; a bare one has no `header`.
+    /// Responds to one SASL token. `header` is `None` after SaslHandshake version 0, where tokens are sent without a
+    /// request around them.
     pub(super) fn handle_sasl_message(&mut self, origin: Origin, header: Option<&Header>, message: &[u8]) {
         let step = self.connections.authenticate(connection_context!(self), origin.conn, message);
         let Some((response, failure)) = step else { return };
@@ -251,6 +264,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// Sends a response at once or, for a failure, after its delay and before the connection is closed.
     pub(super) fn respond_to_sasl(
         &mut self,
         origin: Origin,
@@ -262,8 +276,8 @@ impl<S: Store> Broker<S> {
             None => self.respond_with(origin, header, &[], encode),
             Some(failure) => {
                 let frame = super::respond::frame(header, encode).ok().and_then(|writer| writer.into_bytes().ok());
-                let answer = frame.map(|frame| (origin.seq, frame));
-                self.connections.fail_authentication(connection_context!(self), origin.conn, failure, answer);
+                let response_frame = frame.map(|frame| (origin.seq, frame));
+                self.connections.fail_authentication(connection_context!(self), origin.conn, failure, response_frame);
             }
         }
     }

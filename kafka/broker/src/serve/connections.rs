@@ -1,4 +1,5 @@
-//! How a connection arrives from another shard, waits and ends. `login` authenticates it, and `throttle` applies its quotas.
+//! Moves connections between shards, rejects them, and runs their timers. `authentication` accepts them, and `throttle`
+//! applies their quotas.
 
 use super::effects::{Control, Effect};
 use super::scram_users::ScramState;
@@ -18,19 +19,19 @@ pub(super) struct Context<'a, C: Chunk> {
     pub(super) now: Now,
     pub(super) image: &'a MetadataImage,
     pub(super) settings: &'a BrokerSettings,
-    pub(super) users: &'a mut ScramState,
+    pub(super) scram: &'a mut ScramState,
     pub(super) counters: &'a mut Counters,
     pub(super) effects: &'a mut VecDeque<ShardEffect<C>>,
 }
 
-/// Lends the connections their [`Context`]. A method would borrow the whole broker, including them.
+/// Builds the [`Context`] of the connections. It is a macro because a method would borrow the whole broker.
 macro_rules! connection_context {
     ($broker:ident) => {
         &mut $crate::serve::connections::Context {
             now: $broker.now,
             image: &$broker.image,
             settings: &$broker.settings,
-            users: &mut $broker.scram,
+            scram: &mut $broker.scram,
             counters: &mut $broker.counters,
             effects: &mut $broker.effects,
         }
@@ -45,47 +46,50 @@ impl<C: Chunk> Context<'_, C> {
 }
 
 impl Connections {
-    /// Takes over a connection, and its fetch session, from another shard.
-    pub(super) fn arrive(
+    /// Adds a connection that has moved here from another shard, with its fetch session.
+    pub(super) fn attach(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
         sessions: &mut Sessions,
         conn: ConnId,
         state: MovedState,
     ) {
-        let mut known = Conn {
+        let mut connection = Conn {
             auth: state.auth,
             software: state.software,
             share_identity: state.share_identity,
             ..Conn::new(state.client)
         };
-        if known.auth.as_ref().is_some_and(|login| matches!(login.state, SaslState::Failed)) {
+
+        if connection.auth.as_ref().is_some_and(|auth| matches!(auth.state, SaslState::Failed)) {
             cx.control(conn, Control::End("it was rejected while moving to another shard".to_owned()));
         }
         if let Some((id, session)) = state.session
             && sessions.adopt_moved(id, *session, cx.now.mono_ms)
         {
-            known.session = Some(id);
+            connection.session = Some(id);
         }
-        self.add(conn, known);
+        self.add(conn, connection);
     }
 
-    /// Serves nothing more of a connection, and ends it after a delay, behind a last answer if there is one.
+    /// Stops serving a connection, and closes it after `delay_ms`. `response` is a last frame to send first, with the
+    /// sequence number of its request.
     pub(super) fn reject(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
         conn: ConnId,
         delay_ms: u64,
         reason: String,
-        answer: Option<(u64, Vec<u8>)>,
+        response: Option<(u64, Vec<u8>)>,
     ) {
         self.stop_serving(cx, conn);
-        self.timers.insert((cx.now.mono_ms + delay_ms, conn), ConnTimer::Close(reason, answer));
+        self.timers.insert((cx.now.mono_ms + delay_ms, conn), ConnTimer::Close(reason, response));
     }
 
+    /// Mutes a connection, and ignores the requests that were already read from it.
     pub(super) fn stop_serving(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId) {
-        let Some(known) = self.by_id.get_mut(&conn) else { return };
-        if let Some(ms) = known
+        let Some(connection) = self.by_id.get_mut(&conn) else { return };
+        if let Some(ms) = connection
             .auth
             .replace(Authentication::new(Arc::default(), SaslState::Failed, None))
             .and_then(|it| it.deadline_ms)
@@ -95,16 +99,16 @@ impl Connections {
         cx.control(conn, Control::Mute(true));
     }
 
-    /// Does what connections have waited for.
+    /// Runs the expired timers of connections.
     pub(super) fn on_time(&mut self, cx: &mut Context<'_, impl Chunk>) {
         self.close_stalled(cx);
         while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().0 <= cx.now.mono_ms) {
             match entry.remove_entry() {
                 ((_, conn), ConnTimer::Unmute) => self.unmute(cx, conn),
-                ((_, conn), ConnTimer::Close(reason, answer)) => {
-                    let Some(known) = self.by_id.get_mut(&conn) else { continue };
-                    known.auth = Some(Authentication::new(Arc::default(), SaslState::Failed, None));
-                    cx.effects.extend(answer.map(|(seq, bytes)| Effect::Reply {
+                ((_, conn), ConnTimer::Close(reason, response)) => {
+                    let Some(connection) = self.by_id.get_mut(&conn) else { continue };
+                    connection.auth = Some(Authentication::new(Arc::default(), SaslState::Failed, None));
+                    cx.effects.extend(response.map(|(seq, bytes)| Effect::Reply {
                         conn,
                         seq,
                         parts: vec![ReplyPart::Bytes(bytes)],

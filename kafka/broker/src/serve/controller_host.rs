@@ -1,6 +1,7 @@
-//! How a broker drives the controller, and what it keeps for requests that wait for a change of the metadata.
+//! Hosts the active controller, and holds the requests that wait for their metadata changes to be committed.
 //!
-//! Shard 0 has the controller while the node leads the quorum. Clients reach it through `cluster::forward`.
+//! The controller runs on shard 0 while this node leads the quorum. Clients' requests reach it through
+//! `cluster::forward`.
 
 use super::admin_log::{Requester, Uncommitted};
 use super::{keystores, local_configs};
@@ -20,35 +21,35 @@ use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A response that leaves when its change is done.
+/// A response that is sent once its change is committed and applied.
 #[derive(Debug)]
-struct Waiting {
+struct PendingChange {
     ticket: ChangeTicket,
     deadline_ms: u64,
     origin: Origin,
     header: Header,
-    answer: ControllerResponse,
+    response: ControllerResponse,
 }
 
-/// A broker's part in administration.
+/// A shard's state for administrative requests.
 #[derive(Debug)]
 pub(crate) struct ControllerHost<C> {
     /// On shard 0, while the node leads the quorum.
     pub(super) controller: Option<Controller>,
     /// The headers of the envelopes whose requests are being served.
     pub(crate) envelopes: FxHashMap<Origin, Header>,
-    /// Why the metadata log cannot be served.
+    /// Why the metadata log cannot be used.
     pub(super) failure: Option<String>,
-    /// By order of arrival.
-    waiting: Vec<Waiting>,
+    /// In order of arrival.
+    waiting: Vec<PendingChange>,
     uncommitted: Uncommitted,
-    /// Requests that came before the first image did.
-    early: Vec<Request<C>>,
-    /// Requests that wait until their key or trust stores have been tried, by ticket.
-    pub(super) trials: FxHashMap<u64, (Request<C>, Planner<C>)>,
-    /// Why topics could not be made on demand, as far as the operator was told.
-    refusals_told: Vec<ErrorCode>,
-    /// The levels of our loggers. On shard 0.
+    /// Requests that arrived before the first metadata image.
+    deferred: Vec<Request<C>>,
+    /// Requests that wait for the validation of their key stores or trust stores, by ticket.
+    pub(super) awaiting_keystores: FxHashMap<u64, (Request<C>, Planner<C>)>,
+    /// The errors of topic auto-creation that have been logged as warnings.
+    logged_failures: Vec<ErrorCode>,
+    /// This node's logger levels. On shard 0.
     pub(crate) loggers: Loggers,
 }
 
@@ -60,21 +61,22 @@ impl<C: Chunk> ControllerHost<C> {
             failure: None,
             waiting: Vec::new(),
             uncommitted: Uncommitted::default(),
-            early: Vec::new(),
-            trials: FxHashMap::default(),
-            refusals_told: Vec::new(),
+            deferred: Vec::new(),
+            awaiting_keystores: FxHashMap::default(),
+            logged_failures: Vec::new(),
             loggers,
         }
     }
 
-    /// A topic was not made on demand. The client hears no reason and asks again and again, so that the operator has to hear
-    /// it, and once is enough. A topic that exists by now is none.
+    /// Logs why a topic was not auto-created. The client gets no reason and retries forever, so the operator must be
+    /// told, but once per error code is enough.
     pub(super) fn log_auto_create_failure(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
-        if rejection.code == ErrorCode::TopicAlreadyExists || self.refusals_told.contains(&rejection.code) {
+        if rejection.code == ErrorCode::TopicAlreadyExists || self.logged_failures.contains(&rejection.code) {
             tracing::debug!(topic, %rejection, "topic not auto-created");
             return;
         }
-        self.refusals_told.push(rejection.code);
+
+        self.logged_failures.push(rejection.code);
         let advice = match rejection.code {
             ErrorCode::InvalidReplicationFactor if !image.has_peers() => " Set default.replication.factor=1",
             ErrorCode::InvalidReplicationFactor if topic == OFFSETS_TOPIC => {
@@ -92,9 +94,9 @@ impl<C: Chunk> ControllerHost<C> {
         tracing::warn!("topic {topic} cannot be auto-created: {rejection}{advice}");
     }
 
-    /// Keeps a request for when the first image is there.
+    /// Holds a request until the first metadata image has been applied.
     pub(crate) fn defer_until_ready(&mut self, request: &Request<C>) {
-        self.early.push(request.clone());
+        self.deferred.push(request.clone());
     }
 
     fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<ShardEffect<C>>) {
@@ -104,41 +106,41 @@ impl<C: Chunk> ControllerHost<C> {
         }
     }
 
-    /// The change that a response waits for. An answer that changed nothing was found in the newest metadata, so that it waits for
-    /// the changes before it, as in Kafka: a topic that exists already may not be durable yet.
-    fn awaited(&mut self, own: Option<ChangeTicket>) -> Option<ChangeTicket> {
-        let ticket = own.or_else(|| self.controller()?.last_unfinished());
+    /// The change that a response must wait for. A request that changed nothing has still read uncommitted metadata, so
+    /// it waits for the earlier changes, as in Kafka: a topic that "already exists" may not be durable yet.
+    fn awaited_change(&mut self, own_ticket: Option<ChangeTicket>) -> Option<ChangeTicket> {
+        let ticket = own_ticket.or_else(|| self.controller()?.last_unfinished());
         ticket.filter(|_| !marks::planted!("broker: answer a change before it is durable"))
     }
 
-    fn take(&mut self, wanted: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+    fn take(&mut self, wanted: impl Fn(&PendingChange) -> bool) -> Vec<PendingChange> {
         self.waiting.extract_if(.., |waiting| wanted(waiting)).collect()
     }
 
-    /// When the first waiting request gives up, in monotonic milliseconds.
+    /// When the first waiting request times out, in monotonic milliseconds.
     pub(crate) fn deadline(&self) -> Option<u64> {
         self.waiting.iter().map(|waiting| waiting.deadline_ms).min()
     }
 
-    /// The controller, once it serves.
+    /// The active controller, if this shard hosts it.
     pub(crate) fn controller(&mut self) -> Option<&mut Controller> {
         self.controller.as_mut()
     }
 }
 
 impl<S: Store> Broker<S> {
-    /// Whether the metadata is there: before that, no request can be answered truthfully.
+    /// Whether this shard has applied a metadata image. Until then, responses about the cluster would be wrong.
     pub fn is_ready(&self) -> bool {
         self.image.cluster_id().is_some()
     }
 
-    /// Why the metadata log of this shard cannot be served. The process must say so and end.
+    /// Why this shard's metadata log cannot be used. The process must report it and exit.
     pub fn start_failure(&self) -> Option<&str> {
         self.controller_host.failure.as_deref()
     }
 
-    /// Makes a topic that someone needs, with the defaults for its name. It is there when an image says so; asking again
-    /// does no harm.
+    /// Requests the creation of a topic, with the defaults for its name. The topic appears in a later image. Repeating
+    /// the call is harmless.
     pub(crate) fn ensure_topic(&mut self, name: &str) {
         if self.image.topic(name).is_some() {
             return;
@@ -151,10 +153,11 @@ impl<S: Store> Broker<S> {
         self.request_topics(&[name.to_owned()], &[], None);
     }
 
-    /// Makes topics of `found` that the metadata does not know, with the settings that they had, and gives internal topics the
-    /// policy that they must have. On shard 0, once [`Broker::is_ready`]; the topics are there when the image lists their ids,
-    /// which are the answer. Names that are taken are left alone. `producer_id` is the highest in any log: ids that are in use
-    /// must not be given out again.
+    /// Registers the topics in `found` that the metadata lacks, with their previous configurations, and gives internal
+    /// topics their required cleanup policy. Names that are taken are skipped. `producer_id` is the highest in any log,
+    /// so that no id in use is assigned again.
+    ///
+    /// Returns the ids of the new topics, which appear in a later image. Call it on shard 0, once [`Broker::is_ready`].
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
         assert!(self.shard == CONTROLLER, "only the controller's shard changes metadata");
         let Some(controller) = self.controller_host.controller().filter(|_| !self.image.has_peers()) else {
@@ -167,7 +170,8 @@ impl<S: Store> Broker<S> {
         report.tell()
     }
 
-    /// Sends a request on to the controller's shard, or keeps it until the controller serves. `true`: it is taken care of.
+    /// Forwards a request to the controller's shard, or defers it until there is metadata. Returns false if the caller
+    /// is on that shard and can serve the request now.
     pub(crate) fn pass_to_controller_shard(&mut self, request: &Request<S::Chunk>) -> bool {
         if self.shard != CONTROLLER {
             self.forward(CONTROLLER, request);
@@ -180,7 +184,8 @@ impl<S: Store> Broker<S> {
         false
     }
 
-    /// Has the active controller serve a request, wherever that is.
+    /// Serves a request that changes metadata: validates what only this broker can, then passes it to the active
+    /// controller.
     pub(super) fn serve_controller_request(
         &mut self,
         request: &Request<S::Chunk>,
@@ -190,24 +195,27 @@ impl<S: Store> Broker<S> {
         if is_at_broker && self.pass_to_controller_shard(request) {
             return Ok(());
         }
+
         // The broker that forwarded a request has validated it.
         if !self.controller_host.envelopes.contains_key(&request.origin)
-            && let Err(why) = local_configs::check(request, self.access(request), &self.settings, &self.image)
+            && let Err(rejection) = local_configs::check(request, self.access(request), &self.settings, &self.image)
         {
-            return self.respond_without_controller(request, planner, Some(&why));
+            return self.respond_without_controller(request, planner, Some(&rejection));
         }
+
         if is_at_broker
-            && let Some((values, named)) = keystores::to_try(request, self.access(request), &self.settings, &self.image)
+            && let Some((values, named)) =
+                keystores::to_validate(request, self.access(request), &self.settings, &self.image)
         {
             let ticket = self.pending_requests.next_id();
-            self.controller_host.trials.insert(ticket, (request.clone(), planner));
+            self.controller_host.awaiting_keystores.insert(ticket, (request.clone(), planner));
             self.effects.push_back(Effect::TryStores { ticket, values, named });
             return Ok(());
         }
         self.plan_change(request, planner)
     }
 
-    /// The same on the controller's shard, with nothing more to wait for.
+    /// Plans a validated request and stages its records, or forwards it if it arrived on a broker's listener.
     pub(super) fn plan_change(
         &mut self,
         request: &Request<S::Chunk>,
@@ -220,19 +228,24 @@ impl<S: Store> Broker<S> {
             self.forward_to_active_controller(request);
             return Ok(());
         }
+
+        // Authorize and plan against the newest metadata, which includes uncommitted changes.
         let (mut loggers, has_failed) = (self.controller_host.loggers.clone(), self.metadata_log_failure().is_some());
         let Some(controller) = self.controller_host.controller() else {
             return self.respond_without_controller(request, planner, Some(&ErrorCode::NotController.into()));
         };
+
         let newest = Arc::clone(controller.newest());
         let access = Access::new(&newest, &request.client, request.header.key).audited(&self.audit, self.now.mono_ms);
         if let Err(code) = access.cluster() {
             return self.respond_without_controller(request, planner, Some(&code.into()));
         }
-        let Change { plan, answer, timeout_ms } =
+
+        let Change { plan, response, timeout_ms } =
             planner(&mut Planning { controller, loggers: &mut loggers, access, now: self.now }, request)?;
-        // A change may only seem to have no effect: a controller that has been replaced may not know the ACL, and a failed log may hold a
-        // change that the next start replays. Neither can commit, though.
+
+        // A change may only seem to have no effect: a replaced controller may not know the ACL, and a failed log may
+        // hold a change that the next start replays. Neither can commit, so requiring a commit exposes both.
         let needs_commit = match request.header.key {
             ApiKey::CreateAcls | ApiKey::DeleteAcls => newest.has_peers() || has_failed,
             ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs | ApiKey::AlterClientQuotas => {
@@ -240,11 +253,13 @@ impl<S: Store> Broker<S> {
             }
             _ => false,
         };
+
         let changes = Uncommitted::summary(plan.as_ref(), &newest);
         let mut ticket = plan.and_then(|plan| controller.stage(plan));
         if ticket.is_none() && needs_commit {
             ticket = controller.confirm_leadership();
         }
+
         if let Some(ticket) = ticket.filter(|_| !changes.is_empty()) {
             self.controller_host.uncommitted.insert(ticket, Requester::new(&request.client, &request.header), changes);
         }
@@ -252,47 +267,59 @@ impl<S: Store> Broker<S> {
 
         let (origin, header) = (request.origin, &request.header);
         let Some(timeout_ms) = timeout_ms else {
-            self.respond(origin, header, |writer, version| answer.encode(writer, version));
+            self.respond(origin, header, |writer, version| response.encode(writer, version));
             self.drive_controller();
             return Ok(());
         };
-        if let Some(ticket) = self.controller_host.awaited(ticket) {
+
+        if let Some(ticket) = self.controller_host.awaited_change(ticket) {
             let deadline_ms = self.now.mono_ms.saturating_add(u64::try_from(timeout_ms).unwrap_or_default());
-            self.controller_host.waiting.push(Waiting { ticket, deadline_ms, origin, header: header.clone(), answer });
+            self.controller_host.waiting.push(PendingChange {
+                ticket,
+                deadline_ms,
+                origin,
+                header: header.clone(),
+                response,
+            });
             self.drive_controller();
         } else {
             self.drive_controller();
-            self.respond(origin, header, |writer, version| answer.encode(writer, version));
+            self.respond(origin, header, |writer, version| response.encode(writer, version));
         }
         Ok(())
     }
 
-    /// Answers a request by this node's image, and writes nothing: it needs no record, or has failed for the reason `why`.
+    /// Responds from this node's own image, without writing records. Either the request needs none, or it has failed
+    /// with `rejection`. The planner still runs, to give the response its shape.
     pub(super) fn respond_without_controller(
         &mut self,
         request: &Request<S::Chunk>,
         planner: Planner<S::Chunk>,
-        why: Option<&Rejection>,
+        rejection: Option<&Rejection>,
     ) -> Result<(), Disconnect> {
         let (access, mut loggers) = (self.access(request).quietly(), self.controller_host.loggers.clone());
-        // Who has no right to the request learns nothing of what there is.
+        // An unauthorized client must learn nothing about the cluster, so its request is planned against an empty
+        // image.
         let denial = access.cluster().err().map(Rejection::from);
-        let denial = denial.as_ref().or(why.filter(|why| why.code == ErrorCode::ClusterAuthorizationFailed));
+        let denial =
+            denial.as_ref().or(rejection.filter(|rejection| rejection.code == ErrorCode::ClusterAuthorizationFailed));
         let image = denial
             .map_or_else(|| Arc::clone(&self.image), |_| Arc::new(MetadataImage::new(Arc::clone(&self.settings))));
-        let (controller, why) = (&mut Controller::new(image, 1, 0), why.or(denial));
-        let access = if why.is_none() { self.access(request) } else { access };
+        let (controller, rejection) = (&mut Controller::new(image, 1, 0), rejection.or(denial));
+        let access = if rejection.is_none() { self.access(request) } else { access };
         let planning = &mut Planning { controller, loggers: &mut loggers, access, now: self.now };
-        let mut answer = planner(planning, request)?.answer;
-        match why {
-            Some(why) => answer.fail(why),
+        let mut response = planner(planning, request)?.response;
+        match rejection {
+            Some(rejection) => response.fail(rejection),
             None => self.controller_host.set_loggers(loggers, &mut self.effects),
         }
-        self.respond(request.origin, &request.header, |writer, version| answer.encode(writer, version));
+
+        self.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
         Ok(())
     }
 
-    /// This node is not the active controller any more. Whether its changes count, the next one decides.
+    /// Drops the controller after this node has lost the quorum's leadership. The next controller decides whether its
+    /// uncommitted changes survive.
     pub(super) fn resign_controller(&mut self) {
         self.controller_host.controller = None;
         self.controller_host.uncommitted.handle_resignation();
@@ -301,14 +328,14 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Does what the controller wants until it wants nothing.
+    /// Performs the controller's outputs.
     pub(crate) fn drive_controller(&mut self) {
         while let Some(controller) = self.controller_host.controller()
             && let Some(output) = controller.poll()
         {
             match output {
                 ControllerOutput::Append { ticket, batch } => self.append_to_quorum(ticket, &batch),
-                // The shards get what the quorum commits, as those of every other node do.
+                // The shards get their images from the quorum's commits, as on every other node.
                 ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.version()),
                 ControllerOutput::Done { ticket, result } => {
                     self.controller_host.uncommitted.handle_done(ticket, result);
@@ -320,21 +347,27 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    fn resolve(&mut self, Waiting { origin, header, mut answer, .. }: Waiting, result: Result<(), ErrorCode>) {
+    /// Sends the response of a change that has ended. NOT_CONTROLLER goes in the envelope, so that the forwarding
+    /// broker retries.
+    fn resolve(
+        &mut self,
+        PendingChange { origin, header, mut response, .. }: PendingChange,
+        result: Result<(), ErrorCode>,
+    ) {
         if result == Err(ErrorCode::NotController)
             && let Some(envelope) = self.controller_host.envelopes.remove(&origin)
         {
             return k58_envelope::respond(self, origin, &envelope, Err(ErrorCode::NotController));
         }
         if let Err(code) = result {
-            answer.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
+            response.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
         }
-        self.respond(origin, &header, |writer, version| answer.encode(writer, version));
+        self.respond(origin, &header, |writer, version| response.encode(writer, version));
     }
 
-    /// Ends the waiting of requests whose time is over, and serves those that came too early. Once a turn.
+    /// Times out waiting requests, and serves the deferred ones once there is metadata. Runs after each input.
     pub(crate) fn resume_admin_requests(&mut self) {
-        if self.controller_host.waiting.is_empty() && self.controller_host.early.is_empty() {
+        if self.controller_host.waiting.is_empty() && self.controller_host.deferred.is_empty() {
             return;
         }
         let now_ms = self.now.mono_ms;
@@ -344,8 +377,8 @@ impl<S: Store> Broker<S> {
             }
         }
 
-        if self.is_ready() && !self.controller_host.early.is_empty() {
-            for request in std::mem::take(&mut self.controller_host.early) {
+        if self.is_ready() && !self.controller_host.deferred.is_empty() {
+            for request in std::mem::take(&mut self.controller_host.deferred) {
                 self.serve_request(&request);
             }
         }

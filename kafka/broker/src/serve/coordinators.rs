@@ -1,5 +1,5 @@
-//! The host of every coordinator that lives in an internal topic: it loads a partition when this broker begins to lead it,
-//! unloads it when that ends, and appends the coordinator's records.
+//! Hosts the group, transaction and share coordinators. Each keeps its state in an internal topic: it loads a partition
+//! when this broker becomes its leader, unloads it when leadership is lost, and appends records to it.
 
 use crate::coordinator::{Append, Coordinator};
 use crate::group::service::Groups;
@@ -34,7 +34,7 @@ impl Coordinators {
 }
 
 impl<S: Store> Broker<S> {
-    /// This shard has a newer image than `old`, and has yet to open and close partitions.
+    /// Passes a new metadata image to the coordinators, before the shard opens and closes partitions for it.
     pub(super) fn apply_image_to_coordinators(&mut self, old: &MetadataImage) {
         for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).follow_image(self.now, old, &self.image);
@@ -42,7 +42,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// This broker has begun or ceased to lead a partition of `topic`.
+    /// Called when this broker has gained or lost the leadership of a partition of `topic`.
     pub(super) fn load_or_unload_coordinator(&mut self, topic: &str, key: PartitionKey) {
         let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic) else { return };
         if self.partitions.leads(&key) {
@@ -55,6 +55,7 @@ impl<S: Store> Broker<S> {
         self.drain_coordinator(kind);
     }
 
+    /// Appends a coordinator's records to its internal topic.
     pub(super) fn append_for(
         &mut self,
         kind: Coordinated,
@@ -69,6 +70,7 @@ impl<S: Store> Broker<S> {
         self.drain_coordinator(kind);
     }
 
+    /// Performs a coordinator's outputs.
     pub(super) fn drain_coordinator(&mut self, kind: Coordinated) {
         match kind {
             Coordinated::Groups => self.drain_groups(),

@@ -14,7 +14,7 @@ use protocol::damage::{self, Listing, RESOURCE_NAME, Step};
 use security::acl::{Operation, Resource};
 
 impl<S: Store> Broker<S> {
-    /// `line` is the request's first key.
+    /// `line` is the request's first configuration key, which encodes the operation.
     pub(super) fn serve_damage(&mut self, request: &Request<S::Chunk>, line: Option<&str>) {
         let result = match line.and_then(damage::Request::decode) {
             Some(damage::Request::List(shard)) if shard < self.shard_count && ShardId(shard) != self.shard => {
@@ -22,14 +22,15 @@ impl<S: Store> Broker<S> {
             }
             Some(damage::Request::List(_)) => self.list_damaged(request),
             Some(damage::Request::Replica { topic, partition, step }) => {
-                match self.locate_for_rescue(request, &topic, partition, &step) {
+                match self.locate_damaged_replica(request, &topic, partition, &step) {
                     Ok((owner, _)) if owner != self.shard => return self.forward(owner, request),
-                    Ok((_, key)) => self.step_rescue(request, &topic, key, step),
+                    Ok((_, key)) => self.run_step(request, &topic, key, step),
                     Err(code) => Err(code),
                 }
             }
             _ => Err(ErrorCode::InvalidRequest),
         };
+
         let (origin, header) = (request.origin, &request.header);
         match result {
             Ok(lines) => respond_private(self, origin, header, RESOURCE_NAME, Ok(lines)),
@@ -52,7 +53,7 @@ impl<S: Store> Broker<S> {
         Ok(listing.encode())
     }
 
-    fn locate_for_rescue(
+    fn locate_damaged_replica(
         &self,
         request: &Request<S::Chunk>,
         topic: &str,
@@ -69,7 +70,7 @@ impl<S: Store> Broker<S> {
         self.locate(self.image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?, partition)
     }
 
-    fn step_rescue(
+    fn run_step(
         &mut self,
         request: &Request<S::Chunk>,
         topic: &str,
@@ -87,6 +88,8 @@ impl<S: Store> Broker<S> {
         }
 
         let damage = self.partitions.poll_inspection(key).ok_or(ErrorCode::ReplicaNotAvailable)?;
+
+        // A coordinator that failed to load this partition tries again, now that the corrupt batches are skipped.
         if let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic)
             && self.partitions.needs_reload(key)
         {

@@ -1,12 +1,12 @@
-//! The deadlines of waiting requests. What happens at a deadline is in `gather`.
+//! The deadlines of pending requests. `pending_requests` decides what happens at a deadline.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A set of (monotonic milliseconds, request id), in that order.
 ///
-/// Under load, hundreds of requests share a deadline and complete in the order of arrival. A queue per millisecond makes that
-/// cheaper than a tree node per request.
+/// Under load, hundreds of requests share a deadline and complete in the order of arrival. A queue per millisecond
+/// makes that cheaper than a tree node per request.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     /// Invariant: every queue is sorted, and none is empty.

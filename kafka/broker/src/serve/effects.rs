@@ -1,4 +1,6 @@
-//! What goes into the machine and what comes out of it.
+//! The broker's interface to its host: the events that it handles, and the actions that it asks for.
+//!
+//! An effect that has a result carries a `ticket`: an id that the host passes back in the input with that result.
 #![allow(deprecated, reason = "`Input` and `Effect` are released types that name `Message`")]
 
 use crate::Message;
@@ -10,24 +12,24 @@ use crate::log_dirs::Volume;
 use crate::loggers::Loggers;
 use crate::store::{Chunk, LogId, ReadRange, StoreEvent};
 
-/// One event for the machine.
+/// An event for [`Broker::handle`](crate::Broker::handle).
 #[derive(Debug)]
 pub enum Input<C: Chunk> {
     /// A connection was accepted.
     Opened {
         /// Its id.
         conn: ConnId,
-        /// Who it is.
+        /// The peer's address and, with mTLS, its certificate's identity.
         client: Client,
     },
-    /// A connection came from another shard, where [`Broker::detach_connection`](crate::Broker::detach_connection) gave its state.
+    /// A connection has moved here from another shard.
     Arrived {
-        /// Its id here.
+        /// Its id on this shard.
         conn: ConnId,
-        /// What it brings.
+        /// What [`Broker::detach_connection`](crate::Broker::detach_connection) returned on the other shard.
         state: MovedState,
     },
-    /// A connection is gone; no reply for it is needed any more.
+    /// A connection was closed. Its outstanding requests need no responses.
     Closed {
         /// Its id.
         conn: ConnId,
@@ -36,168 +38,168 @@ pub enum Input<C: Chunk> {
     Frame {
         /// The connection.
         conn: ConnId,
-        /// Position on the connection, from 0, without gaps.
+        /// The request's sequence number on the connection, from 0, without gaps.
         seq: u64,
-        /// The bytes.
+        /// The request header and body.
         frame: C,
     },
-    /// A Produce request whose one record set lies apart from the rest.
+    /// A large Produce request whose only record set was received into a separate buffer.
     SplitFrame {
         /// The connection.
         conn: ConnId,
-        /// Position on the connection, from 0, without gaps.
+        /// The request's sequence number on the connection, from 0, without gaps.
         seq: u64,
         /// The request with an empty record set.
         frame: C,
-        /// The record set. Storage may take its memory over ([`Store::append_chunk`](crate::Store::append_chunk)).
+        /// The record set. Storage may take over its memory instead of copying it.
         records: C,
     },
-    /// A message of another shard's broker.
+    /// A message from another shard's broker, in the released form. The node uses `Broker::handle_message` instead.
     Peer {
-        /// Who sent it.
+        /// The sending shard.
         from: ShardId,
         /// The message.
         msg: Message<C>,
     },
-    /// Storage found something out.
+    /// An event from storage, for example that appended records are now durable.
     Store(StoreEvent),
-    /// The answer to [`Effect::ReadDisk`].
+    /// The result of [`Effect::ReadDisk`].
     ReadDone {
-        /// As in the effect.
+        /// The effect's ticket.
         ticket: u64,
-        /// Whole batches, the first containing the wanted offset; empty at the end.
+        /// Whole batches, of which the first contains the requested offset. Empty at the end of the log.
         result: Result<Vec<C>, ReadFault>,
     },
-    /// The answer to [`Effect::FindTime`].
+    /// The result of [`Effect::FindTime`].
     TimeFound {
-        /// As in the effect.
+        /// The effect's ticket.
         ticket: u64,
-        /// The first batch whose largest timestamp is at or past the wanted one, whole.
+        /// The first batch whose largest timestamp is at least the requested one.
         result: Result<Option<C>, ReadFault>,
     },
-    /// The answer to [`Effect::MeasureDirs`].
+    /// The result of [`Effect::MeasureDirs`].
     DirsMeasured {
-        /// As in the effect.
+        /// The effect's ticket.
         ticket: u64,
-        /// Of each directory of `log.dirs`, in order; none where the system does not say.
+        /// The size and free space of each directory of `log.dirs`, in order; `None` where they are unavailable.
         volumes: Vec<Option<Volume>>,
     },
-    /// The answer to [`Effect::TryStores`].
+    /// The result of [`Effect::TryStores`].
     StoresTried {
-        /// As in the effect.
+        /// The effect's ticket.
         ticket: u64,
-        /// An error is for the operator who has asked.
+        /// An error is returned to the client that requested the change.
         result: Result<(), String>,
     },
-    /// About the metadata log, disk probes or other nodes.
+    /// Concerns the metadata log, disk probes or connections to other nodes.
     Cluster(ClusterInput<C>),
-    /// The process stops: what may wait for long is answered.
+    /// The process is shutting down: delayed heartbeats get their responses, and muted connections are unmuted.
     Stopping,
-    /// Time has passed.
+    /// The time of [`Broker::next_deadline`](crate::Broker::next_deadline) may have come.
     Tick,
 }
 
-/// What a connection is told apart from any request.
+/// A command for a connection that does not belong to any request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Control {
-    /// While on, it is not read.
+    /// Stops or resumes reading from the connection.
     Mute(bool),
-    /// A longer frame ends it; `None` is `socket.request.max.bytes`.
+    /// Sets the frame size above which the connection is closed. `None` restores `socket.request.max.bytes`.
     FrameBytesMax(Option<usize>),
-    /// It ends for this reason, behind the answers whose turn has come. Its other requests get none.
+    /// Closes the connection for this reason, after the responses that can be sent now. Its other requests get none.
     End(String),
 }
 
-/// One effect on the world.
+/// An action for the host to perform. `M` is the type of the messages between shards.
 #[derive(Debug)]
 pub enum Effect<C: Chunk, M = Message<C>> {
-    /// Answer a request. The parts start with the four-byte frame length.
+    /// Send the response to a request.
     Reply {
         /// The connection.
         conn: ConnId,
-        /// As in [`Input::Frame`].
+        /// The request's sequence number, as in [`Input::Frame`].
         seq: u64,
-        /// The frame.
+        /// The response frame, starting with its four-byte length.
         parts: Vec<ReplyPart<C>>,
     },
-    /// The request gets no answer (acks=0); later answers need not wait for it.
+    /// The request gets no response (acks=0), so later responses need not wait for it.
     NoReply {
         /// The connection.
         conn: ConnId,
-        /// As in [`Input::Frame`].
+        /// The request's sequence number, as in [`Input::Frame`].
         seq: u64,
     },
-    /// Close the connection, after the answers before `seq` were sent.
+    /// Close the connection, once the responses before `seq` have been sent.
     Close {
         /// The connection.
         conn: ConnId,
         /// The request that caused it.
         seq: u64,
-        /// For the log: what the peer did.
+        /// The reason, which is logged.
         reason: String,
     },
-    /// Tell a connection something.
+    /// Mute, limit or close a connection.
     Control {
         /// The connection.
         conn: ConnId,
-        /// What.
+        /// The command.
         control: Control,
     },
-    /// Another shard does nearly all the work of this connection: it may go there, once its requests are answered.
+    /// Move a connection to the shard that owns nearly all of its traffic, once it has no request in flight.
     Move {
         /// The connection.
         conn: ConnId,
-        /// Where to.
+        /// The destination.
         to: ShardId,
     },
-    /// Broker configuration that others than the broker act on is another now; the image has it. On shard 0.
+    /// The dynamic broker configuration in the metadata image has changed. On shard 0.
     Reconfigured,
-    /// About the metadata log, disk probes or other nodes.
+    /// Concerns the metadata log, disk probes or connections to other nodes.
     Cluster(ClusterEffect),
-    /// There is a newer image. On shard 0.
+    /// A newer metadata image has been applied. On shard 0.
     Published,
-    /// Our loggers have these levels from now on. On shard 0.
+    /// Set the loggers to these levels. On shard 0.
     Loggers(Loggers),
-    /// A client has sent its metrics.
+    /// Export the metrics that a client has pushed (KIP-714).
     Telemetry(Box<crate::api::telemetry::Pushed>),
-    /// A message for another shard's broker.
+    /// Send a message to another shard's broker.
     Send {
-        /// To whom.
+        /// The receiving shard.
         to: ShardId,
         /// The message.
         msg: M,
     },
     /// Read batches that are not in memory.
     ReadDisk {
-        /// Comes back in [`Input::ReadDone`].
+        /// Passed back in [`Input::ReadDone`].
         ticket: u64,
-        /// Which log.
+        /// The log to read.
         log: LogId,
-        /// What to read.
+        /// The offsets to read, and the size limit.
         range: ReadRange,
-        /// Nothing is an answer too: who asked asks again. It must be given in bounded time, because the parts of one fetch
-        /// hold what they have found until the last of them is there.
+        /// The read may return no batches, because the client will fetch again. Such a read must complete in bounded
+        /// time: the other partitions of the fetch hold their memory until it does.
         may_be_empty: bool,
     },
-    /// Ask how large the volumes of all log directories are, and what is free there.
+    /// Get the size and free space of every log directory's volume.
     MeasureDirs {
-        /// Comes back in [`Input::DirsMeasured`].
+        /// Passed back in [`Input::DirsMeasured`].
         ticket: u64,
     },
-    /// Ask whether listeners could change to other key and trust stores. On shard 0.
+    /// Validate new TLS key stores and trust stores for the listeners, without applying them. On shard 0.
     TryStores {
-        /// Comes back in [`Input::StoresTried`].
+        /// Passed back in [`Input::StoresTried`].
         ticket: u64,
-        /// What would be set for this broker at run time.
+        /// This broker's dynamic configuration as it would be after the change.
         values: crate::config::Values,
-        /// The keys that are asked about.
+        /// The configuration keys that the request changes.
         named: Vec<String>,
     },
     /// Find the first batch whose largest timestamp is at or past `timestamp`.
     FindTime {
-        /// Comes back in [`Input::TimeFound`].
+        /// Passed back in [`Input::TimeFound`].
         ticket: u64,
-        /// Which log.
+        /// The log to read.
         log: LogId,
         /// Milliseconds since the Unix epoch.
         timestamp: i64,

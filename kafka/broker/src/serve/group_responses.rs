@@ -1,4 +1,4 @@
-//! From the coordinator's answers to the APIs that encode them.
+//! Passes the group coordinator's results to the API handlers that encode them.
 
 use crate::api::{
     k08_offset_commit, k09_offset_fetch, k11_join_group, k12_heartbeat, k14_sync_group, k15_describe_groups,
@@ -15,7 +15,7 @@ use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Store};
 use protocol::messages::keys::ApiKey;
 
-/// Encodes an answer that had to wait.
+/// Responds to a request about one group that had to wait in the coordinator.
 pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: Reply) {
     broker.respond(origin, header, |writer, version| match reply {
         Reply::Heartbeat(error) => k12_heartbeat::response(error).encode(writer, version),
@@ -36,25 +36,25 @@ pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, origin: Origin, header: 
         Reply::StreamsHeartbeat(reply) => {
             k88_streams_group_heartbeat::response(&reply, version).encode(writer, version)
         }
-        Reply::Deleted(_) => unreachable!("DeleteGroups is gathered"),
+        Reply::Deleted(_) => unreachable!("DeleteGroups is a query"),
     });
 }
 
-/// Encodes the answer to a request about several groups; `tells` are in the order of its questions.
+/// Responds to a request about several groups. `results` are in the order of its queries.
 pub(crate) fn respond_to_queries<S: Store>(
     broker: &mut Broker<S>,
-    gather: &PendingGroupRequest,
-    tells: Vec<GroupResult>,
+    pending: &PendingGroupRequest,
+    results: Vec<GroupResult>,
 ) {
-    match gather.header.key {
-        ApiKey::OffsetFetch => k09_offset_fetch::respond(broker, gather, &tells),
-        ApiKey::DescribeGroups => k15_describe_groups::respond(broker, gather, &tells),
-        ApiKey::ListGroups => k16_list_groups::respond(broker, gather, &tells),
-        ApiKey::DeleteGroups => k42_delete_groups::respond(broker, gather, &tells),
-        ApiKey::ShareGroupDescribe => k77_share_group_describe::respond(broker, gather, &tells),
-        ApiKey::DescribeShareGroupOffsets => k90_describe_share_group_offsets::read_offsets(broker, gather, tells),
-        ApiKey::ConsumerGroupDescribe => k69_consumer_group_describe::respond(broker, gather, &tells),
-        ApiKey::StreamsGroupDescribe => k89_streams_group_describe::respond(broker, gather, &tells),
-        other => unreachable!("{other:?} gathers no groups"),
+    match pending.header.key {
+        ApiKey::OffsetFetch => k09_offset_fetch::respond(broker, pending, &results),
+        ApiKey::DescribeGroups => k15_describe_groups::respond(broker, pending, &results),
+        ApiKey::ListGroups => k16_list_groups::respond(broker, pending, &results),
+        ApiKey::DeleteGroups => k42_delete_groups::respond(broker, pending, &results),
+        ApiKey::ShareGroupDescribe => k77_share_group_describe::respond(broker, pending, &results),
+        ApiKey::DescribeShareGroupOffsets => k90_describe_share_group_offsets::read_offsets(broker, pending, results),
+        ApiKey::ConsumerGroupDescribe => k69_consumer_group_describe::respond(broker, pending, &results),
+        ApiKey::StreamsGroupDescribe => k89_streams_group_describe::respond(broker, pending, &results),
+        other => unreachable!("{other:?} makes no group queries"),
     }
 }

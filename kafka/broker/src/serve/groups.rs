@@ -1,4 +1,4 @@
-//! Routes requests about one group to its shard, and carries out what the group coordinator wants done.
+//! Routes requests about one group to the shard that owns the group, and performs the group coordinator's outputs.
 
 use crate::Broker;
 use crate::connections::heartbeat_wait::{Ending, HeartbeatWait, OpenHeartbeat};
@@ -15,12 +15,12 @@ use std::net::IpAddr;
 /// Passes a request about one group to this shard's coordinator.
 pub(crate) type GroupHandler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Unserved>;
 
-/// Why this shard's coordinator does not get a request.
+/// Why a request was not passed to this shard's coordinator.
 #[derive(Debug)]
 pub(crate) enum Unserved {
-    /// It closes its connection.
+    /// The request is malformed, so its connection is closed.
     Malformed(Disconnect),
-    /// It fails as a whole.
+    /// The whole request fails with this error.
     Denied(ErrorCode),
     /// That shard owns the group, and responds.
     Forward(ShardId),
@@ -47,15 +47,15 @@ impl<S: Store> Broker<S> {
         Ok(())
     }
 
-    /// Succeeds if the client has the right to the group, and this shard owns it. Without an owner the request is served here: the
-    /// coordinator has the right error.
+    /// Succeeds if the client is authorized for the group and this shard owns it. A group without an owner is served
+    /// here, where the coordinator returns the right error.
     pub(crate) fn route_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Unserved> {
         self.access(request).group(group).map_err(Unserved::Denied)?;
         let owner = self.group_owner(group);
         if owner == self.shard { Ok(()) } else { Err(Unserved::Forward(owner)) }
     }
 
-    /// The same for a request that needs `share.version`.
+    /// Like [`Broker::route_group`], for a request that needs `share.version`.
     pub(crate) fn route_share_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Unserved> {
         if self.image.share_version() == 0 {
             return Err(Unserved::Denied(ErrorCode::UnsupportedVersion));
@@ -63,12 +63,13 @@ impl<S: Store> Broker<S> {
         self.route_group(request, group)
     }
 
-    /// The shard to be asked about a group: its owner, or this one for the right error.
+    /// The shard that owns a group. If none does, it is this shard, whose coordinator returns the right error.
     pub(crate) fn group_owner(&self, group: &str) -> ShardId {
         Coordinated::Groups.shard(&self.image, group, self.shard_count).unwrap_or(self.shard)
     }
 
-    /// Notes that the answer to a heartbeat may take its time.
+    /// Records that the response to this heartbeat may be delayed, so that the connection's next request can end the
+    /// delay.
     pub(crate) fn note_heartbeat(&mut self, request: &Request<S::Chunk>, group: &str) {
         if request.client.heartbeat_wait == HeartbeatWait::None || request.origin.shard != self.shard {
             return;
@@ -79,14 +80,17 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Ends the wait of a connection's heartbeat, if one waits. Whoever holds it hears of this behind the heartbeat.
+    /// Has the coordinator respond now to a connection's delayed heartbeat, if it has one. The message cannot overtake
+    /// the heartbeat.
     pub(crate) fn end_heartbeat_wait(&mut self, conn: ConnId, ending: Ending) {
-        if let Some(open) = self.connections.by_id.get_mut(&conn).and_then(|known| known.open_heartbeat.take()) {
+        if let Some(open) =
+            self.connections.by_id.get_mut(&conn).and_then(|connection| connection.open_heartbeat.take())
+        {
             self.send(open.owner, ShardMessage::EndHeartbeatWait { conn, ending });
         }
     }
 
-    /// Carries out what the coordinator wants done.
+    /// Performs the group coordinator's outputs.
     pub(crate) fn drain_groups(&mut self) {
         while let Some(event) = self.coordinators.groups.poll_event(self.now, &self.image) {
             match event {
@@ -97,13 +101,13 @@ impl<S: Store> Broker<S> {
                 GroupEvent::Respond(origin, header, reply) => {
                     super::group_responses::respond(self, origin, &header, reply)
                 }
-                GroupEvent::Answer(ticket, answer) => self.send_group_result(ticket, answer),
+                GroupEvent::Answer(reply_to, result) => self.send_group_result(reply_to, result),
             }
         }
     }
 }
 
-/// An address as Java's `InetAddress.toString` prints it, which is what Kafka tells as the host of a member.
+/// Formats an address like Java's `InetAddress.toString`, as Kafka reports a member's host.
 pub(crate) fn java_host(ip: IpAddr) -> String {
     format!("/{}", crate::access::java_address(ip))
 }

@@ -1,7 +1,11 @@
-//! A hanging transaction is open in a partition and nowhere else: no marker will come, so readers of committed records and compaction
-//! wait for ever. A Kafka may have left one, or a power cut with a weak durability. A single node aborts them when it starts,
-//! once all of its coordinators have said that they know nothing of them. In a cluster no such word covers all coordinators at one
-//! moment, and an administrator decides.
+//! Aborts hanging transactions when a single-node cluster starts.
+//!
+//! A hanging transaction (KIP-664) is open in a partition but unknown to its coordinator. No marker will end it, so it
+//! blocks `read_committed` consumers and compaction forever. It can be inherited from Kafka, or follow a power loss
+//! with weak durability.
+//!
+//! A single node aborts it once all its coordinators have reported that they do not know it. In a larger cluster no
+//! report covers all coordinators at one moment, so an administrator decides.
 
 use crate::group::offsets::TopicPartition;
 use crate::metadata::{MetadataImage, TopicImage};
@@ -15,22 +19,22 @@ use protocol::ErrorCode;
 use protocol::batch::Marker;
 use std::sync::Arc;
 
-/// Milliseconds until coordinators are asked again, or a marker that was not written.
-const ASK_AGAIN_MS: u64 = 100;
+/// Milliseconds until the coordinators are queried again, or a failed marker is retried.
+const RETRY_MS: u64 = 100;
 
 /// Open transactions, each with its partition and producer id.
 pub(super) type Suspects = Vec<(PartitionKey, i64, OpenTransaction)>;
 
-/// The transactions that were open at the start, until a coordinator is known to end them.
+/// The transactions that were open at startup, and that no coordinator has claimed yet.
 #[derive(Debug, Default)]
 pub(super) struct HangingTransactions {
     suspects: Suspects,
-    /// When the coordinators are asked next, in monotonic milliseconds.
+    /// When the coordinators are queried next, in monotonic milliseconds.
     due_ms: u64,
 }
 
 impl HangingTransactions {
-    /// A partition was opened.
+    /// Adds the open transactions of a partition that was just opened.
     pub(super) fn suspect(&mut self, partitions: &Partitions<impl Store>, topic: &TopicImage, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
         if !partitions.has_peers && !topic.settings.is_mirrored {
@@ -42,7 +46,7 @@ impl HangingTransactions {
         (!self.suspects.is_empty()).then_some(self.due_ms)
     }
 
-    /// The suspects and the query about them for all coordinators, if that is due.
+    /// If a check is due: the suspects, and the query to send to all coordinators.
     pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnQuery)> {
         if self.next_deadline()? > now.mono_ms {
             return None;
@@ -53,34 +57,38 @@ impl HangingTransactions {
     }
 
     /// Returns the suspects to abort.
-    pub(super) fn handle_answers(
+    pub(super) fn handle_results(
         &mut self,
         now: Now,
         partitions: &Partitions<impl Store>,
         image: &MetadataImage,
         mut suspects: Suspects,
-        answers: &[TxnResult],
+        results: &[TxnResult],
     ) -> Suspects {
-        if partitions.has_peers || answers.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
+        if partitions.has_peers || results.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
             return Vec::new();
         }
+
+        // Transactions may have ended while the query was in flight.
         suspects.retain(|(key, producer_id, open)| partitions.open_transaction(key, *producer_id) == Some(*open));
-        let is_certain = answers.iter().all(Result::is_ok);
+        let is_certain = results.iter().all(Result::is_ok);
         if is_certain {
-            let listed = answers
+            let listed = results
                 .iter()
                 .flatten()
-                .flat_map(|told| if let TxnOutcome::Transactions(all) = told { &all[..] } else { &[] });
+                .flat_map(|outcome| if let TxnOutcome::Transactions(all) = outcome { &all[..] } else { &[] });
             let known: Vec<&Transaction> = listed.map(|(_, transaction)| transaction).collect();
             suspects.retain(|suspect| !known.iter().any(|transaction| is_claimed(image, suspect, transaction)));
         }
+
+        // Those that are aborted stay suspects too, in case the marker is not written.
         self.suspects.extend_from_slice(&suspects);
-        self.due_ms = now.mono_ms + ASK_AGAIN_MS;
+        self.due_ms = now.mono_ms + RETRY_MS;
         if is_certain { suspects } else { Vec::new() }
     }
 }
 
-/// Whether the end of `transaction` brings the suspect its marker.
+/// Whether the coordinator will send the suspect a marker when `transaction` ends.
 fn is_claimed(
     image: &MetadataImage,
     (key, producer_id, open): &(PartitionKey, i64, OpenTransaction),
@@ -88,20 +96,27 @@ fn is_claimed(
 ) -> bool {
     let bumps = i32::from(transaction.epoch) - i32::from(open.epoch);
     let is_same = if transaction.state == State::Ongoing { bumps == 0 } else { (0..=1).contains(&bumps) };
-    let at = image
+    let partition = image
         .topic_by_id(key.topic)
         .map(|topic| TopicPartition { topic: Arc::clone(&topic.name), partition: key.index });
-    transaction.producer_id == *producer_id && is_same && at.is_some_and(|at| transaction.partitions.contains(&at))
+    transaction.producer_id == *producer_id
+        && is_same
+        && partition.is_some_and(|partition| transaction.partitions.contains(&partition))
 }
 
 impl<S: Store> Broker<S> {
-    /// Nobody waits for the answer: the suspect is looked at again.
+    /// Appends an abort marker. Its result is ignored: the next check finds out whether the transaction is still open.
     pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, OpenTransaction)) {
         let marker = Marker { is_commit: false, coordinator_epoch: 0 };
-        let ask =
+        let params =
             TxnMarkerParams { producer_id, epoch: open.epoch.max(0), marker, bumps_epoch: false, may_be_stale: false };
-        let gather = self.pending_requests.next_id();
-        self.handle_partition_requests(self.shard, gather, [(0, key, PartitionRequest::WriteTxnMarker(ask, None))]);
+        let request_id = self.pending_requests.next_id();
+        self.handle_partition_requests(
+            self.shard,
+            request_id,
+            [(0, key, PartitionRequest::WriteTxnMarker(params, None))],
+        );
+
         if let Some(topic) =
             self.image.topic_by_id(key.topic).filter(|_| self.partitions.open_transaction(&key, producer_id).is_none())
         {

@@ -1,5 +1,5 @@
-//! A request that names other key or trust stores for this node waits until they have been tried, so that its sender learns of a wrong
-//! password or subject. The files are the node's, so it is not the controller's business.
+//! Validates new TLS key stores and trust stores before their configuration is accepted, so that the client learns of a
+//! wrong password or subject. The files are local, so the broker does this and not the controller.
 
 use super::local_configs::{BROKER, BrokerChange};
 use crate::access::Access;
@@ -14,8 +14,9 @@ use protocol::btree::CollectBTree;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 
-/// If a request sets or deletes keys of this node's stores: the values that would then be set, and those keys.
-pub(super) fn to_try(
+/// If a request changes this node's key store or trust store settings: the resulting dynamic configuration, and the
+/// changed keys.
+pub(super) fn to_validate(
     request: &Request<impl Chunk>,
     access: Access<'_>,
     settings: &BrokerSettings,
@@ -29,26 +30,27 @@ pub(super) fn to_try(
         return None;
     }
 
-    let stay = (request.header.key == ApiKey::IncrementalAlterConfigs).then(|| image.layers().broker.clone());
-    let mut values: Values = stay.unwrap_or_default();
+    let unchanged = (request.header.key == ApiKey::IncrementalAlterConfigs).then(|| image.layers().broker.clone());
+    let mut values: Values = unchanged.unwrap_or_default();
     values.retain(|key, _| !named.contains_key(key));
     values.extend(named.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
     Some((values, named.into_keys().collect()))
 }
 
 impl<S: Store> Broker<S> {
+    /// Continues the request that waited for this validation, or fails it.
     pub(super) fn handle_keystores_validated(&mut self, ticket: u64, result: Result<(), String>) {
         let Some((request, planner)) = self.controller_host.trials.remove(&ticket) else { return };
         let served = match result {
             Ok(()) => self.plan_change(&request, planner),
-            Err(why) => self.respond_without_controller(
+            Err(reason) => self.respond_without_controller(
                 &request,
                 planner,
-                Some(&Rejection::new(ErrorCode::InvalidRequest, why)),
+                Some(&Rejection::new(ErrorCode::InvalidRequest, reason)),
             ),
         };
-        if let Err(refusal) = served {
-            self.close_connection(request.origin, &refusal);
+        if let Err(error) = served {
+            self.close_connection(request.origin, &error);
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Validation of broker configuration changes against what only the broker knows: its log directories and its static settings. It
-//! runs before the request is forwarded. Key stores are tried in `stores`, and everything else is validated by the controller.
+//! Validation of broker configuration changes against what only the broker knows: its log directories and its static
+//! settings. It runs before the request is forwarded. Key stores are validated in `keystores`, and everything else is
+//! validated by the controller.
 
 use crate::Chunk;
 use crate::access::Access;
@@ -29,7 +30,8 @@ pub(super) struct BrokerChange {
 }
 
 impl BrokerChange {
-    /// Those of an AlterConfigs or IncrementalAlterConfigs request. What is malformed is left out: the handler reports it.
+    /// The broker changes in an AlterConfigs or IncrementalAlterConfigs request. Malformed ones are left out: the
+    /// handler reports them.
     pub(super) fn all_in<C: Chunk>(request: &Request<C>) -> Vec<BrokerChange> {
         if !matches!(request.header.key, ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs) {
             return Vec::new();
@@ -40,6 +42,7 @@ impl BrokerChange {
             let value = if operation == Operation::Delete { "" } else { config.value.as_deref()? };
             Some(Step { key: config.name.to_string(), operation, value: value.to_owned() })
         };
+
         let body = alter_configs::decode(request).unwrap_or_default();
         let changes = body.resources.iter().filter(|it| it.resource_type == BROKER).map(|it| BrokerChange {
             name: it.resource_name.to_string(),
@@ -91,7 +94,8 @@ impl BrokerChange {
         Err(Rejection::new(ErrorCode::InvalidConfig, message))
     }
 
-    /// There are no cleaner threads here, but a Kafka broker that shares or takes back this metadata would reject the value.
+    /// There are no cleaner threads here, but a Kafka broker that shares or takes back this metadata would reject the
+    /// value.
     fn check_cleaner_threads(&self, image: &MetadataImage) -> Result<(), Rejection> {
         let number = |key| self.added(key)?.parse::<i64>().ok();
         let buffer_bytes = || number(DEDUPE_BUFFER).or_else(|| image.layers().broker_parsed(DEDUPE_BUFFER));

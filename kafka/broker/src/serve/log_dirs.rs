@@ -1,5 +1,5 @@
-//! What is asked about log directories is asked of every shard, because each knows its own logs only. Copying files is
-//! storage's business.
+//! The state of DescribeLogDirs and AlterReplicaLogDirs requests. Each shard knows only its own logs, so
+//! DescribeLogDirs queries all of them. Storage does the copying between directories.
 
 use crate::io::Origin;
 use crate::limits::DIR_WISHES_MAX;
@@ -9,64 +9,65 @@ use rustc_hash::FxHashMap;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// One request that waits for what the shards have in the directories, and for the sizes of these.
+/// A DescribeLogDirs request that waits for the shards' replicas and the volumes' sizes.
 #[derive(Debug)]
 pub(crate) struct PendingDescribe {
     pub(crate) origin: Origin,
     pub(crate) header: Header,
-    /// Answers that are missing.
-    open: usize,
+    /// The number of results that have not arrived.
+    missing: usize,
     pub(crate) replicas: Vec<Replica>,
-    /// By directory; none for one that does not answer.
+    /// By directory; `None` for one that does not respond.
     pub(crate) volumes: Vec<Option<Volume>>,
 }
 
-/// What this shard waits for, and what it was told to do later.
+/// Pending DescribeLogDirs requests, and the preferred directories of partitions that do not exist yet.
 #[derive(Debug, Default)]
 pub(crate) struct LogDirs {
-    gathers: FxHashMap<u64, PendingDescribe>,
-    next: u64,
-    wishes: HashMap<(Arc<str>, i32), DirId>,
+    pending: FxHashMap<u64, PendingDescribe>,
+    next_id: u64,
+    preferred_dirs: HashMap<(Arc<str>, i32), DirId>,
 }
 
 impl LogDirs {
-    /// Takes the wish for a partition that is made now.
+    /// Removes and returns the preferred directory of a partition that is being created.
     pub(crate) fn take_preferred_dir(&mut self, topic: &Arc<str>, partition: i32) -> Option<DirId> {
-        if self.wishes.is_empty() { None } else { self.wishes.remove(&(Arc::clone(topic), partition)) }
+        if self.preferred_dirs.is_empty() { None } else { self.preferred_dirs.remove(&(Arc::clone(topic), partition)) }
     }
 
-    pub(super) fn wish(&mut self, wish: DirWish) {
-        let key = (wish.topic, wish.partition);
-        // Whoever wishes for more than can be made is not listened to: a wish is a hint, and memory is not.
-        if self.wishes.len() < DIR_WISHES_MAX || self.wishes.contains_key(&key) {
-            self.wishes.insert(key, wish.dir);
+    pub(super) fn set_preferred_dir(&mut self, preference: DirWish) {
+        let key = (preference.topic, preference.partition);
+        // A preference is only a hint, so those beyond the limit are dropped.
+        if self.preferred_dirs.len() < DIR_WISHES_MAX || self.preferred_dirs.contains_key(&key) {
+            self.preferred_dirs.insert(key, preference.dir);
         }
     }
 
-    /// Waits for the system, this shard and so many others. Returns the ticket for their results.
+    /// Starts to wait for the volumes' sizes, this shard's replicas and those of `other_shards`. Returns the request's
+    /// id.
     pub(super) fn open(&mut self, origin: Origin, header: Header, other_shards: usize) -> u64 {
-        let waiting =
-            PendingDescribe { origin, header, open: other_shards + 2, replicas: Vec::new(), volumes: Vec::new() };
-        self.pending_requests.insert(self.next, waiting);
-        self.next += 1;
-        self.next - 1
+        let request =
+            PendingDescribe { origin, header, missing: other_shards + 2, replicas: Vec::new(), volumes: Vec::new() };
+        self.pending.insert(self.next_id, request);
+        self.next_id += 1;
+        self.next_id - 1
     }
 
     /// Takes a shard's replicas. Returns the request if it is complete.
-    pub(super) fn handle_replicas(&mut self, ticket: u64, replicas: Vec<Replica>) -> Option<PendingDescribe> {
-        self.pending_requests.get_mut(&ticket)?.replicas.extend(replicas);
-        self.count_result(ticket)
+    pub(super) fn handle_replicas(&mut self, request_id: u64, replicas: Vec<Replica>) -> Option<PendingDescribe> {
+        self.pending.get_mut(&request_id)?.replicas.extend(replicas);
+        self.count_result(request_id)
     }
 
     /// Takes the sizes of the directories. Returns the request if it is complete.
-    pub(super) fn handle_volumes(&mut self, ticket: u64, volumes: Vec<Option<Volume>>) -> Option<PendingDescribe> {
-        self.pending_requests.get_mut(&ticket)?.volumes = volumes;
-        self.count_result(ticket)
+    pub(super) fn handle_volumes(&mut self, request_id: u64, volumes: Vec<Option<Volume>>) -> Option<PendingDescribe> {
+        self.pending.get_mut(&request_id)?.volumes = volumes;
+        self.count_result(request_id)
     }
 
-    fn count_result(&mut self, ticket: u64) -> Option<PendingDescribe> {
-        let waiting = self.pending_requests.get_mut(&ticket)?;
-        waiting.open -= 1;
-        if waiting.open == 0 { self.pending_requests.remove(&ticket) } else { None }
+    fn count_result(&mut self, request_id: u64) -> Option<PendingDescribe> {
+        let request = self.pending.get_mut(&request_id)?;
+        request.missing -= 1;
+        if request.missing == 0 { self.pending.remove(&request_id) } else { None }
     }
 }

@@ -1,9 +1,10 @@
 //! Wakes a librdkafka producer that waits for a group coordinator which has left the cluster.
 //!
-//! After AddOffsetsToTxn, librdkafka sends TxnOffsetCommit to the coordinator that it has cached. If Metadata has omitted that broker
-//! meanwhile, the client has stopped connecting to it. It looks for another coordinator only when one of its connections opens or
-//! closes, and ignores the call's timeout (librdkafka issues 5511 and 5456). So this broker closes the connection on which the
-//! transaction has stalled. A producer that is merely slow reconnects, and its transaction goes on. Kafka does not do this.
+//! After AddOffsetsToTxn, librdkafka sends TxnOffsetCommit to the coordinator that it has cached. If Metadata has
+//! omitted that broker meanwhile, the client has stopped connecting to it. It looks for another coordinator only when
+//! one of its connections opens or closes, and ignores the call's timeout (librdkafka issues 5511 and 5456). So this
+//! broker closes the connection on which the transaction has stalled. A producer that is merely slow reconnects, and
+//! its transaction goes on. Kafka does not do this.
 
 use super::connections::Context;
 use super::effects::Control;
@@ -12,9 +13,10 @@ use crate::connections::Connections;
 use crate::io::ConnId;
 use crate::metadata::MetadataImage;
 
-/// A transaction has stalled so many milliseconds after AddOffsetsToTxn. librdkafka looks for no coordinator in the first second.
+/// The time after AddOffsetsToTxn at which a transaction counts as stalled. librdkafka does not look up a coordinator
+/// in the first second.
 const STALLED_MS: u64 = 3_000;
-/// For so many milliseconds librdkafka keeps a coordinator that it does not use.
+/// How long librdkafka caches a coordinator that it does not use.
 const CACHED_MS: u64 = 15 * 60_000;
 
 impl Connections {
@@ -30,7 +32,7 @@ impl Connections {
         }
     }
 
-    /// Notes whether a broker has left the metadata with the step from `old` to `new`.
+    /// If a broker has left between the two images, schedules a check of every connection that is committing offsets.
     pub(super) fn follow_brokers(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
         // A node that has just started was absent itself.
         let me = new.settings().node_id;
@@ -46,6 +48,7 @@ impl Connections {
         }
     }
 
+    /// Closes the connections whose transactions have not ended by the time of their check.
     pub(super) fn close_stalled(&mut self, cx: &mut Context<'_, impl Chunk>) {
         while let Some(&(at_ms, id)) = self.stall_checks.first().filter(|(at_ms, _)| *at_ms <= cx.now.mono_ms) {
             self.stall_checks.remove(&(at_ms, id));

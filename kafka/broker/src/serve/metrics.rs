@@ -1,4 +1,4 @@
-//! What a shard tells of itself when an operator asks, and the counting that is no other file's business.
+//! What a shard reports for metrics and status requests, and the recording of request latencies.
 
 use crate::counters::{Counters, QuorumReading, ReplicaReading, ReplicationCounters};
 use crate::partition::ReplicaState;
@@ -8,7 +8,7 @@ use protocol::region::Report;
 use std::ops::Range;
 
 impl<S: Store> Broker<S> {
-    /// Sets the clock by which requests are timed, once a turn.
+    /// Sets the clock for request latencies. Call it once per iteration of the event loop.
     pub fn set_request_clock(&mut self, mono_us: u64) {
         self.request_clock_us = mono_us;
     }
@@ -16,21 +16,21 @@ impl<S: Store> Broker<S> {
     /// Records the latencies of consecutive requests whose responses leave now.
     pub(super) fn record_latencies(&mut self, conn: ConnId, seqs: Range<u64>) {
         let Some(conn) = self.connections.by_id.get_mut(&conn) else { return };
-        let asked = &mut conn.in_flight;
+        let in_flight = &mut conn.in_flight;
         let mut seq = seqs.start;
         while seq < seqs.end {
-            let request = asked.iter().position(|it| it.0 == seq).and_then(|at| asked.remove(at));
+            let request = in_flight.iter().position(|it| it.0 == seq).and_then(|at| in_flight.remove(at));
             seq += 1;
             let Some((first, key, since_us)) = request else { continue };
 
-            // Requests that arrived in the same turn have the same latency.
-            while seq < seqs.end && asked.pop_front_if(|next| *next == (seq, key, since_us)).is_some() {
+            // Requests that arrived in the same iteration have the same latency.
+            while seq < seqs.end && in_flight.pop_front_if(|next| *next == (seq, key, since_us)).is_some() {
                 seq += 1;
             }
-            let took_us = self.request_clock_us.saturating_sub(since_us);
-            self.counters.answered(key, took_us, seq - first);
+            let latency_us = self.request_clock_us.saturating_sub(since_us);
+            self.counters.answered(key, latency_us, seq - first);
             if key == ApiKey::Fetch && (conn.is_follower || conn.client.is_at_controller) {
-                self.replication_counters.follower_fetches.record(took_us, seq - first);
+                self.replication_counters.follower_fetches.record(latency_us, seq - first);
             }
         }
     }
@@ -42,7 +42,7 @@ impl<S: Store> Broker<S> {
         ReplicationCounters { consumer_fetches, ..self.replication_counters }
     }
 
-    /// A copy of all counts.
+    /// A copy of all counters.
     pub fn counters(&self) -> Counters {
         let mut counters = self.counters.clone();
         self.fetch_sessions.fetch_counts().for_each(|(topic, count)| counters.add_fetches(topic, count));
@@ -54,21 +54,23 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// How often this shard has accessed the state of a partition: a measure of work that is independent of the machine.
+    /// How often this shard has accessed the state of a partition: a measure of work that is independent of the
+    /// machine.
     pub fn partition_visits(&self) -> u64 {
         self.partitions.visits()
     }
 
-    /// Each listener's name, and how many connections it has here.
+    /// Each listener's name, and its number of connections on this shard.
     pub fn connections_by_listener(&self) -> Vec<(String, usize)> {
-        let of = |name: &str| {
+        let count_of = |name: &str| {
             let counts = self.connections.count_by_address.iter();
             counts.filter(|(local, _)| self.settings.listener_at(**local) == name).map(|(_, count)| count).sum()
         };
-        self.settings.listeners.iter().map(|listener| (listener.name.clone(), of(&listener.name))).collect()
+        self.settings.listeners.iter().map(|listener| (listener.name.clone(), count_of(&listener.name))).collect()
     }
 
-    /// At most `count` replicas of this shard, from the one behind `after` on: many of them are read in several turns.
+    /// Up to `count` replicas of this shard, starting after the key `after`. Paging keeps a scrape from stalling the
+    /// shard.
     pub fn replicas(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
         self.partitions.readings(after, count)
     }
@@ -94,7 +96,7 @@ impl<S: Store> Broker<S> {
         self.partitions.repairs_completed
     }
 
-    /// How the replica of a partition stands, if this shard has one.
+    /// The state of this shard's replica of a partition, if it has one.
     pub fn replica_state(&self, key: &PartitionKey) -> Option<ReplicaState> {
         self.partitions.replica_state(key)
     }
@@ -114,12 +116,12 @@ impl<S: Store> Broker<S> {
         self.partitions.records_set_aside
     }
 
-    /// On shard 0 of a cluster's node.
+    /// The state of the metadata quorum. On shard 0.
     pub fn quorum_reading(&self) -> Option<QuorumReading> {
         let quorum = self.quorum()?;
         Some(QuorumReading {
             state: quorum.state(),
-            // A node remembers its epoch's leader also while it looks for another.
+            // A node still remembers its epoch's leader while it looks for another.
             leader: quorum.leader().leader_id.filter(|_| quorum.has_caught_up()),
             vote: quorum.voted_for(),
             epoch: quorum.leader().epoch,

@@ -1,12 +1,19 @@
-//! What drives the machines of one shard: takes inputs apart, asks the shards that own what a request is about, gathers,
-//! answers.
+//! Request handling for one shard: the [`Broker`](crate::Broker), and the code that connects its state machines.
 //!
-//! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request, and
-//! `queries` the answers of coordinators.
-//! Produce requests wait in [`pending_produces`], and their responses leave through [`response_buffer`].
-//! `login` and `users` find out who a connection is, `throttle` holds it to its quotas, `connections` ends it.
-//! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
-//! `transactions` drive. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
+//! Each connection, partition, group and transactional id is owned by one shard. A request takes this path:
+//!
+//! 1. `dispatch` decodes the header, checks authentication and quotas, and calls the handler in [`api`].
+//! 2. The handler sends each partition's part to its owner, in a `shard_message` if that is another shard.
+//! 3. The request waits for the results in `pending_produces` or `pending_requests`, like a delayed operation in Kafka.
+//! 4. `partitions` collects the results from the replicas, and the handler encodes the response.
+//! 5. The response leaves as an [`Effect`](crate::Effect), through `respond` or `response_buffer`.
+//!
+//! | Concern | Modules |
+//! |---|---|
+//! | Connections | `connections`, `authentication`, `scram_users`, `throttle` |
+//! | Coordinators | `coordinators`, `groups`, `transactions`, `share_state`, `queries` |
+//! | Metadata | `controller_host` changes it; `apply_metadata` applies it to this shard |
+//! | Other nodes | `cluster` drives the quorum, forwarding and the replica fetchers |
 
 pub(crate) mod admin_log;
 pub mod api;
@@ -20,6 +27,7 @@ pub(crate) mod controller_host;
 mod coordinators;
 mod corrupt_batches;
 mod deadlines;
+mod dispatch;
 pub mod effects;
 pub(crate) mod group_queries;
 pub(crate) mod group_responses;

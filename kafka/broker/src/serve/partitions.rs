@@ -1,4 +1,5 @@
-//! Driving the partitions of this shard: what they want done, and who hears of their own appends and replays.
+//! Connects the shard's partitions to the rest of the broker: passes them recovered logs and storage events, and routes
+//! their results to the requests and coordinators that wait for them.
 
 use crate::api::k00_produce;
 use crate::metadata::Coordinated;
@@ -15,37 +16,37 @@ use protocol::Uuid;
 use protocol::batch::iter_batches;
 
 impl<S: Store> Broker<S> {
-    /// Whether the [`Effect::ReadDisk`] with this ticket follows another read of the same fetch on this shard. Such a read must
-    /// return nothing rather than wait for memory, which its own fetch may hold.
+    /// Whether the [`Effect::ReadDisk`] with this ticket follows another read of the same fetch on this shard. Such a
+    /// read must return nothing rather than wait for memory, which its own fetch may hold.
     pub fn is_read_optional(&self, ticket: u64) -> bool {
         self.partitions.is_read_optional(ticket)
     }
 
-    /// Takes over a log that recovery found. Call it for all of this shard's logs before [`Broker::start`].
-    pub fn adopt(&mut self, found: &RecoveredLog) {
-        self.partitions.add_recovered_log(self.now, found);
+    /// Adds a log that recovery found. Call it for each of this shard's logs before [`Broker::start`].
+    pub fn adopt(&mut self, recovered: &RecoveredLog) {
+        self.partitions.add_recovered_log(self.now, recovered);
     }
 
-    /// Says that a log may lack its end: recovery missed its newest segment, or truncated it. What looked like a torn write may have been
-    /// a corrupt, acknowledged batch.
+    /// Marks a log as possibly missing its end, because recovery truncated it or found its newest segment gone. What
+    /// looked like a torn write may have been a corrupt batch that was acknowledged.
     pub fn note_truncated(&mut self, key: PartitionKey) {
         self.partitions.mark_log_suspect(key);
     }
 
-    /// Says that the log directories were not shut down cleanly. A restored snapshot of a running broker looks the same, so any
-    /// log may lack its end. Call it as [`Broker::adopt`].
+    /// Records an unclean shutdown. A restored snapshot of a running broker looks the same, so any log may be missing
+    /// its end. Call it before [`Broker::start`].
     #[doc(hidden)]
     pub fn note_crash(&mut self) {
         self.partitions.has_crashed = !marks::planted!("follower: trust a log after a crash");
     }
 
-    /// Takes over a log that recovery found and could not read: its clients get KAFKA_STORAGE_ERROR (56), as for an offline
-    /// log folder of Kafka's, until a start that can. Call it as [`Broker::adopt`].
+    /// Adds a log that recovery could not read. Until a restart can read it, its clients get KAFKA_STORAGE_ERROR, as
+    /// for an offline log directory. Call it before [`Broker::start`].
     pub fn adopt_unreadable(&mut self, log: LogId, topic: &str, topic_id: Uuid, partition: i32) {
         self.partitions.add_unreadable_log(log, topic, PartitionKey { topic: topic_id, index: partition });
     }
 
-    /// The highest producer id in the logs that were adopted and not named yet.
+    /// The highest producer id in the recovered logs that no metadata image has claimed yet.
     pub fn highest_producer_id(&self) -> Option<i64> {
         self.partitions.highest_producer_id()
     }
@@ -60,34 +61,34 @@ impl<S: Store> Broker<S> {
         self.partitions.store_mut()
     }
 
-    /// Appends one batch of our own to a partition of this shard. `then` is called back exactly once, never from inside this
-    /// call.
-    pub fn append_then(&mut self, target: PartitionKey, batch: Vec<u8>, then: AppendCallback) {
-        self.partitions.append_internal(self.now, target, batch, None, then);
+    /// Appends a batch that the broker itself has built to a partition of this shard. `callback` gets the result
+    /// exactly once, and never during this call.
+    pub fn append_then(&mut self, target: PartitionKey, batch: Vec<u8>, callback: AppendCallback) {
+        self.partitions.append_internal(self.now, target, batch, None, callback);
     }
 
-    /// Carries out what the partitions want done.
+    /// Routes the partitions' outputs: results to their requests, and disk reads to the host.
     #[inline]
     pub(crate) fn drain_partitions(&mut self) {
         if self.partitions.may_have_output() {
-            self.act_on_partitions();
+            self.route_partition_outputs();
         }
     }
 
-    /// Not inlined, because an append that waits for the disk leaves nothing to do.
+    /// Not inlined: an append that waits for its flush produces no output, so the Produce path rarely gets here.
     #[inline(never)]
-    fn act_on_partitions(&mut self) {
+    fn route_partition_outputs(&mut self) {
         self.drain_acknowledged();
         while let Some(output) = self.partitions.poll() {
             match output {
-                PartitionOutput::Response(ticket, tell) => self.send_partition_response(ticket, tell),
+                PartitionOutput::Response(reply_to, response) => self.send_partition_response(reply_to, response),
                 PartitionOutput::ReadDisk { ticket, log, range, may_be_empty } => {
                     self.effects.push_back(Effect::ReadDisk { ticket, log, range, may_be_empty });
                 }
                 PartitionOutput::FindTime { ticket, log, timestamp } => {
                     self.effects.push_back(Effect::FindTime { ticket, log, timestamp });
                 }
-                PartitionOutput::VerifyTransaction(question) => self.coordinators.transactions.questions.push(question),
+                PartitionOutput::VerifyTransaction(request) => self.coordinators.transactions.questions.push(request),
                 PartitionOutput::Replay(ReplayOf::Coordinator(kind, partition), batches) => {
                     iter_batches(&batches)
                         .flatten()
@@ -109,19 +110,19 @@ impl<S: Store> Broker<S> {
 
     /// Reports successful appends to the shards that hold their requests.
     fn drain_acknowledged(&mut self) {
-        while let Some((ticket, produced)) = self.partitions.poll_acknowledged() {
-            if ticket.shard == self.shard {
-                k00_produce::resolve(self, ticket, ProduceStatus::Appended(produced));
+        while let Some((reply_to, produced)) = self.partitions.poll_acknowledged() {
+            if reply_to.shard == self.shard {
+                k00_produce::resolve(self, reply_to, ProduceStatus::Appended(produced));
             } else {
-                self.send_partition_response(ticket, PartitionResponse::Produce(Ok(produced)));
+                self.send_partition_response(reply_to, PartitionResponse::Produce(Ok(produced)));
             }
         }
     }
 
-    /// Tells the askers of our own appends how they ended.
+    /// Passes the results of the broker's own appends to the coordinators that made them.
     pub(super) fn deliver_append_results(&mut self) {
-        while let Some((then, result)) = self.partitions.poll_internal_append() {
-            match then {
+        while let Some((callback, result)) = self.partitions.poll_internal_append() {
+            match callback {
                 AppendCallback::Group(token) => self.coordinator_appended(Coordinated::Groups, token, result),
                 AppendCallback::Marker { partition, producer_id, is_commit } if result.is_ok() => {
                     self.coordinators.groups.coordinator.end_transaction(partition, producer_id, is_commit)
@@ -136,24 +137,26 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Storage found something out.
+    /// Passes a storage event, such as a completed flush, to its partition.
     pub(super) fn handle_store_event(&mut self, event: StoreEvent) {
         let Some(key) = self.partitions.key_of(event.log()) else { return };
 
         self.partitions.handle_store_event(self.now, key, event);
         self.drain_partitions();
-        self.retry_parked();
+
+        // The event may have freed memory.
+        self.retry_blocked();
     }
 
-    /// Tries again what storage had no memory for, or could not read.
-    pub(super) fn retry_parked(&mut self) {
+    /// Retries the appends that storage had no memory for, and the replays whose reads failed.
+    pub(super) fn retry_blocked(&mut self) {
         self.partitions.retry_replays(self.now);
         self.partitions.retry_blocked_appends(self.now);
         self.drain_partitions();
     }
 
-    /// Before a clean end: keeps every partition's producer state, so that the next start need not read the
-    /// logs.
+    /// Writes every partition's producer state snapshot before a clean shutdown, so that the next start need not scan
+    /// the logs.
     pub fn snapshot_producer_state(&mut self) {
         self.partitions.write_producer_snapshots();
     }

@@ -1,4 +1,10 @@
-//! The parts of one request while they are out at the shards that own their partitions: split, gathered, answered.
+//! Requests that wait for the results of their partitions, like the delayed operations in Kafka's purgatory.
+//!
+//! A handler splits a request into one part per partition ([`SplitRequest`]). [`Broker::fan_out`] sends each part to
+//! the shard that owns its partition, and keeps a [`PendingRequest`] with one slot per result. The request completes
+//! when all slots are filled, or at its deadline. A fetch may also wait for `min_bytes`, and its slots are updated
+//! meanwhile.
+//!
 //! Produce requests wait in `pending_produces` instead.
 
 use super::admin_log::Requester;
@@ -24,22 +30,22 @@ use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Most requests have one topic and one partition. These lie in the gather itself: by the time a disk has answered, each allocation
-/// of their own is a miss of the cache.
+/// A list that stores its first item inline. Most requests have one topic and one partition, and each separate
+/// allocation would be a cache miss by the time the disk responds.
 pub(crate) type InlineVec<T> = SmallVec<[T; 1]>;
 
 /// One topic of a request, as the request named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RequestedTopic {
-    /// Its name, empty where the request has ids.
+    /// Empty if the request uses topic ids.
     pub(crate) name: Arc<str>,
-    /// Its id, zero where the request has names.
+    /// Zero if the request uses topic names.
     pub(crate) id: Uuid,
-    /// Its partitions; each is one slot of the gather.
+    /// The partition indexes. Each has one result slot.
     pub(crate) partitions: SmallVec<[i32; 4]>,
 }
 
-/// What kind of request waits, and what its answer needs besides the parts.
+/// The API of a pending request, with what its response needs besides the partitions' results.
 #[derive(Debug)]
 pub(crate) enum RequestKind {
     Fetch(api::k01_fetch::DelayedFetch),
@@ -52,26 +58,24 @@ pub(crate) enum RequestKind {
     WriteTxnMarkers(Vec<(i64, usize)>),
 }
 
-/// One request that waits for parts.
+/// A request that waits for the results of its partitions.
 #[derive(Debug)]
 pub(crate) struct PendingRequest<C> {
-    /// Whose request it is.
     pub(crate) origin: Origin,
-    /// Its header.
     pub(crate) header: Header,
-    /// When waiting ends, monotonic milliseconds.
+    /// When the request times out, in monotonic milliseconds.
     pub(crate) deadline_ms: Option<u64>,
     /// Topics and partitions in the request's order.
     pub(crate) topics: InlineVec<RequestedTopic>,
-    /// The answers so far: one slot for each partition of `topics`, in order.
+    /// The results so far: one slot for each partition of `topics`, in order.
     pub(crate) slots: InlineVec<Option<PartitionResponse<C>>>,
-    /// Number of empty slots.
-    pub(crate) open: usize,
+    /// The number of empty slots.
+    pub(crate) missing: usize,
     pub(crate) kind: RequestKind,
 }
 
 impl<C> PendingRequest<C> {
-    /// The name of each topic, with what `encode` makes of the index and slot of each of its partitions.
+    /// Each topic's name and partition results. `encode` gets a partition's index and its slot.
     pub(crate) fn results<T>(
         &self,
         encode: impl Fn(i32, &Option<PartitionResponse<C>>) -> T,
@@ -84,16 +88,16 @@ impl<C> PendingRequest<C> {
     }
 }
 
-/// The requests of one shard that wait for parts.
+/// The pending requests of one shard's connections.
 #[derive(Debug)]
 pub(crate) struct PendingRequests<C> {
-    /// By a number that is never reused.
+    /// By request id. Ids are never reused, so a late result finds no request.
     by_id: FxHashMap<u64, Box<PendingRequest<C>>>,
-    /// When each gives up waiting.
     deadlines: Deadlines,
-    next: u64,
-    /// Followers' fetches that have enough. They are answered when the input is done with, so that more partitions come along.
-    ready: BTreeSet<u64>,
+    next_id: u64,
+    /// Follower fetches that can complete. They do so at the end of the current input, so that one response covers more
+    /// partitions.
+    ready_follower_fetches: BTreeSet<u64>,
 }
 
 impl<C: Chunk> PendingRequests<C> {
@@ -101,96 +105,97 @@ impl<C: Chunk> PendingRequests<C> {
         PendingRequests {
             by_id: FxHashMap::default(),
             deadlines: Deadlines::default(),
-            next: 0,
-            ready: BTreeSet::new(),
+            next_id: 0,
+            ready_follower_fetches: BTreeSet::new(),
         }
     }
 
-    /// A number for tickets that no others have.
+    /// Allocates a request id. Other operations that receive results from shards use these ids too.
     pub(super) fn next_id(&mut self) -> u64 {
-        self.next += 1;
-        self.next - 1
+        self.next_id += 1;
+        self.next_id - 1
     }
 
     pub(super) fn get(&self, id: u64) -> Option<&PendingRequest<C>> {
-        self.by_id.get(&id).map(|gather| &**gather)
+        self.by_id.get(&id).map(|pending| &**pending)
     }
 
-    /// Keeps a gather until its last part or its deadline.
-    fn open(&mut self, gather: PendingRequest<C>) -> u64 {
+    fn insert(&mut self, pending: PendingRequest<C>) -> u64 {
         let id = self.next_id();
-        self.by_id.insert(id, Box::new(gather));
+        self.by_id.insert(id, Box::new(pending));
         id
     }
 
-    /// Schedules the deadline of a gather, unless it is complete already, as most fetches from memory are.
+    /// Schedules a request's deadline, unless it has completed already, as most fetches from memory have.
     fn schedule(&mut self, id: u64) {
-        if let Some(deadline_ms) = self.by_id.get(&id).and_then(|gather| gather.deadline_ms) {
+        if let Some(deadline_ms) = self.by_id.get(&id).and_then(|pending| pending.deadline_ms) {
             self.deadlines.insert(deadline_ms, id);
         }
     }
 
-    /// Takes a gather out: it is complete, late or no longer wanted.
-    fn close(&mut self, id: u64) -> Option<Box<PendingRequest<C>>> {
-        let gather = self.by_id.remove(&id)?;
-        if let Some(deadline_ms) = gather.deadline_ms {
+    /// Removes a request and its deadline.
+    fn remove(&mut self, id: u64) -> Option<Box<PendingRequest<C>>> {
+        let pending = self.by_id.remove(&id)?;
+        if let Some(deadline_ms) = pending.deadline_ms {
             self.deadlines.remove(deadline_ms, id);
         }
-        Some(gather)
+        Some(pending)
     }
 
-    /// When the first of them gives up, in monotonic milliseconds.
+    /// The earliest deadline, in monotonic milliseconds.
     pub(super) fn next_deadline(&self) -> Option<u64> {
         self.deadlines.first().map(|(deadline_ms, _)| deadline_ms)
     }
 
-    /// The first gather whose deadline has come.
+    /// The id of the first request whose deadline has passed.
     pub(super) fn first_expired(&self, mono_ms: u64) -> Option<u64> {
         self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= mono_ms).map(|(_, id)| id)
     }
 
-    /// Takes the result of one part. Returns whether to respond now.
+    /// Stores one partition's result. Returns whether the request should complete now.
     #[inline]
-    fn fill(&mut self, ticket: ReplyTo, tell: PartitionResponse<C>) -> bool {
-        let Some(gather) = self.by_id.get_mut(&ticket.request_id) else { return false };
-        let Some(slot) = gather.slots.get_mut(ticket.slot as usize) else { return false };
-        let has_news =
-            !matches!(&tell, PartitionResponse::Fetch(fetched) if fetched.chunks.is_empty() && !fetched.ends_wait());
-        if slot.replace(tell).is_none() {
-            gather.open -= 1;
-        } else if !has_news {
-            // Only its high watermark has moved: that completes nothing, and to look at all parts each time would be quadratic.
+    fn store_response(&mut self, reply_to: ReplyTo, response: PartitionResponse<C>) -> bool {
+        let Some(pending) = self.by_id.get_mut(&reply_to.request_id) else { return false };
+        let Some(slot) = pending.slots.get_mut(reply_to.slot as usize) else { return false };
+        let may_complete = !matches!(&response, PartitionResponse::Fetch(fetched) if fetched.chunks.is_empty() && !fetched.ends_wait());
+        if slot.replace(response).is_none() {
+            pending.missing -= 1;
+        } else if !may_complete {
+            // Only the high watermark has moved, which completes no fetch. Checking all slots each time would be
+            // quadratic.
             return false;
         }
-        gather.open == 0 && self.is_complete(ticket.request_id)
+        pending.missing == 0 && self.is_complete(reply_to.request_id)
     }
 
-    /// All parts are there. Returns whether to respond now: a fetch may wait for more, and a follower's for [`PendingRequests::pop_ready`].
+    /// Called when all slots are filled. Returns whether the request should complete now. A fetch may wait for more
+    /// bytes, and a follower's is queued for [`PendingRequests::pop_ready`].
     fn is_complete(&mut self, id: u64) -> bool {
-        let Some(gather) = self.by_id.get(&id) else { return false };
-        let RequestKind::Fetch(wait) = &gather.kind else { return true };
-        if self.ready.contains(&id) || !wait.can_complete(&gather.slots) {
+        let Some(pending) = self.by_id.get(&id) else { return false };
+        debug_assert_eq!(pending.missing, 0);
+        let RequestKind::Fetch(fetch) = &pending.kind else { return true };
+        if self.ready_follower_fetches.contains(&id) || !fetch.can_complete(&pending.slots) {
             return false;
         }
-        if wait.is_replica {
-            self.ready.insert(id);
+        if fetch.is_replica {
+            self.ready_follower_fetches.insert(id);
         }
-        !wait.is_replica
+        !fetch.is_replica
     }
 
-    /// The next fetch of a follower that has enough.
+    /// The id of the next follower fetch that can complete.
     pub(super) fn pop_ready(&mut self) -> Option<u64> {
-        self.ready.pop_first()
+        self.ready_follower_fetches.pop_first()
     }
 
-    /// Ends the wait of a gather. Returns whether to respond now, with what there is.
+    /// Ends a request's wait. Returns whether it should complete now, with the results that it has.
     pub(super) fn expire(&mut self, id: u64) -> bool {
-        let Some(gather) = self.by_id.get_mut(&id) else { return false };
-        match &mut gather.kind {
-            // Batches are on their way from a disk or another shard: not a wait for data.
-            RequestKind::Fetch(wait) if gather.open > 0 => {
-                wait.is_expired = true;
-                if let Some(deadline_ms) = gather.deadline_ms.take() {
+        let Some(pending) = self.by_id.get_mut(&id) else { return false };
+        match &mut pending.kind {
+            // `max_wait_ms` limits the wait for new records only. Reads from a disk or another shard must finish.
+            RequestKind::Fetch(fetch) if pending.missing > 0 => {
+                fetch.is_expired = true;
+                if let Some(deadline_ms) = pending.deadline_ms.take() {
                     self.deadlines.remove(deadline_ms, id);
                 }
                 false
@@ -199,81 +204,85 @@ impl<C: Chunk> PendingRequests<C> {
         }
     }
 
-    /// The waiting fetches of a connection, oldest first.
+    /// The ids of a connection's delayed fetches, oldest first.
     fn fetches_of(&self, conn: ConnId) -> Vec<u64> {
-        let of_conn = self.by_id.iter().filter(|(_, gather)| gather.origin.conn == conn);
-        let fetches = of_conn.filter(|(_, gather)| matches!(gather.kind, RequestKind::Fetch(_)));
+        let of_conn = self.by_id.iter().filter(|(_, pending)| pending.origin.conn == conn);
+        let fetches = of_conn.filter(|(_, pending)| matches!(pending.kind, RequestKind::Fetch(_)));
         let mut ids: Vec<u64> = fetches.map(|(id, _)| *id).collect();
         ids.sort_unstable();
         ids
     }
 
-    /// Adds a partition to a waiting fetch. The slot starts with what the client already has, so the response never waits for it.
+    /// Adds an idle partition of a fetch session to a delayed fetch. Its slot starts with the offsets that the client
+    /// already has, so the response never waits for it.
     pub(super) fn add_fetch_slot(
         &mut self,
         id: u64,
-        (place, want): (TopicPartition, FetchPosition),
-        told: SentOffsets,
+        (partition, position): (TopicPartition, FetchPosition),
+        sent: SentOffsets,
         owner: Option<ShardId>,
     ) {
-        let Some(gather) = self.by_id.get_mut(&id) else { return };
-        let RequestKind::Fetch(wait) = &mut gather.kind else { return };
-        let (name, id) = place.0.name_and_id();
-        match gather.topics.last_mut().filter(|last| last.id == id && last.name == name) {
-            Some(last) => last.partitions.push(place.1),
-            None => gather.topics.push(RequestedTopic { name, id, partitions: smallvec::smallvec![place.1] }),
+        let Some(pending) = self.by_id.get_mut(&id) else { return };
+        let RequestKind::Fetch(fetch) = &mut pending.kind else { return };
+        let (name, topic_id) = partition.0.name_and_id();
+        match pending.topics.last_mut().filter(|last| last.id == topic_id && last.name == name) {
+            Some(last) => last.partitions.push(partition.1),
+            None => {
+                pending.topics.push(RequestedTopic { name, id: topic_id, partitions: smallvec::smallvec![partition.1] })
+            }
         }
 
-        let SentOffsets { high_watermark, last_stable_offset, log_start } = told;
+        let SentOffsets { high_watermark, last_stable_offset, log_start } = sent;
         let unchanged =
             FetchResult { high_watermark, last_stable_offset, log_start, ..FetchResult::failed(ErrorCode::None) };
-        gather.slots.push(Some(PartitionResponse::Fetch(unchanged)));
-        wait.positions.push((place, want));
-        if let Some(owner) = owner.filter(|owner| !wait.watching_shards.contains(owner)) {
-            wait.watching_shards.push(owner);
+        pending.slots.push(Some(PartitionResponse::Fetch(unchanged)));
+        fetch.positions.push((partition, position));
+        if let Some(owner) = owner.filter(|owner| !fetch.watching_shards.contains(owner)) {
+            fetch.watching_shards.push(owner);
         }
     }
 }
 
-/// The parts of a request in the making.
+/// A request split into one part per partition, as a handler builds it for [`Broker::fan_out`].
 #[derive(Debug)]
 pub(crate) struct SplitRequest<C> {
     pub(crate) topics: InlineVec<RequestedTopic>,
     pub(crate) slots: InlineVec<Option<PartitionResponse<C>>>,
-    asks: InlineVec<(ShardId, u32, PartitionKey, PartitionRequest<C>)>,
+    /// The owner, slot, partition and operation of each part that has no result yet.
+    requests: InlineVec<(ShardId, u32, PartitionKey, PartitionRequest<C>)>,
 }
 
 impl<C> SplitRequest<C> {
     pub(crate) fn new() -> Self {
-        SplitRequest { topics: SmallVec::new(), slots: SmallVec::new(), asks: SmallVec::new() }
+        SplitRequest { topics: SmallVec::new(), slots: SmallVec::new(), requests: SmallVec::new() }
     }
 
-    /// Begins the next topic.
+    /// Starts the next topic. The partitions that are added next belong to it.
     pub(crate) fn add_topic(&mut self, name: Arc<str>, id: Uuid) {
         self.topics.push(RequestedTopic { name, id, partitions: SmallVec::new() });
     }
 
-    fn slot(&mut self, index: i32, tell: Option<PartitionResponse<C>>) -> u32 {
-        let Some(topic) = self.topics.last_mut() else { unreachable!("a partition comes after its topic") };
+    fn push_slot(&mut self, index: i32, response: Option<PartitionResponse<C>>) -> u32 {
+        let Some(topic) = self.topics.last_mut() else { unreachable!("`add_topic` comes first") };
         topic.partitions.push(index);
-        self.slots.push(tell);
+        self.slots.push(response);
         (self.slots.len() - 1) as u32
     }
 
-    /// Adds a partition whose answer is known already.
-    pub(crate) fn add_result(&mut self, index: i32, tell: PartitionResponse<C>) {
-        self.slot(index, Some(tell));
+    /// Adds a partition whose result is known already, such as an authorization error.
+    pub(crate) fn add_result(&mut self, index: i32, response: PartitionResponse<C>) {
+        self.push_slot(index, Some(response));
     }
 
-    /// Adds a partition whose owner is asked.
-    pub(crate) fn add_request(&mut self, owner: ShardId, key: PartitionKey, ask: PartitionRequest<C>) {
-        let slot = self.slot(key.index, None);
-        self.asks.push((owner, slot, key, ask));
+    /// Adds a partition for the shard `owner` to serve.
+    pub(crate) fn add_request(&mut self, owner: ShardId, key: PartitionKey, request: PartitionRequest<C>) {
+        let slot = self.push_slot(key.index, None);
+        self.requests.push((owner, slot, key, request));
     }
 
     /// The parts that are fetches, with their owners.
     pub(crate) fn fetches(&mut self) -> impl Iterator<Item = (ShardId, &mut FetchParams)> {
-        self.asks.iter_mut().filter_map(|(owner, _, _, ask)| match ask {
+        self.requests.iter_mut().filter_map(|(owner, _, _, request)| match request {
             PartitionRequest::Fetch(fetch) => Some((*owner, fetch)),
             _ => None,
         })
@@ -281,13 +290,14 @@ impl<C> SplitRequest<C> {
 }
 
 impl<S: Store> Broker<S> {
-    /// Where a partition of `topic` lives.
+    /// The shard that owns a partition of `topic`, and the partition's key.
     pub(crate) fn locate(&self, topic: &TopicImage, index: i32) -> Result<(ShardId, PartitionKey), ErrorCode> {
         topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         Ok((self.image.owner(topic.id, index, self.shard_count), PartitionKey { topic: topic.id, index }))
     }
 
-    /// The endpoint and epoch of a partition's leader for a client of ours, if that is another broker.
+    /// The endpoint and epoch of a partition's leader, if that is another broker (KIP-951). The endpoint is on the
+    /// listener that `conn` uses.
     pub(crate) fn leader_hint(&self, conn: ConnId, key: PartitionKey) -> Option<(Endpoint, i32)> {
         let topic = self.image.topic_by_id(key.topic)?;
         let state = topic.partition(key.index).filter(|state| state.leader != self.settings.node_id)?;
@@ -295,7 +305,8 @@ impl<S: Store> Broker<S> {
         Some((self.image.endpoint(state.leader, listener)?, state.leader_epoch))
     }
 
-    /// Sends the parts of a request to their owners and answers it once all, or the deadline, have come.
+    /// Sends the parts of a request to their owners, and returns the request's id. The request completes when all
+    /// results have arrived or its deadline has passed, possibly before this call returns.
     pub(crate) fn fan_out(
         &mut self,
         origin: Origin,
@@ -304,129 +315,142 @@ impl<S: Store> Broker<S> {
         parts: SplitRequest<S::Chunk>,
         kind: RequestKind,
     ) -> u64 {
-        let open = parts.asks.len();
-        let gather = PendingRequest {
+        let missing = parts.requests.len();
+        let pending = PendingRequest {
             origin,
             header: header.clone(),
             deadline_ms,
             topics: parts.topics,
             slots: parts.slots,
-            open,
+            missing,
             kind,
         };
-        let id = self.pending_requests.open(gather);
-        self.send_to_owners(id, parts.asks);
-        if open == 0 && self.pending_requests.is_complete(id) {
+
+        let id = self.pending_requests.insert(pending);
+        self.send_to_owners(id, parts.requests);
+        if missing == 0 && self.pending_requests.is_complete(id) {
             self.complete_request(id);
         }
+
         self.pending_requests.schedule(id);
         id
     }
 
+    /// Sends one message to each other shard that owns some of the partitions, and serves this shard's own.
     pub(super) fn send_to_owners(
         &mut self,
-        gather: u64,
-        asks: InlineVec<(ShardId, u32, PartitionKey, PartitionRequest<S::Chunk>)>,
+        request_id: u64,
+        requests: InlineVec<(ShardId, u32, PartitionKey, PartitionRequest<S::Chunk>)>,
     ) {
-        // On one shard, and in most requests on several, all parts are ours: nothing to sort.
-        if asks.iter().all(|(owner, ..)| *owner == self.shard) {
+        // Usually this shard owns all partitions, and no grouping is needed.
+        if requests.iter().all(|(owner, ..)| *owner == self.shard) {
             return self.handle_partition_requests(
                 self.shard,
-                gather,
-                asks.into_iter().map(|(_, slot, key, ask)| (slot, key, ask)),
+                request_id,
+                requests.into_iter().map(|(_, slot, key, request)| (slot, key, request)),
             );
         }
+
         let mut by_owner: BTreeMap<ShardId, Vec<RoutedRequest<S::Chunk>>> = BTreeMap::new();
-        for (owner, slot, key, ask) in asks {
-            by_owner.entry(owner).or_default().push((slot, key, ask));
+        for (owner, slot, key, request) in requests {
+            by_owner.entry(owner).or_default().push((slot, key, request));
         }
-        // Ours last: with them the request may be complete.
-        let ours = by_owner.remove(&self.shard);
+
+        // The local parts go last, because they may complete the request.
+        let local = by_owner.remove(&self.shard);
         for (to, parts) in by_owner {
-            self.effects
-                .push_back(Effect::Send { to, msg: ShardMessage::PartitionRequests { request_id: gather, parts } });
+            self.effects.push_back(Effect::Send { to, msg: ShardMessage::PartitionRequests { request_id, parts } });
         }
-        if let Some(parts) = ours {
-            self.handle_partition_requests(self.shard, gather, parts);
+
+        if let Some(parts) = local {
+            self.handle_partition_requests(self.shard, request_id, parts);
         }
     }
 
-    /// Does what another shard, or this one, asks of partitions here.
+    /// Passes the parts of a request from `shard`, which may be this one, to the partitions here.
     pub(crate) fn handle_partition_requests(
         &mut self,
         shard: ShardId,
-        gather: u64,
+        request_id: u64,
         parts: impl IntoIterator<Item = RoutedRequest<S::Chunk>>,
     ) {
-        self.partitions.handle_requests(self.now, shard, gather, parts);
+        self.partitions.handle_requests(self.now, shard, request_id, parts);
         self.drain_partitions();
     }
 
-    /// Hands an answer to whoever gathers.
-    pub(crate) fn send_partition_response(&mut self, ticket: ReplyTo, tell: PartitionResponse<S::Chunk>) {
-        if ticket.shard == self.shard {
-            self.handle_partition_response(self.shard, ticket, tell);
+    /// Returns a partition's result to the shard that holds its request.
+    pub(crate) fn send_partition_response(&mut self, reply_to: ReplyTo, response: PartitionResponse<S::Chunk>) {
+        if reply_to.shard == self.shard {
+            self.handle_partition_response(self.shard, reply_to, response);
         } else {
-            self.outgoing_responses.entry(ticket.shard).or_default().push((ticket, tell));
+            self.outgoing_responses.entry(reply_to.shard).or_default().push((reply_to, response));
         }
     }
 
-    /// An answer arrived. It may be late, or come again for a fetch that waits.
+    /// Passes a partition's result to whatever waits for it. It may arrive after the deadline, or repeatedly for a
+    /// delayed fetch.
     pub(crate) fn handle_partition_response(
         &mut self,
         from: ShardId,
-        ticket: ReplyTo,
-        tell: PartitionResponse<S::Chunk>,
+        reply_to: ReplyTo,
+        response: PartitionResponse<S::Chunk>,
     ) {
-        if let PartitionResponse::Produce(result) = tell {
+        if let PartitionResponse::Produce(result) = response {
             return api::k00_produce::resolve(
                 self,
-                ticket,
+                reply_to,
                 result.map_or_else(ProduceStatus::failed, ProduceStatus::Appended),
             );
         }
-        if matches!(ticket.slot, leader::SLOT | dead_letters::SLOT) {
-            return self.share_log_read(ticket, tell);
+
+        // The broker also makes partition requests of its own, for share groups and transaction markers.
+        if matches!(reply_to.slot, leader::SLOT | dead_letters::SLOT) {
+            return self.share_log_read(reply_to, response);
         }
-        if let PartitionResponse::ListOffsets(end) = tell
-            && self.share_offset_requests.contains_key(&ticket.request_id)
+
+        if let PartitionResponse::ListOffsets(end) = response
+            && self.share_offset_requests.contains_key(&reply_to.request_id)
         {
-            return api::k90_describe_share_group_offsets::local_end_read(self, ticket, end);
+            return api::k90_describe_share_group_offsets::local_end_read(self, reply_to, end);
         }
-        if let PartitionResponse::WriteTxnMarker(result) = tell
-            && self.coordinators.transactions.marker_told(self.now, ticket, result)
+
+        if let PartitionResponse::WriteTxnMarker(result) = response
+            && self.coordinators.transactions.marker_told(self.now, reply_to, result)
         {
             return;
         }
-        if let PartitionResponse::Fetch(fetched) = &tell
-            && let Some(gather) = self.pending_requests.get(ticket.request_id)
+
+        if let PartitionResponse::Fetch(fetched) = &response
+            && let Some(pending) = self.pending_requests.get(reply_to.request_id)
         {
-            self.note_traffic(gather.origin, from, fetched.size_bytes());
+            self.note_traffic(pending.origin, from, fetched.size_bytes());
         }
-        if self.pending_requests.fill(ticket, tell) {
-            self.complete_request(ticket.request_id);
+
+        if self.pending_requests.store_response(reply_to, response) {
+            self.complete_request(reply_to.request_id);
         }
     }
 
-    /// Responds with the parts that are there.
+    /// Removes a request, and has its API's handler respond with the results that it has.
     pub(super) fn complete_request(&mut self, id: u64) {
-        let Some(gather) = self.pending_requests.close(id) else { return };
-        match &gather.kind {
-            RequestKind::Fetch(wait) => {
-                self.end_watches(id, wait);
-                api::k01_fetch::finish(self, &gather, wait);
+        let Some(pending) = self.pending_requests.remove(id) else { return };
+        match &pending.kind {
+            RequestKind::Fetch(fetch) => {
+                self.unwatch_partitions(id, fetch);
+                api::k01_fetch::finish(self, &pending, fetch);
             }
-            RequestKind::ListOffsets => api::k02_list_offsets::finish(self, &gather),
-            RequestKind::DeleteRecords(_) => api::k21_delete_records::finish(self, &gather),
-            RequestKind::OffsetForLeaderEpoch => api::k23_offset_for_leader_epoch::finish(self, &gather),
-            RequestKind::DescribeProducers => api::k61_describe_producers::finish(self, &gather),
-            RequestKind::WriteTxnMarkers(markers) => api::k27_write_txn_markers::finish(self, &gather, markers),
-            RequestKind::AlterReplicaLogDirs => api::k34_alter_replica_log_dirs::finish(self, &gather),
+            RequestKind::ListOffsets => api::k02_list_offsets::finish(self, &pending),
+            RequestKind::DeleteRecords(_) => api::k21_delete_records::finish(self, &pending),
+            RequestKind::OffsetForLeaderEpoch => api::k23_offset_for_leader_epoch::finish(self, &pending),
+            RequestKind::DescribeProducers => api::k61_describe_producers::finish(self, &pending),
+            RequestKind::WriteTxnMarkers(markers) => api::k27_write_txn_markers::finish(self, &pending, markers),
+            RequestKind::AlterReplicaLogDirs => api::k34_alter_replica_log_dirs::finish(self, &pending),
         }
     }
 
-    fn end_watches(&mut self, id: u64, wait: &api::k01_fetch::DelayedFetch) {
-        for &owner in &wait.watching_shards {
+    /// Tells the owners of a delayed fetch's partitions that it no longer waits for new records.
+    fn unwatch_partitions(&mut self, id: u64, fetch: &api::k01_fetch::DelayedFetch) {
+        for &owner in &fetch.watching_shards {
             if owner == self.shard {
                 self.partitions.cancel_delayed_fetch(self.shard, id);
             } else {
@@ -435,13 +459,13 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// A connection is gone: its long polls wait for nothing any more.
+    /// Drops the delayed fetches of a closed connection.
     pub(crate) fn cancel_fetches(&mut self, conn: ConnId) {
         for id in self.pending_requests.fetches_of(conn) {
-            if let Some(gather) = self.pending_requests.close(id)
-                && let RequestKind::Fetch(wait) = &gather.kind
+            if let Some(pending) = self.pending_requests.remove(id)
+                && let RequestKind::Fetch(fetch) = &pending.kind
             {
-                self.end_watches(id, wait);
+                self.unwatch_partitions(id, fetch);
             }
         }
     }

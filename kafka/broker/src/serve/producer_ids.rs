@@ -1,4 +1,5 @@
-//! Hands out producer ids to idempotent producers, and requests blocks of them for this shard and its transaction coordinator.
+//! Assigns producer ids to idempotent producers. Blocks of ids are requested from the controller, for this shard and
+//! its transaction coordinator.
 
 use super::cluster::{Purpose, context};
 use crate::api::k22_init_producer_id::respond_with_id;
@@ -13,14 +14,14 @@ use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse
 #[derive(Debug, Default)]
 pub(super) struct ProducerIds {
     pub(super) block: Block,
-    /// A block is on its way.
+    /// An AllocateProducerIds request is in flight.
     is_requested: bool,
     /// The InitProducerId requests that wait for it.
     waiting: Vec<(Origin, Header)>,
 }
 
 impl<S: Store> Broker<S> {
-    /// A producer id for this request, now or when a block is there.
+    /// Responds to an InitProducerId request with a new id, now or once a block has arrived.
     pub(super) fn assign_producer_id(&mut self, origin: Origin, header: Header) {
         match self.producer_ids.block.take() {
             Some(id) => respond_with_id(self, origin, &header, Ok((id, 0))),
@@ -31,7 +32,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Asks the controller for a block, unless one is on its way.
+    /// Requests a block from the controller, unless a request is in flight.
     pub(super) fn request_producer_id_block(&mut self) {
         if std::mem::replace(&mut self.producer_ids.is_requested, true) {
             return;
@@ -43,9 +44,11 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// A block of producer ids is there, or there is none to be had now.
+    /// Handles the controller's response: a block, or `None` if the request failed.
     pub(super) fn handle_producer_id_block(&mut self, granted: Option<Block>) {
         self.producer_ids.is_requested = false;
+
+        // The transaction coordinator takes the block if it needs one.
         if let Some(block) = self.coordinators.transactions.coordinator.ids_granted(self.now, granted) {
             self.producer_ids.block = block;
         }

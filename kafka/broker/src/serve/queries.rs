@@ -1,41 +1,43 @@
-//! Queries that are out at coordinators, until each has its answer. Requests about partitions wait in `gather` instead.
+//! Requests that wait for the results of queries to coordinators. Requests about partitions wait in `pending_requests`
+//! instead.
 
 use crate::partition::request::ReplyTo;
 use rustc_hash::FxHashMap;
 
-/// Each entry has a `W` that waits, and a slot for each of its answers `A`.
+/// By request id: a waiter `W`, and one slot for each of its results `R`.
 #[derive(Debug)]
-pub(super) struct Queries<W, A>(FxHashMap<u64, Entry<W, A>>);
+pub(super) struct Queries<W, R>(FxHashMap<u64, Entry<W, R>>);
 
 #[derive(Debug)]
-struct Entry<W, A> {
+struct Entry<W, R> {
     waiter: W,
-    slots: Vec<Option<A>>,
+    slots: Vec<Option<R>>,
     /// The number of empty slots.
-    open: usize,
+    missing: usize,
 }
 
-impl<W, A> Queries<W, A> {
+impl<W, R> Queries<W, R> {
     pub(super) fn new() -> Self {
         Queries(FxHashMap::default())
     }
 
+    /// Starts to wait for `count` results.
     pub(super) fn open(&mut self, id: u64, waiter: W, count: usize) {
-        self.0.insert(id, Entry { waiter, slots: (0..count).map(|_| None).collect(), open: count });
+        self.0.insert(id, Entry { waiter, slots: (0..count).map(|_| None).collect(), missing: count });
     }
 
     pub(super) fn contains(&self, id: u64) -> bool {
         self.0.contains_key(&id)
     }
 
-    /// Takes one answer. After the last, returns the waiter and all answers, in the order of the queries.
-    pub(super) fn fill(&mut self, ticket: ReplyTo, answer: A) -> Option<(W, Vec<A>)> {
-        let entry = self.0.get_mut(&ticket.request_id)?;
-        entry.open -= usize::from(entry.slots[ticket.slot as usize].replace(answer).is_none());
-        if entry.open > 0 {
+    /// Stores one result. After the last, returns the waiter and all results, in the order of the queries.
+    pub(super) fn fill(&mut self, reply_to: ReplyTo, result: R) -> Option<(W, Vec<R>)> {
+        let entry = self.0.get_mut(&reply_to.request_id)?;
+        entry.missing -= usize::from(entry.slots[reply_to.slot as usize].replace(result).is_none());
+        if entry.missing > 0 {
             return None;
         }
-        let Entry { waiter, slots, .. } = self.0.remove(&ticket.request_id)?;
+        let Entry { waiter, slots, .. } = self.0.remove(&reply_to.request_id)?;
         Some((waiter, slots.into_iter().flatten().collect()))
     }
 }

@@ -1,4 +1,4 @@
-//! Whom SCRAM knows: the users and delegation tokens of the metadata.
+//! Looks up SCRAM credentials among the users and delegation tokens in the metadata.
 
 use crate::Now;
 use crate::metadata::MetadataImage;
@@ -7,12 +7,12 @@ use security::sasl::server::{Proven, Users};
 use security::{Secret, derive, word};
 use std::collections::BTreeMap;
 
-/// What a shard keeps from one login to the next.
+/// What a shard keeps between SCRAM exchanges.
 #[derive(Debug)]
 pub(crate) struct ScramState {
-    /// No other shard, and no other nonce of this one, has the same.
+    /// The shard's id and a counter, which together make each nonce unique.
     nonce: (u16, u64),
-    /// Of the tokens that were shown here. The first login with each costs the shard about a millisecond.
+    /// The credentials of the delegation tokens that were used here. Deriving one takes about a millisecond.
     tokens: BTreeMap<(String, Hash), Credential>,
 }
 
@@ -22,33 +22,34 @@ impl ScramState {
     }
 }
 
-/// See the module.
+/// The credential store for one SCRAM exchange.
 pub(super) struct KnownUsers<'a> {
     pub(super) image: &'a MetadataImage,
-    pub(super) kept: &'a mut ScramState,
+    pub(super) state: &'a mut ScramState,
     pub(super) is_at_controller: bool,
     pub(super) now: Now,
 }
 
 impl KnownUsers<'_> {
     fn user(&self, name: &str, hash: Hash) -> Option<(Credential, Proven)> {
-        // Controllers have to believe each other before they can write down the first user.
-        let own =
+        // Controllers must authenticate each other before they can commit the first user.
+        let node_user =
             self.image.settings().security.node_user.as_ref().filter(|_| self.image.clients().credentials.is_empty());
-        let own = own.filter(|(user, salted)| self.is_at_controller && (&**user, salted.hash) == (name, hash));
-        let known = self.image.clients().credentials.get(&(name.to_owned(), hash as i8)).cloned();
-        let credential = known.or_else(|| own.map(|(_, salted)| salted.credential()))?;
+        let node_user =
+            node_user.filter(|(user, salted)| self.is_at_controller && (&**user, salted.hash) == (name, hash));
+        let stored = self.image.clients().credentials.get(&(name.to_owned(), hash as i8)).cloned();
+        let credential = stored.or_else(|| node_user.map(|(_, salted)| salted.credential()))?;
         Some((credential, Proven { name: name.to_owned(), expires_ms: None, by_token: false }))
     }
 
     fn token(&mut self, id: &str, hash: Hash, salt: &[u8]) -> Option<(Credential, Proven)> {
         let (settings, tokens) = (self.image.settings().security.tokens.as_ref()?, &self.image.clients().tokens);
         let token = tokens.get(id).filter(|token| self.now.wall_ms < token.expiration_timestamp)?;
-        if self.kept.tokens.len() > 4 * tokens.len() {
-            self.kept.tokens.retain(|(id, _), _| tokens.contains_key(id));
+        if self.state.tokens.len() > 4 * tokens.len() {
+            self.state.tokens.retain(|(id, _), _| tokens.contains_key(id));
         }
-        let made = || Salted::of_token(hash, &settings.hmac(id), salt.to_vec()).credential();
-        let credential = self.kept.tokens.entry((id.to_owned(), hash)).or_insert_with(made).clone();
+        let derive_credential = || Salted::of_token(hash, &settings.hmac(id), salt.to_vec()).credential();
+        let credential = self.state.tokens.entry((id.to_owned(), hash)).or_insert_with(derive_credential).clone();
         let name = token.owner.strip_prefix("User:")?.to_owned();
         Some((credential, Proven { name, expires_ms: Some(token.expiration_timestamp), by_token: true }))
     }
@@ -56,10 +57,11 @@ impl KnownUsers<'_> {
 
 impl Users for KnownUsers<'_> {
     fn find(&mut self, name: &str, hash: Hash, is_token: bool) -> (Credential, Option<Proven>) {
-        // Made for known names too, so that both take as long. Every node has the key, and no client.
+        // An unknown user gets a stable fake salt. It is derived for known users too, so that timing reveals nothing.
+        // All nodes have this key, and no client does.
         let key = self.image.clients().credentials.values().next().map_or(&[][..], |first| &first.server_key.0);
-        let invented = derive(key, format!("salt {} {name}", hash as i8).as_bytes());
-        let salt = word(&invented, WORD_LEN).into_bytes();
+        let fake_salt = derive(key, format!("salt {} {name}", hash as i8).as_bytes());
+        let salt = word(&fake_salt, WORD_LEN).into_bytes();
         match if is_token { self.token(name, hash, &salt) } else { self.user(name, hash) } {
             Some((credential, proven)) => (credential, Some(proven)),
             None => {
@@ -70,12 +72,12 @@ impl Users for KnownUsers<'_> {
     }
 
     fn nonce(&mut self) -> String {
-        self.kept.nonce.1 += 1;
+        self.state.nonce.1 += 1;
         let settings = self.image.settings();
         word(
             &derive(
                 &settings.security.secret.0,
-                format!("nonce {} {:?}", settings.incarnation, self.kept.nonce).as_bytes(),
+                format!("nonce {} {:?}", settings.incarnation, self.state.nonce).as_bytes(),
             ),
             WORD_LEN,
         )

@@ -4,7 +4,9 @@
 //! shard. Messages from one shard to another arrive in order, which keeps pipelined appends to a partition in order.
 
 use super::cluster::streams_topics::StreamsTopics;
+use super::connections::connection_context;
 use super::effects::Effect;
+use super::group_responses;
 use super::idle_fetches::IdleMessage;
 use super::share_state::StateMessage;
 use super::shares::SharePayload;
@@ -15,14 +17,16 @@ use crate::io::{ConnId, Origin, ReplyPart};
 use crate::log_dirs::{DirWish, Replica, Wanted};
 use crate::metadata::MetadataImage;
 use crate::partition::request::{ReplyTo, RoutedRequest, RoutedResponse};
+use crate::request::Request;
 use crate::store::Chunk;
 use crate::txn::ask::{TxnQuery, TxnResult};
+use crate::{Broker, ShardId, Store, api};
 use std::sync::Arc;
 
-/// An effect as [`Broker::poll_shard_effect`](crate::Broker::poll_shard_effect) returns it.
+/// An effect as [`Broker::poll_shard_effect`] returns it.
 pub type ShardEffect<C> = Effect<C, ShardMessage<C>>;
 
-/// A message from one shard's broker to another's. The host delivers it to [`Broker::handle_message`](crate::Broker::handle_message).
+/// A message from one shard's broker to another's. The host delivers it to [`Broker::handle_message`].
 #[doc(hidden)]
 #[allow(private_interfaces, reason = "the host carries messages without looking into them")]
 #[derive(Debug)]
@@ -82,4 +86,95 @@ pub enum ShardMessage<C: Chunk> {
     Damaged(bool),
     /// Whether a quorum recovery has left this controller an observer. Sent when that changes.
     LostVote(bool),
+}
+
+impl<S: Store> Broker<S> {
+    /// Sends a message to a shard. A message to this shard is handled before the call returns.
+    pub(super) fn send(&mut self, to: ShardId, msg: ShardMessage<S::Chunk>) {
+        if to == self.shard {
+            self.dispatch_message(to, msg);
+        } else {
+            self.effects.push_back(Effect::Send { to, msg });
+        }
+    }
+
+    /// Sends a message to every other shard.
+    pub(super) fn broadcast(&mut self, msg: impl Fn() -> ShardMessage<S::Chunk>) {
+        let others = (0..self.shard_count).map(ShardId).filter(|shard| *shard != self.shard);
+        self.effects.extend(others.map(|to| Effect::Send { to, msg: msg() }));
+    }
+
+    pub(crate) fn dispatch_message(&mut self, from: ShardId, msg: ShardMessage<S::Chunk>) {
+        match msg {
+            ShardMessage::ForwardedRequest { origin, client, frame } => match Request::decode(origin, client, frame) {
+                Ok(request) => self.serve_request(&request),
+                Err(error) => self.close_connection(origin, &error),
+            },
+            ShardMessage::EndHeartbeatWait { conn, ending } => {
+                self.coordinators.groups.end_hold(self.now, from, conn, ending);
+                self.drain_groups();
+            }
+            ShardMessage::ForwardedResponse { origin, parts } => self.deliver_response(origin, parts),
+            ShardMessage::CloseConnection { origin, reason } => {
+                self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
+            }
+            ShardMessage::PartitionRequests { request_id, parts } => {
+                self.handle_partition_requests(from, request_id, parts)
+            }
+            ShardMessage::PartitionResponses { parts } => {
+                for (reply_to, response) in parts {
+                    self.handle_partition_response(from, reply_to, response);
+                }
+            }
+            ShardMessage::UnwatchFetch { request_id } => self.partitions.cancel_delayed_fetch(from, request_id),
+            ShardMessage::Share(payload) => self.handle_share_message(from, *payload.0),
+            ShardMessage::IdleFetch(message) => self.handle_idle_message(from, message),
+            ShardMessage::GroupQuery { reply_to, query } => {
+                match self.coordinators.groups.query(self.now, reply_to, query) {
+                    Some(result) => self.send_group_result(reply_to, result),
+                    None => self.drain_groups(),
+                }
+            }
+            ShardMessage::GroupResult { reply_to, result } => {
+                if let Some((pending, results)) = self.group_queries.fill(reply_to, result) {
+                    group_responses::respond_to_queries(self, &pending, results);
+                }
+            }
+            ShardMessage::TxnQuery { reply_to, query } => {
+                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, reply_to, query) {
+                    self.send_txn_result(reply_to, Err(code));
+                }
+            }
+            ShardMessage::TxnResult { reply_to, result } => {
+                if let Some((caller, results)) = self.txn_queries.fill(reply_to, result) {
+                    self.complete_txn_queries(caller, &results);
+                }
+            }
+            ShardMessage::ShareState(message) => self.handle_state_message(message),
+            ShardMessage::ListReplicas { request_id, wanted } => {
+                let replicas = self.partitions.describe_log_dirs(&wanted);
+                self.send(from, ShardMessage::ReplicasListed { request_id, replicas });
+            }
+            ShardMessage::ReplicasListed { request_id, replicas } => {
+                if let Some(complete) = self.log_dirs.handle_replicas(request_id, replicas) {
+                    api::k35_describe_log_dirs::finish(self, complete);
+                }
+            }
+            ShardMessage::PreferredDir(preference) => self.log_dirs.set_preferred_dir(preference),
+            ShardMessage::Image(image) => {
+                let version = image.version();
+                self.apply_image(image);
+                self.effects.push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version } });
+            }
+            ShardMessage::ImageApplied { version } => self.cluster.shard_applied(from, version),
+            ShardMessage::ShutdownAllowed => self.cluster.leave(),
+            ShardMessage::DisconnectClients => {
+                self.connections.disconnect_clients(connection_context!(self), self.request_clock_us)
+            }
+            ShardMessage::Damaged(is_damaged) => _ = self.cluster.faults.note_damage(from, is_damaged),
+            ShardMessage::LostVote(has_lost_vote) => self.cluster.faults.has_lost_vote = has_lost_vote,
+            ShardMessage::EnsureTopic { name } => self.ensure_topic(&name),
+            ShardMessage::StreamsTopics(message) => self.handle_streams_topics(message),
+        }
+    }
 }

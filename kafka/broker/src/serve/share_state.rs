@@ -1,4 +1,4 @@
-//! Connects the persister to the share coordinators of this broker, and hands its results to their callers.
+//! Connects the persister to this broker's share coordinators, and passes its results to their callers.
 
 use super::cluster::context;
 use crate::api::{k83_share_group_state, k90_describe_share_group_offsets};
@@ -10,7 +10,7 @@ use crate::share_state::persister::Job;
 use crate::share_state::{Caller, StateResult};
 use crate::{Broker, PartitionKey, Store};
 
-/// Between a persister and a share coordinator.
+/// A message between a persister and a share coordinator on another shard.
 #[derive(Debug)]
 pub struct StateMessage(Payload);
 
@@ -26,7 +26,7 @@ impl<S: Store> Broker<S> {
         deadlines.into_iter().flatten().any(|ms| ms <= self.now.mono_ms)
     }
 
-    /// Runs once per turn, so that the turn's operations share messages, requests and record batches.
+    /// Runs once per tick, so that its operations share messages, requests and record batches.
     pub(super) fn drive_share_state(&mut self) {
         if !self.is_share_state_due() {
             return;
@@ -36,6 +36,7 @@ impl<S: Store> Broker<S> {
         if routed.needs_topic {
             self.ensure_topic(SHARE_STATE_TOPIC);
         }
+
         for (shard, jobs) in routed.local {
             self.send(shard, ShardMessage::ShareState(StateMessage(Payload::Jobs(jobs))));
         }

@@ -1,4 +1,5 @@
-//! Drives the data path of share groups: delivers the messages between its machines, and lends them the log and the persister.
+//! Drives the data path of share groups: delivers the messages between share sessions and share partitions, and gives
+//! those access to the log and the persister.
 
 use super::cluster::context;
 use crate::api::{k78_share_fetch, k79_share_acknowledge};
@@ -17,12 +18,12 @@ use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceR
 use protocol::{ApiKey, ErrorCode, Records, VersionRange, Writer};
 use smallvec::smallvec;
 
-/// Between the shards of a share consumer's connection, session and partitions.
+/// A message between the shards of a share consumer's connection, session and partitions.
 #[derive(Debug)]
 pub struct SharePayload<C>(pub(super) Box<ShareMessage<C>>);
 
 impl<S: Store> Broker<S> {
-    /// What this shard has counted of share groups.
+    /// This shard's share group counters.
     pub fn share_counters(&self) -> ShareCounters {
         self.shares.as_ref().map_or_else(ShareCounters::default, |shares| ShareCounters {
             sessions: shares.requests.session_count() as u64,
@@ -34,12 +35,12 @@ impl<S: Store> Broker<S> {
         })
     }
 
-    /// The message leaves when the current input is settled.
+    /// Queues a message, which is delivered at the end of the current input.
     pub(super) fn send_share(&mut self, to: ShardId, message: ShareMessage<S::Chunk>) {
         self.shares.get_or_insert_default().outbox.push_back((to, message));
     }
 
-    /// Takes one step; false if there was none. Not inlined, because most brokers have no share groups.
+    /// Takes one step, and returns whether there was one. Not inlined, because most brokers have no share groups.
     #[inline(never)]
     pub(super) fn drive_shares(&mut self) -> bool {
         let Some(shares) = &mut self.shares else { return false };
@@ -66,12 +67,13 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    pub(super) fn share_log_read(&mut self, ticket: ReplyTo, tell: PartitionResponse<S::Chunk>) {
-        match (&mut self.shares, tell) {
-            (Some(shares), PartitionResponse::Fetch(fetched)) if ticket.slot == dead_letters::SLOT => {
-                shares.dead_letters.handle_read(self.now, &self.image, ticket.request_id, &fetched);
+    /// Passes the result of a read to the share partition or dead-letter writer that made it.
+    pub(super) fn share_log_read(&mut self, reply_to: ReplyTo, response: PartitionResponse<S::Chunk>) {
+        match (&mut self.shares, response) {
+            (Some(shares), PartitionResponse::Fetch(fetched)) if reply_to.slot == dead_letters::SLOT => {
+                shares.dead_letters.handle_read(self.now, &self.image, reply_to.request_id, &fetched);
             }
-            (_, tell) => self.with_share_leader(|leader, cx| leader.handle_read(cx, ticket.request_id, tell)),
+            (_, response) => self.with_share_leader(|leader, cx| leader.handle_read(cx, reply_to.request_id, response)),
         }
     }
 
@@ -130,7 +132,7 @@ impl<S: Store> Broker<S> {
                 smallvec![(self.shard, dead_letters::SLOT, source, PartitionRequest::Fetch(ask))],
             ),
             Output::Write { ticket, target, leader, batch } if leader == self.settings.node_id => {
-                let ask = ProduceParams {
+                let params = ProduceParams {
                     records: S::Chunk::from_vec(batch),
                     acks: Acks::All,
                     zstd_allowed: true,
@@ -141,7 +143,7 @@ impl<S: Store> Broker<S> {
                 let owner = self.image.owner(target.topic, target.index, self.shard_count);
                 self.send_to_owners(
                     ticket,
-                    smallvec![(owner, dead_letters::SLOT, target, PartitionRequest::Produce(ask))],
+                    smallvec![(owner, dead_letters::SLOT, target, PartitionRequest::Produce(params))],
                 );
             }
             Output::Write { ticket, target, leader, batch } => {
@@ -164,11 +166,11 @@ impl<S: Store> Broker<S> {
 
     fn with_share_requests(
         &mut self,
-        act: impl FnOnce(&mut requests::Requests<S::Chunk>, &mut requests::Context<'_, S::Chunk>),
+        action: impl FnOnce(&mut requests::Requests<S::Chunk>, &mut requests::Context<'_, S::Chunk>),
     ) {
         let Shares { requests, outbox, .. } = &mut **self.shares.get_or_insert_default();
         let (now_ms, image, session_memory) = (self.now.mono_ms, &self.image, &self.fetch_sessions.share_memory);
-        act(
+        action(
             requests,
             &mut requests::Context { now_ms, me: self.shard, shards: self.shard_count, image, outbox, session_memory },
         );
@@ -176,12 +178,12 @@ impl<S: Store> Broker<S> {
 
     pub(super) fn with_share_leader(
         &mut self,
-        act: impl FnOnce(&mut leader::Leader<S::Chunk>, &mut leader::Context<'_, S>),
+        action: impl FnOnce(&mut leader::Leader<S::Chunk>, &mut leader::Context<'_, S>),
     ) {
         let Broker { now, shard: me, ref image, ref mut partitions, ref mut persister, ref mut shares, .. } = *self;
         let Shares { leader, dead_letters, outbox, counters, .. } = &mut **shares.get_or_insert_default();
         let memory = &mut self.fetch_sessions.share_partition_memory;
-        act(
+        action(
             leader,
             &mut leader::Context { now, me, image, partitions, persister, dead_letters, outbox, counters, memory },
         );

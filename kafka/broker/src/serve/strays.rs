@@ -36,7 +36,7 @@ struct Pending {
     requester: Requester,
 }
 
-/// A shard's unanswered requests, oldest first.
+/// A shard's pending requests, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct StrayRequests {
     pending: VecDeque<Pending>,
@@ -44,7 +44,7 @@ pub(super) struct StrayRequests {
 }
 
 impl<S: Store> Broker<S> {
-    /// Queues a request. `to_delete` is its first key.
+    /// Queues a request. `to_delete` is its first configuration key; without one, it lists the directories.
     pub(super) fn serve_strays(&mut self, request: &Request<S::Chunk>, to_delete: Option<&str>) {
         let (origin, header) = (request.origin, request.header.clone());
         match self.stray_task(request, to_delete) {
@@ -61,6 +61,7 @@ impl<S: Store> Broker<S> {
         if !access.may_on_cluster(if to_delete.is_some() { Operation::Alter } else { Operation::Describe }) {
             return Err(ErrorCode::ClusterAuthorizationFailed.into());
         }
+
         if self.strays.pending.len() >= REQUESTS_MAX {
             return Err(Rejection::new(
                 ErrorCode::KafkaStorageError,
@@ -84,6 +85,7 @@ impl<S: Store> Broker<S> {
                 "Not a stray directory in a log directory of this broker",
             ));
         };
+
         if !access.may(Operation::Delete, Resource::Topic, &stray.topic) {
             return Err(ErrorCode::TopicAuthorizationFailed.into());
         }
@@ -107,6 +109,7 @@ impl<S: Store> Broker<S> {
         if let (StrayTask::Delete(path), Ok(_)) = (&task, &result) {
             requester.log(format_args!("Deleted the stray directory {}", path.display()));
         }
+
         match result {
             Ok(strays) => {
                 let lines = strays.iter().map(Stray::encode).collect();

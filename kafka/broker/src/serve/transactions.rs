@@ -1,5 +1,8 @@
-//! The transaction coordinator inside the broker. Whoever has questions, a client or a partition, asks each on the shard that
-//! coordinates its id, and the answers are put together where they were asked.
+//! Connects the transaction coordinator to the rest of the broker.
+//!
+//! Client requests and partition leaders query the coordinator on the shard that owns the transactional id, and the
+//! results return to the shard that asked. The coordinator in turn appends to `__transaction_state`, and sends markers
+//! to partitions.
 
 use super::cluster::context;
 use super::hanging_transactions::Suspects;
@@ -25,58 +28,62 @@ use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Who gets the answers.
+/// The sender of a set of queries, which gets their results.
 #[derive(Debug)]
 pub(super) enum TxnCaller<C> {
     Client(Request<C>),
+    /// Partition leaders that verify that they are in a producer's transaction (KIP-890).
     Partitions(Questions),
-    /// The look for hanging transactions.
+    /// The check for hanging transactions.
     Suspects(Suspects),
 }
 
 impl TxnVerification {
-    /// How partitions come to be in the transaction `id`; in the second protocol the broker `adds` them.
-    pub(crate) fn configured(image: &MetadataImage, id: &str, adds: bool) -> TxnVerification {
+    /// How a partition verifies that it is in the transaction `id`. With transaction protocol version 2 (KIP-890) the
+    /// broker adds the partition itself.
+    pub(crate) fn configured(image: &MetadataImage, id: &str, adds_partition: bool) -> TxnVerification {
         let setting = || image.layers().broker_value("transaction.partition.verification.enable");
-        let is_verified = !adds && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
-        TxnVerification { transactional_id: Arc::from(id), adds_partition: adds, is_verified }
+        let is_verified = !adds_partition && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
+        TxnVerification { transactional_id: Arc::from(id), adds_partition, is_verified }
     }
 }
 
 impl<S: Store> Broker<S> {
-    /// Has each question that the client has the right to answered by its coordinator, a list by every shard, and then the request by its API.
+    /// Sends a client's authorized queries to their coordinators. The request's API handler responds once all results
+    /// are in.
     pub(crate) fn query_transactions(
         &mut self,
         request: &Request<S::Chunk>,
-        questions: impl IntoIterator<Item = TxnQuery>,
+        queries: impl IntoIterator<Item = TxnQuery>,
     ) {
-        self.send_txn_queries(TxnCaller::Client(request.clone()), questions);
+        self.send_txn_queries(TxnCaller::Client(request.clone()), queries);
     }
 
     pub(super) fn send_txn_queries(
         &mut self,
-        asker: TxnCaller<S::Chunk>,
-        questions: impl IntoIterator<Item = TxnQuery>,
+        caller: TxnCaller<S::Chunk>,
+        queries: impl IntoIterator<Item = TxnQuery>,
     ) {
-        let mut asks = Vec::new();
-        for question in questions {
-            match &question {
-                // Without an owner the coordinator here has the right error.
+        let mut routed = Vec::new();
+        for query in queries {
+            match &query {
+                // If no shard owns the id, the coordinator here returns the right error.
                 TxnQuery::Request(id, _) | TxnQuery::Describe(id) => {
                     let owner = Coordinated::Transactions.shard(&self.image, id, self.shard_count);
-                    asks.push((owner.unwrap_or(self.shard), question));
+                    routed.push((owner.unwrap_or(self.shard), query));
                 }
-                TxnQuery::List(_) => asks.extend((0..self.shard_count).map(|shard| (ShardId(shard), question.clone()))),
+                TxnQuery::List(_) => routed.extend((0..self.shard_count).map(|shard| (ShardId(shard), query.clone()))),
             }
         }
-        if asks.is_empty() {
-            return self.complete_txn_queries(asker, &[]);
+
+        if routed.is_empty() {
+            return self.complete_txn_queries(caller, &[]);
         }
-        let denial = |(_, question): &(ShardId, TxnQuery)| match (&asker, question) {
+        let denial = |(_, query): &(ShardId, TxnQuery)| match (&caller, query) {
             (TxnCaller::Client(request), TxnQuery::Request(id, _) | TxnQuery::Describe(id)) => {
-                let is_of_a_node = request.header.key == ApiKey::AddPartitionsToTxn
+                let is_from_broker = request.header.key == ApiKey::AddPartitionsToTxn
                     && request.header.version >= k24_add_partitions_to_txn::INTER_BROKER_SINCE;
-                if is_of_a_node {
+                if is_from_broker {
                     self.access(request).as_node().cluster()
                 } else {
                     self.access(request).transactional_id(id)
@@ -85,82 +92,86 @@ impl<S: Store> Broker<S> {
             }
             _ => None,
         };
-        let denials: Vec<Option<ErrorCode>> = asks.iter().map(denial).collect();
-        let gather = self.pending_requests.next_id();
-        self.txn_queries.open(gather, asker, asks.len());
-        for (slot, (to, question)) in (0..).zip(asks) {
-            let (ticket, ask) = (ReplyTo { shard: self.shard, request_id: gather, slot }, question);
+
+        let denials: Vec<Option<ErrorCode>> = routed.iter().map(denial).collect();
+        let request_id = self.pending_requests.next_id();
+        self.txn_queries.open(request_id, caller, routed.len());
+        for (slot, (to, query)) in (0..).zip(routed) {
+            let reply_to = ReplyTo { shard: self.shard, request_id, slot };
             match denials[slot as usize] {
-                Some(code) => self.send_txn_result(ticket, Err(code)),
-                None => self.send(to, ShardMessage::TxnQuery { reply_to: ticket, query: ask }),
+                Some(code) => self.send_txn_result(reply_to, Err(code)),
+                None => self.send(to, ShardMessage::TxnQuery { reply_to, query }),
             }
         }
     }
 
-    pub(super) fn send_txn_result(&mut self, ticket: ReplyTo, answer: TxnResult) {
-        self.send(ticket.shard, ShardMessage::TxnResult { reply_to: ticket, result: answer });
+    pub(super) fn send_txn_result(&mut self, reply_to: ReplyTo, result: TxnResult) {
+        self.send(reply_to.shard, ShardMessage::TxnResult { reply_to, result });
     }
 
-    /// `answers` are in the order of the questions.
-    pub(super) fn complete_txn_queries(&mut self, asker: TxnCaller<S::Chunk>, answers: &[TxnResult]) {
-        let request = match asker {
+    /// Passes the results to their caller. They are in the order of the queries.
+    pub(super) fn complete_txn_queries(&mut self, caller: TxnCaller<S::Chunk>, results: &[TxnResult]) {
+        let request = match caller {
             TxnCaller::Client(request) => request,
             TxnCaller::Suspects(suspects) => {
-                let hanging = self.hanging_transactions.handle_answers(
+                let hanging = self.hanging_transactions.handle_results(
                     self.now,
                     &self.partitions,
                     &self.image,
                     suspects,
-                    answers,
+                    results,
                 );
                 return hanging.into_iter().for_each(|suspect| self.abort_hanging(suspect));
             }
-            TxnCaller::Partitions(questions) => {
-                for (at, question) in questions {
+            TxnCaller::Partitions(verifications) => {
+                for (partition, verification) in verifications {
                     self.partitions.handle_verification(
                         self.now,
-                        &question,
-                        TxnOutcome::of_partition(&answers[0], &at.topic, at.partition),
+                        &verification,
+                        TxnOutcome::of_partition(&results[0], &partition.topic, partition.partition),
                     );
                 }
                 return;
             }
         };
+
         let served = match request.header.key {
-            ApiKey::InitProducerId => return k22_init_producer_id::respond(self, &request, &answers[0]),
-            ApiKey::AddPartitionsToTxn => k24_add_partitions_to_txn::respond(self, &request, answers),
-            ApiKey::AddOffsetsToTxn => return k25_add_offsets_to_txn::respond(self, &request, &answers[0]),
-            ApiKey::EndTxn => return k26_end_txn::respond(self, &request, &answers[0]),
-            ApiKey::DescribeTransactions => k65_describe_transactions::respond(self, &request, answers),
-            ApiKey::ListTransactions => k66_list_transactions::respond(self, &request, answers),
-            other => unreachable!("{other:?} asks no transaction coordinator"),
+            ApiKey::InitProducerId => return k22_init_producer_id::respond(self, &request, &results[0]),
+            ApiKey::AddPartitionsToTxn => k24_add_partitions_to_txn::respond(self, &request, results),
+            ApiKey::AddOffsetsToTxn => return k25_add_offsets_to_txn::respond(self, &request, &results[0]),
+            ApiKey::EndTxn => return k26_end_txn::respond(self, &request, &results[0]),
+            ApiKey::DescribeTransactions => k65_describe_transactions::respond(self, &request, results),
+            ApiKey::ListTransactions => k66_list_transactions::respond(self, &request, results),
+            other => unreachable!("{other:?} makes no transaction queries"),
         };
+
         if let Err(refusal) = served {
             self.close_connection(request.origin, &refusal);
         }
     }
 
-    /// Carries out what partitions and coordinator want of each other; false if that was nothing. It comes last in a turn, so that one
-    /// record speaks for all partitions of a request.
+    /// Passes verifications to the coordinator, and performs its outputs. Returns whether there were any. It runs at
+    /// the end of an input, so that one record covers all partitions of a request.
     pub(super) fn drive_transactions(&mut self) -> bool {
         self.drain_partitions();
         (!self.coordinators.transactions.questions.is_empty()
             || self.coordinators.transactions.coordinator.may_have_output())
-            && self.act_on_transactions()
+            && self.route_txn_outputs()
     }
 
     /// Not inlined, because most inputs leave nothing to do.
     #[inline(never)]
-    fn act_on_transactions(&mut self) -> bool {
+    fn route_txn_outputs(&mut self) -> bool {
         let mut has_acted = !self.coordinators.transactions.questions.is_empty();
         if has_acted {
             self.send_verifications();
         }
+
         let mut remote = BTreeMap::new();
         while let Some(output) = self.coordinators.transactions.coordinator.poll() {
             has_acted = true;
             match output {
-                TxnOutput::Answer(ticket, answer) => self.send_txn_result(ticket, answer),
+                TxnOutput::Answer(reply_to, result) => self.send_txn_result(reply_to, result),
                 TxnOutput::Append { partition, batch, token } => {
                     let append =
                         Append { partition, batch, txn_verification: None, then: AppendCallback::Transaction(token) };
@@ -170,19 +181,22 @@ impl<S: Store> Broker<S> {
                 TxnOutput::WantIds => self.request_producer_id_block(),
             }
         }
+
         remote.into_iter().for_each(|(leader, markers)| remote::send_markers(context!(self), leader, markers));
         has_acted
     }
 
     /// Sends the markers for this broker, and adds the others to `remote`, by leader.
     fn send_markers(&mut self, markers: &Markers, remote: &mut BTreeMap<i32, Vec<Sent>>) {
-        let home = self.image.partition_key(TRANSACTIONS_TOPIC, markers.home);
-        // The markers of one that has resigned must not have its successor's epoch.
-        let Some(coordinator_epoch) = self.partitions.leader_epoch(&home).filter(|_| self.partitions.leads(&home))
+        let state_partition = self.image.partition_key(TRANSACTIONS_TOPIC, markers.home);
+        // A coordinator that has resigned must not send markers with its successor's epoch.
+        let Some(coordinator_epoch) =
+            self.partitions.leader_epoch(&state_partition).filter(|_| self.partitions.leads(&state_partition))
         else {
             return;
         };
-        let ask = TxnMarkerParams {
+
+        let params = TxnMarkerParams {
             producer_id: markers.producer_id,
             epoch: markers.epoch,
             marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
@@ -192,38 +206,41 @@ impl<S: Store> Broker<S> {
 
         let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
         if let Some(local) = by_leader.remove(&self.settings.node_id) {
-            let asks = (0..).zip(&local.partitions).map(|(slot, at)| {
-                let key = self.image.partition_key(&at.topic, at.partition);
+            let routed = (0..).zip(&local.partitions).map(|(slot, partition)| {
+                let key = self.image.partition_key(&partition.topic, partition.partition);
                 let owner = self.image.owner(key.topic, key.index, self.shard_count);
-                (owner, slot, key, PartitionRequest::WriteTxnMarker(ask, Some(markers.decided_ms)))
+                (owner, slot, key, PartitionRequest::WriteTxnMarker(params, Some(markers.decided_ms)))
             });
-            let (asks, gather) = (asks.collect(), self.pending_requests.next_id());
-            self.coordinators.transactions.await_markers(gather, local);
-            self.send_to_owners(gather, asks);
+            let (routed, request_id) = (routed.collect(), self.pending_requests.next_id());
+            self.coordinators.transactions.await_markers(request_id, local);
+            self.send_to_owners(request_id, routed);
         }
+
         for (leader, markers) in by_leader {
             remote.entry(leader).or_default().push((markers, coordinator_epoch));
         }
     }
 
+    /// Sends the partitions' pending verifications to their coordinators, on this broker or another.
     fn send_verifications(&mut self) {
-        for questions in self.coordinators.transactions.take_questions(&self.image) {
-            let (_, first) = &questions[0];
-            let (id, adds) =
+        for verifications in self.coordinators.transactions.take_questions(&self.image) {
+            let (_, first) = &verifications[0];
+            let (id, adds_partition) =
                 (Arc::clone(&first.txn_verification.transactional_id), first.txn_verification.adds_partition);
             let producer = (first.producer_id, first.epoch);
-            let home = Coordinated::Transactions.home(&self.image, &id);
-            if let Some(leader) = home.map(|home| home.leader).filter(|leader| *leader != self.settings.node_id) {
-                remote::send_questions(context!(self), leader, questions);
+            let state_partition = Coordinated::Transactions.home(&self.image, &id);
+            if let Some(leader) = state_partition.map(|it| it.leader).filter(|leader| *leader != self.settings.node_id)
+            {
+                remote::send_questions(context!(self), leader, verifications);
                 continue;
             }
-            let partitions = questions.iter().map(|(at, _)| at.clone()).collect();
-            let request = if adds {
+            let partitions = verifications.iter().map(|(partition, _)| partition.clone()).collect();
+            let request = if adds_partition {
                 TxnRequest::Add { producer, partitions, version: BUMPS_SINCE }
             } else {
                 TxnRequest::Verify { producer, partitions }
             };
-            self.send_txn_queries(TxnCaller::Partitions(questions), [TxnQuery::Request(id, request)]);
+            self.send_txn_queries(TxnCaller::Partitions(verifications), [TxnQuery::Request(id, request)]);
         }
     }
 }

@@ -28,15 +28,19 @@ pub(crate) struct Planning<'a> {
 pub(crate) struct Change {
     /// `None` where the request only asks.
     pub(crate) plan: Option<Plan>,
-    pub(crate) answer: ControllerResponse,
+    pub(crate) response: ControllerResponse,
     /// How long the answer waits for this change and those before it; `None` sends it at once.
     pub(crate) timeout_ms: Option<i32>,
 }
 
 impl Change {
     /// Of a request without a timeout of its own.
-    pub(crate) fn of(plan: Plan, answer: impl Into<ControllerResponse>) -> Change {
-        Change { timeout_ms: Some(plan.image().settings().request_timeout_ms), plan: Some(plan), answer: answer.into() }
+    pub(crate) fn of(plan: Plan, response: impl Into<ControllerResponse>) -> Change {
+        Change {
+            timeout_ms: Some(plan.image().settings().request_timeout_ms),
+            plan: Some(plan),
+            response: response.into(),
+        }
     }
 
     /// Without the plan, if the request only asks for validation.
@@ -62,7 +66,7 @@ macro_rules! answers {
         impl ControllerResponse {
             pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
                 match self {
-                    $(Self::$key(answer) => answer.encode(writer, version),)*
+                    $(Self::$key(response) => response.encode(writer, version),)*
                 }
             }
         }
@@ -113,51 +117,51 @@ impl ControllerResponse {
             };
         }
         match self {
-            Self::CreateTopics(answer) => each!(&mut answer.topics),
-            Self::DeleteTopics(answer) => each!(&mut answer.responses),
-            Self::CreatePartitions(answer) => each!(&mut answer.results),
-            Self::AlterConfigs(answer) => each!(&mut answer.responses),
-            Self::IncrementalAlterConfigs(answer) => each!(&mut answer.responses),
-            Self::CreateAcls(answer) => each!(&mut answer.results),
-            Self::DeleteAcls(answer) => {
-                answer.filter_results.iter_mut().for_each(|it| it.matching_acls.clear());
-                each!(&mut answer.filter_results);
+            Self::CreateTopics(response) => each!(&mut response.topics),
+            Self::DeleteTopics(response) => each!(&mut response.responses),
+            Self::CreatePartitions(response) => each!(&mut response.results),
+            Self::AlterConfigs(response) => each!(&mut response.responses),
+            Self::IncrementalAlterConfigs(response) => each!(&mut response.responses),
+            Self::CreateAcls(response) => each!(&mut response.results),
+            Self::DeleteAcls(response) => {
+                response.filter_results.iter_mut().for_each(|it| it.matching_acls.clear());
+                each!(&mut response.filter_results);
             }
-            Self::AlterClientQuotas(answer) => each!(&mut answer.entries),
-            Self::AlterUserScramCredentials(answer) => each!(&mut answer.results),
-            Self::CreateDelegationToken(answer) => {
-                *answer = CreateDelegationTokenResponse { error_code, ..Default::default() }
+            Self::AlterClientQuotas(response) => each!(&mut response.entries),
+            Self::AlterUserScramCredentials(response) => each!(&mut response.results),
+            Self::CreateDelegationToken(response) => {
+                *response = CreateDelegationTokenResponse { error_code, ..Default::default() }
             }
-            Self::RenewDelegationToken(answer) => answer.error_code = error_code,
-            Self::ExpireDelegationToken(answer) => answer.error_code = error_code,
-            Self::ElectLeaders(answer) => {
-                answer.error_code = if is_denied { error_code } else { answer.error_code };
-                each!(answer.replica_election_results.iter_mut().flat_map(|topic| &mut topic.partition_result));
+            Self::RenewDelegationToken(response) => response.error_code = error_code,
+            Self::ExpireDelegationToken(response) => response.error_code = error_code,
+            Self::ElectLeaders(response) => {
+                response.error_code = if is_denied { error_code } else { response.error_code };
+                each!(response.replica_election_results.iter_mut().flat_map(|topic| &mut topic.partition_result));
             }
-            Self::AlterPartitionReassignments(answer) => {
-                each!(answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions));
-                each!([answer]);
+            Self::AlterPartitionReassignments(response) => {
+                each!(response.responses.iter_mut().flat_map(|topic| &mut topic.partitions));
+                each!([response]);
             }
-            Self::ListPartitionReassignments(answer) => each!([answer]),
-            Self::UpdateFeatures(answer) => {
-                answer.results.retain(|_| !is_denied);
-                each!([answer]);
+            Self::ListPartitionReassignments(response) => each!([response]),
+            Self::UpdateFeatures(response) => {
+                response.results.retain(|_| !is_denied);
+                each!([response]);
             }
-            Self::UnregisterBroker(answer) => each!([answer]),
-            Self::UnregisterController(answer) => each!([answer]),
-            Self::ControllerRegistration(answer) => each!([answer]),
-            Self::AlterPartition(answer) => *answer = AlterPartitionResponse { error_code, ..Default::default() },
-            Self::BrokerRegistration(answer) => {
-                *answer = BrokerRegistrationResponse { error_code, ..Default::default() }
+            Self::UnregisterBroker(response) => each!([response]),
+            Self::UnregisterController(response) => each!([response]),
+            Self::ControllerRegistration(response) => each!([response]),
+            Self::AlterPartition(response) => *response = AlterPartitionResponse { error_code, ..Default::default() },
+            Self::BrokerRegistration(response) => {
+                *response = BrokerRegistrationResponse { error_code, ..Default::default() }
             }
-            Self::BrokerHeartbeat(answer) | Self::TimedHeartbeat(TimedResponse { response: answer, .. }) => {
-                *answer = BrokerHeartbeatResponse { error_code, ..Default::default() }
+            Self::BrokerHeartbeat(response) | Self::TimedHeartbeat(TimedResponse { response, .. }) => {
+                *response = BrokerHeartbeatResponse { error_code, ..Default::default() }
             }
-            Self::AllocateProducerIds(answer) => {
-                *answer = AllocateProducerIdsResponse { error_code, ..Default::default() }
+            Self::AllocateProducerIds(response) => {
+                *response = AllocateProducerIdsResponse { error_code, ..Default::default() }
             }
-            Self::AssignReplicasToDirs(answer) => {
-                *answer = AssignReplicasToDirsResponse { error_code, ..Default::default() }
+            Self::AssignReplicasToDirs(response) => {
+                *response = AssignReplicasToDirsResponse { error_code, ..Default::default() }
             }
         }
     }

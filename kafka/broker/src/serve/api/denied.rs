@@ -1,5 +1,6 @@
 //! The answers to requests that are refused as a whole for want of a right. Those that the controller plans are
-//! [`ControllerResponse::fail`](super::controller_request::ControllerResponse::fail)'s; what is refused in part is its handler's.
+//! [`ControllerResponse::fail`](super::controller_request::ControllerResponse::fail)'s; what is refused in part is its
+//! handler's.
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
@@ -9,13 +10,17 @@ use protocol::{ApiKey, ErrorCode};
 impl<S: Store> Broker<S> {
     /// Answers a request with `code`, wherever its answer has room for one.
     pub(crate) fn deny(&mut self, request: &Request<S::Chunk>, code: ErrorCode) {
-        if let Err(refusal) = answer(self, request, code) {
+        if let Err(refusal) = respond_denied(self, request, code) {
             self.close_connection(request.origin, &refusal);
         }
     }
 }
 
-fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: ErrorCode) -> Result<(), Disconnect> {
+fn respond_denied<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    code: ErrorCode,
+) -> Result<(), Disconnect> {
     let (error_code, error_message, version) = (code.code(), Some(code.message().into()), request.header.version);
     macro_rules! send {
         ($response:ident { $($field:ident $(: $value:expr)?),* }) => {{
@@ -24,6 +29,7 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
             broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
         }};
     }
+
     match request.header.key {
         ApiKey::JoinGroup => {
             send!(JoinGroupResponse { error_code, protocol_name: (version < 7).then(Default::default) })

@@ -1,8 +1,8 @@
 //! SaslHandshake, key 17, versions 0 and 1.
 //!
-//! Behaviour: names the mechanism of a login (`serve::authentication`). After version 0 its messages come bare, after version 1 in
-//! SaslAuthenticate. One that the listener lacks is UNSUPPORTED_SASL_MECHANISM, and ends the connection. At a listener without SASL,
-//! in a session without an end, or twice in a second, it is ILLEGAL_SASL_STATE.
+//! Behaviour: names the mechanism of a login (`serve::authentication`). After version 0 its messages come bare, after
+//! version 1 in SaslAuthenticate. One that the listener lacks is UNSUPPORTED_SASL_MECHANISM, and ends the connection.
+//! At a listener without SASL, in a session without an end, or twice in a second, it is ILLEGAL_SASL_STATE.
 //!
 //! KIPs: 43, 152, 368. Deviations: ApiVersions may come before it more than once.
 
@@ -14,8 +14,8 @@ use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 /// Begins a login.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, version) = (request.body(SaslHandshakeRequest::decode)?, request.header.version);
-    let (mechanisms, (code, refusal)) = match broker.connections.login_of(request.origin.conn) {
-        Some(login) => (login.mechanisms(), login.choose_mechanism(&body.mechanism, version, broker.now.mono_ms)),
+    let (mechanisms, (code, refusal)) = match broker.connections.auth_of(request.origin.conn) {
+        Some(auth) => (auth.mechanisms(), auth.choose_mechanism(&body.mechanism, version, broker.now.mono_ms)),
         None => (Vec::new(), (ErrorCode::IllegalSaslState, None)),
     };
 

@@ -68,7 +68,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 .is_ok_and(|id| broker.image.health().unreachable.contains(&id))
                 .into(),
             sickness::CLIENT_SOFTWARE_NAME if is_authenticated => {
-                Sickness::encode(|cause| broker.cluster.faults.suffers(&broker.image, cause))
+                Sickness::encode(|cause| broker.cluster.faults.has(&broker.image, cause))
             }
             _ => 0,
         };
@@ -85,7 +85,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         if &*body.client_software_name == sickness::CLIENT_SOFTWARE_NAME && is_authenticated {
             let name = Build::current().feature_name().into();
             response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
-            for name in Sickness::feature_names(|cause| broker.cluster.faults.suffers(&broker.image, cause)) {
+            for name in Sickness::feature_names(|cause| broker.cluster.faults.has(&broker.image, cause)) {
                 response.supported_features.push(SupportedFeatureKey {
                     name: name.into(),
                     min_version: 1,

@@ -55,8 +55,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             Err(rejection) => failed(topic.name.to_string(), rejection),
         });
     }
-    let answer = CreateTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), topics }.into();
-    Ok(Change { plan: (!body.validate_only).then_some(plan), answer, timeout_ms: Some(body.timeout_ms) })
+    let response = CreateTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), topics }.into();
+    Ok(Change { plan: (!body.validate_only).then_some(plan), response, timeout_ms: Some(body.timeout_ms) })
 }
 
 fn new_topic(asked: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {

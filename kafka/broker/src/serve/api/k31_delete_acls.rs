@@ -36,7 +36,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let matching_acls = found.inspect(|(id, _)| ids.push(*id)).map(|(_, acl)| matching(acl)).collect();
         DeleteAclsFilterResult { error_code, error_message, matching_acls }
     });
-    let mut answer =
+    let mut response =
         ControllerResponse::from(DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() });
     let deleted = match ids.len() {
         ..=CHANGES_PER_REQUEST_MAX => plan.delete_acls(ids.into_iter().collect_set().into_iter()),
@@ -44,8 +44,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             "Cannot remove more than {CHANGES_PER_REQUEST_MAX} acls in a single delete operation."
         ))),
     };
-    deleted.unwrap_or_else(|why| answer.fail(&why));
-    Ok(Change::of(plan, answer))
+    deleted.unwrap_or_else(|why| response.fail(&why));
+    Ok(Change::of(plan, response))
 }
 
 fn matching(acl: &Acl) -> DeleteAclsMatchingAcl<'static> {

@@ -20,6 +20,6 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let ((error_code, error_message), resource_name) = (error_of(outcome), it.resource_name.to_string().into());
         AlterConfigsResourceResponse { error_code, error_message, resource_type: it.resource_type, resource_name }
     });
-    let answer = AlterConfigsResponse { throttle_time_ms: 0, responses: responses.collect() };
-    Ok(Change::of(plan, answer).dry_run_if(body.validate_only))
+    let response = AlterConfigsResponse { throttle_time_ms: 0, responses: responses.collect() };
+    Ok(Change::of(plan, response).dry_run_if(body.validate_only))
 }

@@ -48,7 +48,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                         // Every shard remembers it, because the partition has no owner yet.
                         let wish = DirWish { topic: Arc::clone(&name), partition: index, dir };
                         broker.broadcast(|| ShardMessage::PreferredDir(wish.clone()));
-                        broker.log_dirs.wish(wish);
+                        broker.log_dirs.set_preferred_dir(wish);
                     }
                     Ok((place?, dir))
                 });

@@ -1,10 +1,11 @@
 //! SaslAuthenticate, key 36, versions 0 to 2.
 //!
-//! Behaviour: one message of a login (`serve::authentication`), and the server's. The last answer says when the session ends. A wrong proof is
-//! SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and ends the connection.
+//! Behaviour: one message of a login (`serve::authentication`), and the server's. The last answer says when the session
+//! ends. A wrong proof is SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and ends the
+//! connection.
 //!
-//! KIPs: 152, 368. Deviations: SCRAM refuses an unknown user at the second message, as a wrong password. Another request in the
-//! middle of a login ends the connection without an answer.
+//! KIPs: 152, 368. Deviations: SCRAM refuses an unknown user at the second message, as a wrong password. Another
+//! request in the middle of a login ends the connection without an answer.
 
 use crate::connections::auth::SaslState;
 use crate::request::{Disconnect, Request};
@@ -15,7 +16,7 @@ use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 /// Goes on with a login.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(SaslAuthenticateRequest::decode)?;
-    let stage = broker.connections.login_of(request.origin.conn).map(|login| &login.state);
+    let stage = broker.connections.auth_of(request.origin.conn).map(|auth| &auth.state);
     let refusal = match stage {
         Some(SaslState::Authenticate { .. }) => {
             broker.handle_sasl_message(request.origin, Some(&request.header), &body.auth_bytes);

@@ -32,8 +32,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let (error_code, error_message) = error_of(grown);
         results.push(CreatePartitionsTopicResult { name: topic.name.to_string().into(), error_code, error_message });
     }
-    let answer = CreatePartitionsResponse { throttle_time_ms: mutations.throttle_time_ms(), results }.into();
-    Ok(Change { plan: (!body.validate_only).then_some(plan), answer, timeout_ms: Some(body.timeout_ms) })
+    let response = CreatePartitionsResponse { throttle_time_ms: mutations.throttle_time_ms(), results }.into();
+    Ok(Change { plan: (!body.validate_only).then_some(plan), response, timeout_ms: Some(body.timeout_ms) })
 }
 
 fn manual(topic: &CreatePartitionsTopic<'_>) -> Option<Vec<Vec<i32>>> {

@@ -40,5 +40,5 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     });
     let response =
         UpdateFeaturesResponse { throttle_time_ms: 0, results: results.collect(), error_code, error_message };
-    Ok(Change { plan, answer: response.into(), timeout_ms: Some(body.timeout_ms) })
+    Ok(Change { plan, response: response.into(), timeout_ms: Some(body.timeout_ms) })
 }

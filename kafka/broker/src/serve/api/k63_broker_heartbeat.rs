@@ -1,10 +1,11 @@
 //! BrokerHeartbeat, key 63, versions 0 to 2, at a controller.
 //!
-//! Behaviour: keeps a broker's session, unfences it once it has read its own registration, and leads it through a controlled shutdown.
+//! Behaviour: keeps a broker's session, unfences it once it has read its own registration, and leads it through a
+//! controlled shutdown.
 //!
-//! KIPs: 631, 858 (failed directories), 1066 (cordoned ones). Deviations: a heartbeat that changes nothing waits for no other change.
-//! That of a Ringlog broker carries a [`DiskReport`], a [`Reading`] of its clock and its [`Generations`], and waits for a commit only to
-//! end a controlled shutdown.
+//! KIPs: 631, 858 (failed directories), 1066 (cordoned ones). Deviations: a heartbeat that changes nothing waits for no
+//! other change. That of a Ringlog broker carries a [`DiskReport`], a [`Reading`] of its clock and its [`Generations`],
+//! and waits for a commit only to end a controlled shutdown.
 
 use super::controller_request::{Change, ControllerResponse, Planning};
 use crate::controller::clocks::{Reading, TimedResponse};
@@ -27,6 +28,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let field = request.body(|reader, _| tagged::find_as(generations::TAG, reader, FIXED_BYTES))?;
         planning.controller.generations.note(body.broker_id, field.map(Generations::decode).unwrap_or_default());
     }
+
     let outcome = plan.heartbeat(&mut planning.controller.sessions, &body, request.origin.conn, planning.now.mono_ms);
     let response =
         outcome.unwrap_or_else(|code| BrokerHeartbeatResponse { error_code: code.code(), ..Default::default() });
@@ -34,13 +36,14 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     if should_shut_down {
         planning.controller.generations.store(&mut plan, body.broker_id);
     }
-    let answer = compare_clocks(planning, &mut plan, request, body.broker_id, response)?;
+    let response = compare_clocks(planning, &mut plan, request, body.broker_id, response)?;
 
-    // Responses keep their order. Behind a slow commit, the broker would take the controller for lost and drop the connection.
+    // Responses keep their order. Behind a slow commit, the broker would take the controller for lost and drop the
+    // connection.
     if (plan.is_empty() || plan.image().is_ringlog(body.broker_id)) && !should_shut_down {
-        return Ok(Change { plan: Some(plan), answer, timeout_ms: None });
+        return Ok(Change { plan: Some(plan), response, timeout_ms: None });
     }
-    Ok(Change::of(plan, answer))
+    Ok(Change::of(plan, response))
 }
 
 /// Adds the verdict on the clocks to a successful response, and moves leaderships from a broker whose clock is wrong.

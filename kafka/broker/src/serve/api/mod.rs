@@ -1,5 +1,5 @@
-//! One file per API key, named as the key: versions, behaviour, KIPs and deviations at its head, its handler below. [`broker_api`] is
-//! the one table of them.
+//! The API handlers, one file per API key. Each file opens with its versions, behaviour, KIPs and deviations from
+//! Kafka. `lookup` maps a key to its handler.
 
 pub mod k00_produce;
 pub mod k01_fetch;
@@ -105,26 +105,26 @@ use protocol::messages::keys::ApiKey;
 /// Serves one request.
 pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Disconnect>;
 
-/// What becomes of requests of one key.
+/// How the requests of one API key are served.
 pub(crate) enum Api<S: Store> {
-    /// They are served in the versions that Kafka 4.4.0 has and, where `legacy.clients` says so, in those that it removed.
+    /// By this broker, in the versions of Kafka 4.4.0 and, if `legacy.clients` allows, in those that Kafka has removed.
     Local(Handler<S>),
-    /// The same, on the shard of the one group that they name.
+    /// In the same versions, by the shard that owns the request's group.
     Group(GroupHandler<S>),
-    /// The same, by the active controller.
+    /// In the same versions, by the active controller.
     Controller(controller_request::Planner<S::Chunk>),
-    /// The quorum of the controllers serves them.
+    /// By the metadata quorum.
     Quorum,
-    /// They are served in any version.
+    /// By this broker, whatever the version.
     AnyVersion(Handler<S>),
-    /// Client telemetry while it is not accepted: see [`telemetry::refuse`].
+    /// Client telemetry while there is no subscription: see [`telemetry::refuse`].
     TelemetryDisabled,
-    /// Clients do not send them: the connection ends, as at Kafka.
+    /// Not on this listener. The connection is closed, as in Kafka.
     NotServed,
 }
 
 impl<S: Store> Api<S> {
-    /// Whether ApiVersions lists the key. A client takes "listed" for "works", so that only keys that work are.
+    /// Whether ApiVersions lists the key. Clients assume that a listed key works.
     pub(crate) fn is_advertised(&self) -> bool {
         match self {
             Api::Local(_) | Api::Group(_) | Api::Controller(_) | Api::Quorum | Api::AnyVersion(_) => true,
@@ -133,7 +133,7 @@ impl<S: Store> Api<S> {
     }
 }
 
-/// What becomes of a key that this client sends to this node.
+/// How an API key is served on the listener that `client` has connected to.
 pub(crate) fn lookup<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
     let takes_telemetry = || !client.is_at_controller && telemetry::is_accepted(&broker.image, &broker.settings);
     match key {
@@ -144,7 +144,7 @@ pub(crate) fn lookup<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey)
     }
 }
 
-/// The keys of a controller's listener.
+/// The APIs of a controller listener.
 fn controller_api<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
@@ -171,7 +171,7 @@ fn controller_api<S: Store>(key: ApiKey) -> Api<S> {
     }
 }
 
-/// The keys of a broker's listener.
+/// The APIs of a broker listener.
 pub(crate) fn broker_api<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
@@ -265,7 +265,7 @@ mod tests {
     #[test]
     fn every_key_that_kafka_advertises_is_served() {
         for known in VERSIONS {
-            assert!(broker_api::<Memory>(known.key).is_advertised(), "{} has no row", known.key.name());
+            assert!(broker_api::<Memory>(known.key).is_advertised(), "{} has no handler", known.key.name());
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What a node reports about itself to `ringlog cluster status`, on whichever shard has the connection. The causes for which it
-//! steps aside are found in [`health`](crate::cluster::health).
+//! The faults that a node reports to `ringlog cluster status`, from whichever shard has the connection. Those for which
+//! a node gives up its leaderships are detected in [`health`](crate::cluster::health).
 
 use crate::io::ShardId;
 use crate::metadata::MetadataImage;
@@ -8,7 +8,7 @@ use crate::settings::BrokerSettings;
 use crate::store::Store;
 use protocol::sickness::Sickness;
 
-/// The causes that one shard finds, and announces to the others.
+/// The faults that one shard detects, and announces to the others.
 #[derive(Debug, Default)]
 pub(in crate::serve) struct Faults {
     /// The shards of this node that have a replica awaiting repair.
@@ -20,8 +20,8 @@ pub(in crate::serve) struct Faults {
 }
 
 impl Faults {
-    /// Whether this cause holds for the node.
-    pub(in crate::serve) fn suffers(&self, image: &MetadataImage, cause: Sickness) -> bool {
+    /// Whether the node has this fault.
+    pub(in crate::serve) fn has(&self, image: &MetadataImage, cause: Sickness) -> bool {
         match cause {
             Sickness::ReplicaDamaged => !self.damaged_shards.is_empty(),
             Sickness::NotVoter => self.has_lost_vote,
@@ -31,7 +31,7 @@ impl Faults {
         }
     }
 
-    /// Returns whether that is news: the shard's first repair has begun, or its last one has ended.
+    /// Records whether a shard has a damaged replica. Returns whether that has changed.
     pub(in crate::serve) fn note_damage(&mut self, shard: ShardId, is_damaged: bool) -> bool {
         let was_damaged = self.damaged_shards.contains(&shard);
         self.damaged_shards.retain(|known| *known != shard);
@@ -39,7 +39,8 @@ impl Faults {
         is_damaged != was_damaged
     }
 
-    /// Looks for damage that no scheduled repair shows: a sole replica that is missing or fenced, and any corrupt log of a single node.
+    /// Looks for damage that no scheduled repair shows: a sole replica that is missing or fenced, and any corrupt log
+    /// of a single node.
     pub(super) fn review_logs(&mut self, image: &MetadataImage, partitions: &Partitions<impl Store>) {
         // The logs of a failed log directory are not corrupt.
         let has_failed_dir =
@@ -49,8 +50,8 @@ impl Faults {
         self.has_corrupt_log = is_unusable || (is_single_node && !partitions.store().suspect_logs().is_empty());
     }
 
-    /// `Some(true)` when a recovery has left this controller an observer, and `Some(false)` when it votes again. A controller that is
-    /// still joining, or that an operator removed, is healthy.
+    /// `Some(true)` when a recovery has left this controller an observer, and `Some(false)` when it votes again. A
+    /// controller that is still joining, or that an operator removed, is healthy.
     pub(super) fn review_vote(&mut self, quorum: &raft::Quorum, settings: &BrokerSettings) -> Option<bool> {
         // The finding outlasts the snapshot that removes the recovery from the log.
         let has_lost_vote = settings.cluster().controller.is_some()

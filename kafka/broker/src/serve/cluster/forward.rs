@@ -1,4 +1,5 @@
-//! Hands requests to [`Forwards`](crate::cluster::forward::Forwards), and its results to the clients.
+//! Forwards requests to the active controller (KIP-590) through [`Forwards`](crate::cluster::forward::Forwards), and
+//! passes the results to their callers.
 
 use super::context;
 use crate::api::{self, Api, k03_metadata, k25_add_offsets_to_txn};
@@ -11,13 +12,14 @@ use protocol::messages::alter_user_scram_credentials::AlterUserScramCredentialsR
 use protocol::{ApiKey, Reader};
 
 impl<S: Store> Broker<S> {
-    /// Has the controller answer a client.
+    /// Forwards a client's request. The controller's response goes back to the client unchanged.
     pub(crate) fn forward_to_active_controller(&mut self, request: &Request<S::Chunk>) {
         self.cluster.forwards.begin(context!(self), request.frame.clone(), ForwardedFor::Client(request.clone()));
         self.drain_forwards();
     }
 
-    /// Has the controller create topics with `configs` over their defaults, and then resumes a Metadata or AddOffsetsToTxn request.
+    /// Has the controller create topics with `configs` over their defaults, and then resumes a Metadata or
+    /// AddOffsetsToTxn request.
     pub(in crate::serve) fn request_topics(
         &mut self,
         names: &[String],
@@ -40,27 +42,30 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn drain_forwards(&mut self) {
-        while let Some((asker, response)) = self.cluster.forwards.poll_ended() {
-            self.end_forward(asker, response);
+        while let Some((caller, response)) = self.cluster.forwards.poll_ended() {
+            self.end_forward(caller, response);
         }
     }
 
-    fn end_forward(&mut self, asker: ForwardedFor<S::Chunk>, answer: Result<Vec<u8>, Rejection>) {
-        let (served, request) = match (asker, answer) {
-            (ForwardedFor::Client(request), Ok(answer)) => {
-                let frame = [&(answer.len() as u32).to_be_bytes()[..], &answer].concat();
+    fn end_forward(&mut self, caller: ForwardedFor<S::Chunk>, response: Result<Vec<u8>, Rejection>) {
+        let (served, request) = match (caller, response) {
+            (ForwardedFor::Client(request), Ok(response)) => {
+                let frame = [&(response.len() as u32).to_be_bytes()[..], &response].concat();
                 return self.deliver_response(request.origin, vec![ReplyPart::Bytes(frame)]);
             }
-            (ForwardedFor::Client(request), Err(why)) => (self.respond_unforwarded(&request, &why), request),
-            (ForwardedFor::FirstUsers, answer) => {
-                let body = answer.as_ref().ok().and_then(|answer| ADD_USERS.body(answer).ok()).unwrap_or_default();
+            (ForwardedFor::Client(request), Err(rejection)) => {
+                (self.respond_unforwarded(&request, &rejection), request)
+            }
+            (ForwardedFor::FirstUsers, response) => {
+                let body =
+                    response.as_ref().ok().and_then(|response| ADD_USERS.body(response).ok()).unwrap_or_default();
                 let results = AlterUserScramCredentialsResponse::decode(&mut Reader::new(body), ADD_USERS.version)
                     .unwrap_or_default()
                     .results;
                 for refused in results.iter().filter(|it| it.error_code != 0) {
-                    let why = refused.error_message.as_deref().unwrap_or_default();
+                    let reason = refused.error_message.as_deref().unwrap_or_default();
                     tracing::warn!(
-                        "user {} of --add-scram cannot be added: {why}; is this node among super.users?",
+                        "user {} of --add-scram cannot be added: {reason}; is this node among super.users?",
                         refused.user
                     );
                 }
@@ -69,8 +74,8 @@ impl<S: Store> Broker<S> {
             (ForwardedFor::StreamsTopics(group, _), response) => {
                 return self.end_streams_topics(group.into(), response);
             }
-            (ForwardedFor::Topics(waiting), answer) => {
-                for (topic, rejection) in refused_topics(&answer.unwrap_or_default()) {
+            (ForwardedFor::Topics(waiting), response) => {
+                for (topic, rejection) in refused_topics(&response.unwrap_or_default()) {
                     self.controller_host.log_auto_create_failure(&self.image, &topic, &rejection);
                 }
                 let Some(request) = waiting else { return };
@@ -80,31 +85,34 @@ impl<S: Store> Broker<S> {
                 }
             }
         };
-        if let Err(refusal) = served {
-            self.close_connection(request.origin, &refusal);
+
+        if let Err(error) = served {
+            self.close_connection(request.origin, &error);
         }
     }
 
-    /// Answers a request that no controller has served.
+    /// Responds with an error to a request that no controller has served.
     pub(crate) fn respond_unforwarded(
         &mut self,
         request: &Request<S::Chunk>,
-        why: &Rejection,
+        rejection: &Rejection,
     ) -> Result<(), Disconnect> {
         if let Api::Controller(planner) = api::broker_api::<S>(request.header.key) {
-            return self.respond_without_controller(request, planner, Some(why));
+            return self.respond_without_controller(request, planner, Some(rejection));
         } else if request.header.key == ApiKey::DescribeConfigs {
-            return api::private_resources::refuse(self, request, why);
+            return api::private_resources::refuse(self, request, rejection);
         }
+
         let mut response =
-            request.body(|r, version| raft::Request::decode(r, request.header.key, version))?.refusal(why.code);
-        let message = Some(why.message.clone().into());
+            request.body(|r, version| raft::Request::decode(r, request.header.key, version))?.refusal(rejection.code);
+        let message = Some(rejection.message.clone().into());
         match &mut response {
             raft::Response::DescribeQuorum(it) => it.error_message = message,
             raft::Response::AddRaftVoter(it) => it.error_message = message,
             raft::Response::RemoveRaftVoter(it) => it.error_message = message,
             _ => {}
         }
+
         self.respond(request.origin, &request.header, |w, version| raft::Reply::from(response).encode(w, version));
         Ok(())
     }

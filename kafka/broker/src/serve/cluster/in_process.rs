@@ -1,5 +1,5 @@
-//! The link from a node to its own controller. It carries the same requests as a connection, between shards instead of sockets, so
-//! it needs no listener, credentials or reachable address.
+//! The link from a node to its own controller. It carries the same requests as a connection, between shards instead of
+//! sockets, so it needs no listener, credentials or reachable address.
 
 use super::Cluster;
 use crate::client::{Identity, loopback};
@@ -10,7 +10,7 @@ use crate::{Broker, Chunk, Client, ConnId, Origin, Store};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Stands for the link in an [`Origin`]. No transport has this id.
+/// The connection id of this link in an [`Origin`]. No transport uses it.
 pub(in crate::serve) const IN_PROCESS_CONN: ConnId = ConnId(u64::MAX);
 
 impl<S: Store> Broker<S> {
@@ -28,7 +28,7 @@ impl<S: Store> Broker<S> {
 }
 
 impl<C: Chunk> Cluster<C> {
-    /// An empty response fails the call.
+    /// Completes a request on this link. An empty response fails it.
     pub(in crate::serve) fn local_response(&mut self, seq: u64, parts: &[ReplyPart<C>]) {
         self.links.handle_local_response(seq, &crate::serve::respond::unframed(parts));
         self.wake_ms = 0;

@@ -1,8 +1,9 @@
-//! Sending clients away from a node that can no longer learn that it has been replaced.
+//! Disconnects clients from an isolated node: one that cannot learn that it has been replaced as a leader.
 //!
-//! A node that is cut off from its peers, or whose metadata log hangs, keeps describing itself as the leader. Clients refresh their
-//! metadata over a connection that they already have, so an error code would not move them. A closed connection does. Young
-//! connections stay, so that reads and tools keep working when this node is in fact the only survivor.
+//! A node that is partitioned from its peers, or whose metadata log hangs, keeps describing itself as the leader.
+//! Clients refresh their metadata over a connection that they already have, so an error code would not move them, but a
+//! closed connection does. New connections stay open for a while, so that reads and tools work if this node is in fact
+//! the only survivor.
 
 use super::Cluster;
 use crate::cluster::health::DirHealth;
@@ -12,7 +13,7 @@ use crate::partition::Partitions;
 use crate::serve::connections::Context;
 use crate::{Broker, BrokerSettings, Chunk, Control, Effect, Now, Origin, Store};
 
-/// A connection is closed so many microseconds after it first produced, fetched or acted in a group.
+/// A connection is closed this long after its first Produce, Fetch or group request.
 const CONNECTION_AGE_US: u64 = 2_000_000;
 
 impl<S: Store> Broker<S> {
@@ -23,7 +24,7 @@ impl<S: Store> Broker<S> {
 }
 
 impl<C> Cluster<C> {
-    /// Returns whether the shard is stranded.
+    /// Decides whether the shard is isolated, and returns that.
     pub(super) fn review_isolation(
         &mut self,
         now: Now,
@@ -37,15 +38,16 @@ impl<C> Cluster<C> {
         let shares_isr = || image.partitions().any(|it| it.isr.len() > 1 && it.isr.contains(&me));
         let is_replaced_for_disk =
             health.is_fenced_for_disk || (health.has(DirHealth::Hanging) && health.has_lost_controller);
-        // Brokers that still replicate are not stranded by an outage of the controllers.
+        // A controller outage alone does not isolate brokers that still replicate.
         self.is_isolated = (health.has_lost_controller && is_silent()) || (is_replaced_for_disk && shares_isr());
         self.is_isolated
     }
 }
 
 impl Connections {
-    /// Closes the connection of a Metadata request if the controller has said that this broker is fenced, and its hanging metadata
-    /// log has not. A response would send the client straight back here. Ringlog's tools are served, to diagnose the node.
+    /// Closes the connection of a Metadata request, and returns true, if the controller has fenced this broker but the
+    /// hanging metadata log does not show it. A response would send the client straight back here. Ringlog's tools are
+    /// served, to diagnose the node.
     pub(in crate::serve) fn withholds_metadata(&mut self, cx: &mut Context<'_, impl Chunk>, origin: Origin) -> bool {
         if !(cx.image.health().is_fenced_for_disk && cx.image.is_alive(cx.settings.node_id)) {
             return false;
@@ -61,6 +63,7 @@ impl Connections {
         true
     }
 
+    /// Closes the client connections that have reached [`CONNECTION_AGE_US`].
     pub(in crate::serve) fn disconnect_clients(&mut self, cx: &mut Context<'_, impl Chunk>, now_us: u64) {
         let old = self.by_id.iter_mut().filter_map(|(id, conn)| {
             conn.routed_since_us.take_if(|since_us| now_us >= *since_us + CONNECTION_AGE_US)?;

@@ -27,7 +27,7 @@ impl<C> Cluster<C> {
         member.map_or((-1, Vec::new()), |it| it.controllers(image, listener))
     }
 
-    /// A shard acts on the image of that version.
+    /// Records that a shard has applied the image with this version.
     pub(in crate::serve) fn shard_applied(&mut self, shard: ShardId, version: i64) {
         if let Some(membership) = &mut self.membership {
             membership.shard_applied(shard, version);
@@ -37,12 +37,12 @@ impl<C> Cluster<C> {
 }
 
 impl<S: Store> Broker<S> {
-    /// Takes this node's place in the quorum.
+    /// Joins the metadata quorum with the recovered metadata log.
     pub(in crate::serve) fn start_quorum(&mut self) {
         let (found, restored) = (std::mem::take(&mut self.cluster.found), self.cluster.restored.take().map(|it| *it));
         match Membership::new(self.now, &self.settings, self.shard_count, found, restored, self.cluster.lost) {
             Ok(mut membership) => {
-                let (probe_contents, committed) = std::mem::take(&mut self.cluster.past);
+                let (probe_contents, committed) = std::mem::take(&mut self.cluster.previous_run);
                 membership.adopt_past(&probe_contents, committed);
                 self.cluster.membership.insert(Box::new(membership)).resume_recovery(self.now);
             }
@@ -51,7 +51,7 @@ impl<S: Store> Broker<S> {
         self.drain_quorum();
     }
 
-    /// Serves a request of the quorum's, or forwards a client's to its leader.
+    /// Serves a Raft request, or forwards one that arrived on a broker's listener to the quorum's leader.
     pub(in crate::serve) fn serve_quorum_request(&mut self, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
         let mut body = request.body(|r, version| raft::Request::decode(r, request.header.key, version))?;
         if !request.client.is_at_controller {
@@ -109,7 +109,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// The process stops.
+    /// Writes the high watermark checkpoint and a metadata snapshot at shutdown.
     pub(in crate::serve) fn store_for_next_start(&mut self) {
         self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
 
@@ -121,26 +121,29 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// What the probe of a log directory is to write. The next start passes it to [`Broker::adopt_previous_run`]. On shard 0.
+    /// What the probe of a log directory is to write. The next start passes it to [`Broker::adopt_previous_run`]. On
+    /// shard 0.
     #[doc(hidden)]
     pub fn probe_contents(&self, dir: DirId) -> Vec<u8> {
         self.cluster.membership.as_ref().map(|it| it.probe_contents(dir)).unwrap_or_default()
     }
 
-    /// How far the metadata log is known to be committed. The next start passes it to [`Broker::adopt_previous_run`]. On shard 0.
+    /// How far the metadata log is known to be committed. The next start passes it to [`Broker::adopt_previous_run`].
+    /// On shard 0.
     #[doc(hidden)]
     pub fn committed_metadata(&self) -> Option<raft::OffsetAndEpoch> {
         Some(self.cluster.membership.as_ref()?.committed_end())
     }
 
-    /// A flush that shares a queue with the probes completed at this time, so a late probe does not mean a hanging disk.
+    /// A flush that shares a queue with the probes completed at this time, so a late probe does not mean a hanging
+    /// disk.
     pub fn note_flush(&mut self, mono_ms: u64) {
         if let Some(membership) = &mut self.cluster.membership {
             membership.note_flush(mono_ms);
         }
     }
 
-    /// Acts on time, for the quorum and the controller.
+    /// Runs the timers of the quorum, the controller and the balancer.
     pub(super) fn drive_quorum(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let Some(membership) = &mut self.cluster.membership else { return };
         membership.drive_recovery(self.now, timer);
@@ -161,7 +164,8 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Checks the node's health, publishes the committed metadata and sends heartbeats. Each step can end the membership.
+    /// Checks the node's health, publishes the committed metadata and sends heartbeats. Each step can end the
+    /// membership.
     pub(super) fn drive_membership(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let Some(membership) = &mut self.cluster.membership else { return };
         let health = if self.cluster.has_left {
@@ -192,11 +196,13 @@ impl<S: Store> Broker<S> {
         if membership.is_leaving() {
             self.drain_quorum();
         }
+
         if let Some(membership) = &mut self.cluster.membership {
             membership.send_probes(context!(self), cluster, timer);
         }
     }
 
+    /// Performs the quorum's outputs: responses, disk writes, commits and leader changes.
     pub(super) fn drain_quorum(&mut self) {
         while let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster())
             && let Some(event) = membership.poll_event(context!(self), cluster)

@@ -1,7 +1,8 @@
-//! Driving a node of a cluster. Inputs only note what happened; all that follows from them is done once a turn, in
-//! [`Broker::drive_cluster`], so that one request speaks for many partitions.
+//! Drives everything that talks to other nodes. Inputs only record what happened. The resulting work is done once per
+//! tick, in [`Broker::drive_cluster`], so that one request covers many partitions.
 //!
-//! Shard 0 has the [`Membership`] and the [`Forwards`]. Every shard has [`Fetchers`], a [`Review`] and a [`Region`] link.
+//! Shard 0 has the node's [`Membership`] of the quorum, and the [`Forwards`] to the active controller. Every shard has
+//! its replica [`Fetchers`], a periodic [`Review`] of its replicas, and a link to the other [`Region`].
 
 mod faults;
 mod forward;
@@ -9,7 +10,7 @@ mod in_process;
 mod isolation;
 mod membership;
 mod replicas;
-pub(super) mod streams_topics;
+pub(crate) mod streams_topics;
 
 use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
 use crate::cluster::forward::{ForwardCall, Forwards};
@@ -38,7 +39,8 @@ use crate::{Broker, Chunk, Effect, Store};
 use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 
-/// Lends a machine its [`Context`](crate::cluster::context::Context). A method would borrow the whole broker, including the machine.
+/// Builds the [`Context`](crate::cluster::context::Context) of a state machine. It is a macro because a method would
+/// borrow the whole broker.
 macro_rules! context {
     ($broker:ident) => {
         &mut $crate::cluster::context::Context {
@@ -55,7 +57,7 @@ pub(super) use in_process::IN_PROCESS_CONN;
 
 macro_rules! purposes {
     ($($machine:ident($call:ty)),*) => {
-        /// Which machine gets the response to a request.
+        /// Which state machine gets the response to a request that was sent to another node.
         #[derive(Debug)]
         pub(super) enum Purpose {
             ProducerIds,
@@ -71,19 +73,20 @@ macro_rules! purposes {
 }
 purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(EndsCall), Region(RegionCall), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
-/// A shard's part in the cluster.
+/// A shard's state for communicating with other nodes.
 #[derive(Debug)]
 pub(crate) struct Cluster<C> {
+    /// The outgoing connections, and the requests in flight on them.
     pub(super) links: Links<Purpose, C>,
-    /// From recovery until the start.
+    /// The recovered metadata log, until [`Broker::start`].
     found: FoundMetadata,
     /// The snapshot in `found`, if recovery has decoded it.
     restored: Option<Box<Replay>>,
     /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
     lost: (raft::OffsetAndEpoch, i16),
-    /// See [`Broker::adopt_previous_run`]; until the start.
-    past: (Vec<Vec<u8>>, raft::OffsetAndEpoch),
-    /// On shard 0, from the start on.
+    /// The arguments of [`Broker::adopt_previous_run`], until [`Broker::start`].
+    previous_run: (Vec<Vec<u8>>, raft::OffsetAndEpoch),
+    /// On shard 0, after [`Broker::start`].
     membership: Option<Box<Membership>>,
     forwards: Forwards<C>,
     pub(super) fetchers: Fetchers,
@@ -91,15 +94,16 @@ pub(crate) struct Cluster<C> {
     review: Review,
     /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
     pub(super) has_shard_map: bool,
-    /// On shard 0, from when it is sent to the others until the next input.
+    /// The first image, after shard 0 has sent it to the other shards and until it applies it at its next input.
     pub(super) first_image: Option<Arc<MetadataImage>>,
+    /// See [`Broker::is_isolated`].
     is_isolated: bool,
     pub(super) faults: faults::Faults,
-    /// When to drive again, in monotonic milliseconds; 0 when something has happened.
+    /// When to call [`Broker::drive_cluster`] next, in monotonic milliseconds. 0 means at once.
     pub(crate) wake_ms: u64,
     /// The system's time at this input. The broker acts on [`MetadataImage::time`].
     pub(super) system_wall_ms: i64,
-    /// The node has handed over what it could.
+    /// The controlled shutdown is over: the node has handed over all the leaderships that it could.
     has_left: bool,
 }
 
@@ -110,7 +114,7 @@ impl<C: Chunk> Cluster<C> {
             found: FoundMetadata::default(),
             restored: None,
             lost: Default::default(),
-            past: Default::default(),
+            previous_run: Default::default(),
             membership: None,
             forwards: Forwards::new(),
             fetchers: Default::default(),
@@ -133,29 +137,33 @@ impl<C: Chunk> Cluster<C> {
 }
 
 impl<S: Store> Broker<S> {
-    /// Takes what recovery found on a node of a cluster. Call it as [`Broker::adopt`]; `metadata` counts on shard 0.
+    /// Sets the recovered metadata log, which only shard 0 uses, and the checkpointed high watermarks. Call it before
+    /// [`Broker::start`].
     pub fn adopt_cluster(&mut self, metadata: FoundMetadata, high_watermarks: HighWatermarks) {
         (self.cluster.found, self.partitions.checkpointed) = (metadata, high_watermarks);
     }
 
-    /// Takes the decoded snapshot of an `earlier` read, if that is the adopted one. Call it after [`Broker::adopt_cluster`].
+    /// Takes the decoded snapshot of an `earlier` read, if that is the adopted one. Call it after
+    /// [`Broker::adopt_cluster`].
     pub fn reuse_snapshot(&mut self, earlier: &FoundMetadata, restored: &Replay) {
         self.cluster.restored = (earlier.snapshot == self.cluster.found.snapshot).then(|| Box::new(restored.clone()));
     }
 
-    /// The adopted metadata log replaces a damaged one, which reached `end` and had this `kraft.version`. On shard 0, before the start.
+    /// The adopted metadata log replaces a damaged one, which reached `end` and had this `kraft.version`. On shard 0,
+    /// before the start.
     pub fn adopt_metadata_loss(&mut self, end: raft::OffsetAndEpoch, kraft_version: i16) {
         self.cluster.lost = (end, kraft_version);
     }
 
     /// Takes the last [`Broker::probe_contents`] of each log directory, empty where unreadable, and the last
-    /// [`Broker::committed_metadata`] that was stored. On shard 0 of a node with a shared metadata log, before the start.
+    /// [`Broker::committed_metadata`] that was stored. On shard 0 of a node with a shared metadata log, before the
+    /// start.
     #[doc(hidden)]
     pub fn adopt_previous_run(&mut self, probe_contents: Vec<Vec<u8>>, committed: raft::OffsetAndEpoch) {
-        self.cluster.past = (probe_contents, committed);
+        self.cluster.previous_run = (probe_contents, committed);
     }
 
-    /// Whether the other nodes send clients here, or never will.
+    /// Whether the node has started up: it has metadata and, if it is a broker, is unfenced and has its initial users.
     pub fn has_joined(&self) -> bool {
         let lacks_users = self.cluster.forwards.lacks_first_users(&self.image);
         self.is_ready()
@@ -178,7 +186,7 @@ impl<S: Store> Broker<S> {
         self.cluster.membership.as_ref().is_some_and(|membership| membership.has_metadata_conflict(self.now))
     }
 
-    /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].
+    /// Whether the shutdown may go on to close connections: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
         !self.settings.cluster().has_quorum_address() || self.cluster.has_left
     }
@@ -203,7 +211,7 @@ impl<S: Store> Broker<S> {
         self.drain_quorum();
     }
 
-    /// Does all that has become possible or due.
+    /// Handles the responses of other nodes, runs the expired timers, and sends the resulting requests.
     pub(super) fn drive_cluster(&mut self) {
         let settings = Arc::clone(&self.settings);
         let cluster = settings.cluster();
@@ -212,12 +220,15 @@ impl<S: Store> Broker<S> {
         while let Some((purpose, outcome)) = self.cluster.links.ended.pop_front() {
             self.handle_call_outcome(purpose, &outcome, cluster);
         }
+
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
         self.drive_replication(cluster, &mut timer);
         self.send_local_requests();
         self.drain_partitions();
+
+        // Hand the requests to the host, and run again at once if any have already completed.
         let Cluster { links, membership, wake_ms, .. } = &mut self.cluster;
         links.expire(&mut timer);
         self.effects.extend(links.effects.drain(..).map(Effect::Cluster));
@@ -229,6 +240,7 @@ impl<S: Store> Broker<S> {
         };
     }
 
+    /// Drives this shard's replicas: repairs, the ISR review, the region link and the replica fetchers.
     fn drive_replication(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         self.drive_repairs(timer);
         self.review(cluster, timer);
@@ -252,13 +264,14 @@ impl<S: Store> Broker<S> {
         self.partitions.wake_followers();
     }
 
+    /// Passes a response, or the failure of a request, to the state machine that sent the request.
     fn handle_call_outcome(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {
         match purpose {
             Purpose::Member(call) => {
                 let Some(membership) = &mut self.cluster.membership else { return };
-                let is_of_quorum = matches!(call, MemberCall::Quorum(..));
+                let is_quorum_call = matches!(call, MemberCall::Quorum(..));
                 match membership.handle_response(self.now, call, outcome, cluster) {
-                    Ok(()) if is_of_quorum => self.drain_quorum(),
+                    Ok(()) if is_quorum_call => self.drain_quorum(),
                     Ok(()) => {}
                     Err(reason) => self.fail_node(reason),
                 }
@@ -299,11 +312,13 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// This shard has a newer image than `old`.
+    /// Applies the changes between `old` and the current image to the links, fetchers and replicas.
     pub(super) fn apply_image_to_cluster(&mut self, old: &MetadataImage) {
         if let Some(membership) = &mut self.cluster.membership {
             membership.choose_neighbours(context!(self));
         }
+
+        // Requests to a replaced controller fail now, and are retried at the new one.
         let controller = self.image.controller_address();
         self.cluster
             .links
@@ -320,39 +335,45 @@ impl<S: Store> Broker<S> {
                 matches!(lane, Lane::Verifications | Lane::Markers | Lane::ShareState) && !alive.contains(to)
             });
         }
-        // The partitions of the first image are all under review.
+
+        // A change of brokers or features may affect any replica. Those of the first image are all under review anyway.
         if self.has_image
             && ((self.partitions.has_peers && !has_same_members) || self.image.features() != old.features())
         {
             self.partitions.review_all();
         }
+
         // A status request may come before the first review.
         if !self.has_image {
             self.cluster.faults.review_logs(&self.image, &self.partitions);
             self.announce_damage();
         }
+
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
             self.partitions.needs_review = true;
         }
         if self.image.health().free_percents != old.health().free_percents {
             self.partitions.configure_log_dirs(&self.image);
         }
+
         if self.image.health().dirs != old.health().dirs {
             self.partitions.configure_log_dirs(&self.image);
             if old.health().dirs.iter().chain(&self.image.health().dirs).any(|dir| *dir != DirHealth::Healthy) {
                 self.partitions.apply_dir_health(&self.image);
             }
         }
+
         if self.image.generation() != old.generation() {
-            // Another region has handed out the ids that this shard has left.
+            // Another region has been the primary, and has assigned the ids that remain in this shard's blocks.
             self.producer_ids.block = Block::default();
             self.coordinators.transactions.coordinator.ids = Block::default();
         }
+
         self.with_region(|region, cx| region.follow_image(cx, old));
         self.cluster.wake_ms = 0;
     }
 
-    /// The node cannot be a member any more; the process says why and ends.
+    /// Leaves the quorum after a fatal error. The process reports the reason and exits.
     fn fail_node(&mut self, reason: String) {
         self.cluster.membership = None;
         self.resign_controller();

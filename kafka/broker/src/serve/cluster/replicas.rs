@@ -1,4 +1,4 @@
-//! Drives what keeps a shard's replicas in order: the periodic review, repairs and the region link.
+//! Drives the upkeep of a shard's replicas: the periodic review, repairs and the region link.
 
 use super::context;
 use crate::cluster::health::DirHealth;
@@ -11,6 +11,8 @@ use crate::settings::ClusterSettings;
 use crate::{Broker, Effect, PartitionKey, Store};
 
 impl<S: Store> Broker<S> {
+    /// The periodic pass over the replicas: advances high watermarks, finds damage, and proposes ISR changes to the
+    /// controller.
     pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         if !self.cluster.review.is_due(&mut self.partitions, timer) || self.cluster.has_left {
             return;
@@ -24,20 +26,22 @@ impl<S: Store> Broker<S> {
             // Replicas may have been created in that directory, or moved away from it.
             self.partitions.apply_dir_health(&self.image);
         }
+
         self.partitions.review_idle_followers(cluster);
         if self.cluster.review_isolation(self.now, &self.image, &self.settings, &self.partitions) {
             marks::reached!("node: a stranded node sent its clients away");
             self.broadcast(|| ShardMessage::DisconnectClients);
             self.send(self.shard, ShardMessage::DisconnectClients);
         }
+
         if self.image.generation() > 0 {
             self.partitions.abort_transactions_of_old_primary(self.now.wall_ms);
         }
 
-        let care = self.cluster.review.update_controller(context!(self), &mut self.partitions, cluster, timer);
-        let Some(mut care) = care else { return };
-        care.to_replace.into_iter().for_each(|key| self.replace_when_safe(key));
-        if let Some((id, keys)) = care.directories.pop_first() {
+        let actions = self.cluster.review.update_controller(context!(self), &mut self.partitions, cluster, timer);
+        let Some(mut actions) = actions else { return };
+        actions.to_replace.into_iter().for_each(|key| self.replace_when_safe(key));
+        if let Some((id, keys)) = actions.directories.pop_first() {
             self.cluster.review.assign_directory(context!(self), id, keys);
         }
     }
@@ -50,6 +54,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// Sends the fetches with which damaged replicas are repaired from their peers.
     pub(super) fn drive_repairs(&mut self, timer: &mut Timer) {
         if std::mem::take(&mut self.partitions.needs_checkpoint) {
             self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
@@ -72,7 +77,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Calls the region link, and passes on what results.
+    /// Calls the region link, and then performs the metadata changes and events that result.
     pub(super) fn with_region(&mut self, call: impl FnOnce(&mut Region, &mut Context<'_>)) {
         let (links, controller) = (&mut self.cluster.links, self.controller_host.controller());
         let mut cx = Context { now: self.now, image: &self.image, links, controller };
@@ -84,6 +89,7 @@ impl<S: Store> Broker<S> {
             self.drive_controller();
             self.drain_quorum();
         }
+
         while let Some(event) = self.cluster.region.poll_event() {
             match event {
                 RegionEvent::LeadersChanged => self.cluster.fetchers.reassign_all(),

@@ -1,5 +1,6 @@
-//! Creates the internal topics of a streams group. The request travels from the group's shard through shard 0 to the controller,
-//! which applies the ACLs and quotas of the client whose heartbeat caused it. Errors travel back to the group.
+//! Creates the internal topics of a streams group. The request travels from the group's shard through shard 0 to the
+//! controller, which applies the ACLs and quotas of the client whose heartbeat caused it. Errors travel back to the
+//! group.
 
 use super::context;
 use crate::cluster::forward::{ForwardedFor, create_topics_frame, refused_topics};

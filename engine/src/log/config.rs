@@ -37,6 +37,12 @@ pub(crate) struct RetentionHolds {
     upload: Offset,
 }
 
+impl Default for RetentionHolds {
+    fn default() -> RetentionHolds {
+        RetentionHolds::NONE
+    }
+}
+
 impl RetentionHolds {
     /// Keeps nothing.
     pub(crate) const NONE: RetentionHolds = RetentionHolds { replication: Offset::MAX, upload: Offset::MAX };

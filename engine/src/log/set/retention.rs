@@ -15,6 +15,7 @@ use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::mem;
 use crate::shard::Io;
 use crate::time::Wall;
+use log_types::Offset;
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;

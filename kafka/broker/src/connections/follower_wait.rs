@@ -1,30 +1,36 @@
-//! Whether the fetches of a follower wait for records.
+//! Decides whether a follower's fetch may be delayed.
 //!
-//! A follower has several in flight on one connection, and the transport hands them out one after the other. If each waited in its turn,
-//! a new partition would be asked for only after all these waits. So another kind of request, which overtakes them, ends the wait of
-//! all that were sent before it, and a wait that was in vain ends that of all that continue it.
+//! A Ringlog follower pipelines several fetches on one connection, and the transport delivers each only when the previous one has
+//! completed. If each were delayed for `max_wait_ms`, a new partition would be fetched only after all those delays. Two rules prevent that:
+//!
+//! * A request of another API overtakes the queued fetches, and ends the delay of all that were sent before it.
+//! * After a fetch has timed out without records, the fetches pipelined behind it are not delayed.
 
-/// Of one connection.
+/// The state of one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FollowerWait {
-    /// The gather of the last fetch.
-    pub(crate) gather: Option<u64>,
-    /// The position of the newest request that was handed out.
-    hurried_seq: u64,
-    /// The last fetch ran out of time without records.
-    pub(crate) was_in_vain: bool,
+    /// The request id of the last fetch, which may still be delayed.
+    last_fetch: Option<u64>,
+    /// The highest sequence number of a request that has been delivered.
+    newest_seq: u64,
+    /// The last fetch timed out without records.
+    pub(crate) timed_out_empty: bool,
 }
 
 impl FollowerWait {
-    /// Whether the fetch at this position may wait.
-    pub(crate) fn allows(&self, seq: u64, continues: bool) -> bool {
-        seq >= self.hurried_seq && !(continues && self.was_in_vain)
+    /// Whether the fetch with sequence number `seq` may be delayed.
+    pub(crate) fn allows_delay(&self, seq: u64, is_pipelined: bool) -> bool {
+        seq >= self.newest_seq && !(is_pipelined && self.timed_out_empty)
     }
 
-    /// A request has come at this position. Returns the gather that may be waiting.
+    pub(crate) fn record_fetch(&mut self, request_id: u64) {
+        self.last_fetch = Some(request_id);
+    }
+
+    /// The request with sequence number `seq` has been delivered. Returns the request id of the fetch whose delay it ends.
     #[inline]
     pub(crate) fn interrupt(&mut self, seq: u64) -> Option<u64> {
-        self.hurried_seq = self.hurried_seq.max(seq);
-        self.gather.take()
+        self.newest_seq = self.newest_seq.max(seq);
+        self.last_fetch.take()
     }
 }

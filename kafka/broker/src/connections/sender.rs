@@ -1,4 +1,4 @@
-//! Who sends a Fetch, and what the metadata says of that for each partition.
+//! Classifies the sender of a Fetch request: a consumer, a follower, or an observer in another region.
 
 use crate::connections::sessions::FetchPosition;
 use crate::metadata::{MetadataImage, TopicImage};
@@ -8,27 +8,37 @@ use crate::replication::repair::REPAIRING_REPLICA;
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
 
-/// From this version on a consumer can be served by a follower.
-const FOLLOWERS_SINCE: i16 = 11;
-/// From this version on a follower names its broker epoch.
+/// From this version on, a consumer can fetch from a follower (KIP-392).
+const FETCH_FROM_FOLLOWER_SINCE: i16 = 11;
+/// From this version on, a follower sends its broker epoch (KIP-903).
 pub(crate) const REPLICA_STATE_SINCE: i16 = 15;
 
 /// A session keeps its consumer's rack, so a longer one is ignored. Kafka's strings have the same limit.
 const RACK_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The replica id of a leader in a follower region. It gets what is committed, counts for nothing, and may have fetches in flight.
+/// The replica id of an observer, which is a partition leader in a follower region. It reads up to the high watermark, is never in the
+/// ISR, and may pipeline its fetches.
 pub(crate) const OBSERVER: i32 = -7_000;
-/// The rack id by which an observer marks the fetches of its quiet queue. Release 19c43844 ignores it.
+/// The rack id by which an observer marks the fetches of its quiet queue. Release 0.2 ignores it.
 pub(crate) const QUIET_RACK: &str = "quiet";
 
-/// Who sent a request.
+/// The sender of a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FetchSender {
+    /// A consumer whose Fetch version does not allow fetching from followers.
     LeaderOnlyConsumer,
+    Consumer {
+        rack: Box<str>,
+    },
+    /// An observer's bulk queue (`replication::wan`).
     Observer,
+    /// An observer's quiet queue.
     QuietObserver,
-    Consumer { rack: Box<str> },
-    Replica { id: i32, broker_epoch: i64 },
+    /// A follower, or a replica that fetches for a repair.
+    Replica {
+        id: i32,
+        broker_epoch: i64,
+    },
 }
 
 impl FetchSender {
@@ -39,7 +49,7 @@ impl FetchSender {
             }
             OBSERVER if &*body.rack_id == QUIET_RACK => FetchSender::QuietObserver,
             OBSERVER => FetchSender::Observer,
-            id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => {
+            id if id == DEBUGGING_REPLICA || version >= FETCH_FROM_FOLLOWER_SINCE => {
                 let rack = if body.rack_id.len() <= RACK_BYTES_MAX { &*body.rack_id } else { "" };
                 FetchSender::Consumer { rack: rack.into() }
             }
@@ -47,32 +57,35 @@ impl FetchSender {
         }
     }
 
-    /// Whether it is a follower, or an observer in another region.
+    /// Whether the sender is a broker: a follower or an observer.
     pub(crate) fn is_node(&self) -> bool {
         matches!(self, FetchSender::Replica { .. } | FetchSender::Observer | FetchSender::QuietObserver)
     }
 
-    /// What it is to one partition.
-    pub(crate) fn at(
+    /// Combines the sender with the metadata of one partition, for the shard that owns the partition.
+    pub(crate) fn client_for(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,
         index: i32,
-        want: &FetchPosition,
+        position: &FetchPosition,
     ) -> Result<FetchClient, ErrorCode> {
         let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let me = image.settings().node_id;
+        let this_broker = image.settings().node_id;
         match *self {
             FetchSender::LeaderOnlyConsumer | FetchSender::Observer | FetchSender::QuietObserver => {
                 Ok(FetchClient::LeaderOnlyConsumer)
             }
-            // At a replica that has fallen behind it would wait for records that the leader has.
-            FetchSender::Consumer { .. } if !state.isr.contains(&me) => Ok(FetchClient::LeaderOnlyConsumer),
+            // A replica outside the ISR does not serve consumers, which would wait there for records that the leader has.
+            FetchSender::Consumer { .. } if !state.isr.contains(&this_broker) => Ok(FetchClient::LeaderOnlyConsumer),
             FetchSender::Consumer { ref rack } => {
-                let selects = image.settings().cluster().selects_by_rack;
-                let is_nearer = |id: &i32| selects && image.rack(me) != Some(rack) && image.rack(*id) == Some(rack);
+                let selects_by_rack = image.settings().cluster().selects_by_rack;
+                let is_nearer = |id: &i32| {
+                    selects_by_rack && image.rack(this_broker) != Some(rack) && image.rack(*id) == Some(rack)
+                };
                 Ok(FetchClient::Consumer { preferred_replica: state.isr.iter().copied().find(is_nearer) })
             }
+            // The fetch is from an earlier process of that broker.
             FetchSender::Replica { id, broker_epoch }
                 if broker_epoch != -1 && broker_epoch < image.broker_epoch(id) =>
             {
@@ -81,15 +94,15 @@ impl FetchSender {
             FetchSender::Replica { id, broker_epoch } => Ok(FetchClient::Follower(ReplicaFetch {
                 id,
                 broker_epoch,
-                partition_epoch: want.partition_epoch,
-                flushed: want.flushed_offset,
-                log_start: want.log_start_offset,
-                high_watermark: want.high_watermark,
+                partition_epoch: position.partition_epoch.0,
+                flushed: position.flushed_offset.0,
+                log_start: position.log_start_offset.0,
+                high_watermark: position.high_watermark.0,
                 may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),
                 // A repair always gets a batch, so charging it would only starve the followers.
                 is_throttled: id != REPAIRING_REPLICA
                     && !state.isr.contains(&id)
-                    && (topic.settings.leader_throttled_replicas.has(index, me)
+                    && (topic.settings.leader_throttled_replicas.has(index, this_broker)
                         || image.is_throttled_by_job(state, id)),
             })),
         }

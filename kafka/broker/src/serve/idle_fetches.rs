@@ -1,15 +1,16 @@
-//! Connects fetch sessions with the shards that watch their idle partitions.
+//! Connects fetch sessions with the shards that watch their idle partitions. A session does not read a partition that has had no new
+//! data in several fetches. Instead, the partition's shard notifies the session when that changes.
 //!
 //! ```text
-//!  session's shard                         partition's shard
-//!  several fetches found nothing ─ Watch ─► keeps the fetch, and evaluates it when the partition changes
-//!  the partition is active again ◄─ Fired ─ the result would differ
-//!  a fetch is waiting ───────────── Join ─► reads and watches, as for the other parts of that fetch
+//!  session's shard                            partition's shard
+//!  several fetches found nothing ─ Commands ─► keeps the fetch, and evaluates it when the partition changes
+//!  the partition is active again ◄─ Fired ──── the result would differ
+//!  a fetch is delayed ────────────── Join ───► reads and watches, as for the other partitions of that fetch
 //! ```
 
 use super::pending_requests::RequestKind;
 use crate::api::k01_fetch::DelayedFetch;
-use crate::connections::sessions::{FetchPosition, SentOffsets, Sessions, TopicRef};
+use crate::connections::sessions::{IdlePartition, Sessions};
 use crate::io::{ConnId, ShardId};
 use crate::metadata::MetadataImage;
 use crate::partition::fetch::idle::{IdleFetch, WatchCommand, WatchId};
@@ -20,19 +21,22 @@ use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A message about the idle partitions of fetch sessions.
+/// A message between shards about the idle partitions of fetch sessions.
 #[derive(Debug)]
 pub struct IdleMessage(Body);
 
 #[derive(Debug)]
 enum Body {
+    /// Starts and ends watches. Each command has its session id.
     Commands(Vec<(i32, WatchCommand)>),
+    /// The watches whose partitions have changed, each with its session id.
     Fired(Vec<(i32, WatchId)>),
+    /// Adds partitions to fetches that are already delayed.
     Join(Vec<(ReplyTo, PartitionKey, FetchParams)>),
 }
 
 impl Sessions {
-    /// Fetches depend on ACLs and broker registrations, whose changes fire no watch.
+    /// Fetch results also depend on ACLs and broker registrations, whose changes fire no watch.
     pub(super) fn follow_image(&mut self, old: &MetadataImage, new: &MetadataImage) {
         if !new.has_same_members(old) || !Arc::ptr_eq(&new.clients().acls, &old.clients().acls) {
             self.revalidate();
@@ -41,7 +45,7 @@ impl Sessions {
 }
 
 impl<S: Store> Broker<S> {
-    /// Delivers the sessions' commands, and reports the watches that have fired.
+    /// Sends the sessions' watch commands, and notifies the sessions whose watches on this shard have fired.
     pub(crate) fn drive_idle_fetches(&mut self) {
         self.flush_session_outbox();
         while let Some((shard, fired)) = self.partitions.poll_fired_watches() {
@@ -52,30 +56,36 @@ impl<S: Store> Broker<S> {
     pub(super) fn handle_idle_message(&mut self, from: ShardId, message: IdleMessage) {
         match message.0 {
             Body::Commands(commands) => {
-                commands
-                    .into_iter()
-                    .for_each(|(id, command)| self.partitions.handle_watch_command((from, id), command));
+                for (session_id, command) in commands {
+                    self.partitions.handle_watch_command((from, session_id), command);
+                }
             }
-            Body::Fired(fired) => self.watches_fired(fired),
-            Body::Join(parts) => {
-                parts.into_iter().for_each(|(ticket, key, ask)| self.partitions.join_fetch(ticket, key, ask));
+            Body::Fired(fired) => self.handle_fired_watches(fired),
+            Body::Join(joins) => {
+                for (reply_to, key, params) in joins {
+                    self.partitions.join_fetch(reply_to, key, params);
+                }
                 self.drain_partitions();
             }
         }
     }
 
-    /// Makes the partitions idle for which a fetch that is complete, and those before it, have found nothing.
-    pub(crate) fn watch_quiet_partitions(&mut self, session_id: i32, conn: ConnId, wait: &DelayedFetch) {
-        for (place, want, told) in self.fetch_sessions.take_quiet(session_id) {
-            let Ok((location, fetch)) = self.resolve_idle(conn, wait, &place, &want, told) else { continue };
-            // The owner would refuse a client that is behind, which might lose its turn meanwhile.
-            let is_at_end = match fetch.params.client {
-                FetchClient::Follower(_) => want.flushed_offset >= told.high_watermark.max(want.fetch_offset),
-                _ if fetch.params.read_committed => want.fetch_offset >= told.last_stable_offset,
-                _ => want.fetch_offset >= told.high_watermark,
+    /// Makes the partitions idle for which `fetch`, which has just completed, and the fetches before it have found nothing.
+    pub(crate) fn watch_idle_partitions(&mut self, session_id: i32, conn: ConnId, fetch: &DelayedFetch) {
+        for candidate in self.fetch_sessions.take_idle_candidates(session_id) {
+            let Ok((location, idle_fetch)) = self.resolve_idle(conn, fetch, &candidate) else { continue };
+
+            // A client that is behind may have got nothing because the response was full. Its watch would fire at once, and it could lose
+            // its turn in the meantime.
+            let IdlePartition { partition, position, sent } = candidate;
+            let (fetch_offset, flushed_offset) = (position.fetch_offset.0, position.flushed_offset.0);
+            let is_at_end = match idle_fetch.params.client {
+                FetchClient::Follower(_) => flushed_offset >= sent.high_watermark.max(fetch_offset),
+                _ if idle_fetch.params.read_committed => fetch_offset >= sent.last_stable_offset,
+                _ => fetch_offset >= sent.high_watermark,
             };
             if is_at_end {
-                self.fetch_sessions.watch(session_id, place, location, fetch);
+                self.fetch_sessions.watch(session_id, partition, location, idle_fetch);
             }
         }
         self.flush_session_outbox();
@@ -90,50 +100,52 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    fn watches_fired(&mut self, fired: Vec<(i32, WatchId)>) {
+    /// Reactivates the partitions, and adds each to its session's delayed fetch if there is one.
+    fn handle_fired_watches(&mut self, fired: Vec<(i32, WatchId)>) {
         let (mut joins, mut failures) = (BTreeMap::<ShardId, Vec<_>>::new(), Vec::new());
         for (session_id, watch) in fired {
-            let Some((id, place, want, told)) = self.fetch_sessions.watch_fired(session_id, watch) else { continue };
-            let Some(gather) = self.pending_requests.get(id) else { continue };
-            let RequestKind::Fetch(wait) = &gather.kind else { unreachable!("gather ids are not reused") };
+            let Some((request_id, woken)) = self.fetch_sessions.handle_fired_watch(session_id, watch) else { continue };
+            let Some(request) = self.pending_requests.get(request_id) else { continue };
+            let RequestKind::Fetch(fetch) = &request.kind else { unreachable!("request ids are not reused") };
             marks::reached!("broker: an idle partition joined a waiting fetch");
 
-            let ticket = ReplyTo { shard: self.shard, request_id: id, slot: gather.slots.len() as u32 };
-            let resolved = self.resolve_idle(gather.origin.conn, wait, &place, &want, told);
+            let reply_to = ReplyTo { shard: self.shard, request_id, slot: request.slots.len() as u32 };
+            let resolved = self.resolve_idle(request.origin.conn, fetch, &woken);
             match resolved {
-                Ok(((owner, key), fetch)) => joins.entry(owner).or_default().push((ticket, key, fetch.params)),
-                Err(code) => failures.push((ticket, code)),
+                Ok(((owner, key), idle_fetch)) => {
+                    joins.entry(owner).or_default().push((reply_to, key, idle_fetch.params))
+                }
+                Err(code) => failures.push((reply_to, code)),
             }
-            self.pending_requests.add_fetch_slot(id, (place, want), told, resolved.ok().map(|((owner, _), _)| owner));
+            let owner = resolved.ok().map(|((owner, _), _)| owner);
+            self.pending_requests.add_fetch_slot(request_id, (woken.partition, woken.position), woken.sent, owner);
         }
 
-        // What can complete a fetch comes last, so that no Join follows the Unwatch of its fetch.
+        // Local joins and failures can complete a fetch, so they come last. Otherwise a Join could follow the UnwatchFetch of its fetch.
         let local = joins.remove_entry(&self.shard);
-        for (owner, parts) in joins.into_iter().chain(local) {
-            self.send_idle(owner, Body::Join(parts));
+        for (owner, joins) in joins.into_iter().chain(local) {
+            self.send_idle(owner, Body::Join(joins));
         }
-        for (ticket, code) in failures {
-            self.send_partition_response(ticket, PartitionResponse::Fetch(FetchResult::failed(code)));
+        for (reply_to, code) in failures {
+            self.send_partition_response(reply_to, PartitionResponse::Fetch(FetchResult::failed(code)));
         }
     }
 
-    /// Authorizes and locates one partition of a session.
+    /// Authorizes and locates one partition of a session, and builds what `fetch` would request from it.
     fn resolve_idle(
         &self,
         conn: ConnId,
-        wait: &DelayedFetch,
-        (topic, index): &(TopicRef, i32),
-        want: &FetchPosition,
-        told: SentOffsets,
+        fetch: &DelayedFetch,
+        idle: &IdlePartition,
     ) -> Result<((ShardId, PartitionKey), IdleFetch), ErrorCode> {
+        let (topic, index) = &idle.partition;
         let client = &self.connections.by_id.get(&conn).ok_or(ErrorCode::NetworkException)?.client;
         let access = self.access_of(client, ApiKey::Fetch);
-        let topic = topic.authorize(&if wait.is_replica { access.as_node() } else { access })?;
-        let ask = wait.partition_params(&self.image, &topic, *index, want)?;
-        let state = topic.partition(*index);
-        let fetch =
-            IdleFetch { params: ask, sent: told, partition_epoch: state.map_or(-1, |state| state.partition_epoch) };
-        Ok((self.locate(&topic, *index)?, fetch))
+        let topic = topic.authorize(&if fetch.is_replica { access.as_node() } else { access })?;
+
+        let params = fetch.partition_params(&self.image, &topic, *index, &idle.position)?;
+        let partition_epoch = topic.partition(*index).map_or(-1, |state| state.partition_epoch);
+        Ok((self.locate(&topic, *index)?, IdleFetch { params, sent: idle.sent, partition_epoch }))
     }
 
     fn send_idle(&mut self, to: ShardId, body: Body) {

@@ -38,7 +38,7 @@ impl ResponseMemory {
 
     /// Charges a consumer's fetch for its wait. `None` if there is no room, so that it must be answered at once.
     #[inline]
-    pub(crate) fn charge_wait(&mut self, partitions: usize, now_ms: u64) -> Option<Charge> {
+    pub(crate) fn charge_delayed_fetch(&mut self, partitions: usize, now_ms: u64) -> Option<Charge> {
         let bytes = partitions * WAITING_PARTITION_BYTES;
         if partitions <= SMALL_FETCH_PARTITIONS_MAX {
             Some(Charge::default())

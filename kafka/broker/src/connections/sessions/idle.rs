@@ -10,10 +10,10 @@ use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// What the sessions of a shard want done.
+/// The pending output of a shard's sessions, which `serve::idle_fetches` delivers.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    /// By the shard that owns the partitions, in order, each with its session id.
+    /// The commands for each shard that owns watched partitions, in order, each with its session id.
     pub(crate) commands: BTreeMap<ShardId, Vec<(i32, WatchCommand)>>,
     /// Consumer fetches to add to the metrics of a topic.
     pub(crate) fetch_counts: Vec<(Uuid, u64)>,
@@ -22,13 +22,15 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 pub(crate) struct IdlePartitions {
     session_id: i32,
+    /// The partition, its owning shard and its topic id.
     by_watch: FxHashMap<WatchId, (TopicPartition, ShardId, Uuid)>,
     next_watch: WatchId,
     /// The number of watches at each shard; never 0.
     owners: BTreeMap<ShardId, usize>,
     next_heartbeat_ms: u64,
-    /// As in Kafka, a fetch counts for every topic of its session. Topics with idle partitions get theirs in arrears.
+    /// As in Kafka, a fetch counts for every topic of its session. For topics with idle partitions, the count is added later.
     topics: BTreeMap<Uuid, IdleTopic>,
+    /// The consumer fetches that have completed while the session had idle partitions.
     fetch_count: u64,
 }
 
@@ -36,7 +38,7 @@ pub(crate) struct IdlePartitions {
 struct IdleTopic {
     /// Never 0.
     watch_count: usize,
-    /// The session's fetch count when the first of them began.
+    /// The session's fetch count when the first of these watches began.
     since_fetch: u64,
 }
 
@@ -45,8 +47,12 @@ impl IdlePartitions {
         IdlePartitions { session_id, ..IdlePartitions::default() }
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.by_watch.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_watch.is_empty()
     }
 
     /// Whether [`IdlePartitions::count_fetch`] covers this topic.
@@ -54,6 +60,7 @@ impl IdlePartitions {
         self.topics.contains_key(&topic)
     }
 
+    /// Counts a consumer's fetch for every topic that has idle partitions.
     pub(crate) fn count_fetch(&mut self) {
         self.fetch_count += 1;
     }
@@ -65,14 +72,14 @@ impl IdlePartitions {
 
     pub(super) fn watch(
         &mut self,
-        place: TopicPartition,
+        partition: TopicPartition,
         (owner, key): (ShardId, PartitionKey),
         fetch: IdleFetch,
         outbox: &mut Outbox,
     ) -> WatchId {
         let id = self.next_watch;
         self.next_watch += 1;
-        self.by_watch.insert(id, (place, owner, key.topic));
+        self.by_watch.insert(id, (partition, owner, key.topic));
         *self.owners.entry(owner).or_default() += 1;
         self.topics
             .entry(key.topic)
@@ -88,19 +95,19 @@ impl IdlePartitions {
         }
     }
 
-    /// Returns the partitions that were idle, in no particular order.
+    /// Ends all watches. Returns the partitions that were idle, in no particular order.
     pub(super) fn unwatch_all(&mut self, outbox: &mut Outbox) -> Vec<TopicPartition> {
         outbox.fetch_counts.extend(self.fetch_counts());
         self.topics.clear();
         for owner in std::mem::take(&mut self.owners).into_keys() {
             self.send(owner, WatchCommand::UnwatchAll, outbox);
         }
-        std::mem::take(&mut self.by_watch).into_values().map(|(place, ..)| place).collect()
+        std::mem::take(&mut self.by_watch).into_values().map(|(partition, ..)| partition).collect()
     }
 
-    /// Forgets a watch without notifying its owner.
+    /// Removes a watch without notifying the owning shard.
     pub(super) fn remove(&mut self, id: WatchId, outbox: &mut Outbox) -> Option<(TopicPartition, ShardId)> {
-        let (place, owner, topic_id) = self.by_watch.remove(&id)?;
+        let (partition, owner, topic_id) = self.by_watch.remove(&id)?;
         let (Entry::Occupied(mut count), Entry::Occupied(mut topic)) =
             (self.owners.entry(owner), self.topics.entry(topic_id))
         else {
@@ -115,10 +122,10 @@ impl IdlePartitions {
         if topic.get().watch_count == 0 {
             outbox.fetch_counts.push((topic_id, self.fetch_count - topic.remove().since_fetch));
         }
-        Some((place, owner))
+        Some((partition, owner))
     }
 
-    /// A follower has fetched.
+    /// Tells the owning shards that the follower has fetched, so that it stays in the ISR of its idle partitions. Heartbeats are rate-limited.
     pub(super) fn heartbeat(&mut self, now_ms: u64, outbox: &mut Outbox) {
         if now_ms >= self.next_heartbeat_ms {
             self.next_heartbeat_ms = now_ms + SESSION_HEARTBEAT_MS;

@@ -1,191 +1,220 @@
-//! One fetch session: its partitions, what the client has of each, and which of them the next fetch reads.
+//! One fetch session: its partitions, what the client was last sent for each, and which of them the next fetch reads.
+//!
+//! A partition is *active* or *idle*. Every fetch reads the active ones. A partition becomes idle after several responses have omitted it,
+//! and active again when it changes or the client lists it with a new position.
 
 use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};
-use super::{FetchOutcome, FetchPosition, INITIAL_EPOCH, Requester, SentOffsets, TopicPartition, TopicRef, next_epoch};
+use super::{
+    FetchOutcome, FetchPosition, INITIAL_EPOCH, IdlePartition, Requester, SentOffsets, TopicPartition, TopicRef,
+    next_epoch,
+};
 use crate::connections::sender::FetchSender;
-use crate::io::ShardId;
+use crate::io::{Offset, ShardId};
 use crate::limits::QUIET_FETCHES_MAX;
 use crate::memory::Charge;
 use crate::partition::PartitionKey;
 use crate::partition::fetch::idle::{IdleFetch, WatchId};
+use crate::replication::session::OffsetAndEpoch;
 use std::collections::BTreeMap;
 
+/// One partition of a session, like Kafka's class of the same name.
 #[derive(Clone, Copy, Debug)]
-struct Cached {
-    want: FetchPosition,
-    told: Option<SentOffsets>,
-    /// Where the answers to a follower ended, since its last fetch that continued none.
-    end: Option<(i64, i32)>,
-    /// That of the last answer, which `told` forgets where the answer was urgent.
-    high_watermark: i64,
-    /// Its key in `Session::active`, which it keeps while it is idle.
-    turn: u64,
-    /// Consecutive responses that left it out.
-    quiet_count: u8,
-    /// While it is idle.
+struct CachedPartition {
+    position: FetchPosition,
+    /// The offsets that the client has. `None` makes the next response include the partition.
+    sent: Option<SentOffsets>,
+    /// The high watermark of the last result, even if `sent` is `None`.
+    high_watermark: Offset,
+    /// The end of the records sent to a follower since its last fetch that was not pipelined.
+    records_end: Option<OffsetAndEpoch>,
+    /// The partition's key in `Session::active`. It keeps the key while it is idle.
+    read_order: u64,
+    /// The number of consecutive responses that have omitted the partition.
+    omitted_count: u8,
+    /// Set while the partition is idle.
     watch: Option<WatchId>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Session {
+    /// The session epoch that the next request must have.
     pub(super) epoch: i32,
-    pub(super) by_id: bool,
-    /// A follower or an observer opened it.
+    pub(super) uses_topic_ids: bool,
+    /// A follower or an observer opened the session.
     pub(super) is_privileged: bool,
     pub(super) created_ms: u64,
-    pub(super) used_ms: u64,
-    /// For whom the idle partitions were authorized and read; `None` if that has to be repeated.
+    pub(super) last_used_ms: u64,
+    /// The requester for which the idle partitions were authorized and evaluated; `None` if that has to be repeated.
     pub(super) requester: Option<Requester>,
-    /// The gather of the latest fetch, if that may be waiting.
-    pub(crate) gather: Option<u64>,
-    /// Each is either active or idle.
-    parts: BTreeMap<TopicPartition, Cached>,
-    /// Partitions that had records go to the end, so that a full response does not starve the others.
+    /// The request id of the latest fetch, if that may still be delayed.
+    pub(crate) delayed_fetch: Option<u64>,
+    /// Invariant: each is either in `active` or in `idle`.
+    partitions: BTreeMap<TopicPartition, CachedPartition>,
+    /// In the order of reading. A partition that returns records moves to the end, so that full responses do not starve the others.
     active: BTreeMap<u64, TopicPartition>,
+    next_read_order: u64,
     /// Overrides that order for a follower region's bulk queue.
     pub(crate) fair_queue: Option<Box<FairQueue>>,
     pub(crate) idle: IdlePartitions,
-    /// Active partitions that may become idle after the current response.
-    pub(super) quiet: Vec<(TopicPartition, FetchPosition, SentOffsets)>,
-    next_turn: u64,
+    /// The active partitions that may become idle after the current response.
+    pub(super) idle_candidates: Vec<IdlePartition>,
+    /// The session's memory, as counted against the cache's limit.
     pub(super) charge: Charge,
 }
 
 impl Session {
-    pub(super) fn new(id: i32, sender: &FetchSender, topic: &TopicRef, now_ms: u64) -> Session {
+    pub(super) fn new(id: i32, sender: &FetchSender, first_topic: &TopicRef, now_ms: u64) -> Session {
         Session {
             epoch: next_epoch(INITIAL_EPOCH),
-            by_id: matches!(topic, TopicRef::Id(_)),
+            uses_topic_ids: matches!(first_topic, TopicRef::Id(_)),
             is_privileged: sender.is_node(),
             created_ms: now_ms,
-            used_ms: now_ms,
+            last_used_ms: now_ms,
             requester: None,
-            gather: None,
-            parts: BTreeMap::new(),
+            delayed_fetch: None,
+            partitions: BTreeMap::new(),
             active: BTreeMap::new(),
+            next_read_order: 0,
             fair_queue: matches!(sender, FetchSender::Observer).then(Box::default),
             idle: IdlePartitions::new(id),
-            quiet: Vec::new(),
-            next_turn: 0,
+            idle_candidates: Vec::new(),
             charge: Charge::default(),
         }
     }
 
     /// The number of partitions.
     pub(super) fn len(&self) -> usize {
-        self.parts.len()
+        self.partitions.len()
     }
 
-    /// The partitions to read, in order. A fetch that `continues` those before it was sent before their responses arrived, and is
-    /// treated as if the follower had them.
-    pub(crate) fn in_turn(&mut self, continues: bool) -> Vec<(TopicPartition, FetchPosition)> {
-        assert_eq!(self.active.len() + self.idle.len(), self.parts.len(), "a partition is either active or idle");
+    /// The active partitions with their positions, in the order of reading. A pipelined fetch was sent before the previous responses
+    /// arrived, and is treated as if the follower had received them.
+    pub(crate) fn partitions_to_read(&mut self, is_pipelined: bool) -> Vec<(TopicPartition, FetchPosition)> {
+        assert_eq!(self.active.len() + self.idle.len(), self.partitions.len(), "a partition is either active or idle");
         let is_quiet_queue = self.requester.as_ref().is_some_and(|it| it.sender == FetchSender::QuietObserver);
-        let wanted = |place: &TopicPartition| {
-            let cached = self.parts.get_mut(place)?;
-            let mut want = cached.want;
-            if continues {
+
+        let with_position = |partition: &TopicPartition| {
+            let cached = self.partitions.get_mut(partition)?;
+            let mut position = cached.position;
+            if is_pipelined {
                 marks::reached!("leader: a fetch continued the one before it");
-                (want.fetch_offset, want.last_fetched_epoch) =
-                    cached.end.unwrap_or((want.fetch_offset, want.last_fetched_epoch));
-                want.high_watermark = want.high_watermark.max(cached.high_watermark);
+                if let Some(end) = cached.records_end {
+                    (position.fetch_offset, position.last_fetched_epoch) = (end.offset, end.epoch);
+                }
+                position.high_watermark = position.high_watermark.max(cached.high_watermark);
             } else {
-                cached.end = None;
-                // After a rewind its records may be withheld. Only a response that names it moves it to a bulk queue.
-                cached.told.take_if(|told| is_quiet_queue && want.fetch_offset < told.high_watermark);
+                cached.records_end = None;
+                // A quiet queue withholds a large backlog, such as after the observer has truncated. The response must still include the
+                // partition, because only that makes the observer move it to a bulk queue.
+                cached.sent.take_if(|sent| is_quiet_queue && position.fetch_offset.0 < sent.high_watermark);
             }
-            Some((place.clone(), want))
+            Some((partition.clone(), position))
         };
-        let mut places: Vec<_> = self.active.values().filter_map(wanted).collect();
+        let mut to_read: Vec<_> = self.active.values().filter_map(with_position).collect();
+
         if let Some(queue) = &self.fair_queue {
             // After an outage all ranks are equal, and the shortest backlog goes first.
-            places.sort_by_cached_key(|(place, want)| {
-                (queue.rank(place), self.parts[place].high_watermark.saturating_sub(want.fetch_offset))
+            to_read.sort_by_cached_key(|(partition, position)| {
+                let backlog = self.partitions[partition].high_watermark.0.saturating_sub(position.fetch_offset.0);
+                (queue.rank(partition), backlog)
             });
         }
-        places
+        to_read
     }
 
-    pub(super) fn put(&mut self, place: TopicPartition, want: FetchPosition, outbox: &mut Outbox) {
-        match self.parts.get_mut(&place) {
-            Some(cached) if cached.want == want => {}
+    /// Adds a partition that a request lists, or updates its position.
+    pub(super) fn set_position(&mut self, partition: TopicPartition, position: FetchPosition, outbox: &mut Outbox) {
+        match self.partitions.get_mut(&partition) {
+            Some(cached) if cached.position == position => {}
             Some(cached) => {
-                cached.end.take_if(|_| want.current_leader_epoch != cached.want.current_leader_epoch);
-                (cached.want, cached.quiet_count) = (want, 0);
+                // The follower discards the responses in flight from another leader epoch.
+                cached.records_end.take_if(|_| position.current_leader_epoch != cached.position.current_leader_epoch);
+                (cached.position, cached.omitted_count) = (position, 0);
                 if let Some(watch) = cached.watch {
                     self.idle.unwatch(watch, outbox);
-                    self.activate(place);
+                    self.activate(partition);
                 }
             }
             None => {
-                let turn = self.next_turn;
-                self.next_turn += 1;
-                self.active.insert(turn, place.clone());
-                let cached =
-                    Cached { want, told: None, end: None, high_watermark: -1, turn, quiet_count: 0, watch: None };
-                self.parts.insert(place, cached);
+                let cached = CachedPartition {
+                    position,
+                    sent: None,
+                    high_watermark: Offset(-1),
+                    records_end: None,
+                    read_order: self.next_read_order,
+                    omitted_count: 0,
+                    watch: None,
+                };
+                self.next_read_order += 1;
+                self.active.insert(cached.read_order, partition.clone());
+                self.partitions.insert(partition, cached);
             }
         }
     }
 
-    pub(super) fn forget(&mut self, place: &TopicPartition, outbox: &mut Outbox) {
-        self.fair_queue.iter_mut().for_each(|queue| queue.forget(place));
-        match self.parts.remove(place) {
-            Some(Cached { watch: Some(watch), .. }) => self.idle.unwatch(watch, outbox),
-            Some(Cached { turn, .. }) => _ = self.active.remove(&turn),
+    /// Removes a partition that a request lists as forgotten.
+    pub(super) fn forget(&mut self, partition: &TopicPartition, outbox: &mut Outbox) {
+        self.fair_queue.iter_mut().for_each(|queue| queue.forget(partition));
+        match self.partitions.remove(partition) {
+            Some(CachedPartition { watch: Some(watch), .. }) => self.idle.unwatch(watch, outbox),
+            Some(CachedPartition { read_order, .. }) => _ = self.active.remove(&read_order),
             None => {}
         }
     }
 
-    /// Whether the response has to include the partition; if so, remembers that it did.
-    pub(super) fn tell(&mut self, place: &TopicPartition, news: FetchOutcome) -> bool {
-        let Some(cached) = self.parts.get_mut(place) else { return news.is_trouble };
-        let must = news.is_trouble || news.has_records || cached.told != Some(news.told);
-        cached.told = (!news.is_trouble).then_some(news.told);
-        cached.high_watermark = news.told.high_watermark;
-        if news.has_records {
-            cached.end = news.end;
-            self.active.remove(&cached.turn);
-            cached.turn = self.next_turn;
-            self.next_turn += 1;
-            self.active.insert(cached.turn, place.clone());
+    /// Records what a fetch has found for a partition. Returns whether an incremental response must include it.
+    pub(super) fn record_outcome(&mut self, partition: &TopicPartition, outcome: FetchOutcome) -> bool {
+        let Some(cached) = self.partitions.get_mut(partition) else { return outcome.must_respond };
+        let is_included = outcome.must_respond || outcome.has_records || cached.sent != Some(outcome.offsets);
+        cached.sent = (!outcome.must_respond).then_some(outcome.offsets);
+        cached.high_watermark = Offset(outcome.offsets.high_watermark);
+
+        if outcome.has_records {
+            cached.records_end = outcome.records_end;
+            self.active.remove(&cached.read_order);
+            cached.read_order = self.next_read_order;
+            self.next_read_order += 1;
+            self.active.insert(cached.read_order, partition.clone());
         }
 
-        // Until the follower confirms the records in flight, the offset to read depends on whether a fetch continues.
-        let is_confirmed =
-            cached.end.is_none_or(|end| end == (cached.want.fetch_offset, cached.want.last_fetched_epoch));
-        cached.quiet_count = if must || !is_confirmed { 0 } else { cached.quiet_count + 1 };
-        if cached.quiet_count == QUIET_FETCHES_MAX {
-            cached.quiet_count = 0;
-            self.quiet.push((place.clone(), cached.want, news.told));
+        // Until the follower confirms the records in flight, the offset to read depends on whether a fetch is pipelined. A watch has only
+        // one offset, so the partition stays active.
+        let position = cached.position;
+        let confirmed = OffsetAndEpoch { offset: position.fetch_offset, epoch: position.last_fetched_epoch };
+        let is_confirmed = cached.records_end.is_none_or(|end| end == confirmed);
+        cached.omitted_count = if is_included || !is_confirmed { 0 } else { cached.omitted_count + 1 };
+        if cached.omitted_count == QUIET_FETCHES_MAX {
+            cached.omitted_count = 0;
+            self.idle_candidates.push(IdlePartition { partition: partition.clone(), position, sent: outcome.offsets });
         }
-        must
+        is_included
     }
 
+    /// Makes an active partition idle.
     pub(super) fn watch(
         &mut self,
-        place: TopicPartition,
+        partition: TopicPartition,
         location: (ShardId, PartitionKey),
         fetch: IdleFetch,
         outbox: &mut Outbox,
     ) {
-        let Some(cached) = self.parts.get_mut(&place) else { return };
-        assert!(self.active.remove(&cached.turn).is_some(), "{place:?} is idle already");
-        (cached.watch, cached.end) = (Some(self.idle.watch(place, location, fetch, outbox)), None);
+        let Some(cached) = self.partitions.get_mut(&partition) else { return };
+        assert!(self.active.remove(&cached.read_order).is_some(), "{partition:?} is idle already");
+        (cached.watch, cached.records_end) = (Some(self.idle.watch(partition, location, fetch, outbox)), None);
     }
 
-    /// Has fetches read a partition again whose watch has ended. Returns what the client wants and has of it.
-    pub(super) fn activate(&mut self, place: TopicPartition) -> Option<(FetchPosition, SentOffsets)> {
-        let cached = self.parts.get_mut(&place)?;
-        assert!(cached.watch.take().is_some(), "{place:?} is active already");
-        self.active.insert(cached.turn, place);
-        Some((cached.want, cached.told?))
+    /// Makes a partition active after its watch has ended. Returns its position, and the offsets that the client has.
+    pub(super) fn activate(&mut self, partition: TopicPartition) -> Option<(FetchPosition, SentOffsets)> {
+        let cached = self.partitions.get_mut(&partition)?;
+        assert!(cached.watch.take().is_some(), "{partition:?} is active already");
+        self.active.insert(cached.read_order, partition);
+        Some((cached.position, cached.sent?))
     }
 
     pub(super) fn activate_all(&mut self, outbox: &mut Outbox) {
-        for place in self.idle.unwatch_all(outbox) {
-            self.activate(place);
+        for partition in self.idle.unwatch_all(outbox) {
+            self.activate(partition);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! How one shard of a follower region fetches from one leader of the primary: which queue each partition is in, and how many fetches
-//! each queue has in flight. `fetcher` sends them, and `api::observer_fetch` is the primary's side.
+//! each queue has in flight. `fetcher` sends them, and `api::k01_fetch::observer` is the primary's side.
 //!
 //! ```text
 //!               a response leaves it behind, or the queue exceeds its allowance

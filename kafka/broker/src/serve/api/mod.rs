@@ -88,7 +88,6 @@ mod dedup;
 mod denied;
 mod effective_configs;
 mod mutation_quota;
-mod observer_fetch;
 pub(crate) mod private_resources;
 mod share_request;
 pub mod telemetry;

@@ -3,7 +3,7 @@
 //! Each partition belongs to one shard, so a request for a partition of another shard is sent there, and its response
 //! is sent back. Migrating connections and misrouted QUIC datagrams use the same mailboxes.
 
-use crate::store::Mem;
+use crate::store::EngineChunk;
 use broker::internal::{ProduceBundle, ShardMessage};
 use broker::{MovedState, ShardId};
 use engine::io::{Loose, Op, ShardId as EngineShard};
@@ -21,9 +21,9 @@ const BUNDLE_MAX: usize = 64;
 /// One entry of a mailbox.
 pub(crate) enum MailboxItem {
     /// A message between the [`broker::Broker`] instances of two shards.
-    Message(ShardMessage<Mem>),
+    Message(ShardMessage<EngineChunk>),
     /// The appends and acknowledgements of several Produce requests.
-    Bundle(ProduceBundle<Mem>),
+    Bundle(ProduceBundle<EngineChunk>),
     /// A client connection that migrates to the receiving shard.
     Connection(Box<MigratedConnection>),
     /// QUIC datagrams of a connection that belongs to the receiving shard.
@@ -44,11 +44,11 @@ pub struct MigratedConnection {
 pub struct Mailboxes {
     endpoint: Endpoint<MailboxItem>,
     /// The unsent bundle for each receiving shard.
-    bundles: Vec<ProduceBundle<Mem>>,
+    bundles: Vec<ProduceBundle<EngineChunk>>,
     /// The shards whose bundles were started in this turn.
     bundled: Vec<ShardId>,
     /// The rest of a bundle that the released `receive` has unpacked.
-    pub(crate) unbundled: VecDeque<(ShardId, ShardMessage<Mem>)>,
+    pub(crate) unbundled: VecDeque<(ShardId, ShardMessage<EngineChunk>)>,
     /// The total number of messages sent.
     sent: u64,
     /// The total number of datagram batches forwarded.
@@ -73,13 +73,13 @@ pub fn mesh(shards: usize) -> Vec<Mailboxes> {
 
 impl Mailboxes {
     /// Sends a message. Messages to one shard arrive in order, so its bundle is sent first.
-    pub(crate) fn send_message(&mut self, to: ShardId, msg: ShardMessage<Mem>) {
+    pub(crate) fn send_message(&mut self, to: ShardId, msg: ShardMessage<EngineChunk>) {
         self.send_bundle(to);
         self.send_item(to, MailboxItem::Message(msg));
     }
 
     /// As [`Mailboxes::send_message`], but appends and their acknowledgements may wait for others until [`Mailboxes::flush`].
-    pub(crate) fn send_bundled(&mut self, to: ShardId, msg: ShardMessage<Mem>) {
+    pub(crate) fn send_bundled(&mut self, to: ShardId, msg: ShardMessage<EngineChunk>) {
         let bundle = &mut self.bundles[usize::from(to.0)];
         let was_empty = bundle.is_empty();
         match bundle.absorb(msg) {

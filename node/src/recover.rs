@@ -10,7 +10,7 @@ use crate::cluster::{shard_map, standalone};
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
-use crate::store::{self, EngineStore, Folder};
+use crate::store::{EngineStore, StoreDir};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
@@ -398,7 +398,7 @@ pub async fn open(
     let logs = LogSet::sharing(devices, io.clone(), limits, me.0, found.dirs);
     let share = CleanerShare::whole(settings.shards, settings.log_limits.tail_cache_bytes);
     let mut store = EngineStore::new(logs, me.0, store_dirs(settings), share);
-    store.miss(found.promised, found.unidentified);
+    store.set_missing_logs(found.promised, found.unidentified);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
     if let Some(map) = &found.shard_map {
@@ -432,8 +432,8 @@ pub async fn open(
 }
 
 /// The entries of `log.dirs`, in the store's form.
-fn store_dirs(settings: &ShardSettings) -> Vec<Folder> {
-    let store_dir = |(at, (dir, path)): (usize, (&LogDir, &PathBuf))| Folder {
+fn store_dirs(settings: &ShardSettings) -> Vec<StoreDir> {
+    let store_dir = |(at, (dir, path)): (usize, (&LogDir, &PathBuf))| StoreDir {
         path: path.clone(),
         is_online: !dir.is_offline && settings.broker.is_for_partitions(at),
         is_cordoned: settings.broker.is_cordoned(&dir.path),
@@ -452,9 +452,9 @@ async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
 fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &dyn std::fmt::Display) {
     tracing::error!("a partition is offline until a restart can read it; its files are unchanged: {error}");
     let store = broker.store_mut();
-    store.count(found.name.data_dir());
+    store.count_log(found.name.data_dir());
     let log = store.logs.adopt(log::RecoveredLog::unreadable(found), log::LogConfig::unknown());
-    broker.adopt_unreadable(store::broker_id(log), &found.topic, Uuid(found.uid.unwrap_or_default()), found.partition);
+    broker.adopt_unreadable(log, &found.topic, Uuid(found.uid.unwrap_or_default()), found.partition);
 }
 
 /// Passes a recovered log to the store and the broker, and resumes its move if that is among `moves`.
@@ -478,16 +478,16 @@ fn adopt(
     let dir = recovered.name.data_dir().to_owned();
     let (missing_start, was_truncated) = (recovered.missing_start(), recovered.was_truncated());
     let store = broker.store_mut();
-    store.count(&dir);
+    store.count_log(&dir);
     // The log gets its topic's configuration from the metadata before any append, but perhaps after the first retention
     // check. Until then, and if no metadata names it, nothing is deleted from it.
-    let log = store::broker_id(store.logs.adopt(recovered, log::LogConfig::unknown()));
+    let log = store.logs.adopt(recovered, log::LogConfig::unknown());
     if missing_start.is_some() {
-        store.logs.set_missing_start(store::engine_id(log), missing_start);
+        store.logs.set_missing_start(log, missing_start);
     }
     if let Some((_, _, to)) = moves.iter().find(|(uid, partition, _)| (*uid, *partition) == (topic_id, index)) {
         // A damaged log stays where it is, and was reported above.
-        let _ = store.logs.relocate(store::engine_id(log), to);
+        let _ = store.logs.relocate(log, to);
     }
     let topic_id = Uuid(topic_id);
     broker.adopt(&broker::RecoveredLog { log, topic: name, topic_id, partition: index, snapshot, batches });

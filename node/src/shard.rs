@@ -29,7 +29,7 @@ use crate::log_throttle::LogThrottle;
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
 use crate::reconfig::MainThreadTask;
 use crate::shards::MetadataCounts;
-use crate::store::{self, EngineStore, Mem};
+use crate::store::{self, EngineChunk, EngineStore};
 use crate::zero_copy;
 use broker::controller::plan::TakeOver;
 use broker::internal::ShardEffect;
@@ -77,7 +77,7 @@ pub struct Shard {
     lifecycle: Arc<Lifecycle>,
     phase: Phase,
     /// What tasks found, for the broker.
-    inbox: Rc<RefCell<VecDeque<Input<Mem>>>>,
+    inbox: Rc<RefCell<VecDeque<Input<EngineChunk>>>>,
     /// Reads that wait for memory.
     disk_reads: Rc<RefCell<DiskReadQueue>>,
     /// Searches by time that met a segment which left service meanwhile: ticket, log, timestamp.
@@ -407,7 +407,7 @@ impl Shard {
                     self.startup_failure = self.startup_failure.take().or_else(|| write_failure(&event));
                 }
                 if let LogEvent::Relocated { from, to, .. } = &event {
-                    self.broker.store_mut().recount(from, to);
+                    self.broker.store_mut().count_moved_log(from, to);
                 }
                 if let Some(event) = store::store_event(&event) {
                     self.broker.handle(Input::Store(event), now);
@@ -415,7 +415,7 @@ impl Shard {
                 }
             }
             while let Some(id) = self.broker.store_mut().logs.poll_checkpointed_start() {
-                self.broker.handle_checkpointed_start(store::broker_id(id), now);
+                self.broker.handle_checkpointed_start(id, now);
                 quiet = false;
             }
             if quiet {
@@ -458,7 +458,7 @@ impl Shard {
         Now { mono_ms: mono.0 / 1_000_000, wall_ms: self.io.wall().0 }
     }
 
-    fn apply_effect(&mut self, effect: ShardEffect<Mem>) {
+    fn apply_effect(&mut self, effect: ShardEffect<EngineChunk>) {
         match effect {
             Effect::Reply { conn, seq, parts } => {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
@@ -499,13 +499,13 @@ impl Shard {
         }
     }
 
-    fn slice_of(&mut self, part: ReplyPart<Mem>) -> Slice {
+    fn slice_of(&mut self, part: ReplyPart<EngineChunk>) -> Slice {
         let chunk = match part {
             ReplyPart::Bytes(bytes) => return Slice::from(bytes),
             ReplyPart::Chunk(chunk) => chunk,
         };
         self.fetched.bytes += chunk.len() as u64;
-        self.fetched.copied_bytes += if matches!(chunk, Mem::Slice(_)) { 0 } else { chunk.len() as u64 };
+        self.fetched.copied_bytes += if matches!(chunk, EngineChunk::Slice(_)) { 0 } else { chunk.len() as u64 };
         chunk.into_slice()
     }
 }

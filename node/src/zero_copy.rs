@@ -5,7 +5,7 @@
 //! the partition is on another shard, or any step declines, the batch is received normally and copied once, like a
 //! small one.
 
-use crate::store::{EngineStore, Mem};
+use crate::store::{EngineChunk, EngineStore};
 use broker::{Broker, ConnId, Input};
 use engine::mem::{Buf, Lease, Slice};
 use protocol::large_produce::LargeProduce;
@@ -31,7 +31,7 @@ pub fn lease_buffers(transport: &mut dyn Transport, broker: &mut Broker<EngineSt
         };
         // The lease also covers the bytes after the records, so that one receive completes the frame. Only the records
         // are appended.
-        if let Some(lease) = broker.store_mut().logs.lease(crate::store::engine_id(log), frame_bytes - records_start) {
+        if let Some(lease) = broker.store_mut().logs.lease(log, frame_bytes - records_start) {
             marks::reached!("node: a large batch was received in place");
             transport.place(conn, records_start, lease.into_buf());
         }
@@ -40,12 +40,12 @@ pub fn lease_buffers(transport: &mut dyn Transport, broker: &mut Broker<EngineSt
 
 /// Turns a frame that was received as `head` and a leased `rest` into the broker's input: the request without its
 /// records, and the records.
-pub fn split_frame(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<Mem> {
+pub fn split_frame(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<EngineChunk> {
     let produce = LargeProduce::peek(head, head.len() + rest.len());
     let (Some(produce), Ok(mut lease)) = (produce, Lease::from_buf(rest)) else {
         unreachable!("lease_buffers peeked into the same head, and gave a lease")
     };
     let frame = produce.without_records(head, &lease.as_slice()[produce.records.len()..]);
     lease.truncate(produce.records.len());
-    Input::SplitFrame { conn, seq, frame: Mem::Slice(Slice::from(frame)), records: Mem::leased(lease) }
+    Input::SplitFrame { conn, seq, frame: EngineChunk::Slice(Slice::from(frame)), records: EngineChunk::leased(lease) }
 }

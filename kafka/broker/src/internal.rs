@@ -10,6 +10,11 @@ pub use crate::metadata::recovery::{KEY as RECOVERY_KEY, Recovery};
 pub use crate::serve::bundle::ProduceBundle;
 pub use crate::serve::shard_message::{ShardEffect, ShardMessage};
 pub use crate::serve::strays::StrayTask;
+pub use crate::store::dirs::{DirChoice, DirStorage, FutureReplica, LogLocation};
+pub use crate::store::interface::Storage;
+pub use crate::store::log::{LogStorage, NewLog};
+pub use crate::store::repair::RepairStorage;
+pub use log_types::{BatchMetadata, LogBounds};
 
 // The items below belong to public modules, where `pub` would offer them to users. So they are forwarded, not re-exported.
 

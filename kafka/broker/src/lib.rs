@@ -55,7 +55,8 @@ pub use serve::broker::Broker;
 pub use serve::effects::{Control, Effect, Input};
 pub use serve::response_buffer::Responses;
 pub use settings::BrokerSettings;
-pub use store::{Chunk, LogId, Store};
+pub(crate) use store::Storage;
+pub use store::{Chunk, LogId};
 
 #[doc(hidden)]
 pub mod internal;

@@ -6,7 +6,7 @@ pub use transport::limits::RESPONSE_BYTES_MAX as FRAME_BYTES_MAX;
 pub use transport::resolver::{Lookup, Resolver};
 
 use super::Inbox;
-use crate::store::Mem;
+use crate::store::EngineChunk;
 use broker::Input;
 use broker::cluster::{ClusterInput, Destination, LinkId};
 use broker::metadata::MetadataImage;
@@ -60,7 +60,7 @@ impl Dialer {
         let inbox = Rc::clone(&self.inbox);
         let sink = Rc::new(move |received| {
             inbox.borrow_mut().push_back(Input::Cluster(match received {
-                Ok(frame) => ClusterInput::Frame(id, Mem::Slice(frame)),
+                Ok(frame) => ClusterInput::Frame(id, EngineChunk::Slice(frame)),
                 Err(error) => ClusterInput::Closed(id, error),
             }));
         });

@@ -15,7 +15,7 @@ pub(crate) mod standalone;
 
 pub use crate::transports::refusals;
 
-use crate::store::Mem;
+use crate::store::EngineChunk;
 use broker::Input;
 use node_storage::checkpoints;
 pub use node_storage::{lost_quorum, quorum_log};
@@ -24,4 +24,4 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// The queue in which a shard's tasks leave inputs for its broker.
-pub type Inbox = Rc<RefCell<VecDeque<Input<Mem>>>>;
+pub type Inbox = Rc<RefCell<VecDeque<Input<EngineChunk>>>>;

@@ -2,14 +2,14 @@
 #![allow(deprecated, reason = "the released forms use each other")]
 
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
-use crate::store::Mem;
+use crate::store::EngineChunk;
 use broker::{Message, ShardId};
 use transport::Stray;
 
 #[doc(hidden)]
 #[deprecated(note = "the messages between shards are internal")]
 pub enum Mail {
-    Message(Message<Mem>),
+    Message(Message<EngineChunk>),
     Connection(Box<MigratedConnection>),
     Datagrams(Box<Stray>),
 }
@@ -17,7 +17,7 @@ pub enum Mail {
 impl Mailboxes {
     #[doc(hidden)]
     #[deprecated(note = "the messages between shards are internal")]
-    pub fn send(&mut self, to: ShardId, msg: Message<Mem>) {
+    pub fn send(&mut self, to: ShardId, msg: Message<EngineChunk>) {
         if let Some(message) = msg.into_shard_message() {
             self.send_message(to, message);
         }
@@ -46,7 +46,7 @@ mod tests {
     use crate::mailboxes::mesh;
     use broker::partition::ask::{PartTicket, Produced, Tell};
 
-    fn acknowledgement(gather: u64) -> Message<Mem> {
+    fn acknowledgement(gather: u64) -> Message<EngineChunk> {
         let produced = Produced { base_offset: 0, append_time_ms: -1, log_start: 0 };
         Message::Tell { parts: vec![(PartTicket { shard: ShardId(1), gather, slot: 0 }, Tell::Produced(Ok(produced)))] }
     }

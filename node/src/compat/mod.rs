@@ -5,6 +5,7 @@
 
 mod mail;
 mod methods;
+pub(crate) mod store;
 
 pub(crate) mod in_root {
     #[deprecated(note = "use `node::internal`")]

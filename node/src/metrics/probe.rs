@@ -1,6 +1,6 @@
 //! Requests from other threads for the shards' metrics, and the aggregation of the responses.
 
-use crate::store::Folder;
+use crate::store::StoreDir;
 use broker::PartitionKey;
 use broker::cluster::health::DirHealth;
 use broker::counters::{
@@ -44,7 +44,7 @@ pub struct ShardReading {
     pub quorum: Option<QuorumReading>,
     pub net: Tally,
     pub disk: DiskWork,
-    pub folders: Vec<Folder>,
+    pub folders: Vec<StoreDir>,
     pub connections: usize,
     pub connections_by_listener: Vec<(String, usize)>,
     /// The bytes that connections hold, that the tail cache holds, and that disk reads wait for.
@@ -221,7 +221,7 @@ impl Readings {
 
     /// Each log directory's state and free space; blocks.
     pub(super) fn log_dirs(&self) -> Vec<console::Folder> {
-        let folder = |(at, folder): (usize, &Folder)| {
+        let folder = |(at, folder): (usize, &StoreDir)| {
             let is_online = self.shards.iter().all(|shard| shard.folders.get(at).is_some_and(|it| it.is_online));
             let volume = nix::sys::statvfs::statvfs(&folder.path).ok();
             let (total_bytes, free_bytes) = volume

@@ -2,7 +2,7 @@
 
 use super::Shard;
 use crate::mailboxes::MigratedConnection;
-use crate::store::{EngineStore, Mem};
+use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
 use broker::{Broker, Client, Input, Now, ShardId};
 use engine::io::Op;
@@ -109,7 +109,8 @@ impl Shard {
                     && crate::request_kinds::is_produce(&frame);
                 let weight = if is_sampled { SAMPLE_INTERVAL * u64::from(seq % SAMPLE_INTERVAL == 0) } else { 1 };
                 let conn = broker::ConnId(conn.0);
-                return self.timed(conn, weight, |broker| broker.handle_frame(conn, seq, Mem::Slice(frame), now));
+                return self
+                    .timed(conn, weight, |broker| broker.handle_frame(conn, seq, EngineChunk::Slice(frame), now));
             }
             Event::Placed { conn, seq, head, rest } => {
                 if seq == 0 {

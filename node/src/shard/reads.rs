@@ -3,11 +3,12 @@
 
 use super::Shard;
 use crate::disk_reads::{DiskRead, WaitLimit};
-use crate::store::{self, Mem};
+use crate::store::{self, EngineChunk};
 use broker::Input;
+use broker::internal::LogStorage;
 use broker::io::ReadFault;
 use broker::log_dirs::Volume;
-use broker::store::{LogId, Store};
+use broker::store::LogId;
 use engine::io::Op;
 use engine::log::{Read, ReadError};
 use std::rc::Rc;
@@ -46,8 +47,8 @@ impl Shard {
     pub(super) fn read_disk(&mut self, request: DiskRead) {
         let DiskRead { ticket, log, range, cost_bytes, .. } = request;
         let store = self.broker.store_mut();
-        let result = match store.look(log, range) {
-            Read::Bytes(slices) => Ok(store::chunks(slices)),
+        let result = match store.plan_read(log, range) {
+            Read::Bytes(slices) => Ok(store::into_chunks(slices)),
             Read::End => Ok(Vec::new()),
             Read::OutOfRange => Err(ReadFault::Gone),
             Read::Disk(plan) => {
@@ -60,7 +61,7 @@ impl Shard {
                         marks::reached!("node: a read met a segment that was replaced");
                         return disk_reads.borrow_mut().retry(request);
                     }
-                    let result = result.map(store::chunks).map_err(store::fault);
+                    let result = result.map(store::into_chunks).map_err(store::read_fault);
                     inbox.borrow_mut().push_back(Input::ReadDone { ticket, result });
                 });
             }
@@ -95,14 +96,14 @@ impl Shard {
     }
 
     pub(super) fn find_time(&mut self, ticket: u64, log: LogId, timestamp: i64) {
-        let search = self.broker.store_mut().logs.lookup_time(store::engine_id(log), timestamp);
+        let search = self.broker.store_mut().logs.lookup_time(log, timestamp);
         let (inbox, timestamp_retries) = (Rc::clone(&self.inbox), Rc::clone(&self.timestamp_retries));
         self.io.spawn(async move {
             let result = search.await;
             if let Err(ReadError::Gone) = result {
                 return timestamp_retries.borrow_mut().push((ticket, log, timestamp));
             }
-            let result = result.map(|hit| hit.map(|hit| Mem::Slice(hit.bytes))).map_err(store::fault);
+            let result = result.map(|hit| hit.map(|hit| EngineChunk::Slice(hit.bytes))).map_err(store::read_fault);
             inbox.borrow_mut().push_back(Input::TimeFound { ticket, result });
         });
     }

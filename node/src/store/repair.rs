@@ -1,29 +1,68 @@
-//! Converts between the broker's and the engine's repair types.
+//! Implements [`RepairStorage`]. The engine runs the verification and the repair passes.
 
-use broker::store::{KnownTransactions, RepairError, RepairEvent, RepairPolicy};
-use engine::log;
+use super::EngineStore;
+use broker::internal::RepairStorage;
+use engine::log::{KnownTransactions, LogId, RepairEvent, RepairPolicy};
+use std::ops::Range;
 
-pub(super) fn policy(policy: RepairPolicy) -> log::RepairPolicy {
-    match policy {
-        RepairPolicy::Identical => log::RepairPolicy::Identical,
-        RepairPolicy::AnyCompaction => log::RepairPolicy::AnyCompaction,
+impl RepairStorage for EngineStore {
+    fn start_verification(&mut self, log: LogId) {
+        self.logs.read_back(log);
     }
-}
 
-pub(super) fn transactions(known: KnownTransactions) -> log::KnownTransactions {
-    let KnownTransactions { upto, aborted, open } = known;
-    log::KnownTransactions { upto, aborted, open }
-}
+    fn is_verification_done(&self, log: LogId) -> Option<bool> {
+        self.logs.is_read_back(log)
+    }
 
-pub(super) fn event(event: log::RepairEvent) -> RepairEvent {
-    match event {
-        log::RepairEvent::Wanted { offsets, next_epoch } => RepairEvent::Wanted { offsets, next_epoch },
-        log::RepairEvent::Reopened { snapshot, batches } => RepairEvent::Reopened { snapshot, batches },
-        log::RepairEvent::GaveUp(count) => RepairEvent::GaveUp(count),
-        log::RepairEvent::Ended(result) => RepairEvent::Ended(result.map_err(|error| match error {
-            log::RepairError::Interrupted(reason) => RepairError::Interrupted(reason),
-            log::RepairError::NoCopy(offset) => RepairError::NoCopy(offset),
-            log::RepairError::Failed(reason) => RepairError::Failed(reason),
-        })),
+    fn logs_with_read_errors(&self) -> Vec<LogId> {
+        self.logs.suspect_logs()
+    }
+
+    fn needs_repair(&self, log: LogId) -> bool {
+        self.logs.needs_repair(log)
+    }
+
+    fn damaged_offsets(&self, log: LogId) -> Option<Vec<Range<i64>>> {
+        self.logs.damaged_offsets(log)
+    }
+
+    fn unreadable_offsets(&self, log: LogId) -> Option<i64> {
+        self.logs.unreadable_offsets(log)
+    }
+
+    fn missing_start(&self, log: LogId) -> Option<i64> {
+        self.logs.missing_start(log)
+    }
+
+    fn set_missing_start(&mut self, log: LogId, start: Option<i64>) {
+        self.logs.set_missing_start(log, start);
+    }
+
+    fn start_repair(&mut self, log: LogId, policy: RepairPolicy) {
+        self.logs.repair(log, policy);
+    }
+
+    fn start_salvage(&mut self, log: LogId, known: KnownTransactions) {
+        self.logs.salvage(log, known);
+    }
+
+    fn skip_damage(&mut self, log: LogId, known: KnownTransactions, accepted: &[Range<i64>]) {
+        self.logs.skip_damage(log, known, accepted);
+    }
+
+    fn has_repair_event(&self) -> bool {
+        self.logs.has_repair_event()
+    }
+
+    fn poll_repair(&mut self) -> Option<(LogId, RepairEvent)> {
+        self.logs.poll_repair()
+    }
+
+    fn supply_batches(&mut self, log: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String> {
+        self.logs.supply(log, records, peer_epoch)
+    }
+
+    fn report_batches_unavailable(&mut self, log: LogId) {
+        self.logs.supply_nothing(log);
     }
 }

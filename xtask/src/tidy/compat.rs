@@ -7,11 +7,14 @@
 const RELEASED_TYPES_IN: &[&str] = &[
     // `Input` and `Effect` name `Message`.
     "kafka/broker/src/serve/effects.rs",
+    // The test double implements the released `Store`.
+    "kafka/broker/src/testing/store.rs",
     // The snapshot writer shares private functions with the current code.
     "kafka/node-storage/src/metadata_log/snapshots.rs",
     // Public fields.
     "node/src/cluster/dial.rs",
-    "node/src/store.rs",
+    "node/src/store/log.rs",
+    "node/src/store/mod.rs",
     // The simulator's old entry points, and their re-export.
     "testing/sim/src/campaign.rs",
     "testing/sim/src/cluster/mod.rs",

@@ -11,7 +11,7 @@ use crate::partition::replication::role::ReplicaActions;
 use crate::replication::report;
 use crate::replication::session::by_topic;
 use crate::settings::ClusterSettings;
-use crate::{Chunk, PartitionKey, Store};
+use crate::{Chunk, PartitionKey, Storage};
 use protocol::messages::AssignReplicasToDirsResponse;
 use protocol::messages::alter_partition::{AlterPartitionRequest, AlterPartitionResponse, BrokerState, TopicData};
 use protocol::messages::assign_replicas_to_dirs::{self as assign, AssignReplicasToDirsRequest, DirectoryData};
@@ -54,7 +54,7 @@ pub(crate) struct Review {
 }
 
 impl Review {
-    pub(crate) fn is_due(&mut self, partitions: &mut Partitions<impl Store>, timer: &mut Timer) -> bool {
+    pub(crate) fn is_due(&mut self, partitions: &mut Partitions<impl Storage>, timer: &mut Timer) -> bool {
         if std::mem::take(&mut partitions.needs_review) && self.proposing == 0 {
             self.due_ms = 0;
         }
@@ -64,7 +64,7 @@ impl Review {
     /// Schedules the next review. Returns the checkpoint to store, if one is due.
     pub(crate) fn begin(
         &mut self,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> Option<ClusterEffect> {
@@ -80,7 +80,7 @@ impl Review {
     pub(crate) fn update_controller(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> Option<ReplicaActions> {
@@ -123,7 +123,7 @@ impl Review {
     pub(crate) fn handle_response(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         call: ReviewCall,
         outcome: &Outcome<impl Chunk>,
     ) {
@@ -137,7 +137,7 @@ impl Review {
     fn propose(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         me: &BrokerState,
         cluster: &ClusterSettings,
     ) {
@@ -175,7 +175,7 @@ impl Review {
     }
 
     /// Reports that have changed meanwhile are sent now. After a failure they wait for the next review.
-    fn reports_answered(&mut self, partitions: &mut Partitions<impl Store>, outcome: &Outcome<impl Chunk>) {
+    fn reports_answered(&mut self, partitions: &mut Partitions<impl Storage>, outcome: &Outcome<impl Chunk>) {
         self.reporting -= 1;
         partitions.needs_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
     }
@@ -183,7 +183,7 @@ impl Review {
     /// Only a refusal is taken from the answer. After anything else the proposal may be in force, and the metadata will say.
     fn proposals_answered(
         &mut self,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         epochs: &FxHashMap<PartitionKey, PartitionEpoch>,
         outcome: &Outcome<impl Chunk>,
     ) {
@@ -204,7 +204,7 @@ impl Review {
     }
 
     /// The effect that stores the high watermarks, if they have changed.
-    pub(crate) fn checkpoint(&mut self, partitions: &mut Partitions<impl Store>) -> Option<ClusterEffect> {
+    pub(crate) fn checkpoint(&mut self, partitions: &mut Partitions<impl Storage>) -> Option<ClusterEffect> {
         if !partitions.has_checkpoint_changes() && !self.stored.is_empty() {
             return None;
         }
@@ -219,7 +219,7 @@ impl Review {
     pub(crate) fn high_watermarks_stored(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         bytes: Option<&[u8]>,
     ) {
         match bytes {

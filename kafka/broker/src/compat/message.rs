@@ -11,7 +11,7 @@ use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::shard_message::ShardMessage;
 use crate::store::Chunk;
 use crate::txn::ask::{TxnQuery, TxnResult};
-use crate::{Broker, Effect, PartitionKey, ShardId, Store};
+use crate::{Broker, Effect, PartitionKey, ShardId, Storage};
 use std::sync::Arc;
 
 #[doc(hidden)]
@@ -162,7 +162,7 @@ fn convert_responses<T: Into<U>, U, A: Into<B>, B>(parts: Vec<(T, A)>) -> Vec<(U
     parts.into_iter().map(|(reply_to, response)| (reply_to.into(), response.into())).collect()
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Handles [`Input::Peer`](crate::Input::Peer).
     pub(crate) fn handle_released_message(&mut self, from: ShardId, message: Message<S::Chunk>) {
         if let Some(message) = message.into_shard_message() {

@@ -8,10 +8,12 @@ mod message;
 mod metadata;
 pub(crate) mod partition;
 mod serve;
+pub(crate) mod store;
+mod store_adapter;
 
-use crate::store::{LogId, Store};
+use crate::store::{LogId, Storage};
 
-impl<S: Store> crate::Broker<S> {
+impl<S: Storage> crate::Broker<S> {
     /// Logs that were adopted and that no image has named so far.
     #[doc(hidden)]
     #[deprecated(note = "the broker sets stray logs aside itself")]
@@ -22,6 +24,7 @@ impl<S: Store> crate::Broker<S> {
 
 pub(crate) mod in_root {
     pub use super::message::Message;
+    pub use super::store::Store;
     pub use crate::connections::MovedState as Baggage;
     pub use crate::partition::produce::internal::AppendCallback as Then;
     pub use crate::request::Disconnect as Refusal;

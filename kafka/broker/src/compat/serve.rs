@@ -1,9 +1,9 @@
 //! The released names of [`Broker`]'s methods.
 
-use crate::{Broker, ConnId, LogId, MovedState, Store};
+use crate::{Broker, ConnId, LogId, MovedState, Storage};
 use protocol::large_produce::TopicRef;
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     #[doc(hidden)]
     #[deprecated(note = "use `Broker::log_for_in_place_receive`")]
     pub fn place_of(&self, conn: ConnId, topic: &TopicRef<'_>, partition: i32, batch_bytes: usize) -> Option<LogId> {

@@ -2,7 +2,7 @@
 //!
 //! Deviation from Kafka: there an acknowledgement never waits for the device. Here it does unless someone asked for less.
 
-use super::log::Durability;
+use log_types::Durability;
 
 /// The `durability` of a topic or a broker, as written in configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,6 @@ pub mod durability;
 pub mod group;
 pub mod layers;
 pub mod legacy_clients;
-pub(crate) mod log;
 pub(crate) mod region;
 pub mod resource;
 pub mod topic;

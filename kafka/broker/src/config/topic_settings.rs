@@ -2,9 +2,9 @@
 
 use super::durability::{self, DurabilityClass, Wishes};
 use super::layers::{Layers, Source, Values};
-use super::log::{Durability, LogSettings};
 use super::topic;
 use super::value::{boolean, decimal, words_of};
+use log_types::{Durability, LogConfig};
 
 /// `cleanup.policy`. Neither set: nothing is ever removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,8 +153,8 @@ impl TopicSettings {
     }
 
     /// The part that storage acts on.
-    pub fn log_settings(&self) -> LogSettings {
-        LogSettings {
+    pub(crate) fn log_config(&self) -> LogConfig {
+        LogConfig {
             segment_bytes: u64::from(self.segment_bytes.unsigned_abs()),
             segment_ms: self.roll_ms(),
             segment_jitter_ms: self.segment_jitter_ms,
@@ -171,6 +171,7 @@ impl TopicSettings {
             preallocate: self.preallocate,
             file_delete_delay_ms: self.file_delete_delay_ms.unsigned_abs(),
             durability: self.durability,
+            may_journal: true,
         }
     }
 
@@ -288,7 +289,7 @@ mod tests {
         assert_eq!(settings.max_message_bytes, 1_048_588);
         assert_eq!(settings.cleanup_policy, CleanupPolicy { compact: false, delete: true });
         assert_eq!(settings.durability, Durability::Fsync);
-        assert!(settings.log_settings().delete_policy);
+        assert!(settings.log_config().delete_policy);
     }
 
     #[test]
@@ -358,7 +359,7 @@ mod tests {
         let none = Values::new();
         let compacted = values(&[("cleanup.policy", "compact")]);
         let layers = Layers { broker: &none, cluster: &none, statics: &statics };
-        let cleans = |internal| TopicSettings::resolve(layers, &compacted, internal).log_settings().compact_policy;
+        let cleans = |internal| TopicSettings::resolve(layers, &compacted, internal).log_config().compact_policy;
         assert_eq!([cleans(false), cleans(true)], [false, true]);
     }
 }

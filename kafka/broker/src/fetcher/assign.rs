@@ -7,7 +7,7 @@ use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 use crate::partition::Partitions;
 use crate::region::Peer;
 use crate::settings::ClusterSettings;
-use crate::{PartitionKey, Store};
+use crate::{PartitionKey, Storage};
 use raft::Address;
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl Fetchers {
     pub(super) fn assign_fetchers(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         primary: Option<&Peer>,
         cluster: &ClusterSettings,
     ) {
@@ -80,7 +80,7 @@ impl Fetchers {
     fn choose_fetcher(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         primary: Option<&Peer>,
         key: PartitionKey,
         cluster: &ClusterSettings,

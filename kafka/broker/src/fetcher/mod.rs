@@ -33,7 +33,7 @@ use crate::replication::session::Positions;
 use crate::replication::throttle::Throttle;
 use crate::replication::wan::Scheduler;
 use crate::settings::ClusterSettings;
-use crate::{Chunk, PartitionKey, Store};
+use crate::{Chunk, PartitionKey, Storage};
 use protocol::messages::fetch::PartitionData;
 use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse};
 use protocol::{ErrorCode, VersionRange};
@@ -114,7 +114,7 @@ impl Fetchers {
     pub(crate) fn handle_response(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         call: FetchCall,
         outcome: &Outcome<impl Chunk>,
         cluster: &ClusterSettings,
@@ -143,7 +143,7 @@ impl Fetchers {
     pub(crate) fn drive(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         primary: Option<&Peer>,
         cluster: &ClusterSettings,
         timer: &mut Timer,

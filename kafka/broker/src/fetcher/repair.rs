@@ -7,12 +7,12 @@ use crate::partition::Partitions;
 use crate::partition::repair::{FetchPurpose, RepairFetch};
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::replication::session::fetch_topics;
-use crate::{Chunk, Store};
+use crate::{Chunk, Storage};
 use protocol::messages::fetch::{FetchPartition, ReplicaState};
 use protocol::messages::{FetchRequest, FetchResponse};
 
 /// Sends the fetch, or fails it at once if the peer has no address.
-pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Store>, fetch: RepairFetch) {
+pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Storage>, fetch: RepairFetch) {
     let Some(to) = cx.image.inter_broker_address(fetch.peer) else {
         partitions.handle_repair_response(fetch, None);
         cx.wake();
@@ -46,7 +46,7 @@ pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Store>
 }
 
 pub(super) fn handle_response(
-    partitions: &mut Partitions<impl Store>,
+    partitions: &mut Partitions<impl Storage>,
     fetch: RepairFetch,
     outcome: &Outcome<impl Chunk>,
 ) {

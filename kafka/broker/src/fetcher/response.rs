@@ -12,7 +12,7 @@ use crate::partition::list_offsets::EARLIEST;
 use crate::replication::session::{Positions, by_topic, find_position, has_error_or_divergence};
 use crate::replication::wan::Delivery;
 use crate::settings::ClusterSettings;
-use crate::{Chunk, PartitionKey, Store};
+use crate::{Chunk, PartitionKey, Storage};
 use protocol::ErrorCode;
 use protocol::messages::fetch::FetchPartition;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -24,7 +24,7 @@ impl Fetchers {
     pub(super) fn handle_fetch_response(
         &mut self,
         cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
+        partitions: &mut Partitions<impl Storage>,
         fetcher_key @ (leader, lane): FetcherKey,
         sent_ms: u64,
         response: &FetchResponse<'_>,
@@ -107,7 +107,7 @@ impl Fetchers {
 
 /// Applies the high watermarks and log start offsets in the response to a flush acknowledgement.
 pub(super) fn handle_flush_ack(
-    partitions: &mut Partitions<impl Store>,
+    partitions: &mut Partitions<impl Storage>,
     positions: &Positions,
     outcome: &Outcome<impl Chunk>,
 ) {
@@ -158,7 +158,7 @@ fn request_log_start_offsets(
 /// Passes the leader's log start offsets to the replicas. One whose log ends before that offset restarts there.
 pub(super) fn handle_log_start_offsets(
     image: &MetadataImage,
-    partitions: &mut Partitions<impl Store>,
+    partitions: &mut Partitions<impl Storage>,
     positions: &Positions,
     outcome: &Outcome<impl Chunk>,
 ) {

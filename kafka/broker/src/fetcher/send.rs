@@ -16,7 +16,7 @@ use crate::replication::session::{Positions, fetch_topics};
 use crate::replication::throttle::Throttle;
 use crate::replication::wan::{Queue, Scheduler};
 use crate::settings::ClusterSettings;
-use crate::{PartitionKey, Store};
+use crate::{PartitionKey, Storage};
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch::ReplicaState;
 use raft::Address;
@@ -39,7 +39,7 @@ impl FlushAcks {
 }
 
 /// What all fetchers share during one [`Fetchers::drive`](super::Fetchers::drive).
-pub(super) struct FetchRound<'a, 'cx, S: Store> {
+pub(super) struct FetchRound<'a, 'cx, S: Storage> {
     cx: &'a mut Context<'cx>,
     partitions: &'a mut Partitions<S>,
     timer: &'a mut Timer,
@@ -51,7 +51,7 @@ pub(super) struct FetchRound<'a, 'cx, S: Store> {
     has_full_disk: bool,
 }
 
-impl<'a, 'cx, S: Store> FetchRound<'a, 'cx, S> {
+impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
     pub(super) fn new(
         cx: &'a mut Context<'cx>,
         partitions: &'a mut Partitions<S>,

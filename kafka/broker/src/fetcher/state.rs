@@ -3,7 +3,7 @@
 use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch, Timer};
 use crate::partition::Partitions;
 use crate::replication::session::FetchSessionHandler;
-use crate::{PartitionKey, Store};
+use crate::{PartitionKey, Storage};
 use protocol::messages::fetch::FetchPartition;
 use raft::Address;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,7 @@ impl Fetcher {
     ///
     /// `adapt` adjusts a position for the leader, and returns false if no fetch may be sent with it yet. `backoffs` learns when the first
     /// backoff of a partition ends.
-    pub(super) fn refresh_positions<S: Store>(
+    pub(super) fn refresh_positions<S: Storage>(
         &mut self,
         partitions: &mut Partitions<S>,
         backoffs: &mut Timer,

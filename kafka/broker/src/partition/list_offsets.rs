@@ -9,7 +9,7 @@ use crate::partition::replay::joined;
 use crate::partition::replica::{Partition, Role, Waiter, wait};
 use crate::partition::request::{FetchClient, ListOffsetsParams, PartitionResponse, ReplyTo, TimestampAndOffset};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{Chunk, LogOffsets, ReadRange, Store, StoreRead};
+use crate::store::{Chunk, LogOffsets, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
 
@@ -33,7 +33,7 @@ enum Look {
     Onward(i64),
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Finds an offset; the ticket is told.
     pub(in crate::partition) fn list_offset(&mut self, ticket: ReplyTo, key: PartitionKey, ask: ListOffsetsParams) {
         let known = self.partition(&key).and_then(|it| check_listing(it, &ask).map(|()| named(&self.store, it, &ask)));
@@ -118,7 +118,7 @@ impl<S: Store> Partitions<S> {
     ) {
         let listed = self.led(&key, -1).map(|partition| {
             let offsets = LogOffsets { durable: partition.high_watermark, ..partition.offsets };
-            segment_offsets(offsets, &self.store.segments(partition.log), timestamp, count_max)
+            segment_offsets(offsets, &self.store.segment_timestamps(partition.log), timestamp, count_max)
         });
         self.tell(ticket, PartitionResponse::ListSegments(listed));
     }
@@ -151,7 +151,7 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn advance_log_start(&mut self, key: PartitionKey, to: i64) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         if to > partition.intended_start() {
-            self.store.advance_start(partition.log, to);
+            self.store.advance_log_start(partition.log, to);
             partition.offsets.start = partition.offsets.start.max(to);
             // Followers that wait are answered as for a new high watermark, and so hear of the start.
             for ask in partition.watches.values_mut() {
@@ -228,7 +228,11 @@ fn check_listing<C>(partition: &Partition<C>, ask: &ListOffsetsParams) -> Result
 }
 
 /// The answers that need no batch.
-fn named<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &ListOffsetsParams) -> Option<TimestampAndOffset> {
+fn named<S: Storage>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    ask: &ListOffsetsParams,
+) -> Option<TimestampAndOffset> {
     let offsets = partition.offsets;
     match ask.timestamp {
         LATEST if ask.replica_id >= 0 || ask.replica_id == DEBUGGING_REPLICA => {
@@ -276,12 +280,12 @@ fn segment_offsets(offsets: LogOffsets, segments: &[(i64, i64)], timestamp: i64,
 }
 
 /// The epoch of the record at `offset`: the first one that ends behind it.
-fn epoch_at<S: Store>(store: &S, partition: &Partition<S::Chunk>, offset: i64) -> i32 {
+fn epoch_at<S: Storage>(store: &S, partition: &Partition<S::Chunk>, offset: i64) -> i32 {
     let mut low = 0;
     let mut high = partition.leader_epoch;
     while low < high {
         let middle = low + (high - low) / 2;
-        match store.end_of_epoch(partition.log, middle) {
+        match store.end_offset_for_epoch(partition.log, middle) {
             Some((_, end)) if end > offset => high = middle,
             _ => low = middle + 1,
         }

@@ -33,7 +33,7 @@ use crate::limits::PARKED_RETRY_MS;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
-use crate::store::{LogId, ReadRange, Store};
+use crate::store::{LogId, ReadRange, Storage};
 use fetch::disk::Disk;
 use lifecycle::Adopted;
 use produce::early_batches::EarlyBatches;
@@ -79,7 +79,7 @@ pub(crate) enum PartitionOutput<C> {
 /// and once a turn [`Partitions::poll_internal_append`]. Time is looked at again no
 /// later than [`Partitions::next_deadline`].
 #[derive(Debug)]
-pub(crate) struct Partitions<S: Store> {
+pub(crate) struct Partitions<S: Storage> {
     store: S,
     settings: Arc<BrokerSettings>,
     by_key: PartitionTable<S::Chunk>,
@@ -157,7 +157,7 @@ pub(crate) struct Partitions<S: Store> {
     outputs: VecDeque<PartitionOutput<S::Chunk>>,
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// No partitions over `store`.
     pub(crate) fn new(store: S, settings: Arc<BrokerSettings>) -> Self {
         Partitions {
@@ -222,7 +222,7 @@ impl<S: Store> Partitions<S> {
 
     /// See [`Broker::replicas`](crate::Broker::replicas).
     pub(crate) fn readings(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
-        let (all, suspects) = (self.by_key.iter_after(after).take(count), self.store.suspect_logs());
+        let (all, suspects) = (self.by_key.iter_after(after).take(count), self.store.logs_with_read_errors());
         Vec::from_iter(all.map(|(key, partition)| ReplicaReading {
             key: *key,
             size_bytes: self.store.size_bytes(partition.log),

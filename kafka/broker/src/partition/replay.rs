@@ -7,7 +7,7 @@ use crate::metadata::Coordinated;
 use crate::partition::fetch::disk::DiskWait;
 use crate::partition::replica::{Health, Role, Waiter, wait};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
-use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
+use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
 use protocol::batch::iter_batches;
 
 /// Whose state a replay rebuilds.
@@ -32,7 +32,7 @@ pub(crate) struct Replay {
     retry_count: u32,
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Begins to replay a log from offset `from` on, or from its start if that is later. Its owner gets the batches by
     /// [`PartitionOutput::Replay`], and [`PartitionOutput::ReplayDone`] at the end.
     pub(crate) fn start_replay(&mut self, key: PartitionKey, of: ReplayOf, from: i64) {

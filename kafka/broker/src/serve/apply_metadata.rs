@@ -13,31 +13,31 @@ use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard
 use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
 use crate::partition::PartitionKey;
-use crate::partition::lifecycle::configs::{Retention, log_settings};
+use crate::partition::lifecycle::configs::{Retention, log_config};
 use crate::partition::produce::compressed::CompressedRules;
 use crate::partition::produce::validate::AppendRules;
 use crate::serve::effects::Effect;
 use crate::serve::shard_message::ShardMessage;
-use crate::store::{Home, LogSpec, Store};
+use crate::store::{DirChoice, NewLog, Storage};
 use protocol::Uuid;
 use std::sync::Arc;
 
 /// What the partitions of a topic have in common, resolved once for all of them.
 struct TopicTemplate {
-    spec: LogSpec,
+    spec: NewLog,
     rules: AppendRules,
     compressed: CompressedRules,
 }
 
 impl TopicTemplate {
     fn of(image: &MetadataImage, topic: &TopicImage) -> TopicTemplate {
-        let (name, settings) = (String::from(&*topic.name), log_settings(image, topic));
-        let spec = LogSpec { topic: name, topic_id: topic.id.0, partition: 0, settings, home: Home::Any };
+        let (name, settings) = (String::from(&*topic.name), log_config(image, topic));
+        let spec = NewLog { topic: name, topic_id: topic.id.0, partition: 0, config: settings, dir: DirChoice::Any };
         TopicTemplate { spec, rules: AppendRules::of(&topic.settings), compressed: CompressedRules::of(image, topic) }
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Sets the assignment of partitions to shards with which the logs were recovered. Call it before
     /// [`Broker::start`].
     pub fn adopt_shard_map(&mut self, map: Arc<ShardMap>) {
@@ -168,7 +168,7 @@ impl<S: Store> Broker<S> {
     /// Opens this broker's replica of a partition, with its recovered log or a new one.
     fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, template: &mut TopicTemplate) {
         let spec = &mut template.spec;
-        (spec.partition, spec.home) = (key.index, self.home_of(key, &topic.name));
+        (spec.partition, spec.dir) = (key.index, self.home_of(key, &topic.name));
 
         // Storage reports a log that it once had as lost. That is wrong for a replica that was reassigned away and now
         // returns.
@@ -179,7 +179,7 @@ impl<S: Store> Broker<S> {
         let is_recreated =
             (self.has_image && !topic.internal) || (is_shadow_name(&topic.name) && self.image.baselines() == Some(0));
         if was_moved || (is_recreated && self.image.region_role().follows()) {
-            self.partitions.store_mut().write_off(spec);
+            self.partitions.store_mut().forget_lost_log(spec);
         }
 
         // Tell the operator if the only complete copy is in a log directory that this node no longer has.
@@ -196,7 +196,7 @@ impl<S: Store> Broker<S> {
             && let [directory] = state.directories[..]
             && ![Uuid::ZERO, UNASSIGNED_DIRECTORY, LOST_DIRECTORY].contains(&directory)
             && !cluster.directory_ids.contains(&directory)
-            && spec.home != Home::Offline
+            && spec.dir != DirChoice::Offline
         {
             let effect =
                 if self.partitions.has_recovered_log(&key) { "may be an outdated copy" } else { "restarts empty" };
@@ -235,14 +235,14 @@ impl<S: Store> Broker<S> {
 
     /// Chooses the log directory for a new log. A partition that existed at startup may be in an offline directory. It
     /// then stays offline, because an empty log in its place would look like the whole partition.
-    fn home_of(&mut self, key: PartitionKey, topic: &Arc<str>) -> Home {
+    fn home_of(&mut self, key: PartitionKey, topic: &Arc<str>) -> DirChoice {
         let may_be_hidden = !self.has_image && self.settings.log_dirs.iter().any(|dir| dir.is_offline);
-        let is_blocked = self.partitions.store().is_blocked(topic, key.index);
+        let is_blocked = self.partitions.store().has_unreadable_dir(topic, key.index);
         if (may_be_hidden || is_blocked) && !self.partitions.has_recovered_log(&key) {
-            return Home::Offline;
+            return DirChoice::Offline;
         }
         let preferred = self.log_dirs.take_preferred_dir(topic, key.index).or_else(|| self.planned_dir(key));
-        preferred.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(Home::Any, Home::Dir)
+        preferred.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(DirChoice::Any, DirChoice::Dir)
     }
 
     /// The directory that the balancer has chosen for a replica that it adds. At startup, a crash may have left one

@@ -17,7 +17,7 @@ use crate::connections::{Conn, ConnTimer, Connections};
 use crate::io::ReplyPart;
 use crate::limits::{GUESS_DELAY_MS, LOGIN_MS};
 use crate::request::{Header, Request};
-use crate::{Broker, Chunk, Client, ConnId, Origin, Store};
+use crate::{Broker, Chunk, Client, ConnId, Origin, Storage};
 use protocol::messages::SaslAuthenticateResponse;
 use protocol::messages::api_versions_v5::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, EncodeError, ErrorCode, Writer};
@@ -192,7 +192,7 @@ impl Connections {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Handles a frame from a connection that is not authenticated, or whose session has expired. Anything but a step
     /// of the SASL exchange closes the connection.
     pub(super) fn receive_unauthenticated_frame(&mut self, origin: Origin, client: Client, frame: S::Chunk) {

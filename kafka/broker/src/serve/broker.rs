@@ -39,7 +39,7 @@ use crate::share::Shares;
 use crate::share::message::ShareMessage;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::share_state::{Persister, StateResult};
-use crate::store::{LogId, Store};
+use crate::store::{LogId, Storage};
 use crate::txn::ask::TxnResult;
 use crate::txn::service::Transactions;
 use rustc_hash::FxHashMap;
@@ -57,7 +57,7 @@ use std::sync::Arc;
 ///
 /// Responses may complete out of order. The transport puts them back in request order, by `seq`.
 #[derive(Debug)]
-pub struct Broker<S: Store> {
+pub struct Broker<S: Storage> {
     /// The time of the input that is being handled.
     pub(crate) now: Now,
     /// This shard's id.
@@ -113,7 +113,7 @@ pub struct Broker<S: Store> {
     pub(crate) response_memory: response_memory::ResponseMemory,
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Creates the broker of `shard`, without connections or partitions.
     pub fn new(store: S, shard: ShardId, shard_count: u16, settings: Arc<BrokerSettings>) -> Self {
         assert!(shard.0 < shard_count, "shard {} of {shard_count}", shard.0);

@@ -7,7 +7,7 @@ use super::pending_produces::ProduceStatus;
 use crate::api::k00_produce;
 use crate::partition::request::{PartitionRequest, PartitionResponse, ProduceParams, ProduceResult, ReplyTo};
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, Chunk, Now, PartitionKey, ShardId, Store};
+use crate::{Broker, Chunk, Now, PartitionKey, ShardId, Storage};
 
 /// Consecutive [`ShardMessage`]s from one shard to another, in order.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl<C: Chunk> ProduceBundle<C> {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Equivalent to [`Broker::handle`] with each of the bundle's messages.
     #[doc(hidden)]
     pub fn handle_bundle(&mut self, from: ShardId, bundle: ProduceBundle<S::Chunk>, now: Now) {

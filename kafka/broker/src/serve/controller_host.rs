@@ -15,7 +15,7 @@ use crate::metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTI
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
 use crate::serve::shard_message::{ShardEffect, ShardMessage};
-use crate::{Broker, Chunk, Origin, Store};
+use crate::{Broker, Chunk, Origin, Storage};
 use protocol::{ApiKey, ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
@@ -128,7 +128,7 @@ impl<C: Chunk> ControllerHost<C> {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Whether this shard has applied a metadata image. Until then, responses about the cluster would be wrong.
     pub fn is_ready(&self) -> bool {
         self.image.cluster_id().is_some()

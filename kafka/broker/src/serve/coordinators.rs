@@ -7,7 +7,7 @@ use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::replay::ReplayOf;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::txn::service::Transactions;
-use crate::{Broker, PartitionKey, Store};
+use crate::{Broker, PartitionKey, Storage};
 use protocol::ErrorCode;
 
 /// The coordinators of one shard.
@@ -33,7 +33,7 @@ impl Coordinators {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Passes a new metadata image to the coordinators, before the shard opens and closes partitions for it.
     pub(super) fn apply_image_to_coordinators(&mut self, old: &MetadataImage) {
         for &kind in Coordinated::KINDS {

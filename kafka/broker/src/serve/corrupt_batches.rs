@@ -8,12 +8,12 @@ use crate::controller::plan::Rejection;
 use crate::io::{PartitionKey, ShardId};
 use crate::metadata::Coordinated;
 use crate::request::Request;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::damage::{self, Listing, RESOURCE_NAME, Step};
 use security::acl::{Operation, Resource};
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// `line` is the request's first configuration key, which encodes the operation.
     pub(super) fn serve_damage(&mut self, request: &Request<S::Chunk>, line: Option<&str>) {
         let result = match line.and_then(damage::Request::decode) {

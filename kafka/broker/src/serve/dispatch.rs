@@ -5,11 +5,11 @@ use crate::access::Access;
 use crate::api::{self, Api};
 use crate::connections::heartbeat_wait::Ending;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Client, ConnId, LogId, Origin, Store};
+use crate::{Broker, Client, ConnId, LogId, Origin, Storage};
 use protocol::ApiKey;
 use protocol::large_produce::TopicRef;
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Decodes the header of a request, applies the client's quotas, and serves the request.
     pub(super) fn receive_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
         let Some(connection) = self.connections.by_id.get_mut(&conn) else { return };

@@ -7,7 +7,7 @@ use crate::io::{Origin, ShardId};
 use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};
 use crate::serve::shard_message::ShardMessage;
-use crate::store::Store;
+use crate::store::Storage;
 
 /// A request that waits for the results of group queries.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(crate) struct PendingGroupRequest {
     pub(crate) client: crate::Client,
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Sends each authorized query to its group's shard, and responds once all results are in. ListGroups queries every
     /// shard, or only this one where each core is a broker (`core.endpoints`).
     pub(crate) fn query_groups(&mut self, request: &Request<S::Chunk>, queries: Vec<GroupQuery>) {

@@ -12,11 +12,11 @@ use crate::group::effects::Reply;
 use crate::io::Origin;
 use crate::request::Header;
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::keys::ApiKey;
 
 /// Responds to a request about one group that had to wait in the coordinator.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: Reply) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: Reply) {
     broker.respond(origin, header, |writer, version| match reply {
         Reply::Heartbeat(error) => k12_heartbeat::response(error).encode(writer, version),
         Reply::Join(reply) => k11_join_group::response(&reply, version).encode(writer, version),
@@ -41,7 +41,7 @@ pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, origin: Origin, header: 
 }
 
 /// Responds to a request about several groups. `results` are in the order of its queries.
-pub(crate) fn respond_to_queries<S: Store>(
+pub(crate) fn respond_to_queries<S: Storage>(
     broker: &mut Broker<S>,
     pending: &PendingGroupRequest,
     results: Vec<GroupResult>,

@@ -8,12 +8,13 @@ use crate::metadata::Coordinated;
 use crate::request::{Disconnect, Request};
 use crate::serve::shard_message::ShardMessage;
 use crate::share_state::Caller;
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use std::net::IpAddr;
 
 /// Passes a request about one group to this shard's coordinator.
-pub(crate) type GroupHandler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Unserved>;
+pub(crate) type GroupHandler<S> =
+    fn(&mut Broker<S>, &Request<<S as crate::store::LogStorage>::Chunk>) -> Result<(), Unserved>;
 
 /// Why a request was not passed to this shard's coordinator.
 #[derive(Debug)]
@@ -32,7 +33,7 @@ impl From<Disconnect> for Unserved {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     pub(super) fn serve_group(
         &mut self,
         request: &Request<S::Chunk>,

@@ -14,7 +14,7 @@ use crate::partition::request::{PartitionRequest, TxnMarkerParams};
 use crate::partition::transactions::OpenTransaction;
 use crate::txn::ask::{Filter, TxnOutcome, TxnQuery, TxnResult};
 use crate::txn::state::{State, Transaction};
-use crate::{Broker, Now, PartitionKey, Store};
+use crate::{Broker, Now, PartitionKey, Storage};
 use protocol::ErrorCode;
 use protocol::batch::Marker;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) struct HangingTransactions {
 
 impl HangingTransactions {
     /// Adds the open transactions of a partition that was just opened.
-    pub(super) fn suspect(&mut self, partitions: &Partitions<impl Store>, topic: &TopicImage, key: PartitionKey) {
+    pub(super) fn suspect(&mut self, partitions: &Partitions<impl Storage>, topic: &TopicImage, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
         if !partitions.has_peers && !topic.settings.is_mirrored {
             self.suspects.extend(partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
@@ -60,7 +60,7 @@ impl HangingTransactions {
     pub(super) fn handle_results(
         &mut self,
         now: Now,
-        partitions: &Partitions<impl Store>,
+        partitions: &Partitions<impl Storage>,
         image: &MetadataImage,
         mut suspects: Suspects,
         results: &[TxnResult],
@@ -104,7 +104,7 @@ fn is_claimed(
         && partition.is_some_and(|partition| transaction.partitions.contains(&partition))
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Appends an abort marker. Its result is ignored: the next check finds out whether the transaction is still open.
     pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, OpenTransaction)) {
         let marker = Marker { is_commit: false, coordinator_epoch: 0 };

@@ -16,7 +16,7 @@ use crate::metadata::MetadataImage;
 use crate::partition::fetch::idle::{IdleFetch, WatchCommand, WatchId};
 use crate::partition::request::{FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo};
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, PartitionKey, Store};
+use crate::{Broker, PartitionKey, Storage};
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Sessions {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Sends the sessions' watch commands, and notifies the sessions whose watches on this shard have fired.
     pub(crate) fn drive_idle_fetches(&mut self) {
         self.flush_session_outbox();

@@ -9,7 +9,7 @@ use crate::config::broker::dynamic::is_of_stores;
 use crate::controller::plan::Rejection;
 use crate::metadata::MetadataImage;
 use crate::request::Request;
-use crate::{Broker, BrokerSettings, Chunk, Store};
+use crate::{Broker, BrokerSettings, Chunk, Storage};
 use protocol::btree::CollectBTree;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub(super) fn to_validate(
     Some((values, named.into_keys().collect()))
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Continues the request that waited for this validation, or fails it.
     pub(super) fn handle_keystores_validated(&mut self, ticket: u64, result: Result<(), String>) {
         let Some((request, planner)) = self.controller_host.trials.remove(&ticket) else { return };

@@ -1,9 +1,9 @@
 //! A shard's usage of each memory limit, for the metrics.
 
 use crate::memory::{MemoryLimit, MemoryUsage, Pool};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// This shard's usage of each memory limit. Shard 0 reports the group members and offsets of the whole node.
     #[doc(hidden)]
     pub fn memory_usage(&self) -> Vec<MemoryUsage> {

@@ -2,12 +2,12 @@
 
 use crate::counters::{Counters, QuorumReading, ReplicaReading, ReplicationCounters};
 use crate::partition::ReplicaState;
-use crate::{Broker, ConnId, PartitionKey, Store};
+use crate::{Broker, ConnId, PartitionKey, Storage};
 use protocol::ApiKey;
 use protocol::region::Report;
 use std::ops::Range;
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Sets the clock for request latencies. Call it once per iteration of the event loop.
     pub fn set_request_clock(&mut self, mono_us: u64) {
         self.request_clock_us = mono_us;

@@ -10,12 +10,12 @@ use crate::partition::replay::ReplayOf;
 use crate::partition::request::PartitionResponse;
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::ProduceStatus;
-use crate::store::{LogId, Store, StoreEvent};
+use crate::store::{LogId, Storage, StoreEvent};
 use crate::{Broker, PartitionKey};
 use protocol::Uuid;
 use protocol::batch::iter_batches;
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Whether the [`Effect::ReadDisk`] with this ticket follows another read of the same fetch on this shard. Such a
     /// read must return nothing rather than wait for memory, which its own fetch may hold.
     pub fn is_read_optional(&self, ticket: u64) -> bool {

@@ -22,7 +22,7 @@ use crate::serve::effects::Effect;
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::Endpoint;
 use crate::share::{dead_letters, leader};
-use crate::store::{Chunk, Store};
+use crate::store::{Chunk, Storage};
 use crate::{Broker, api};
 use protocol::{ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
@@ -289,7 +289,7 @@ impl<C> SplitRequest<C> {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// The shard that owns a partition of `topic`, and the partition's key.
     pub(crate) fn locate(&self, topic: &TopicImage, index: i32) -> Result<(ShardId, PartitionKey), ErrorCode> {
         topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;

@@ -7,7 +7,7 @@ use crate::cluster::context::Context;
 use crate::cluster::links::{Call, Outcome};
 use crate::controller::limits::PRODUCER_IDS_PER_BLOCK;
 use crate::controller::producer_ids::Block;
-use crate::{Broker, Chunk, Header, Origin, Store};
+use crate::{Broker, Chunk, Header, Origin, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
@@ -20,7 +20,7 @@ pub(super) struct ProducerIds {
     waiting: Vec<(Origin, Header)>,
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Responds to an InitProducerId request with a new id, now or once a block has arrived.
     pub(super) fn assign_producer_id(&mut self, origin: Origin, header: Header) {
         match self.producer_ids.block.take() {

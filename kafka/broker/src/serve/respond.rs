@@ -9,12 +9,12 @@ use crate::api::k58_envelope;
 use crate::io::{Origin, ReplyPart, ShardId};
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::shard_message::ShardMessage;
-use crate::store::{Chunk, Store};
+use crate::store::{Chunk, Storage};
 use protocol::header::ResponseHeader;
 use protocol::writer::FrameStart;
 use protocol::{EncodeError, ErrorCode, Piece, Writer};
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Answers a request with what `encode` writes; it is given the request's version.
     pub fn respond(
         &mut self,

@@ -5,7 +5,7 @@ use super::effects::Effect;
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::limits::SPARE_RESPONSE_BYTES_MAX;
 use crate::serve::shard_message::ShardEffect;
-use crate::{Broker, Chunk, Store};
+use crate::{Broker, Chunk, Storage};
 use protocol::Writer;
 use protocol::writer::FRAME_LENGTH_BYTES;
 use std::collections::VecDeque;
@@ -61,7 +61,7 @@ impl ResponseBuffer {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_shard_effect`] returns the same
     /// responses one by one. Call it until it is `None` before each call of that.
     #[inline]

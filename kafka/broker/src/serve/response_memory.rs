@@ -6,7 +6,7 @@
 use crate::io::{Origin, ReplyPart};
 use crate::limits::{SMALL_FETCH_PARTITIONS_MAX, SMALL_RESPONSE_BYTES_MAX, WAITING_PARTITION_BYTES};
 use crate::memory::{Charge, MemoryLimit, Pool};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 
 #[derive(Debug)]
 pub(crate) struct ResponseMemory {
@@ -51,7 +51,7 @@ impl ResponseMemory {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Tells by how many bytes the transports exceed their budgets, once a turn. Without it, only the responses that are queued
     /// here count against `responses.bytes.max`.
     #[inline]

@@ -20,7 +20,7 @@ use crate::partition::request::{ReplyTo, RoutedRequest, RoutedResponse};
 use crate::request::Request;
 use crate::store::Chunk;
 use crate::txn::ask::{TxnQuery, TxnResult};
-use crate::{Broker, ShardId, Store, api};
+use crate::{Broker, ShardId, Storage, api};
 use std::sync::Arc;
 
 /// An effect as [`Broker::poll_shard_effect`] returns it.
@@ -88,7 +88,7 @@ pub enum ShardMessage<C: Chunk> {
     LostVote(bool),
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Sends a message to a shard. A message to this shard is handled before the call returns.
     pub(super) fn send(&mut self, to: ShardId, msg: ShardMessage<S::Chunk>) {
         if to == self.shard {

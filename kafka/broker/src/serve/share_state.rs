@@ -8,7 +8,7 @@ use crate::serve::shard_message::ShardMessage;
 use crate::share_state::coordinator::Output;
 use crate::share_state::persister::Job;
 use crate::share_state::{Caller, StateResult};
-use crate::{Broker, PartitionKey, Store};
+use crate::{Broker, PartitionKey, Storage};
 
 /// A message between a persister and a share coordinator on another shard.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ enum Payload {
     Results(Vec<(Job, StateResult)>),
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     pub(crate) fn is_share_state_due(&self) -> bool {
         let deadlines = [self.persister.next_deadline(), self.coordinators.share_state.next_deadline()];
         deadlines.into_iter().flatten().any(|ms| ms <= self.now.mono_ms)

@@ -12,7 +12,7 @@ use crate::share::dead_letters::{self, DeadLetterCall, Output};
 use crate::share::limits::DEAD_LETTER_PRODUCE_MS;
 use crate::share::message::ShareMessage;
 use crate::share::{Shares, leader, requests};
-use crate::{Broker, Chunk, Effect, PartitionKey, ShardId, Store};
+use crate::{Broker, Chunk, Effect, PartitionKey, ShardId, Storage};
 use protocol::flat_produce::TOPIC_IDS_SINCE;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 use protocol::{ApiKey, ErrorCode, Records, VersionRange, Writer};
@@ -22,7 +22,7 @@ use smallvec::smallvec;
 #[derive(Debug)]
 pub struct SharePayload<C>(pub(super) Box<ShareMessage<C>>);
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// This shard's share group counters.
     pub fn share_counters(&self) -> ShareCounters {
         self.shares.as_ref().map_or_else(ShareCounters::default, |shares| ShareCounters {

@@ -9,7 +9,7 @@ use crate::io::{Origin, ShardId};
 use crate::log_dirs::DirId;
 use crate::metadata::health::DirHealth;
 use crate::request::{Header, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::strays::{RESOURCE_NAME, Stray};
 use security::acl::{Operation, Resource};
@@ -43,7 +43,7 @@ pub(super) struct StrayRequests {
     is_running: bool,
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Queues a request. `to_delete` is its first configuration key; without one, it lists the directories.
     pub(super) fn serve_strays(&mut self, request: &Request<S::Chunk>, to_delete: Option<&str>) {
         let (origin, header) = (request.origin, request.header.clone());

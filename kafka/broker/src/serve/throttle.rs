@@ -10,11 +10,11 @@ use crate::io::ReplyPart;
 use crate::metadata::MetadataImage;
 use crate::quota::{Allowance, Kind};
 use crate::request::{Header, Request};
-use crate::{Broker, Chunk, ConnId, Now, Origin, Store};
+use crate::{Broker, Chunk, ConnId, Now, Origin, Storage};
 use protocol::ApiKey;
 use std::sync::Arc;
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Charges a request of `bytes` to its client's quotas, and sets its throttle time.
     #[inline]
     pub(super) fn throttle(&mut self, request: &mut Request<S::Chunk>, bytes: usize) {

@@ -22,7 +22,7 @@ use crate::txn::coordinator::{Markers, TxnOutput};
 use crate::txn::remote;
 use crate::txn::service::{Questions, Sent};
 use crate::txn::state::BUMPS_SINCE;
-use crate::{Broker, ShardId, Store};
+use crate::{Broker, ShardId, Storage};
 use protocol::batch::Marker;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl TxnVerification {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Sends a client's authorized queries to their coordinators. The request's API handler responds once all results
     /// are in.
     pub(crate) fn query_transactions(

@@ -1,11 +1,16 @@
 //! Storage in vectors. Nothing is durable before [`Memory::flush`]; a test says what is full, busy, cold or broken.
+//!
+//! [`Memory`] implements release 0.3's `Store`, because code that is generic over that trait must accept it. So every test on it also
+//! covers the adapter in `compat`.
+#![expect(deprecated, reason = "implements the released trait")]
 
 use crate::config::CleanerSettings;
 use crate::io::ReadFault;
 use crate::log_dirs::DirId;
+use crate::store::dirs::FutureReplica;
 use crate::store::{
-    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, Future, Home, LogId, LogOffsets, LogPlace, LogSettings,
-    LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
+    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, DirChoice, LogConfig, LogId, LogLocation, LogOffsets,
+    LogSettings, LogSpec, MoveRefused, NewLog, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
 use protocol::batch::{BatchView, ProducerBatch, patch};
 use std::collections::BTreeMap;
@@ -54,7 +59,9 @@ struct Stored {
 /// One log.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
-    pub(super) spec: LogSpec,
+    pub(super) spec: NewLog,
+    /// `spec.config`, as [`Memory::settings_of`] returns it.
+    settings: LogSettings,
     batches: Vec<Stored>,
     offsets: LogOffsets,
     /// Reads below this offset go to the disk.
@@ -66,7 +73,7 @@ pub(super) struct Log {
     pub(super) deleted: bool,
     /// It has left its name: no restart finds it.
     has_left: bool,
-    place: LogPlace,
+    place: LogLocation,
 }
 
 /// What is wrong with the disk under reads.
@@ -153,7 +160,7 @@ impl Memory {
         future.end = end;
         future.size_bytes = size_bytes;
         if end == log.offsets.end {
-            log.place = LogPlace { dir: Some(future.dir), future: None };
+            log.place = LogLocation { dir: Some(future.dir), future: None };
         }
     }
 
@@ -198,9 +205,15 @@ impl Memory {
         self.logs[&log].batches.iter().flat_map(|batch| batch.bytes.to_vec()).collect()
     }
 
-    /// Settings of a log, and whether it was deleted.
+    /// The configuration of a log, and whether the log was deleted.
+    pub fn config_of(&self, log: LogId) -> (&LogConfig, bool) {
+        (&self.logs[&log].spec.config, self.logs[&log].deleted)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `config_of`")]
     pub fn settings_of(&self, log: LogId) -> (&LogSettings, bool) {
-        (&self.logs[&log].spec.settings, self.logs[&log].deleted)
+        (&self.logs[&log].settings, self.logs[&log].deleted)
     }
 
     /// How far a log was to be compacted last, and which batches were to stay.
@@ -266,11 +279,11 @@ impl Memory {
 }
 
 /// The first directory that is not cordoned stands for the emptiest.
-fn dir_of(home: Home, cordoned: &[DirId]) -> Option<DirId> {
+fn dir_of(home: DirChoice, cordoned: &[DirId]) -> Option<DirId> {
     match home {
-        Home::Any => (0..=u16::MAX).map(DirId).find(|dir| !cordoned.contains(dir)),
-        Home::Dir(dir) => Some(dir),
-        Home::Offline => None,
+        DirChoice::Any => (0..=u16::MAX).map(DirId).find(|dir| !cordoned.contains(dir)),
+        DirChoice::Dir(dir) => Some(dir),
+        DirChoice::Offline => None,
     }
 }
 
@@ -296,16 +309,17 @@ impl Store for Memory {
         let id = LogId(self.next);
         self.next += 1;
         let log = Log {
-            spec: spec.clone(),
+            spec: spec.into(),
+            settings: spec.settings.clone(),
             batches: Vec::new(),
             offsets: LogOffsets::default(),
             cold_below: 0,
-            fenced: spec.home == Home::Offline,
+            fenced: spec.home == DirChoice::Offline,
             snapshot: None,
             compaction: None,
             deleted: false,
             has_left: false,
-            place: LogPlace { dir: dir_of(spec.home, &self.cordoned), future: None },
+            place: LogLocation { dir: dir_of(spec.home, &self.cordoned), future: None },
         };
         self.logs.insert(id, log);
         id
@@ -313,7 +327,7 @@ impl Store for Memory {
 
     fn configure(&mut self, log: LogId, settings: &LogSettings) {
         if let Some(log) = self.logs.get_mut(&log) {
-            log.spec.settings = settings.clone();
+            (log.spec.config, log.settings) = (settings.into(), settings.clone());
         }
     }
 
@@ -449,7 +463,7 @@ impl Store for Memory {
         self.rebuilt_elsewhere + self.rebuilt.iter().filter_map(Weak::upgrade).map(|held| held.len()).sum::<usize>()
     }
 
-    fn place(&self, log: LogId) -> LogPlace {
+    fn place(&self, log: LogId) -> LogLocation {
         self.logs[&log].place
     }
 
@@ -457,7 +471,7 @@ impl Store for Memory {
         let log = self.logs.get_mut(&log).filter(|log| !log.fenced).ok_or(MoveRefused)?;
         let goes = log.place.dir != Some(to);
         let end = log.offsets.start;
-        log.place.future = goes.then_some(Future { dir: to, size_bytes: 0, end });
+        log.place.future = goes.then_some(FutureReplica { dir: to, size_bytes: 0, end });
         Ok(())
     }
 

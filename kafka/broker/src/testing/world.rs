@@ -16,7 +16,7 @@ use crate::random::Random;
 use crate::serve::effects::{Effect, Input};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::BrokerSettings;
-use crate::store::{Chunk, LogId, ReadRange, Store, StoreEvent};
+use crate::store::{Chunk, LogId, LogStorage, ReadRange, StoreEvent};
 use crate::{Broker, CallBack, Client, PartitionKey};
 use protocol::Uuid;
 use raft::DiskOp;
@@ -321,7 +321,7 @@ impl World {
             let partition = log.spec.partition;
             let shard = usize::from(shard_of(topic_id, partition, shards).0);
             let broker = &mut self.brokers[shard];
-            let id = broker.store_mut().create(&log.spec.clone());
+            let id = broker.store_mut().create(&log.spec);
             let snapshot = log.snapshot.clone();
             let topic = log.spec.topic.clone();
             broker.store_mut().logs.insert(id, log);

@@ -7,7 +7,7 @@ use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::offsets::by_topic;
 use crate::partition::Partitions;
 use crate::txn::limits::CALL_MS;
-use crate::{Chunk, Now, Store};
+use crate::{Chunk, Now, Storage};
 use protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{
@@ -54,7 +54,7 @@ pub(crate) fn send_questions(cx: &mut Context<'_>, coordinator: i32, questions: 
 }
 
 pub(crate) fn questions_answered(
-    partitions: &mut Partitions<impl Store>,
+    partitions: &mut Partitions<impl Storage>,
     now: Now,
     questions: &Questions,
     outcome: &Outcome<impl Chunk>,

@@ -161,7 +161,7 @@ fn what_is_acknowledged_acts_on_every_shard_and_outlives_a_restart() {
         let look = |cluster: &Cluster| {
             for partition in 0..5 {
                 let (shard, log) = cluster.world.log_of(id, partition);
-                let (settings, _) = cluster.world.brokers[shard].store().settings_of(log);
+                let (settings, _) = cluster.world.brokers[shard].store().config_of(log);
                 assert_eq!((settings.retention_ms, settings.segment_bytes), (5000, 2 << 20), "partition {partition}");
                 assert_eq!((settings.delete_policy, settings.durability), (false, Durability::None));
             }
@@ -368,7 +368,7 @@ fn brokers_are_configured_one_by_one_and_together() {
     let id = cluster.topic("t", 3);
     let retention = |cluster: &Cluster| {
         let (shard, log) = cluster.world.log_of(id, 2);
-        cluster.world.brokers[shard].store().settings_of(log).0.retention_ms
+        cluster.world.brokers[shard].store().config_of(log).0.retention_ms
     };
     let key = "log.retention.ms";
     for (name, operation, value, expected, acts) in [

@@ -51,7 +51,7 @@ fn deleting_a_topic_ends_its_appends() {
         world.change(&[record::remove_topic(id)]);
         let outcome = world.outcome(conn, seq).unwrap();
         assert_eq!(produced(outcome, 9), [Produced::failed(ErrorCode::UnknownTopicOrPartition)]);
-        assert!(world.brokers[shard].store().settings_of(log).1, "its log is deleted");
+        assert!(world.brokers[shard].store().config_of(log).1, "its log is deleted");
     }
 }
 
@@ -60,11 +60,11 @@ fn settings_reach_the_log() {
     for mut world in worlds() {
         let id = world.topic("t", 1, &[("retention.ms", "1234")]);
         let (shard, log) = world.log_of(id, 0);
-        assert_eq!(world.brokers[shard].store().settings_of(log).0.retention_ms, 1234);
+        assert_eq!(world.brokers[shard].store().config_of(log).0.retention_ms, 1234);
         world.change(&[record::config(ResourceType::Topic, "t", "retention.ms", Some("99"))]);
-        assert_eq!(world.brokers[shard].store().settings_of(log).0.retention_ms, 99);
+        assert_eq!(world.brokers[shard].store().config_of(log).0.retention_ms, 99);
         world.restart(2);
         let (shard, log) = world.log_of(id, 0);
-        assert_eq!(world.brokers[shard].store().settings_of(log).0.retention_ms, 99);
+        assert_eq!(world.brokers[shard].store().config_of(log).0.retention_ms, 99);
     }
 }

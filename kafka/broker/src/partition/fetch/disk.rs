@@ -3,7 +3,7 @@
 use crate::io::ReadFault;
 use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
-use crate::store::{LogId, ReadRange, Store};
+use crate::store::{LogId, ReadRange, Storage};
 use rustc_hash::FxHashMap;
 
 /// Who wants what was read.
@@ -71,7 +71,7 @@ impl<C> Disk<C> {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     pub(in crate::partition) fn read_disk(&mut self, log: LogId, range: ReadRange, wait: DiskWait<S::Chunk>) {
         let may_be_empty = matches!(wait, DiskWait::Fetch { .. });
         let ticket = self.disk.open(wait);

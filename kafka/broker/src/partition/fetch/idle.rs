@@ -10,7 +10,7 @@ use crate::partition::request::{FetchClient, FetchParams, FetchResult, Partition
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::settings::ClusterSettings;
-use crate::store::Store;
+use crate::store::Storage;
 use std::collections::BTreeMap;
 
 /// The shard that has a fetch session, and the session's id.
@@ -64,7 +64,7 @@ struct Watcher {
     heartbeat_ms: u64,
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     pub(crate) fn handle_watch_command(&mut self, session: SessionKey, command: WatchCommand) {
         // A heartbeat must not count for a partition that has changed before it.
         self.check_idle_watches();
@@ -209,7 +209,7 @@ impl IdleWatch {
         }
     }
 
-    fn holds<S: Store>(&self, store: &mut S, partition: &Partition<S::Chunk>) -> bool {
+    fn holds<S: Storage>(&self, store: &mut S, partition: &Partition<S::Chunk>) -> bool {
         let IdleFetch { params: ask, sent: told, partition_epoch } = &self.fetch;
         let is_known = match &ask.client {
             FetchClient::Follower(fetch) => {

@@ -11,7 +11,7 @@ use crate::partition::replica::{Health, Partition, Role};
 use crate::partition::request::{FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo, SentOffsets};
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::repair::REPAIRING_REPLICA;
-use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
+use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 
@@ -33,7 +33,7 @@ enum Found<C> {
     Disk(LogId, ReadRange, FetchResult<C>),
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Reads the parts of one fetch that are at this shard, in order, within one budget. If they come to fewer bytes than the
     /// fetch wants, they are watched.
     pub(in crate::partition) fn fetch(&mut self, parts: &[(ReplyTo, PartitionKey, FetchParams)]) {
@@ -185,7 +185,7 @@ impl<S: Store> Partitions<S> {
 }
 
 /// The offsets that a fetch would return now, if it would return nothing else.
-pub(in crate::partition) fn peek<S: Store>(
+pub(in crate::partition) fn peek<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
     ask: &FetchParams,
@@ -208,7 +208,7 @@ fn read_limit<C>(partition: &Partition<C>, ask: &FetchParams) -> i64 {
     }
 }
 
-fn find<S: Store>(
+fn find<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
     ask: &FetchParams,
@@ -268,7 +268,7 @@ fn find<S: Store>(
 /// Serves whatever is durable here. The repairing replica decides whether it fits its own log, so the response also has the
 /// highest epoch up to the requested one as its diverging epoch, and the log end offset as its last stable offset.
 /// OFFSET_OUT_OF_RANGE has the first offset that was never compacted as its high watermark.
-fn find_for_repair<S: Store>(
+fn find_for_repair<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
     ask: &FetchParams,
@@ -281,12 +281,12 @@ fn find_for_repair<S: Store>(
     if (ask.offset >= offsets.durable && may_get_it) || awaits_it {
         return Err(ErrorCode::KafkaStorageError);
     } else if !(offsets.start..offsets.durable).contains(&ask.offset) {
-        let first_dirty = store.first_dirty(partition.log).max(partition.intended_start());
+        let first_dirty = store.first_dirty_offset(partition.log).max(partition.intended_start());
         let refusal = FetchResult::failed(ErrorCode::OffsetOutOfRange);
         return Ok(Found::Now(FetchResult { log_start: offsets.start, high_watermark: first_dirty, ..refusal }));
     }
 
-    let diverging = store.end_of_epoch(partition.log, ask.last_fetched_epoch);
+    let diverging = store.end_offset_for_epoch(partition.log, ask.last_fetched_epoch);
     let fetched = FetchResult {
         last_stable_offset: offsets.end,
         log_start: offsets.start,
@@ -312,7 +312,7 @@ fn out_of_range<C: Chunk>(log_start: i64) -> Found<C> {
     Found::Now(FetchResult { log_start, ..FetchResult::failed(ErrorCode::OffsetOutOfRange) })
 }
 
-fn read<S: Store>(
+fn read<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
     ask: &FetchParams,
@@ -349,7 +349,7 @@ fn tell_aborted<C: Chunk>(partition: &Partition<C>, ask: &FetchParams, fetched: 
 }
 
 /// Where the epoch of the client's last record ended, if that is before what the client has.
-pub(in crate::partition) fn diverging<S: Store>(
+pub(in crate::partition) fn diverging<S: Storage>(
     store: &S,
     partition: &Partition<S::Chunk>,
     ask: &FetchParams,
@@ -363,12 +363,12 @@ pub(in crate::partition) fn diverging<S: Store>(
 }
 
 /// The largest epoch of the log that is not above `epoch`, and its end. One that is older than all of the log ended at its start.
-pub(in crate::partition) fn end_of_epoch<S: Store>(
+pub(in crate::partition) fn end_of_epoch<S: Storage>(
     store: &S,
     partition: &Partition<S::Chunk>,
     epoch: i32,
 ) -> (i32, i64) {
-    store.end_of_epoch(partition.log, epoch).unwrap_or((epoch, partition.offsets.start))
+    store.end_offset_for_epoch(partition.log, epoch).unwrap_or((epoch, partition.offsets.start))
 }
 
 /// Whether this replica serves the fetch. Only the leader says that an offset is out of range, since a consumer gives it up then.

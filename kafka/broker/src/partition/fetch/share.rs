@@ -4,7 +4,7 @@ use crate::partition::legacy::recompress::recompress_for_consumers;
 use crate::partition::request::{FetchClient, FetchParams, FetchResult};
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 
@@ -43,7 +43,7 @@ impl FetchParams {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     pub(crate) fn leader_view(&self, key: PartitionKey) -> Result<LeaderView, ErrorCode> {
         let partition = self.led(&key, -1)?;
         Ok(LeaderView {
@@ -58,7 +58,7 @@ impl<S: Store> Partitions<S> {
     /// The first offset that a leader after `epoch` has written, or else the log end offset.
     pub(crate) fn first_offset_after_epoch(&self, key: PartitionKey, epoch: i32) -> Option<i64> {
         let partition = self.by_key.get(&key)?;
-        let end_of = |epoch| self.store.end_of_epoch(partition.log, epoch).map(|(_, end)| end);
+        let end_of = |epoch| self.store.end_offset_for_epoch(partition.log, epoch).map(|(_, end)| end);
         // A log of converted messages has no epochs at all.
         let unknown = || if end_of(i32::MAX).is_some() { partition.offsets.start } else { partition.offsets.end };
         Some(end_of(epoch).unwrap_or_else(unknown))

@@ -2,12 +2,12 @@
 //! again when they are fetched. The formats themselves are `protocol`'s.
 //!
 //! Beside compaction this is the only place that rebuilds batches. It has a budget of its own: [`room`] says what a conversion
-//! may take of it, and what it made counts ([`Store::hold_rebuilt`]) until its last holder lets go, be that a socket.
+//! may take of it, and what it made counts (`Storage::track_converted`) until its last holder lets go, be that a socket.
 
 use crate::partition::produce::validate::{AppendRules, failure};
 use crate::partition::request::{FetchResult, ProduceError};
 use crate::settings::BrokerSettings;
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::message_set::{Down, DownRules, First, Magic, UpRules, down, magic_of, up};
 use protocol::batch::{Limits, MAGIC};
@@ -23,8 +23,8 @@ const MAGIC_1_SINCE: i16 = 2;
 
 /// What one conversion may take, in bytes: a part of what is left of the budget, since key, value, message and set of a record
 /// may be in memory side by side while it is converted.
-pub(crate) fn room<S: Store>(store: &S, settings: &BrokerSettings) -> usize {
-    settings.legacy_bytes_max.saturating_sub(store.rebuilt_bytes()) / SIDE_BY_SIDE
+pub(crate) fn room<S: Storage>(store: &S, settings: &BrokerSettings) -> usize {
+    settings.legacy_bytes_max.saturating_sub(store.converted_bytes()) / SIDE_BY_SIDE
 }
 
 /// How much of a record is in memory at a time, in records.
@@ -41,7 +41,7 @@ pub(crate) enum UpConverted<C> {
 }
 
 /// Makes a produced message set one batch.
-pub(crate) fn up_convert<S: Store>(
+pub(crate) fn up_convert<S: Storage>(
     store: &mut S,
     settings: &BrokerSettings,
     set: &[u8],
@@ -52,7 +52,7 @@ pub(crate) fn up_convert<S: Store>(
     }
     let room = room(store, settings);
     // One may always be under way, and with the whole budget for itself it must be enough.
-    if store.rebuilt_bytes() > 0 && room < rules.batch_bytes_max.min(settings.legacy_bytes_max / SIDE_BY_SIDE / 2) {
+    if store.converted_bytes() > 0 && room < rules.batch_bytes_max.min(settings.legacy_bytes_max / SIDE_BY_SIDE / 2) {
         return Ok(UpConverted::Later);
     }
     let limits = Limits::for_batches_of(rules.batch_bytes_max);
@@ -65,7 +65,7 @@ pub(crate) fn up_convert<S: Store>(
     let batch = up(set, &up_rules).map_err(|error| {
         failure(ErrorCode::try_from(error.kafka_error()).unwrap_or(ErrorCode::CorruptMessage), error.to_string())
     })?;
-    Ok(UpConverted::Batch(store.hold_rebuilt(batch)))
+    Ok(UpConverted::Batch(store.track_converted(batch)))
 }
 
 /// What became of one partition's batches.
@@ -77,7 +77,7 @@ pub(crate) enum DownConverted<C> {
 }
 
 /// Makes what one partition was read the message set that a fetch of `version` has.
-pub(crate) fn down_convert<S: Store>(
+pub(crate) fn down_convert<S: Storage>(
     store: &mut S,
     settings: &BrokerSettings,
     version: i16,
@@ -105,14 +105,14 @@ pub(crate) fn down_convert<S: Store>(
         Ok(Down { set, next_offset: Some(next) }) if set.is_empty() => DownConverted::SkipTo(next),
         Ok(Down { set, .. }) if set.is_empty() => {
             // While others hold memory the client finds nothing and asks again; alone it would do so for ever.
-            if store.rebuilt_bytes() == 0 {
+            if store.converted_bytes() == 0 {
                 told = FetchResult::failed(ErrorCode::MessageTooLarge);
                 tracing::warn!(offset, room_bytes, "a batch is too large to be converted for an old client");
             }
             DownConverted::Done(told)
         }
         Ok(Down { set, .. }) => {
-            told.chunks.push(store.hold_rebuilt(set));
+            told.chunks.push(store.track_converted(set));
             DownConverted::Done(told)
         }
         Err(error) => {

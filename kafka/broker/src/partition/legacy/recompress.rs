@@ -6,12 +6,12 @@ use crate::limits::RESTORED_BYTES_MAX;
 use crate::partition::legacy::convert::room;
 use crate::partition::request::FetchResult;
 use crate::settings::BrokerSettings;
-use crate::store::{Chunk, Store};
+use crate::store::{Chunk, Storage};
 use protocol::batch::{BatchView, Limits, for_consumers};
 
 /// Restores what is to be told of each partition. Where that would take too long or too much memory the records end there, and
 /// the client asks for the rest.
-pub(crate) fn recompress_for_consumers<S: Store>(
+pub(crate) fn recompress_for_consumers<S: Storage>(
     store: &mut S,
     settings: &BrokerSettings,
     fetched: &[&FetchResult<S::Chunk>],
@@ -23,7 +23,7 @@ pub(crate) fn recompress_for_consumers<S: Store>(
     }
 }
 
-fn restore_all<S: Store>(
+fn restore_all<S: Storage>(
     store: &mut S,
     settings: &BrokerSettings,
     pieces: Vec<S::Chunk>,
@@ -40,12 +40,12 @@ fn restore_all<S: Store>(
                 if begin < at {
                     told.push(piece.slice(begin..at));
                 }
-                let has_room = store.rebuilt_bytes() == 0 || room(store, settings) >= restored.len();
+                let has_room = store.converted_bytes() == 0 || room(store, settings) >= restored.len();
                 if *left == 0 || !has_room {
                     return told;
                 }
                 *left = left.saturating_sub(restored.len());
-                told.push(store.hold_rebuilt(restored));
+                told.push(store.track_converted(restored));
                 begin = end;
             }
             at = end;

@@ -8,9 +8,9 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::produce::compressed::CompressedRules;
 use crate::partition::produce::validate::AppendRules;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{LogSettings, Store};
+use crate::store::{LogConfig, Storage};
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Whether this broker is to have a replica of the partition.
     pub(crate) fn is_assigned(&self, topic: &TopicImage, index: i32) -> bool {
         topic.partition(index).is_some_and(|state| state.replicas.contains(&self.settings.node_id))
@@ -18,7 +18,7 @@ impl<S: Store> Partitions<S> {
 
     /// Gives an open partition the settings of its topic.
     pub(crate) fn apply_topic_config(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
-        self.configure(&key, &log_settings(image, topic), AppendRules::of(&topic.settings));
+        self.configure(&key, &log_config(image, topic), AppendRules::of(&topic.settings));
     }
 
     /// Removes a partition that was deleted or reassigned.
@@ -41,7 +41,7 @@ impl<S: Store> Partitions<S> {
                 }
             }
         }
-        self.store.set_cleaner(&CleanerSettings::resolve(image.layers()));
+        self.store.set_cleaner_settings(&CleanerSettings::resolve(image.layers()));
     }
 
     /// Passes the dynamic settings and the health of log directories on to storage, which places and moves the logs.
@@ -56,9 +56,9 @@ impl<S: Store> Partitions<S> {
         let open = Vec::from_iter(open);
         cordoned.extend(health.crowded(&open));
         for dir in dirs.filter(|dir| health.of(*dir) == DirHealth::Failed) {
-            self.store.take_offline(dir);
+            self.store.mark_dir_offline(dir);
         }
-        self.store.set_cordoned(&cordoned);
+        self.store.set_cordoned_dirs(&cordoned);
     }
 
     /// Whether new partitions keep away from a directory (`cordoned.log.dirs`, a list of paths or `*`).
@@ -86,10 +86,10 @@ impl Retention {
     }
 }
 
-pub(crate) fn log_settings(image: &MetadataImage, topic: &TopicImage) -> LogSettings {
-    let (settings, retention) = (topic.settings.log_settings(), Retention::of(image));
+pub(crate) fn log_config(image: &MetadataImage, topic: &TopicImage) -> LogConfig {
+    let (settings, retention) = (topic.settings.log_config(), Retention::of(image));
     let applies = topic.internal || !retention.is_read_only;
-    LogSettings {
+    LogConfig {
         retention_ms: if applies && retention.by_time { settings.retention_ms } else { -1 },
         retention_bytes: if applies && retention.by_size { settings.retention_bytes } else { -1 },
         ..settings

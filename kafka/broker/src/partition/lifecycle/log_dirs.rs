@@ -3,11 +3,11 @@
 use crate::log_dirs::{DirId, Replica, Wanted};
 use crate::partition::request::{PartitionResponse, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{LogPlace, Store};
+use crate::store::{LogLocation, Storage};
 use protocol::ErrorCode;
 use std::sync::Arc;
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// What lies where, of the partitions that are wanted.
     pub(crate) fn describe_log_dirs(&self, wanted: &Wanted) -> Vec<Replica> {
         let mut found = Vec::new();
@@ -18,7 +18,7 @@ impl<S: Store> Partitions<S> {
             if !is_wanted {
                 continue;
             }
-            let LogPlace { dir, future } = self.store.place(partition.log);
+            let LogLocation { dir, future } = self.store.location(partition.log);
             let replica = |dir, size_bytes, offset_lag, is_future| Replica {
                 topic: Arc::clone(&partition.name),
                 partition: key.index,

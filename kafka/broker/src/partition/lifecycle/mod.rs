@@ -12,7 +12,7 @@ use crate::partition::replica::{Health, Partition, Role};
 use crate::partition::replication::follower::Follower;
 use crate::partition::{PartitionKey, Partitions, snapshot};
 use crate::replication::report::Condition;
-use crate::store::{CompactionTerms, Durability, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
+use crate::store::{CompactionTerms, DirChoice, Durability, LogConfig, LogId, NewLog, Storage, StoreEvent};
 use protocol::Uuid;
 use protocol::batch::ProducerBatch;
 use protocol::strays::Cause;
@@ -29,7 +29,7 @@ pub struct RecoveredLog {
     pub topic_id: Uuid,
     /// The partition.
     pub partition: i32,
-    /// The newest usable state that [`Store::put_snapshot`] kept, with the offset that it covers up to.
+    /// The newest usable state that `Storage::write_snapshot` kept, with the offset that it covers up to.
     pub snapshot: Option<(i64, Vec<u8>)>,
     /// All batches with a producer id from the snapshot's offset on, or from the log's start.
     pub batches: Vec<ProducerBatch>,
@@ -53,13 +53,13 @@ impl Adopted {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Takes over a log that recovery found.
     pub(crate) fn add_recovered_log(&mut self, now: Now, found: &RecoveredLog) {
         let key = PartitionKey { topic: found.topic_id, index: found.partition };
         let mut adopted = Adopted::of(found.log, &found.topic);
 
-        match recover_producers(found, self.store.first_dirty(found.log), now.wall_ms) {
+        match recover_producers(found, self.store.first_dirty_offset(found.log), now.wall_ms) {
             Ok(producers) => adopted.producers = producers,
             // Without it aborted records would be served as committed.
             Err(error) => {
@@ -115,7 +115,8 @@ impl<S: Store> Partitions<S> {
             return;
         }
         for key in Vec::from_iter(self.by_key.keys().copied()) {
-            self.store.retain_from(self.by_key[&key].log, self.by_key[&key].retained_from());
+            self.store.mark_replicated(self.by_key[&key].log);
+            self.store.set_replication_hold(self.by_key[&key].log, self.by_key[&key].retained_from());
             self.by_key.announce(key);
             self.note_damage(key);
         }
@@ -126,7 +127,7 @@ impl<S: Store> Partitions<S> {
         &mut self,
         key: PartitionKey,
         name: Arc<str>,
-        spec: &LogSpec,
+        spec: &NewLog,
         rules: AppendRules,
         leader_epoch: i32,
     ) {
@@ -136,19 +137,20 @@ impl<S: Store> Partitions<S> {
         let adopted = self.adopted.remove(&key);
         let log = match &adopted {
             Some(adopted) => {
-                self.store.configure(adopted.log, &spec.settings);
+                self.store.set_config(adopted.log, &spec.config);
                 adopted.log
             }
             None => self.store.create(spec),
         };
-        let partition =
-            self.by_key.insert(key, Partition::new(name, log, rules, leader_epoch, self.store.offsets(log)));
+        let partition = self
+            .by_key
+            .insert(key, Partition::new(name, log, rules, leader_epoch, self.store.offsets(log).to_offsets()));
         if let Some(adopted) = adopted {
             partition.producers = adopted.producers;
             partition.snapshots.kept = adopted.snapshot;
             partition.is_offline = adopted.is_offline;
         } else {
-            partition.is_offline = spec.home == Home::Offline;
+            partition.is_offline = spec.dir == DirChoice::Offline;
         }
 
         partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key).map(|epoch| epoch.0);
@@ -162,10 +164,11 @@ impl<S: Store> Partitions<S> {
         partition.high_watermark = checkpointed.min(partition.offsets.durable).max(partition.offsets.start);
         partition.role = Role::Follower(Follower::default());
         if self.has_peers {
-            self.store.retain_from(log, partition.retained_from());
+            self.store.mark_replicated(log);
+            self.store.set_replication_hold(log, partition.retained_from());
         }
         // A clean shutdown says nothing about an unflushed log: a crash may have come before it.
-        let is_flushed = spec.settings.durability == Durability::Fsync;
+        let is_flushed = spec.config.durability == Durability::Fsync;
         if was_suspect || self.has_crashed || !is_flushed || checkpointed > partition.offsets.end {
             partition.condition = Condition::Suspect;
         }
@@ -197,17 +200,17 @@ impl<S: Store> Partitions<S> {
 
         partition.producers.charge_to(&self.producer_memory.pool);
         partition.producers.transactions.settle(partition.high_watermark);
-        partition.producers.trim_aborted(partition.intended_start(), self.store.first_dirty(log));
+        partition.producers.trim_aborted(partition.intended_start(), self.store.first_dirty_offset(log));
         self.by_log.insert(log, key);
         self.note_damage(key);
     }
 
     /// Gives a partition these settings from now on.
-    pub(crate) fn configure(&mut self, key: &PartitionKey, settings: &LogSettings, rules: AppendRules) {
+    pub(crate) fn configure(&mut self, key: &PartitionKey, settings: &LogConfig, rules: AppendRules) {
         let Some(partition) = self.by_key.get_mut(key) else { return };
         partition.rules = rules;
         if !marks::planted!("broker: keep the settings of logs as they were") {
-            self.store.configure(partition.log, settings);
+            self.store.set_config(partition.log, settings);
         }
     }
 
@@ -288,9 +291,9 @@ impl<S: Store> Partitions<S> {
             partition.repair.iter_mut().for_each(|repair| repair.retry_now());
         }
         partition.offsets.start = partition.offsets.start.max(start);
-        partition.producers.trim_aborted(partition.offsets.start, self.store.first_dirty(partition.log));
+        partition.producers.trim_aborted(partition.offsets.start, self.store.first_dirty_offset(partition.log));
         if self.has_peers {
-            self.store.retain_from(partition.log, partition.retained_from());
+            self.store.set_replication_hold(partition.log, partition.retained_from());
         }
         // A fetch that waits below the new start has to learn that its offset is gone.
         self.wake(key);
@@ -317,13 +320,13 @@ impl<S: Store> Partitions<S> {
         let Some(partition) = self.by_key.get_mut(&key).filter(|partition| !partition.is_offline) else { return };
         // A read that is out may bring records that the last pass has removed.
         if !self.disk.is_fetching(key) {
-            partition.producers.trim_aborted(partition.offsets.start, self.store.first_dirty(partition.log));
+            partition.producers.trim_aborted(partition.offsets.start, self.store.first_dirty_offset(partition.log));
         }
         let last_batches = partition.producers.last_offsets().collect();
         let aborted = partition.producers.transactions.aborted_for_compaction().into_iter();
         let aborted = aborted.filter(|_| !marks::planted!("partition: let compaction count aborted records")).collect();
         let upto = partition.compactable_end(&self.baselines, self.now_ms);
-        self.store.set_peers_first_dirty(partition.log, peers_first_dirty);
+        self.store.set_peers_first_dirty_offset(partition.log, peers_first_dirty);
         self.store.compact(partition.log, CompactionTerms { upto, last_batches, aborted });
     }
 
@@ -361,7 +364,7 @@ impl<S: Store> Partitions<S> {
     }
 }
 
-/// The producers as of the log's end: the snapshot, and the batches behind it. `first_dirty` is [`Store::first_dirty`].
+/// The producers as of the log's end: the snapshot, and the batches behind it. `first_dirty` is `Storage::first_dirty_offset`.
 pub fn recover_producers(
     found: &RecoveredLog,
     first_dirty: i64,

@@ -9,10 +9,10 @@ use crate::metadata::image::Absence;
 use crate::metadata::recovery::recoveries_since;
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{LogId, Store};
+use crate::store::{LogId, Storage};
 use protocol::strays::{Cause, Label};
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Removes the logs of deleted topics, and those that a reassignment has safely replaced. Others are set aside, as in Kafka: one may
     /// be the only copy of its records.
     pub(crate) fn handle_stray_logs(&mut self, image: &MetadataImage) {
@@ -38,7 +38,7 @@ impl<S: Store> Partitions<S> {
             }
 
             let (state, absence) = (image.partition(key), image.absence(key, self.settings.node_id));
-            let last_epoch = self.store.end_of_epoch(log, i32::MAX).map(|(epoch, _)| epoch);
+            let last_epoch = self.store.end_offset_for_epoch(log, i32::MAX).map(|(epoch, _)| epoch);
             // The metadata may be older than the log. A recovery of the quorum hides that by raising the leader epochs.
             let is_recovered =
                 last_epoch.zip(state).is_some_and(|(epoch, state)| recoveries_since(epoch, state.leader_epoch) > 0);
@@ -83,15 +83,15 @@ impl<S: Store> Partitions<S> {
 
     /// Takes a log out of service and keeps its directory.
     pub(in crate::partition) fn keep_as_stray(&mut self, log: LogId, label: Label) {
-        self.store.label_strays(log, label);
-        self.store.put_aside(log);
+        self.store.set_stray_label(log, label);
+        self.store.rename_to_stray(log);
     }
 }
 
 impl<C> Partition<C> {
     /// The label for setting its records aside from `offset` on. `cause` applies only if all elections since its log was current are
     /// known to have been clean.
-    pub(in crate::partition) fn stray_label(&self, store: &impl Store, cause: Cause, offset: i64) -> Label {
+    pub(in crate::partition) fn stray_label(&self, store: &impl Storage, cause: Cause, offset: i64) -> Label {
         let epoch = self.last_epoch(store).max(self.agreed_epoch);
         let cause = if cause.hides_records() || self.unclean_epoch > epoch || epoch > self.leader_epoch {
             Cause::Lost

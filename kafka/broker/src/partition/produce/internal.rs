@@ -4,7 +4,7 @@ use crate::io::Now;
 use crate::partition::replica::{Parked, Waiter};
 use crate::partition::request::{PartitionResponse, TxnVerification};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 
 /// Whom to tell once an internal append is durable or has failed; the number is the asker's own.
@@ -29,7 +29,7 @@ pub enum AppendCallback {
     ShareState(u64),
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Appends one batch of our own. Offsets are assigned here; `then` comes out of [`Partitions::poll_internal_append`] exactly once.
     pub(crate) fn append_internal(
         &mut self,

@@ -9,14 +9,14 @@ use crate::partition::produce::{Outcome, storage_failure};
 use crate::partition::replica::Partition;
 use crate::partition::request::{ProduceError, ProduceParams, ProduceResult, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{AppendRefused, Chunk, Store, VerbatimRefused};
+use crate::store::{AppendRefused, Chunk, Storage, VerbatimRefused};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, NO_TIMESTAMP, ProducerBatch};
 
 /// No mirrored batch begins above this, which leaves producers room behind it.
 const OFFSET_MAX: i64 = 1 << 62;
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Appends to a log that takes appends. Where memory runs out, `ask` keeps what is left.
     pub(in crate::partition) fn try_mirror(
         &mut self,
@@ -39,7 +39,7 @@ impl<S: Store> Partitions<S> {
     }
 }
 
-fn append<S: Store>(
+fn append<S: Storage>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
     ask: &mut ProduceParams<S::Chunk>,
@@ -73,7 +73,7 @@ fn append<S: Store>(
         } else if batch.base_offset() > OFFSET_MAX {
             return refuse(ErrorCode::CorruptMessage, &format!("no log reaches offset {}", batch.base_offset()));
         }
-        match store.append_verbatim(partition.log, &batch) {
+        match store.append_as_follower(partition.log, &batch) {
             Ok(()) => {}
             Err(VerbatimRefused::Log(AppendRefused::Busy)) => {
                 let left = ask.records.len() - rest.len()..ask.records.len();

@@ -21,7 +21,7 @@ use crate::partition::request::{
     Acks, PartitionResponse, ProduceError, ProduceParams, ProduceResult, ReplyTo, TxnVerification,
 };
 use crate::partition::{PartitionKey, Partitions, produce::compressed, snapshot};
-use crate::store::{Append, AppendRefused, BatchFacts, Chunk, Store};
+use crate::store::{AppendRefused, BatchMetadata, Chunk, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, ProducerBatch};
 use std::borrow::Cow;
@@ -47,7 +47,7 @@ impl<C: Chunk> Parked<C> {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Appends one record set of a Produce request. The result is reported once, now or later.
     #[inline(always)]
     pub(crate) fn produce(&mut self, now: Now, ticket: ReplyTo, key: PartitionKey, mut ask: ProduceParams<S::Chunk>) {
@@ -249,14 +249,13 @@ impl<S: Store> Partitions<S> {
         let partition = self.by_key.get_mut(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let (view, _) = BatchView::parse(batch).map_err(|_| ErrorCode::UnknownServerError)?;
         let base_offset = partition.offsets.end;
-        let append = Append {
-            bytes: batch,
+        let metadata = BatchMetadata {
             base_offset,
             last_offset: base_offset + i64::from(view.last_offset_delta()),
             leader_epoch: partition.leader_epoch,
             max_timestamp: view.max_timestamp(),
         };
-        match self.store.append(partition.log, append) {
+        match self.store.append(partition.log, metadata.with_bytes(batch)) {
             Ok(()) => {}
             Err(AppendRefused::Busy) => return Ok(Outcome::Busy),
             Err(AppendRefused::Fenced | AppendRefused::Full | AppendRefused::NoFiles | AppendRefused::NoMemory) => {
@@ -387,7 +386,7 @@ impl From<ValidatedBatch<'_>> for Taken {
 }
 
 #[inline(always)]
-fn store_taken<S: Store>(
+fn store_taken<S: Storage>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
     records: &mut S::Chunk,
@@ -398,10 +397,10 @@ fn store_taken<S: Store>(
     let base_offset = partition.offsets.end;
     let last_offset = base_offset + i64::from(taken.last_offset_delta);
     let max_timestamp = taken.max_timestamp;
-    let facts = BatchFacts { base_offset, last_offset, leader_epoch: partition.leader_epoch, max_timestamp };
+    let metadata = BatchMetadata { base_offset, last_offset, leader_epoch: partition.leader_epoch, max_timestamp };
     match &taken.rebuilt {
-        Some(rebuilt) => store.append(partition.log, facts.with(rebuilt))?,
-        None => store.append_chunk(partition.log, records, facts)?,
+        Some(rebuilt) => store.append(partition.log, metadata.with_bytes(rebuilt))?,
+        None => store.append_chunk(partition.log, records, metadata)?,
     }
     partition.offsets.end = last_offset + 1;
     for appended in [&mut partition.appended, ever] {
@@ -542,10 +541,10 @@ impl<C> Partition<C> {
     }
 
     /// Stores the snapshot that was taken, if all that it covers is durable.
-    pub(in crate::partition) fn keep_snapshot(&mut self, store: &mut impl Store) {
+    pub(in crate::partition) fn keep_snapshot(&mut self, store: &mut impl Storage) {
         if let Some((covers, state)) = self.snapshots.taken.take_if(|(covers, _)| *covers <= self.offsets.durable) {
             self.snapshots.kept = Some(covers);
-            store.put_snapshot(self.log, covers, state);
+            store.write_snapshot(self.log, covers, state);
         }
     }
 }

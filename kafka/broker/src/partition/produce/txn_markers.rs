@@ -8,12 +8,12 @@ use crate::partition::replica::{Partition, Role, Waiter, wait};
 use crate::partition::request::{Acks, PartitionResponse, ProduceError, ReplyTo, TxnMarkerParams};
 use crate::partition::transactions::OpenTransaction;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::Marker;
 use protocol::region::revoked_from;
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     pub(in crate::partition) fn try_mark(
         &mut self,
         now: Now,

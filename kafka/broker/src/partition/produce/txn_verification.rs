@@ -7,7 +7,7 @@ use crate::partition::producers::BatchSequence;
 use crate::partition::replica::Parked;
 use crate::partition::request::{TxnVerification, VerificationRequest};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
-use crate::store::{Chunk, Store};
+use crate::store::{Chunk, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{Attributes, BatchHeader};
 
@@ -44,7 +44,7 @@ impl<C: Chunk> Parked<C> {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Takes an append that has to wait for a coordinator, and gives back any other.
     pub(in crate::partition) fn unless_unverified(
         &mut self,

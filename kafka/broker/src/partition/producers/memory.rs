@@ -17,7 +17,7 @@ use crate::partition::producers::{BatchSequence, Cutoffs};
 use crate::partition::replica::Parked;
 use crate::partition::request::{ProduceParams, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl ProducerMemory {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Appends a batch unless it needs memory that is used up. The error is fatal, because room may be hours away.
     #[cold]
     pub(in crate::partition) fn produce_at_limit(

@@ -7,7 +7,7 @@ use crate::metadata::shadow::{SHADOW_TRANSACTIONS, SOURCE_YIELDS, is_shadow_name
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::region::SET_ASIDE_MS;
 
 /// The next baseline may have been sampled already. The one after it covers all that a replica has now.
@@ -60,7 +60,7 @@ impl Holdback {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     pub(crate) fn apply_baselines(&mut self, image: &MetadataImage) {
         let (old, stored) = (&self.baselines, image.baselines());
         let source_yields =

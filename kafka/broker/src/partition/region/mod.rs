@@ -13,7 +13,7 @@ use crate::partition::replica::{Partition, Role};
 use crate::partition::replication::follower::Follower;
 use crate::partition::transactions::OpenTransaction;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::{Marker, ProducerBatch};
 use protocol::region::{revocation, revoked_from};
@@ -96,18 +96,19 @@ impl<C> Partition<C> {
     }
 
     /// An observer starts where the other region does, as far as it has committed.
-    pub(in crate::partition) fn follow_start<S: Store>(&mut self, store: &mut S) {
+    pub(in crate::partition) fn follow_start<S: Storage>(&mut self, store: &mut S) {
         let start = self.observer.as_ref().map_or(0, |observer| observer.safe_start.min(self.high_watermark));
         if start > self.offsets.start {
-            store.advance_start(self.log, start);
+            store.advance_log_start(self.log, start);
             self.offsets.start = start;
         }
     }
 
     /// Whether `next` revokes records that this replica has taken for committed, and may have compacted as such.
-    pub(in crate::partition) fn has_misjudged<S: Store>(&self, store: &S, next: &ProducerBatch) -> bool {
+    pub(in crate::partition) fn has_misjudged<S: Storage>(&self, store: &S, next: &ProducerBatch) -> bool {
         let first = next.marker.and_then(|marker| revoked_from(marker, next.header.base_offset));
-        let Some(first) = first.filter(|first| self.rules.keys_required || *first < store.first_dirty(self.log)) else {
+        let Some(first) = first.filter(|first| self.rules.keys_required || *first < store.first_dirty_offset(self.log))
+        else {
             return false;
         };
         let open = self.producers.transactions.open_of(next.header.producer_id);
@@ -115,7 +116,7 @@ impl<C> Partition<C> {
     }
 
     /// The controller counts a revocation's distance from the end of the primary's records. Returns the marker for the log end.
-    pub(in crate::partition) fn place_revocation<S: Store>(
+    pub(in crate::partition) fn place_revocation<S: Storage>(
         &self,
         store: &S,
         requested: Marker,
@@ -129,13 +130,13 @@ impl<C> Partition<C> {
     }
 
     /// Where the records begin that this cluster has written since it last followed another.
-    pub(in crate::partition) fn own_start<S: Store>(&self, store: &S) -> i64 {
+    pub(in crate::partition) fn own_start<S: Storage>(&self, store: &S) -> i64 {
         let before = first_epoch(generation_of(self.leader_epoch)) - 1;
-        (before >= 0).then(|| store.end_of_epoch(self.log, before)).flatten().map_or(i64::MIN, |(_, end)| end)
+        (before >= 0).then(|| store.end_offset_for_epoch(self.log, before)).flatten().map_or(i64::MIN, |(_, end)| end)
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// The cluster plays this part from now on.
     pub(crate) fn take_region(&mut self, image: &MetadataImage) {
         let region = RegionMode { role: image.region_role(), is_frozen: image.is_region_frozen() };

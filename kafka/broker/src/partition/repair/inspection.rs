@@ -6,7 +6,7 @@
 
 use crate::partition::replica::{Health, Partition, Role};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{KnownTransactions, RepairError, Store};
+use crate::store::{KnownTransactions, RepairError, Storage};
 use protocol::damage::Damage;
 use std::ops::Range;
 
@@ -36,10 +36,10 @@ enum Stage {
     Ended(Option<String>),
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// The replicas that are known to need a repair.
     pub(crate) fn damaged_replicas(&self) -> Vec<PartitionKey> {
-        let suspects = self.store.suspect_logs();
+        let suspects = self.store.logs_with_read_errors();
         let faulty = self.by_key.iter().filter(|(_, it)| it.health != Health::Good || suspects.contains(&it.log));
         faulty.filter(|(_, it)| self.store.needs_repair(it.log)).map(|(key, _)| *key).take(LISTED_MAX).collect()
     }
@@ -48,7 +48,7 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn start_inspection(&mut self, key: PartitionKey) {
         let Some(partition) = self.by_key.get_mut(&key).filter(|it| it.accepted_offsets().is_none()) else { return };
         partition.rescue = Some(Box::default());
-        self.store.read_back(partition.log);
+        self.store.start_verification(partition.log);
     }
 
     /// Begins to give up these offsets.
@@ -62,11 +62,11 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn poll_inspection(&mut self, key: PartitionKey) -> Option<Damage> {
         let Partition { log, ref rescue, .. } = *self.by_key.get(&key)?;
         if rescue.as_ref().is_some_and(|rescue| rescue.stage == Stage::Reading) {
-            match self.store.is_read_back(log) {
+            match self.store.is_verification_done(log) {
                 _ if self.store.is_fenced(log) => self.begin_rescue_passes(key),
                 Some(true) => self.begin_rescue_passes(key),
                 Some(false) => {}
-                None => self.store.read_back(log),
+                None => self.store.start_verification(log),
             }
         }
 
@@ -145,7 +145,7 @@ impl<C> Partition<C> {
         self.rescue.as_ref().filter(|rescue| rescue.stage == Stage::Repairing)?.accepted.as_deref()
     }
 
-    /// The arguments of [`Store::skip_damage`], if its next repair pass is a skip.
+    /// The arguments of `Storage::skip_damage`, if its next repair pass is a skip.
     pub(in crate::partition) fn due_skip(&self) -> Option<(KnownTransactions, Vec<Range<i64>>)> {
         let accepted =
             self.accepted_offsets().filter(|_| self.repair.as_ref().is_some_and(|it| it.due_ms().is_some()))?;

@@ -7,9 +7,9 @@
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::repair::Status;
-use crate::store::Store;
+use crate::store::Storage;
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// The first offset that a replica should have and lacks.
     pub(crate) fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
         self.by_key.get(key)?.missing_start

@@ -21,7 +21,7 @@ use crate::partition::replica::{Health, Partition, Role, Waiter};
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::repair::{MissingRange, PeerFailure, Repair, Status};
 use crate::replication::report::Condition;
-use crate::store::{RepairError, RepairEvent, RepairPolicy, Store};
+use crate::store::{RepairError, RepairEvent, RepairPolicy, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
 use protocol::messages::fetch::PartitionData;
@@ -50,10 +50,10 @@ pub(crate) enum FetchPurpose {
     FirstDirty,
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Schedules a repair of each log in which storage has met an unreadable batch.
     pub(crate) fn schedule_repairs(&mut self) {
-        for log in self.store.suspect_logs() {
+        for log in self.store.logs_with_read_errors() {
             self.key_of(log).into_iter().for_each(|key| self.note_damage(key));
         }
     }
@@ -120,15 +120,15 @@ impl<S: Store> Partitions<S> {
                 let is_last_resort = repair.status() == Status::Failed && !may_copy;
                 match (salvage, skip) {
                     (Some(known), _) => {
-                        self.store.label_strays(*log, Label { cause: Cause::Salvaged, offset: 0 });
-                        self.store.salvage(*log, known);
+                        self.store.set_stray_label(*log, Label { cause: Cause::Salvaged, offset: 0 });
+                        self.store.start_salvage(*log, known);
                     }
                     (None, Some((known, accepted))) => {
-                        self.store.label_strays(*log, Label { cause: Cause::Skipped, offset: 0 });
+                        self.store.set_stray_label(*log, Label { cause: Cause::Skipped, offset: 0 });
                         self.store.skip_damage(*log, known, &accepted);
                     }
-                    (None, None) if is_last_resort => self.store.repair(*log, RepairPolicy::AnyCompaction),
-                    (None, None) => self.store.repair(*log, RepairPolicy::Identical),
+                    (None, None) if is_last_resort => self.store.start_repair(*log, RepairPolicy::AnyCompaction),
+                    (None, None) => self.store.start_repair(*log, RepairPolicy::Identical),
                 }
                 repair.begin();
                 running += 1;
@@ -137,7 +137,7 @@ impl<S: Store> Partitions<S> {
             while let Some(wanted) = repair.range_to_fetch() {
                 self.repair_fetches += 1;
                 match repair.next_peer(&peers(state, me), self.repair_fetches) {
-                    None => self.store.supply_nothing(*log),
+                    None => self.store.report_batches_unavailable(*log),
                     Some(peer) if !image.sends_reports(peer) => repair.record_failure(peer, PeerFailure::Unusable),
                     Some(peer) if !image.is_alive(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
                     Some(peer) => {
@@ -190,7 +190,7 @@ impl<S: Store> Partitions<S> {
         }
 
         let forgotten_below =
-            self.store.first_dirty(partition.log).max(partition.offsets.start).min(wanted.offsets.end);
+            self.store.first_dirty_offset(partition.log).max(partition.offsets.start).min(wanted.offsets.end);
         let last_epoch = partition.last_epoch(&self.store);
         let is_salvaged_since = response.preferred_read_replica > last_epoch.max(partition.salvage_epoch.unwrap_or(-1));
         let supplied = if is_salvaged_since && partition.health == Health::Fenced {
@@ -198,7 +198,7 @@ impl<S: Store> Partitions<S> {
         } else if would_expose_aborted(partition, response, forgotten_below) {
             Err("they include an aborted transaction that this replica has no record of".to_owned())
         } else {
-            self.store.supply(partition.log, records, response.diverging_epoch.epoch)
+            self.store.supply_batches(partition.log, records, response.diverging_epoch.epoch)
         };
         supplied.map_err(|reason| {
             let RepairFetch { key, peer, .. } = fetch;
@@ -273,9 +273,9 @@ impl<S: Store> Partitions<S> {
         let Some(partition) = self.by_key.get_mut(&key).filter(|it| it.health == Health::Fenced) else { return };
         let (log, topic) = (partition.log, partition.name.to_string());
         let found = RecoveredLog { log, topic, topic_id: key.topic, partition: key.index, snapshot, batches };
-        let Ok(producers) = recover_producers(&found, self.store.first_dirty(log), now.wall_ms) else { return };
+        let Ok(producers) = recover_producers(&found, self.store.first_dirty_offset(log), now.wall_ms) else { return };
 
-        let offsets = self.store.offsets(log);
+        let offsets = self.store.offsets(log).to_offsets();
         (partition.offsets, partition.inherited_end) = (offsets, offsets.end);
         partition.producers.replace(producers);
         partition.snapshots.kept = found.snapshot.map(|(upto, _)| upto);

@@ -6,7 +6,7 @@
 use crate::metadata::MetadataImage;
 use crate::partition::repair::{FetchPurpose, RepairFetch};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::messages::fetch::PartitionData;
 
@@ -23,7 +23,7 @@ pub(in crate::partition) struct PendingPass {
     first_dirty: i64,
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Storage wants to compact the partition's log.
     pub(in crate::partition) fn compaction_due(&mut self, key: PartitionKey) {
         if !self.by_key.get(&key).is_some_and(|partition| partition.is_replicated) {

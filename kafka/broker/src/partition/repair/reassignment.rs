@@ -6,10 +6,10 @@
 
 use crate::metadata::PartitionImage;
 use crate::partition::replica::{Health, Partition};
-use crate::store::Store;
+use crate::store::Storage;
 
 /// Whether a reassignment waits for the replica on broker `me`, and can rely on it. Starts the verification if it is needed.
-pub(in crate::partition) fn vouches<S: Store>(
+pub(in crate::partition) fn vouches<S: Storage>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
     state: &PartitionImage,
@@ -27,10 +27,10 @@ pub(in crate::partition) fn vouches<S: Store>(
     }
 
     let is_new_copy = is_added && partition.inherited_end == 0;
-    if !is_new_copy && (!was_awaited || store.is_read_back(partition.log).is_none()) {
-        store.read_back(partition.log);
+    if !is_new_copy && (!was_awaited || store.is_verification_done(partition.log).is_none()) {
+        store.start_verification(partition.log);
     }
-    (is_new_copy || store.is_read_back(partition.log) == Some(true))
+    (is_new_copy || store.is_verification_done(partition.log) == Some(true))
         && partition.health == Health::Good
         && partition.missing_start.is_none()
         && !store.needs_repair(partition.log)

@@ -13,12 +13,12 @@ use crate::partition::Partitions;
 use crate::partition::replica::{Health, Partition, Role};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::repair::Status;
-use crate::store::{KnownTransactions, Store};
+use crate::store::{KnownTransactions, Storage};
 
 /// Per replica and broker run.
 const FAILED_SALVAGES_MAX: u8 = 3;
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Turns the further repair passes of elected, damaged replicas into salvages.
     pub(crate) fn start_salvages(&mut self, image: &MetadataImage) {
         for key in &self.repairing {
@@ -108,7 +108,7 @@ impl<C> Partition<C> {
 }
 
 /// How many offsets the replica would give up in order to lead, if it can lead only so.
-pub(in crate::partition) fn unreadable_offsets<S: Store>(store: &S, partition: &Partition<S::Chunk>) -> Option<i64> {
+pub(in crate::partition) fn unreadable_offsets<S: Storage>(store: &S, partition: &Partition<S::Chunk>) -> Option<i64> {
     let is_stuck = matches!(partition.repair.as_ref()?.status(), Status::Stalled | Status::Failed | Status::Lost);
     let may_salvage = is_stuck && partition.health == Health::Fenced && partition.failed_salvages < FAILED_SALVAGES_MAX;
     may_salvage.then(|| store.unreadable_offsets(partition.log)).flatten()

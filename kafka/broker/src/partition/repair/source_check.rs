@@ -8,7 +8,7 @@ use crate::limits::{REPAIRS_AT_ONCE, REVIEW_MS};
 use crate::metadata::MetadataImage;
 use crate::partition::repair::{FetchPurpose, RepairFetch};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 use protocol::messages::fetch::PartitionData;
@@ -24,7 +24,7 @@ pub(crate) struct SourceCheck {
     has_warned: bool,
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Whether setting the replica aside keeps a readable copy of its records in service. If not yet, the check continues.
     pub(crate) fn may_set_aside(&mut self, key: PartitionKey, image: &MetadataImage) -> bool {
         let state = image.partition(key);

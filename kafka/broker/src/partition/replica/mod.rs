@@ -15,7 +15,7 @@ use crate::partition::request::{
 use crate::replication::leader::Leader;
 use crate::replication::repair::Repair;
 use crate::replication::report::Condition;
-use crate::store::{LogId, LogOffsets, Store};
+use crate::store::{LogId, LogOffsets, Storage};
 use protocol::ErrorCode;
 use protocol::strays::Label;
 use std::collections::{BTreeMap, VecDeque};
@@ -252,8 +252,8 @@ impl<C> Partition<C> {
     }
 
     /// The leader epoch of the last batch; -1 for an empty log.
-    pub(in crate::partition) fn last_epoch(&self, store: &impl Store) -> i32 {
-        store.end_of_epoch(self.log, i32::MAX).map_or(-1, |(epoch, _)| epoch)
+    pub(in crate::partition) fn last_epoch(&self, store: &impl Storage) -> i32 {
+        store.end_offset_for_epoch(self.log, i32::MAX).map_or(-1, |(epoch, _)| epoch)
     }
 
     /// Retention may remove only what lies below this offset.

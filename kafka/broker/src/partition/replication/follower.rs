@@ -11,7 +11,7 @@ use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::report::Condition;
 use crate::replication::session::{fetch_point, has_error_or_divergence};
-use crate::store::{AppendRefused, Store, VerbatimRefused};
+use crate::store::{AppendRefused, Storage, VerbatimRefused};
 use protocol::ErrorCode;
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
@@ -68,7 +68,7 @@ impl From<AppendRefused> for Setback {
     }
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// What a follower would ask for now, but for how much; `None` while it cannot take an answer.
     pub(crate) fn next_fetch(&self, key: &PartitionKey, timer: &mut Timer) -> Option<FetchPartition> {
         let partition = self.by_key.get(key).filter(|partition| partition.is_serving())?;
@@ -89,7 +89,10 @@ impl<S: Store> Partitions<S> {
             fetch_offset: partition.offsets.end.max(follower.first_offset),
             flushed_offset: partition.offsets.durable.max(follower.first_offset),
             last_fetched_epoch,
-            log_start_offset: partition.offsets.start.min(self.store.previous_start(partition.log).unwrap_or(i64::MAX)),
+            log_start_offset: partition
+                .offsets
+                .start
+                .min(self.store.checkpointed_log_start(partition.log).unwrap_or(i64::MAX)),
             high_watermark: follower.told,
             ..FetchPartition::default()
         })
@@ -156,7 +159,7 @@ impl<S: Store> Partitions<S> {
         follower.committed = follower.committed.max(answer.high_watermark.min(upto).min(partition.offsets.end));
         let start = answer.log_start_offset.min(follower.committed).min(partition.offsets.durable);
         if start > partition.offsets.start {
-            self.store.advance_start(partition.log, start);
+            self.store.advance_log_start(partition.log, start);
             partition.offsets.start = start;
             self.progressed_followers.insert(key);
         } else if partition.missing_start.is_some() {
@@ -257,7 +260,7 @@ impl<S: Store> Partitions<S> {
     /// Storage has cut or emptied the log.
     pub(in crate::partition) fn truncated(&mut self, key: PartitionKey) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
-        let offsets = self.store.offsets(partition.log);
+        let offsets = self.store.offsets(partition.log).to_offsets();
         if offsets.end < partition.high_watermark && partition.is_read_only {
             let (name, from, to) = (&partition.name, offsets.end, partition.high_watermark - 1);
             tracing::warn!(
@@ -277,7 +280,8 @@ impl<S: Store> Partitions<S> {
         (partition.offsets, partition.is_truncating) = (offsets, false);
         partition.high_watermark = partition.high_watermark.min(offsets.durable).max(offsets.start);
         assert!(offsets.start <= offsets.durable && offsets.durable <= offsets.end, "{key:?}: {offsets:?}");
-        self.store.retain_from(partition.log, partition.retained_from());
+        self.store.mark_replicated(partition.log);
+        self.store.set_replication_hold(partition.log, partition.retained_from());
         match &mut partition.role {
             Role::Leader(leader) => leader.handle_truncation(Offset(offsets.end)),
             Role::Follower(follower) => follower.committed = follower.committed.min(offsets.end),
@@ -298,7 +302,7 @@ impl<S: Store> Partitions<S> {
 }
 
 /// Cuts the log or appends to it, as the answer says.
-fn take<S: Store>(
+fn take<S: Storage>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
     answer: &PartitionData<'_>,
@@ -321,12 +325,12 @@ fn take<S: Store>(
     if epoch >= 0 && end < 0 {
         return Err(Setback::Leader(ErrorCode::UnknownLeaderEpoch));
     } else if epoch >= 0 {
-        let own_end = store.end_of_epoch(partition.log, epoch).map_or(0, |(_, end)| end);
+        let own_end = store.end_offset_for_epoch(partition.log, epoch).map_or(0, |(_, end)| end);
         if partition.keeps_tail(index, end.min(own_end)) {
             return Ok(());
         }
         let compactable_end = if partition.rules.keys_required { partition.high_watermark } else { 0 };
-        let may_be_compacted_below = store.first_dirty(partition.log).max(compactable_end);
+        let may_be_compacted_below = store.first_dirty_offset(partition.log).max(compactable_end);
         let cut = end.min(own_end).max(partition.offsets.start);
         if generation_of(partition.leader_epoch) > 0
             && (partition.offsets.start + 1..may_be_compacted_below).contains(&cut)
@@ -429,7 +433,7 @@ fn take<S: Store>(
             );
             return outcome;
         }
-        store.append_verbatim(partition.log, &batch)?;
+        store.append_as_follower(partition.log, &batch)?;
         if let Some(follower) = partition.copy_mut() {
             follower.copied_ms = is_fresh.then_some(now.mono_ms);
         }
@@ -460,7 +464,7 @@ fn is_fresh_copy<C>(partition: &mut Partition<C>, now: Now) -> bool {
 /// Our replicas keep both while another is out of sync. That does not help a disk that went back in time, a copy that was begun from
 /// another leader, or a follower of Kafka. What is missing was written after all that this log has, and stayed `delete.retention.ms`.
 /// Only what was committed is compacted, so a replica that meets a gap cannot be elected anyway.
-fn may_miss_removals<S: Store>(
+fn may_miss_removals<S: Storage>(
     store: &S,
     partition: &Partition<S::Chunk>,
     last_epoch: i32,
@@ -482,11 +486,11 @@ fn may_miss_removals<S: Store>(
 }
 
 /// Makes the truncation that was just requested keep the records from offset `from` on. Returns their number.
-fn set_aside<S: Store>(store: &mut S, partition: &Partition<S::Chunk>, index: i32, from: i64) -> u64 {
+fn set_aside<S: Storage>(store: &mut S, partition: &Partition<S::Chunk>, index: i32, from: i64) -> u64 {
     let (from, end) = (from.max(partition.offsets.start), partition.offsets.end);
     let cause = if from < partition.high_watermark { Cause::Lost } else { Cause::Uncommitted };
-    store.label_strays(partition.log, partition.stray_label(store, cause, from));
-    let Some(directory) = (from < end).then(|| store.keep_truncated(partition.log)).flatten() else { return 0 };
+    store.set_stray_label(partition.log, partition.stray_label(store, cause, from));
+    let Some(directory) = (from < end).then(|| store.preserve_truncated(partition.log)).flatten() else { return 0 };
     tracing::warn!(
         "{}-{index}: the leader lacks the records {from} to {}, which may have been acknowledged. They are set aside in {directory}",
         partition.name,
@@ -496,13 +500,13 @@ fn set_aside<S: Store>(store: &mut S, partition: &Partition<S::Chunk>, index: i3
 }
 
 /// Empties the log, which then starts at `start`; the leader is asked for `first_offset`.
-fn begin_again<S: Store>(
+fn begin_again<S: Storage>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
     start: i64,
     first_offset: i64,
 ) -> Result<(), Setback> {
-    store.empty_at(partition.log, start)?;
+    store.truncate_fully_and_start_at(partition.log, start)?;
     partition.producers.replace(Producers::default());
     (partition.is_truncating, partition.snapshots) = (true, Default::default());
     (partition.high_watermark, partition.missing_start) = (partition.high_watermark.min(start), None);

@@ -9,17 +9,17 @@ use crate::partition::request::{FetchClient, FetchParams, PartitionResponse, Rep
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::settings::ClusterSettings;
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::messages::alter_partition::{BrokerState, PartitionData};
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Raises the high watermark as far as it may go now.
     pub(in crate::partition) fn commit(&mut self, key: PartitionKey) {
         let Some(partition) = self.by_key.get_mut(&key).filter(|partition| partition.is_serving()) else { return };
         let committed = match &partition.role {
             Role::Leader(leader) => {
-                let previous = self.store.previous_start(partition.log).unwrap_or(i64::MAX);
+                let previous = self.store.checkpointed_log_start(partition.log).unwrap_or(i64::MAX);
                 let start = leader.low_watermark(Offset(partition.intended_start().min(previous))).0;
                 let deleted = partition.deleting.extract_if(.., |(_, offset)| *offset <= start);
                 self.outputs.extend(deleted.map(|(ticket, _)| {
@@ -35,7 +35,7 @@ impl<S: Store> Partitions<S> {
         partition.producers.transactions.settle(upto);
         partition.follow_start(&mut self.store);
         if self.has_peers {
-            self.store.retain_from(partition.log, partition.retained_from());
+            self.store.set_replication_hold(partition.log, partition.retained_from());
         }
         for waiter in crate::partition::produce::take_ready(&mut partition.pending, upto, &mut self.acknowledged) {
             self.release(key, waiter);

@@ -6,7 +6,7 @@ use crate::partition::replica::{Health, Partition, Role};
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::report::{Condition, Kind, LogState, Report};
 use crate::settings::ClusterSettings;
-use crate::store::Store;
+use crate::store::Storage;
 
 /// A replica asks for a successor at most once in so many milliseconds. If no broker can reach any other, leadership must come to
 /// rest, so that the ISR can shrink.
@@ -14,12 +14,12 @@ const HANDOVER_INTERVAL_MS: u64 = 60_000;
 /// The same for a leader that is alone in the ISR. Its resignation interrupts consumers, and may only elect it again.
 const RESIGNATION_INTERVAL_MS: u64 = 600_000;
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Applies the health of the log directories to their replicas.
     pub(crate) fn apply_dir_health(&mut self, image: &MetadataImage) {
         for key in Vec::from_iter(self.by_key.keys().copied()) {
             let partition = &self.by_key[&key];
-            let health = self.store.place(partition.log).dir.map(|dir| image.health().of(dir));
+            let health = self.store.location(partition.log).dir.map(|dir| image.health().of(dir));
             let is_disk_full = health == Some(DirHealth::Full);
             // Unaffected replicas stay settled. The fetches of one that stays out depend on the health of all directories.
             if partition.is_disk_full != is_disk_full || partition.stays_out {
@@ -96,7 +96,7 @@ impl<S: Store> Partitions<S> {
     }
 }
 
-fn log_state<S: Store>(store: &S, partition: &Partition<S::Chunk>) -> LogState {
+fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>) -> LogState {
     let unreadable = crate::partition::repair::salvage::unreadable_offsets(store, partition);
     LogState {
         condition: if partition.is_serving() && !partition.is_offline {

@@ -10,12 +10,12 @@ use crate::partition::replica::{Health, Partition, Role};
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::settings::ClusterSettings;
-use crate::store::Store;
+use crate::store::Storage;
 
 /// A move that is redirected or restarted shows no future log while its old copy is deleted. This is far longer.
 const MOVE_GAP_MS: u64 = 600_000;
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// Call it before a review judges followers by their fetch times.
     pub(crate) fn review_idle_followers(&mut self, cluster: &ClusterSettings) {
         self.expire_idle_watches(cluster);
@@ -38,7 +38,7 @@ impl<S: Store> Partitions<S> {
     /// Takes a partition out of the review if it is settled.
     pub(crate) fn try_quiesce(&mut self, key: PartitionKey, image: &MetadataImage, cluster: &ClusterSettings) {
         if self.settings.log_dirs.len() > 1
-            && self.by_key.get(&key).is_some_and(|it| self.store.place(it.log).future.is_some())
+            && self.by_key.get(&key).is_some_and(|it| self.store.location(it.log).future.is_some())
         {
             self.note_moving(&key);
         }
@@ -92,7 +92,7 @@ impl<S: Store> Partitions<S> {
         }
 
         let Some(state) = image.partition(key) else { return false };
-        let place = self.store.place(partition.log);
+        let place = self.store.location(partition.log);
         let directory = place.dir.and_then(|dir| cluster.directory_ids.get(usize::from(dir.0)));
         let is_directory_known = image.metadata_version() < DIRECTORIES_SINCE
             || cluster.directory_ids.is_empty()

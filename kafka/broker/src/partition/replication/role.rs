@@ -14,7 +14,7 @@ use crate::partition::{PartitionKey, Partitions};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::leader::Leader;
 use crate::replication::report::Condition;
-use crate::store::{LogOffsets, Store};
+use crate::store::{LogOffsets, Storage};
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ pub struct ReplicaState {
     pub high_watermark: i64,
 }
 
-impl<S: Store> Partitions<S> {
+impl<S: Storage> Partitions<S> {
     /// How an open replica stands.
     pub(crate) fn replica_state(&self, key: &PartitionKey) -> Option<ReplicaState> {
         self.by_key.get(key).map(|partition| ReplicaState {
@@ -78,7 +78,7 @@ impl<S: Store> Partitions<S> {
         partition.allows_unclean = topic.settings.unclean_leader_election_enable;
         partition.can_set_aside = !state.directories.is_empty();
         partition.is_last_reserve = others < 2 && partition.can_set_aside && !self.renewing.contains(&key);
-        self.store.keep_tombstones(partition.log, state.isr.len() < state.replicas.len());
+        self.store.set_keep_tombstones(partition.log, state.isr.len() < state.replicas.len());
         partition.is_stepping_down &= !is_new_epoch;
         self.needs_review = true;
         if state.leader != self.settings.node_id {
@@ -86,7 +86,7 @@ impl<S: Store> Partitions<S> {
                 partition.role = Role::Follower(Follower::default());
             }
             if self.has_peers {
-                self.store.retain_from(partition.log, partition.retained_from());
+                self.store.set_replication_hold(partition.log, partition.retained_from());
             }
             partition.take_region(self.region);
             if is_new_epoch && !marks::planted!("leader: keep producers waiting as a follower") {
@@ -113,7 +113,7 @@ impl<S: Store> Partitions<S> {
         }
         partition.role = Role::Leader(leader);
         if self.has_peers {
-            self.store.retain_from(partition.log, partition.retained_from());
+            self.store.set_replication_hold(partition.log, partition.retained_from());
         }
         partition.take_region(self.region);
         for (ticket, message) in refused {
@@ -180,7 +180,7 @@ impl<S: Store> Partitions<S> {
                 || (partition.is_replicated && partition.health >= Health::Fenced && !is_on_hold && !is_salvaging)
                 || ((may_replace || wants_successor) && state.isr.iter().any(|id| *id != me));
             let own =
-                self.store.place(partition.log).dir.and_then(|dir| directory_ids.get(usize::from(dir.0)).copied());
+                self.store.location(partition.log).dir.and_then(|dir| directory_ids.get(usize::from(dir.0)).copied());
             // A last leader that comes back with an empty disk must not look as if it had its records.
             let may_be_found = state.leader >= 0
                 || !partition.is_replicated

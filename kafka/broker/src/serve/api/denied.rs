@@ -3,11 +3,11 @@
 //! handler's.
 
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::*;
 use protocol::{ApiKey, ErrorCode};
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Answers a request with `code`, wherever its answer has room for one.
     pub(crate) fn deny(&mut self, request: &Request<S::Chunk>, code: ErrorCode) {
         if let Err(refusal) = respond_denied(self, request, code) {
@@ -16,7 +16,7 @@ impl<S: Store> Broker<S> {
     }
 }
 
-fn respond_denied<S: Store>(
+fn respond_denied<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     code: ErrorCode,

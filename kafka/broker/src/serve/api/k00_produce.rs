@@ -48,7 +48,7 @@ use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
 use crate::serve::shard_message::ShardMessage;
 use crate::store::{Chunk, LogId};
-use crate::{Broker, Client, PartitionKey, ShardId, Store};
+use crate::{Broker, Client, PartitionKey, ShardId, Storage};
 use protocol::batch::iter_batches;
 use protocol::flat_produce::{FlatProduce, TOPIC_IDS_SINCE};
 use protocol::large_produce::TopicRef;
@@ -63,12 +63,12 @@ const ZSTD_SINCE: i16 = 7;
 const ADDS_SINCE: i16 = 12;
 
 /// Appends the record sets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     produce(broker, request, None)
 }
 
 /// Appends `records` as the record set of a request that has one partition and left it empty.
-pub(crate) fn handle_split<S: Store>(
+pub(crate) fn handle_split<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     records: S::Chunk,
@@ -83,7 +83,7 @@ pub(crate) fn handle_split<S: Store>(
 
 /// Where a large batch would be appended: None unless the partition is on this shard and takes batches as they come, now.
 /// A promise of nothing.
-pub(crate) fn log_for_in_place_receive<S: Store>(
+pub(crate) fn log_for_in_place_receive<S: Storage>(
     broker: &Broker<S>,
     client: &Client,
     topic: &TopicRef<'_>,
@@ -100,7 +100,7 @@ pub(crate) fn log_for_in_place_receive<S: Store>(
     if owner == broker.shard { broker.partitions.log_for_direct_receive(&key, bytes) } else { None }
 }
 
-fn produce<S: Store>(
+fn produce<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     apart: Option<S::Chunk>,
@@ -156,7 +156,7 @@ fn has_transactional_batch(decoded: &FlatProduce, body: &[u8], apart: Option<&[u
 }
 
 /// Authorizes each topic, and finds the owner of each partition or its error. A `refusal` applies to all of them.
-fn route<S: Store>(
+fn route<S: Storage>(
     broker: &Broker<S>,
     request: &Request<S::Chunk>,
     refusal: Option<ErrorCode>,
@@ -190,7 +190,7 @@ fn route<S: Store>(
 
 /// Remembers the batches for unknown partitions, and rejects those that were in flight behind them on this connection.
 #[cold]
-fn keep_order<S: Store>(
+fn keep_order<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     pending: &mut PendingProduce,
@@ -227,7 +227,7 @@ fn writable<'a, C>(topic: &'a TopicImage, request: &Request<C>) -> Result<&'a To
 }
 
 /// Appends to this shard's partitions, and sends one message to each other shard that owns some.
-fn submit<S: Store>(
+fn submit<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     pending: &PendingProduce,
@@ -265,7 +265,7 @@ fn submit<S: Store>(
 
 /// Adds a part to the request's message for `owner`. The request's effects are those from `first_effect` on.
 #[inline(never)]
-fn send<S: Store>(
+fn send<S: Storage>(
     broker: &mut Broker<S>,
     first_effect: usize,
     owner: ShardId,

@@ -42,7 +42,7 @@ pub(crate) use response::finish;
 use crate::connections::sender::FetchSender;
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::RequestKind;
-use crate::{Broker, Origin, Store};
+use crate::{Broker, Origin, Storage};
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
 use session::SessionUse;
@@ -53,7 +53,7 @@ use smallvec::SmallVec;
 const UNDELAYED_MUTE_MS: u8 = 100;
 
 /// Starts a fetch. It may complete within this call.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FetchRequest::decode)?;
     if let Err(code) = start(broker, request, &body) {
         response::respond_with_error(broker, request.origin, &request.header, code);
@@ -62,7 +62,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// An error is one of the fetch session, and applies to the whole request.
-fn start<S: Store>(
+fn start<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     body: &FetchRequest<'_>,
@@ -136,7 +136,7 @@ fn start<S: Store>(
 }
 
 /// Marks the connection as a follower's, and returns whether its fetch may be delayed.
-fn register_replica_fetch<S: Store>(broker: &mut Broker<S>, origin: Origin, is_pipelined: bool) -> bool {
+fn register_replica_fetch<S: Storage>(broker: &mut Broker<S>, origin: Origin, is_pipelined: bool) -> bool {
     let Some(conn) = broker.connections.by_id.get_mut(&origin.conn) else { return true };
     conn.is_follower = true;
     conn.follower_wait.allows_delay(origin.seq, is_pipelined)

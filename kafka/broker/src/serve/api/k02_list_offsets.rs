@@ -17,7 +17,7 @@ use crate::partition::list_offsets;
 use crate::partition::request::{ListOffsetsParams, PartitionRequest, PartitionResponse, TimestampAndOffset};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
@@ -32,7 +32,7 @@ const ONE_OFFSET_SINCE: i16 = 1;
 const EPOCHS_SINCE: i16 = 4;
 
 /// Finds the offsets that one request asks for.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListOffsetsRequest::decode)?;
     let named =
         body.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&*topic.name, it.partition_index)));
@@ -95,7 +95,7 @@ fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics = gather.results(|index, slot| encode(gather.header.version, index, slot));
     let topics = topics.map(|(name, partitions)| ListOffsetsTopicResponse { name: name.into(), partitions });
     let response = ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() };

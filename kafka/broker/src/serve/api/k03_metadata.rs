@@ -21,7 +21,7 @@ use crate::cores::Endpoint;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
 use crate::serve::connections::connection_context;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
@@ -34,7 +34,7 @@ use std::net::SocketAddr;
 const BY_ID_FROM: i16 = 12;
 
 /// Answers a Metadata request, or has missing topics made first.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
         broker.controller_host.defer_until_ready(request);
         return Ok(());
@@ -56,7 +56,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers with what is there.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(MetadataRequest::decode)?;
     let image = broker.image.clone();
     let response = response(&image, broker.access(request), &body, request.header.version, request.client.local);

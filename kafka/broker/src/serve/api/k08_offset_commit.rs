@@ -14,7 +14,7 @@ use crate::metadata::TopicImage;
 use crate::metadata::region::RegionRole;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
@@ -26,7 +26,7 @@ use std::sync::Arc;
 const TOPIC_IDS_SINCE: i16 = 10;
 
 /// Commits the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(OffsetCommitRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let version = request.header.version;

@@ -16,7 +16,7 @@ use crate::group::offsets::{Committed, TopicPartition};
 use crate::io::Origin;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -35,7 +35,7 @@ const NONE_SINCE: i16 = 1;
 const TOP_ERROR_SINCE: i16 = 2;
 
 /// Looks up the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetFetchRequest::decode)?;
     let version = request.header.version;
     let asks: Vec<_> = if version >= GROUPS_SINCE {
@@ -62,7 +62,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn ask_group<S: Store>(
+fn ask_group<S: Storage>(
     broker: &Broker<S>,
     origin: Origin,
     group: &OffsetFetchRequestGroup<'_>,
@@ -96,7 +96,7 @@ fn without_repeats(mut topics: Vec<OffsetsTopic>) -> Vec<OffsetsTopic> {
 }
 
 /// Answers once every group was looked up.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let version = gather.header.version;
     let fetched = tells.iter().filter_map(|tell| match tell {
         GroupResult::Fetched(fetched) => Some(fetched),
@@ -112,7 +112,7 @@ pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupReq
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
-fn encode_group<'a, S: Store>(
+fn encode_group<'a, S: Storage>(
     broker: &Broker<S>,
     access: Access<'_>,
     tell: &'a OffsetsResult,

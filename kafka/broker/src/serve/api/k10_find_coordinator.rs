@@ -12,7 +12,7 @@ use crate::cores::Endpoint;
 use crate::metadata::Coordinated;
 use crate::request::{Disconnect, Request};
 use crate::share_state::ShareKey;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::{ErrorCode, Str};
 
@@ -25,7 +25,7 @@ const SHARE_SINCE: i16 = 6;
 const NO_NODE: i32 = -1;
 
 /// Names the coordinator of each key.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FindCoordinatorRequest::decode)?;
     // As in Kafka, a success has the error's name as its message, except in a batched response.
     let success = if request.header.version >= BATCH_SINCE { "" } else { ErrorCode::None.name() };
@@ -59,7 +59,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Who coordinates the key, or why nobody does.
-fn find<S: Store>(
+fn find<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     key_type: i8,

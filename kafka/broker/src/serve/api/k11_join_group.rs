@@ -11,7 +11,7 @@ use crate::group::classic::join::{JoinReply, JoinRequest, JoinedMember};
 use crate::group::classic::member::Protocol;
 use crate::request::Request;
 use crate::serve::groups::{Unserved, java_host};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 const NULL_NAME_SINCE: i16 = 7;
 
 /// Lets a member join.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(JoinGroupRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let version = request.header.version;

@@ -7,12 +7,12 @@
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::heartbeat::{HeartbeatRequest as Body, HeartbeatResponse};
 
 /// Takes a sign of life.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(Body::decode)?;
     broker.note_heartbeat(request, &body.group_id);
     broker.route_group(request, &body.group_id)?;

@@ -9,7 +9,7 @@
 use crate::group::classic::leave::Leaving;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
 
@@ -17,7 +17,7 @@ use protocol::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, Mem
 const BATCH_SINCE: i16 = 3;
 
 /// Takes members out of their group.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(LeaveGroupRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let is_batch = request.header.version >= BATCH_SINCE;

@@ -7,12 +7,12 @@
 use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use std::borrow::Cow;
 
 /// Takes a member's SyncGroup.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(SyncGroupRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let sync = SyncRequest {

@@ -13,7 +13,7 @@ use crate::group::describe::{CLASSIC, DescribedGroup as Group, DescribedMember, 
 use crate::group::ids::GroupId;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
@@ -25,7 +25,7 @@ use std::borrow::Cow;
 const NOT_FOUND_SINCE: i16 = 6;
 
 /// Describes the groups of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeGroupsRequest::decode)?;
     let asks = Vec::from_iter(distinct(&body.groups).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
@@ -36,7 +36,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every group was asked about.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let groups = tells.iter().filter_map(|tell| match tell {
         GroupResult::Described { group, operations, described } => {
             Some(encode(group, *operations, described, gather.header.version))

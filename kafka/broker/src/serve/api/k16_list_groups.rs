@@ -10,11 +10,11 @@
 use crate::group::ask::{GroupQuery, GroupResult};
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 /// Lists the groups of all shards, or of the one that was asked.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListGroupsRequest::decode)?;
     let words = |filter: &[protocol::Str<'_>]| filter.iter().map(|word| word.to_string()).collect::<Vec<_>>();
     let (states, types) = (words(&body.states_filter), words(&body.types_filter));
@@ -23,7 +23,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every shard has listed its groups.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let mut response = ListGroupsResponse::default();
     for tell in tells {
         match tell {

@@ -7,12 +7,12 @@
 //! KIPs: 43, 152, 368. Deviations: ApiVersions may come before it more than once.
 
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 /// Begins a login.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, version) = (request.body(SaslHandshakeRequest::decode)?, request.header.version);
     let (mechanisms, (code, refusal)) = match broker.connections.auth_of(request.origin.conn) {
         Some(auth) => (auth.mechanisms(), auth.choose_mechanism(&body.mechanism, version, broker.now.mono_ms)),

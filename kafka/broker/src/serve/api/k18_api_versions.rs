@@ -17,7 +17,7 @@ use crate::connections::HeartbeatWait;
 use crate::limits::CLIENT_SOFTWARE_BYTES_MAX;
 use crate::metadata::features;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Client, Store};
+use crate::{Broker, Client, Storage};
 use protocol::btree::CollectBTree;
 use protocol::build::Build;
 use protocol::messages::api_versions_v5::{
@@ -38,7 +38,7 @@ struct Feature {
 }
 
 /// Answers an ApiVersions request of any version.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let known = ApiVersionsRequest::VERSIONS.contains(request.header.version);
     if !known {
         let response = response(broker, &request.client, ErrorCode::UnsupportedVersion, 0, -1);
@@ -100,13 +100,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Whether the client expects another cluster or node at this address (KIP-1242).
-fn is_misrouted<S: Store>(broker: &Broker<S>, request: &ApiVersionsRequest<'_>) -> bool {
+fn is_misrouted<S: Storage>(broker: &Broker<S>, request: &ApiVersionsRequest<'_>) -> bool {
     let Some(expected) = request.cluster_id.as_deref() else { return false };
     let cluster_id = broker.image.cluster_id().or(broker.settings.cluster_id.as_deref());
     cluster_id.is_some_and(|id| id != expected) || broker.settings.node_of(request.node_id) != broker.settings.node_id
 }
 
-fn response<S: Store>(
+fn response<S: Storage>(
     broker: &Broker<S>,
     client: &Client,
     code: ErrorCode,

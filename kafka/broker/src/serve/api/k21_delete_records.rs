@@ -11,7 +11,7 @@ use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::admin_log::Requester;
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
@@ -22,7 +22,7 @@ use std::sync::Arc;
 const FLUSH_MS: i32 = 30_000;
 
 /// Raises the starts of the partitions that one request names.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DeleteRecordsRequest::decode)?;
     let (mut parts, mut is_replicated) = (SplitRequest::new(), false);
     for asked in &body.topics {
@@ -61,7 +61,7 @@ fn deletable(topic: &Arc<TopicImage>) -> Result<&Arc<TopicImage>, ErrorCode> {
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics =
         gather.results(encode).map(|(name, partitions)| DeleteRecordsTopicResult { name: name.into(), partitions });
     let response = DeleteRecordsResponse { topics: topics.collect(), ..DeleteRecordsResponse::default() };

@@ -13,7 +13,7 @@
 use super::k24_add_partitions_to_txn::downgrade_fenced;
 use crate::request::{Disconnect, Header, Request};
 use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
-use crate::{Broker, Origin, Store};
+use crate::{Broker, Origin, Storage};
 use protocol::ErrorCode;
 use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use security::acl::Operation;
@@ -23,7 +23,7 @@ const NONE: i64 = -1;
 const FENCED_SINCE: i16 = 4;
 
 /// Gives a producer its id.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(InitProducerIdRequest::decode)?;
     let half = (body.producer_id == NONE) != (i64::from(body.producer_epoch) == NONE);
     let origin = request.origin;
@@ -52,7 +52,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
     let producer = match *answer {
         Ok(TxnOutcome::Producer(id, epoch)) => Ok((id, epoch)),
         Ok(_) => unreachable!("a producer is answered with its id"),
@@ -62,7 +62,7 @@ pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chu
 }
 
 /// Answers with an id and an epoch, or with the reason why there is none.
-pub(crate) fn respond_with_id<S: Store>(
+pub(crate) fn respond_with_id<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,
     header: &Header,

@@ -9,7 +9,7 @@
 use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
@@ -17,7 +17,7 @@ use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// Finds where the epochs ended that one request asks for.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetForLeaderEpochRequest::decode)?;
     let mut parts = SplitRequest::new();
     for asked in &body.topics {
@@ -40,7 +40,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics =
         gather.results(encode).map(|(name, partitions)| OffsetForLeaderTopicResult { topic: name.into(), partitions });
     let response = OffsetForLeaderEpochResponse { topics: topics.collect(), ..OffsetForLeaderEpochResponse::default() };

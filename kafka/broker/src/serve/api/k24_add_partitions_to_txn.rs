@@ -11,7 +11,7 @@ use crate::request::{Disconnect, Request};
 use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 pub(crate) use crate::txn::remote::INTER_BROKER_SINCE;
 use crate::txn::state::BUMPS_SINCE;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(super) const FENCED_SINCE: i16 = 2;
 
 /// Asks the coordinators.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddPartitionsToTxnRequest::decode)?;
     if request.header.version >= INTER_BROKER_SINCE {
         if let Err(code) = broker.access(request).as_node().cluster() {
@@ -79,7 +79,7 @@ fn partitions_of(topics: &[AddPartitionsToTxnTopic<'_>]) -> Vec<TopicPartition> 
 }
 
 /// Answers once every coordinator has.
-pub(crate) fn respond<S: Store>(
+pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     answers: &[TxnResult],

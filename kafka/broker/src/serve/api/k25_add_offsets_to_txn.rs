@@ -11,13 +11,13 @@ use crate::group::offsets::TopicPartition;
 use crate::metadata::{Coordinated, OFFSETS_TOPIC};
 use crate::request::{Disconnect, Request};
 use crate::txn::ask::{TxnQuery, TxnRequest, TxnResult};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use std::sync::Arc;
 
 /// Authorizes the request, and has the offsets topic created if necessary.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
     let access = broker.access(request);
     if let Err(code) = access.transactional_id(&body.transactional_id).and_then(|()| access.group(&body.group_id)) {
@@ -38,7 +38,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Passes an authorized request to the transaction coordinator.
-pub(crate) fn add<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn add<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
     let Some(home) = Coordinated::Groups.home(&broker.image, &body.group_id) else {
         respond(broker, request, &Err(ErrorCode::CoordinatorLoadInProgress));
@@ -51,7 +51,7 @@ pub(crate) fn add<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>)
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
     let code = answer
         .as_ref()
         .err()

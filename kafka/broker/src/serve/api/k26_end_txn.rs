@@ -10,7 +10,7 @@ use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};
 use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::txn::state::BUMPS_SINCE;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use std::sync::Arc;
 const NEXT_EPOCH_SINCE: i16 = 5;
 
 /// Asks the coordinator.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EndTxnRequest::decode)?;
     let version = if request.header.version >= NEXT_EPOCH_SINCE { BUMPS_SINCE } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
@@ -27,7 +27,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
     let mut response = EndTxnResponse::default();
     match *answer {
         Ok(TxnOutcome::Producer(id, epoch)) => (response.producer_id, response.producer_epoch) = (id, epoch),

@@ -16,7 +16,7 @@ use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::txn::limits::WRITE_WAIT_MS;
 use crate::txn::state::BUMPS_SINCE;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::batch::Marker;
 use protocol::decision_times;
 use protocol::messages::write_txn_markers::{
@@ -26,7 +26,7 @@ use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// Asks the owners of the partitions.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, times) = request.body(decision_times::decode)?;
     let mut parts = SplitRequest::new();
     let markers = body.markers.iter().enumerate();
@@ -59,7 +59,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every part is in. `markers` are the producer id of each, and the number of its topics.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, markers: &[(i64, usize)]) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, markers: &[(i64, usize)]) {
     let mut topics =
         gather.results(encode).map(|(name, partitions)| WritableTxnMarkerTopicResult { name: name.into(), partitions });
     let marker =

@@ -12,7 +12,7 @@ use crate::group::transactional::InTransaction;
 use crate::partition::request::TxnVerification;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::txn_offset_commit_v6::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
@@ -28,7 +28,7 @@ const ADDS_SINCE: i16 = 5;
 const TOPIC_IDS_SINCE: i16 = 6;
 
 /// Stages the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(TxnOffsetCommitRequest::decode)?;
     broker.access(request).transactional_id(&body.transactional_id).map_err(Unserved::Denied)?;
     broker.route_group(request, &body.group_id)?;

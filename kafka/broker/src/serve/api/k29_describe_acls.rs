@@ -8,7 +8,7 @@ use super::controller_request::invalid;
 use crate::controller::plan::Rejection;
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::describe_acls::{
     AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
@@ -16,7 +16,7 @@ use protocol::messages::describe_acls::{
 use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
 
 /// Describes rules.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, image) = (request.body(DescribeAclsRequest::decode)?, broker.image.clone());
     let filter = Filter {
         resource: Resource::of(body.resource_type_filter),

@@ -22,7 +22,7 @@ use crate::controller::names;
 use crate::controller::plan::Rejection;
 use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
     DescribeConfigsResult,
@@ -30,7 +30,7 @@ use protocol::messages::describe_configs::{
 use protocol::{ErrorCode, Str};
 
 /// Describes configurations. Loggers are the controller's shard's to describe.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
         broker.controller_host.defer_until_ready(request);
         return Ok(());

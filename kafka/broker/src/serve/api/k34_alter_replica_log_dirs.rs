@@ -17,7 +17,7 @@ use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, BrokerSettings, Store};
+use crate::{Broker, BrokerSettings, Storage};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
@@ -32,7 +32,7 @@ const FOLDER_BYTES_MAX: usize = 255;
 const FUTURE_BYTES: usize = 40;
 
 /// Asks the owners of the partitions to move them.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AlterReplicaLogDirsRequest::decode)?;
     let mut parts = SplitRequest::new();
     for asked in &body.dirs {
@@ -79,7 +79,7 @@ fn dir_for_moves(settings: &BrokerSettings, image: &MetadataImage, path: &str) -
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let mut by_topic: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for (name, partitions) in gather.results(encode) {
         by_topic.entry(name).or_default().extend(partitions);

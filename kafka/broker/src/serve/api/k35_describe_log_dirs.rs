@@ -14,7 +14,7 @@ use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
 use crate::request::{Disconnect, Request};
 use crate::serve::log_dirs::PendingDescribe;
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, Effect, Store};
+use crate::{Broker, Effect, Storage};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Asks all shards what they have where, and the system how large the directories are.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeLogDirsRequest::decode)?;
     let wanted: Wanted = body.topics.map(|topics| {
         let mut wanted: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
@@ -47,7 +47,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every shard and the system have said what they know.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, mut gather: PendingDescribe) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, mut gather: PendingDescribe) {
     let order = |replica: &Replica| (replica.dir, Arc::clone(&replica.topic), replica.partition);
     gather.replicas.sort_by_cached_key(order);
     let settings = Arc::clone(&broker.settings);

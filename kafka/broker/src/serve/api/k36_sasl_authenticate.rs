@@ -9,12 +9,12 @@
 
 use crate::connections::auth::SaslState;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 /// Goes on with a login.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(SaslAuthenticateRequest::decode)?;
     let stage = broker.connections.auth_of(request.origin.conn).map(|auth| &auth.state);
     let refusal = match stage {

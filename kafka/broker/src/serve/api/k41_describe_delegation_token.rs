@@ -8,7 +8,7 @@ use super::tokens;
 use crate::metadata::image::Token;
 use crate::request::{Disconnect, Request};
 use crate::settings::TokenSettings;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::describe_delegation_token::{
     DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, DescribedDelegationToken,
     DescribedDelegationTokenRenewer,
@@ -16,7 +16,7 @@ use protocol::messages::describe_delegation_token::{
 use security::acl::{Operation, Resource};
 
 /// Describes tokens.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, access) = (request.body(DescribeDelegationTokenRequest::decode)?, broker.access(request).quietly());
     let owners: Option<Vec<String>> =
         body.owners.map(|all| all.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)).collect());

@@ -8,11 +8,11 @@ use crate::group::ids::GroupId;
 use crate::request::{Disconnect, Request};
 use crate::serve::admin_log::Requester;
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::delete_groups_v3::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
 /// Deletes the groups of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DeleteGroupsRequest::decode)?;
     let mut groups: Vec<GroupId> = body.groups_names.iter().map(|name| GroupId::from(&**name)).collect();
     groups.sort_unstable();
@@ -22,7 +22,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every group is gone, or stays.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let results = tells.iter().filter_map(|tell| match tell {
         GroupResult::Deleted(group, error) => Some(DeletableGroupResult {
             group_id: group.as_str().into(),

@@ -8,14 +8,14 @@ use super::k08_offset_commit::partition_error;
 use crate::group::delete::{OffsetDeleteReply, OffsetDeleteTopic};
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
 /// Deletes the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(OffsetDeleteRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let topics = body.topics.iter().map(|topic| {

@@ -7,7 +7,7 @@
 
 use crate::quota::{CLIENT_ID, Entity, IP, USER};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData, EntryData, ValueData,
@@ -19,7 +19,7 @@ const MATCH_SPECIFIED: i8 = 2;
 pub(super) const ENTITIES: [&str; 3] = [USER, CLIENT_ID, IP];
 
 /// Describes the quotas that match a filter.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeClientQuotasRequest::decode)?;
     let image = broker.image.clone();
     let entries =

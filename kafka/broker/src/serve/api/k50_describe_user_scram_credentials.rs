@@ -6,7 +6,7 @@
 //! KIPs: 554. Deviations: none known.
 
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::describe_user_scram_credentials::{
     CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
@@ -15,7 +15,7 @@ use protocol::messages::describe_user_scram_credentials::{
 use std::collections::BTreeMap;
 
 /// Describes users.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, credentials) =
         (request.body(DescribeUserScramCredentialsRequest::decode)?, broker.image.clients().credentials.clone());
     let mut asked: BTreeMap<&str, usize> = BTreeMap::new();

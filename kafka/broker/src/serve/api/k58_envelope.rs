@@ -12,7 +12,7 @@ use crate::client::loopback::NODE_PRINCIPAL;
 use crate::cluster::forward::PRINCIPAL_VERSION;
 use crate::connections::client::Identity;
 use crate::request::{Disconnect, Header, Request};
-use crate::{Broker, Chunk, Client, Origin, Store};
+use crate::{Broker, Chunk, Client, Origin, Storage};
 use protocol::messages::{DescribeConfigsRequest, EnvelopeRequest, EnvelopeResponse};
 use protocol::{ApiKey, ErrorCode};
 use security::acl::ANONYMOUS;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 const UNVERIFIED: &str = "Console:unverified";
 
 /// Serves the request inside.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EnvelopeRequest::decode)?;
     // It may have been delayed, and repeated at another controller since. Applied again, it would undo later changes.
     let opened_in = broker.connections.by_id.get(&request.origin.conn).and_then(|conn| conn.quorum_epoch);
@@ -61,7 +61,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 /// Gives the connection the envelope's principal and address for good. The console uses this for a user whose credentials it cannot
 /// pass on. Only a super user on the inter-broker listener may do so, who gains no permission by it.
 /// A broker without an authorizer knows no super users, so there the connection becomes [`UNVERIFIED`].
-pub(crate) fn handle_proxy<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (settings, sender) = (&broker.settings, &request.client);
     let is_own = sender.principal() == NODE_PRINCIPAL;
     let unknown = || Disconnect::Version { key: request.header.key, version: request.header.version };
@@ -113,7 +113,7 @@ fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
 }
 
 /// Answers with the header and body of the inner answer, or with why there is none.
-pub(crate) fn respond<S: Store>(
+pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,
     header: &Header,

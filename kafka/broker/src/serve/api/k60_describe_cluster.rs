@@ -8,7 +8,7 @@
 //! same from the metadata log.
 
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::describe_cluster::{DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, Str};
 use security::acl::Operation;
@@ -17,7 +17,7 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 /// Describes the cluster.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     // A new node asks a controller for the cluster's id, before there may be a quorum.
     let is_at_controller = request.client.is_at_controller;
     if !broker.is_ready() && !is_at_controller {

@@ -10,7 +10,7 @@ use crate::partition::producers::ActiveProducer;
 use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse as PartitionProducers, ProducerState,
     TopicResponse,
@@ -20,7 +20,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Asks the owners of the partitions.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeProducersRequest::decode)?;
     let (mut parts, mut seen) = (SplitRequest::new(), HashSet::new());
     for asked in &body.topics {
@@ -41,7 +41,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
     let topics = gather.results(encode).map(|(name, partitions)| TopicResponse { name: name.into(), partitions });
     let response = DescribeProducersResponse { topics: topics.collect(), ..DescribeProducersResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));

@@ -9,7 +9,7 @@ use crate::group::offsets::by_topic;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use crate::txn::ask::{TxnOutcome, TxnQuery, TxnResult};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
@@ -18,7 +18,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Asks the coordinators.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     broker.query_transactions(request, ids(request)?.iter().map(|id| TxnQuery::Describe(Arc::from(&**id))));
     Ok(())
 }
@@ -31,7 +31,7 @@ fn ids<C: Chunk>(request: &Request<C>) -> Result<Vec<Cow<'_, str>>, Disconnect> 
 }
 
 /// Answers once every coordinator has.
-pub(crate) fn respond<S: Store>(
+pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     answers: &[TxnResult],

@@ -9,14 +9,14 @@ use crate::group::consumer::pattern::Pattern;
 use crate::request::{Disconnect, Request};
 use crate::txn::ask::{Filter, TxnOutcome, TxnQuery, TxnResult};
 use crate::txn::state::State;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
 use protocol::re2::Alphabet;
 use std::sync::Arc;
 
 /// Asks every shard.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListTransactionsRequest::decode)?;
     let text = body.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
     let Ok(pattern) = text.map(|text| Pattern::over(Alphabet::Unicode, text)).transpose() else {
@@ -35,7 +35,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every shard has.
-pub(crate) fn respond<S: Store>(
+pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     answers: &[TxnResult],

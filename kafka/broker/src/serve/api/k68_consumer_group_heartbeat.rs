@@ -14,7 +14,7 @@ use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::group::modern::Refused;
 use crate::request::Request;
 use crate::serve::groups::{Unserved, java_host};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -22,7 +22,7 @@ use protocol::messages::consumer_group_heartbeat::{
 use std::sync::Arc;
 
 /// Takes a heartbeat.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(ConsumerGroupHeartbeatRequest::decode)?;
     if !broker.image.serves_consumer_protocol() {
         let reply = Err(ErrorCode::UnsupportedVersion.into());

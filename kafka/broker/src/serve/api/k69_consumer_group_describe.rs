@@ -17,7 +17,7 @@ use crate::group::ids::{GroupId, MemberId};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup, Member, TopicPartitions,
@@ -26,7 +26,7 @@ use security::acl::Resource;
 use std::sync::Arc;
 
 /// Describes the groups of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ConsumerGroupDescribeRequest::decode)?;
     if !broker.image.serves_consumer_protocol() {
         let error_code = ErrorCode::UnsupportedVersion.code();
@@ -46,7 +46,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once every group was asked about.
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
     let image = Arc::clone(&broker.image);
     let access = broker.access_of(&gather.client, gather.header.key);
     let groups = tells.iter().filter_map(|tell| match tell {

@@ -9,7 +9,7 @@ use super::telemetry;
 use crate::connections::TelemetryState;
 use crate::metadata::image::random_uuid;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 use protocol::{ErrorCode, Uuid};
 
@@ -17,7 +17,7 @@ use protocol::{ErrorCode, Uuid};
 const CODECS: [i8; 4] = [4, 3, 1, 2];
 
 /// Tells a client what to push.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let mut instance = request.body(GetTelemetrySubscriptionsRequest::decode)?.client_instance_id;
     if instance == Uuid::ZERO {
         let mut tries = 0;

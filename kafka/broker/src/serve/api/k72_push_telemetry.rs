@@ -8,13 +8,13 @@
 
 use super::telemetry::{self, Pushed, Wanted};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Effect, Store};
+use crate::{Broker, Effect, Storage};
 use protocol::compress::{Codec, CompressError, decompress_capped};
 use protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use protocol::{ErrorCode, Uuid};
 
 /// Takes a client's metrics.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(PushTelemetryRequest::decode)?;
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
     let wanted =

@@ -11,14 +11,14 @@
 use crate::config::resource::ResourceType;
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
 /// Lists resources.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
         broker.controller_host.defer_until_ready(request);
         return Ok(());

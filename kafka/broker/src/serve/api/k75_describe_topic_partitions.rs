@@ -10,7 +10,7 @@ use crate::access::Access;
 use crate::controller::names;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
@@ -18,7 +18,7 @@ use protocol::messages::describe_topic_partitions::{
 use protocol::{ErrorCode, Str};
 
 /// Describes topics, page by page.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
         broker.controller_host.defer_until_ready(request);
         return Ok(());

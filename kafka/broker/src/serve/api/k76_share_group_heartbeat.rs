@@ -12,12 +12,12 @@ use crate::group::modern::Refused;
 use crate::group::share::heartbeat::ShareHeartbeat;
 use crate::request::Request;
 use crate::serve::groups::{Unserved, java_host};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
 };
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(ShareGroupHeartbeatRequest::decode)?;
     broker.route_share_group(request, &body.group_id)?;
     for name in body.subscribed_topic_names.iter().flatten() {

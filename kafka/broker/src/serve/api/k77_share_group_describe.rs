@@ -15,14 +15,14 @@ use crate::group::share::admin::DescribedShareGroup;
 use crate::group::share::{assignor, state};
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::share_group_describe::{
     Assignment, DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse, TopicPartitions,
 };
 use security::acl::Resource;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ShareGroupDescribeRequest::decode)?;
     if broker.image.share_version() == 0 {
         let error_code = ErrorCode::UnsupportedVersion.code();
@@ -41,7 +41,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, answers: &[GroupResult]) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, answers: &[GroupResult]) {
     let access = broker.access_of(&gather.client, gather.header.key);
     let groups = answers.iter().map(|answer| {
         let GroupResult::DescribedShare { group, operations, described } = answer else { unreachable!("{answer:?}") };

@@ -26,13 +26,13 @@ use crate::request::{Disconnect, Header, Request};
 use crate::serve::connections::connection_context;
 use crate::share::message::{Failure, PartitionResult, RequestBody, ShareResponse};
 use crate::share::{AckParser, Budget};
-use crate::{Broker, Origin, PartitionKey, Store};
+use crate::{Broker, Origin, PartitionKey, Storage};
 use protocol::messages::share_fetch::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest, ShareFetchResponse, ShareFetchableTopicResponse,
 };
 use protocol::{ErrorCode, Records};
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ShareFetchRequest::decode)?;
     let quota = broker.connections.fetch_bytes_max(&broker.image, broker.now, request.origin.conn);
     let allowed = quota.min(broker.settings.fetch_max_bytes.max(0) as usize);
@@ -45,7 +45,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Returns the size of the records.
-pub(crate) fn respond<S: Store>(
+pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,
     header: &Header,

@@ -18,13 +18,13 @@ use super::share_request::{LeaderHints, authorize, check_partition_count, submit
 use crate::request::{Disconnect, Header, Request};
 use crate::share::AckParser;
 use crate::share::message::{Failure, RequestBody, ShareResponse};
-use crate::{Broker, Origin, PartitionKey, Store};
+use crate::{Broker, Origin, PartitionKey, Storage};
 use protocol::messages::share_acknowledge::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
     ShareAcknowledgeTopicResponse,
 };
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ShareAcknowledgeRequest::decode)?;
     let session = authorize(broker, request, body.group_id.as_deref(), body.member_id.as_deref());
     match session.and_then(|session| Ok((session, parse(&body)?))) {
@@ -34,7 +34,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-pub(crate) fn respond<S: Store>(
+pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,
     header: &Header,

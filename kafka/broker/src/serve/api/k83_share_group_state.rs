@@ -11,7 +11,7 @@ use crate::io::Origin;
 use crate::partition::request::ReplyTo;
 use crate::request::{Disconnect, Header, Request};
 use crate::share_state::{Caller, Operation, ShareKey, StateResult, wire};
-use crate::{Broker, Chunk, PartitionKey, Store};
+use crate::{Broker, Chunk, PartitionKey, Storage};
 use protocol::ErrorCode;
 use protocol::limits::CLASSIC_STRING_BYTES_MAX;
 
@@ -19,7 +19,7 @@ fn decode(request: &Request<impl Chunk>) -> Result<Vec<(ShareKey, Operation)>, D
     request.body(|reader, version| wire::decode_request(request.header.key, reader, version))
 }
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let operations = decode(request)?;
     // Routing hashes the group id once per partition, so its length is checked first.
     if operations.first().is_none_or(|(key, _)| key.group.len() > CLASSIC_STRING_BYTES_MAX) {
@@ -35,7 +35,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Takes the result of one partition, and responds after the last.
-pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, slot: usize, result: (PartitionKey, StateResult)) {
+pub(crate) fn resolve<S: Storage>(broker: &mut Broker<S>, id: u64, slot: usize, result: (PartitionKey, StateResult)) {
     assert!(broker.share_state_requests.contains(id), "a request outlives its operations");
     let ticket = ReplyTo { shard: broker.shard, request_id: id, slot: slot as u32 };
     if let Some(((origin, header), results)) = broker.share_state_requests.fill(ticket, result) {
@@ -44,7 +44,7 @@ pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, slot: usize, re
 }
 
 /// Responds with `error` for every partition.
-pub(super) fn refuse<S: Store>(
+pub(super) fn refuse<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     error: ErrorCode,
@@ -54,6 +54,11 @@ pub(super) fn refuse<S: Store>(
     Ok(())
 }
 
-fn respond<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, results: &[(PartitionKey, StateResult)]) {
+fn respond<S: Storage>(
+    broker: &mut Broker<S>,
+    origin: Origin,
+    header: &Header,
+    results: &[(PartitionKey, StateResult)],
+) {
     broker.respond(origin, header, |writer, version| wire::encode_response(header.key, results, writer, version));
 }

@@ -20,7 +20,7 @@ use crate::request::Request;
 use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::groups::{Unserved, java_host};
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::streams_group_heartbeat_v1::{
     Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
@@ -30,7 +30,7 @@ use protocol::messages::streams_group_heartbeat_v1::{
 /// Older clients report no task offsets. They get no interval for them, as from Kafka 4.3.
 const TASK_OFFSETS_SINCE: i16 = 1;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(StreamsGroupHeartbeatRequest::decode)?;
     let served = if broker.image.serves_streams_protocol() {
         broker.route_group(request, &body.group_id)?;
@@ -45,7 +45,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn serve<S: Store>(
+fn serve<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     body: StreamsGroupHeartbeatRequest<'_>,

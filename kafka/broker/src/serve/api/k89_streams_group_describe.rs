@@ -19,7 +19,7 @@ use crate::group::streams::topology::{InternalTopic, Topology};
 use crate::group::streams::{TYPE, sticky};
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::streams_group_describe_v1::{
     self as wire, DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -31,7 +31,7 @@ use std::sync::Arc;
 const DESCRIPTION_NOT_REQUESTED: i8 = 0;
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(StreamsGroupDescribeRequest::decode)?;
     if !broker.image.serves_streams_protocol() {
         let groups = body.group_ids.iter().map(|id| failed(id, ErrorCode::UnsupportedVersion, None));
@@ -49,7 +49,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-pub(crate) fn respond<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, results: &[GroupResult]) {
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, results: &[GroupResult]) {
     let access = broker.access_of(&gather.client, gather.header.key);
     let groups = results.iter().filter_map(|result| {
         let GroupResult::DescribedStreams { group: id, operations, wants_description, described } = result else {

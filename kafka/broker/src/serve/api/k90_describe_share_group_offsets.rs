@@ -23,7 +23,7 @@ use crate::request::{Disconnect, Header, Request};
 use crate::serve::group_queries::PendingGroupRequest;
 use crate::serve::pending_requests::InlineVec;
 use crate::share_state::{Caller, Operation, ShareKey, ShareState, StateResult};
-use crate::{Broker, PartitionKey, Store};
+use crate::{Broker, PartitionKey, Storage};
 use protocol::limits::CLASSIC_STRING_BYTES_MAX;
 use protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequestTopic as RequestTopic, DescribeShareGroupOffsetsResponseGroup as Group,
@@ -60,7 +60,7 @@ type Lookup = (PartitionKey, i64);
 #[derive(Debug)]
 pub(crate) struct EndsCall(u64, i64);
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let mut groups = request.body(DescribeShareGroupOffsetsRequest::decode)?.groups;
     let mut seen = HashSet::new();
     groups.retain(|it| seen.insert(it.group_id.to_string()));
@@ -90,7 +90,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// The partitions of every group are known.
-pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &PendingGroupRequest, answers: Vec<GroupResult>) {
+pub(crate) fn read_offsets<S: Storage>(
+    broker: &mut Broker<S>,
+    gather: &PendingGroupRequest,
+    answers: Vec<GroupResult>,
+) {
     let id = broker.pending_requests.next_id();
     let (mut groups, mut lagging, mut open) = (Vec::new(), BTreeSet::new(), 0);
     for (slot, answer) in answers.into_iter().enumerate() {
@@ -138,7 +142,7 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &PendingGro
 }
 
 /// One group's response without offsets, and the partitions that may have some.
-fn outline<S: Store>(
+fn outline<S: Storage>(
     broker: &Broker<S>,
     gather: &PendingGroupRequest,
     answer: GroupResult,
@@ -171,7 +175,7 @@ fn outline<S: Store>(
     (group, keys)
 }
 
-pub(crate) fn summary_read<S: Store>(
+pub(crate) fn summary_read<S: Storage>(
     broker: &mut Broker<S>,
     id: u64,
     group: usize,
@@ -181,7 +185,7 @@ pub(crate) fn summary_read<S: Store>(
     resolve(broker, id, |it| _ = it.groups[group].1.insert(key, summary));
 }
 
-pub(crate) fn local_end_read<S: Store>(
+pub(crate) fn local_end_read<S: Storage>(
     broker: &mut Broker<S>,
     ticket: ReplyTo,
     end: Result<TimestampAndOffset, ErrorCode>,
@@ -191,7 +195,7 @@ pub(crate) fn local_end_read<S: Store>(
     });
 }
 
-pub(crate) fn remote_ends_read<S: Store>(
+pub(crate) fn remote_ends_read<S: Storage>(
     broker: &mut Broker<S>,
     EndsCall(id, timestamp): EndsCall,
     outcome: &Outcome<S::Chunk>,
@@ -202,7 +206,7 @@ pub(crate) fn remote_ends_read<S: Store>(
 }
 
 /// Stores one part, and responds after the last.
-fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut Description)) {
+fn resolve<S: Storage>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut Description)) {
     let Some(pending) = broker.share_offset_requests.get_mut(&id) else { unreachable!("a request outlives its parts") };
     store(pending);
     pending.open -= 1;
@@ -213,7 +217,7 @@ fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut De
     }
 }
 
-fn respond<S: Store>(broker: &mut Broker<S>, Description { origin, header, groups, offsets, .. }: Description) {
+fn respond<S: Storage>(broker: &mut Broker<S>, Description { origin, header, groups, offsets, .. }: Description) {
     let mut response = DescribeShareGroupOffsetsResponse::default();
     for (mut group, summaries) in groups {
         for topic in &mut group.topics {

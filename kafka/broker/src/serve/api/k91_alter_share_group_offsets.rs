@@ -9,7 +9,7 @@ use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsResponsePartition as Partition, AlterShareGroupOffsetsResponseTopic as Topic,
 };
@@ -17,7 +17,7 @@ use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRe
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(AlterShareGroupOffsetsRequest::decode)?;
     broker.route_share_group(request, &body.group_id)?;
 

@@ -9,12 +9,12 @@ use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::Uuid;
 use protocol::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic as Topic;
 use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(DeleteShareGroupOffsetsRequest::decode)?;
     broker.route_share_group(request, &body.group_id)?;
 

@@ -6,11 +6,11 @@
 //! KIPs: 1331. Deviations: none known.
 
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse};
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(StreamsGroupTopologyDescriptionUpdateRequest::decode)?;
     let (error, message) = match broker.access(request).group(&body.group_id) {
         Err(denied) => (denied, denied.message()),

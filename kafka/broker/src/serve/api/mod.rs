@@ -98,14 +98,15 @@ pub use crate::compat::in_api::*;
 
 use super::groups::GroupHandler;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Client, Store};
+use crate::{Broker, Client, Storage};
 use protocol::messages::keys::ApiKey;
 
 /// Serves one request.
-pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Disconnect>;
+pub(crate) type Handler<S> =
+    fn(&mut Broker<S>, &Request<<S as crate::store::LogStorage>::Chunk>) -> Result<(), Disconnect>;
 
 /// How the requests of one API key are served.
-pub(crate) enum Api<S: Store> {
+pub(crate) enum Api<S: Storage> {
     /// By this broker, in the versions of Kafka 4.4.0 and, if `legacy.clients` allows, in those that Kafka has removed.
     Local(Handler<S>),
     /// In the same versions, by the shard that owns the request's group.
@@ -122,7 +123,7 @@ pub(crate) enum Api<S: Store> {
     NotServed,
 }
 
-impl<S: Store> Api<S> {
+impl<S: Storage> Api<S> {
     /// Whether ApiVersions lists the key. Clients assume that a listed key works.
     pub(crate) fn is_advertised(&self) -> bool {
         match self {
@@ -133,7 +134,7 @@ impl<S: Store> Api<S> {
 }
 
 /// How an API key is served on the listener that `client` has connected to.
-pub(crate) fn lookup<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
+pub(crate) fn lookup<S: Storage>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
     let takes_telemetry = || !client.is_at_controller && telemetry::is_accepted(&broker.image, &broker.settings);
     match key {
         ApiKey::GetTelemetrySubscriptions if takes_telemetry() => Api::Local(k71_get_telemetry_subscriptions::handle),
@@ -144,7 +145,7 @@ pub(crate) fn lookup<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey)
 }
 
 /// The APIs of a controller listener.
-fn controller_api<S: Store>(key: ApiKey) -> Api<S> {
+fn controller_api<S: Storage>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
         Key::ApiVersions
@@ -171,7 +172,7 @@ fn controller_api<S: Store>(key: ApiKey) -> Api<S> {
 }
 
 /// The APIs of a broker listener.
-pub(crate) fn broker_api<S: Store>(key: ApiKey) -> Api<S> {
+pub(crate) fn broker_api<S: Storage>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
         Key::Produce => Api::Local(k00_produce::handle),

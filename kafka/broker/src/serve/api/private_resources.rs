@@ -7,7 +7,7 @@ use super::config_entries::Entry;
 use crate::controller::plan::Rejection;
 use crate::region::{catalog, clients};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Header, Origin, Store};
+use crate::{Broker, Header, Origin, Storage};
 use balancer::status::{RESOURCE_NAME as BALANCER, STALLED_PREFIX};
 use protocol::ErrorCode;
 use protocol::messages::describe_configs::{
@@ -21,7 +21,7 @@ pub(super) fn is_for_controller(body: &DescribeConfigsRequest<'_>) -> bool {
 }
 
 /// Serves a request that names only a resource for this broker's own files. Returns false for any other request.
-pub(super) fn serve_local<S: Store>(
+pub(super) fn serve_local<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     body: &DescribeConfigsRequest<'_>,
@@ -40,7 +40,7 @@ pub(super) fn serve_local<S: Store>(
 }
 
 /// Responds to such a request, for the resource `name`.
-pub(crate) fn respond_private<S: Store>(
+pub(crate) fn respond_private<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,
     header: &Header,
@@ -53,7 +53,7 @@ pub(crate) fn respond_private<S: Store>(
     broker.respond(origin, header, |writer, version| response.encode(writer, version));
 }
 
-pub(super) fn describe<'a, S: Store>(
+pub(super) fn describe<'a, S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     resource: &DescribeConfigsResource<'a>,
@@ -87,7 +87,7 @@ pub(super) fn describe<'a, S: Store>(
 }
 
 /// Responds to a forwarded request that no controller has served.
-pub(crate) fn refuse<S: Store>(
+pub(crate) fn refuse<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     why: &Rejection,

@@ -5,11 +5,11 @@ use crate::settings::Endpoint;
 use crate::share::limits::{GROUP_ID_BYTES_MAX, MEMBER_ID_CHARS_MAX, REQUEST_PARTITIONS_MAX};
 use crate::share::message::{Failure, RequestBody, ShareMessage, ShareRequest};
 use crate::share::sessions::SessionKey;
-use crate::{Broker, ConnId, PartitionKey, ShardId, Store};
+use crate::{Broker, ConnId, PartitionKey, ShardId, Storage};
 use protocol::ErrorCode;
 
 /// The session of a request whose sender may read the group.
-pub(super) fn authorize<S: Store>(
+pub(super) fn authorize<S: Storage>(
     broker: &Broker<S>,
     request: &Request<S::Chunk>,
     group: Option<&str>,
@@ -36,7 +36,7 @@ pub(super) fn check_partition_count(count: usize) -> Result<(), Failure> {
 }
 
 /// Sends a request to the shard of its session.
-pub(super) fn submit<S: Store>(
+pub(super) fn submit<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     session: SessionKey,
@@ -61,7 +61,7 @@ pub(super) struct LeaderHints(pub(super) Vec<Endpoint>);
 
 impl LeaderHints {
     /// The leader's id and epoch for a partition with these errors.
-    pub(super) fn add<S: Store>(
+    pub(super) fn add<S: Storage>(
         &mut self,
         broker: &Broker<S>,
         conn: ConnId,

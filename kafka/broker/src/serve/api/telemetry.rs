@@ -7,7 +7,7 @@ use crate::config::value::words_of;
 use crate::connections::Conn;
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, BrokerSettings, Chunk, Store};
+use crate::{Broker, BrokerSettings, Chunk, Storage};
 use protocol::messages::keys::supported;
 use protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 use protocol::{ApiKey, ErrorCode, Uuid};
@@ -51,7 +51,7 @@ pub(super) fn is_accepted(image: &MetadataImage, settings: &BrokerSettings) -> b
 }
 
 /// While the keys are not advertised, a client that sends one anyway gets UNSUPPORTED_VERSION instead of losing its connection.
-pub(crate) fn refuse<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn refuse<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (key, version) = (request.header.key, request.header.version);
     if !supported(key).is_some_and(|range| range.contains(version)) {
         return Err(Disconnect::Version { key, version });

@@ -5,7 +5,7 @@ use crate::io::ShardId;
 use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
 use crate::settings::BrokerSettings;
-use crate::store::Store;
+use crate::store::Storage;
 use protocol::sickness::Sickness;
 
 /// The faults that one shard detects, and announces to the others.
@@ -41,13 +41,14 @@ impl Faults {
 
     /// Looks for damage that no scheduled repair shows: a sole replica that is missing or fenced, and any corrupt log
     /// of a single node.
-    pub(super) fn review_logs(&mut self, image: &MetadataImage, partitions: &Partitions<impl Store>) {
+    pub(super) fn review_logs(&mut self, image: &MetadataImage, partitions: &Partitions<impl Storage>) {
         // The logs of a failed log directory are not corrupt.
         let has_failed_dir =
             image.health().suffers(Sickness::DiskFailed) || image.settings().log_dirs.iter().any(|dir| dir.is_offline);
         let is_unusable = partitions.has_unusable_sole_replica() && !has_failed_dir;
         let is_single_node = !image.has_peers() && image.cluster_id().is_some();
-        self.has_corrupt_log = is_unusable || (is_single_node && !partitions.store().suspect_logs().is_empty());
+        self.has_corrupt_log =
+            is_unusable || (is_single_node && !partitions.store().logs_with_read_errors().is_empty());
     }
 
     /// `Some(true)` when a recovery has left this controller an observer, and `Some(false)` when it votes again. A

@@ -7,11 +7,11 @@ use crate::cluster::forward::{ADD_USERS, ForwardedFor, refused_topics};
 use crate::controller::plan::Rejection;
 use crate::io::{ReplyPart, Timer};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use protocol::messages::alter_user_scram_credentials::AlterUserScramCredentialsResponse;
 use protocol::{ApiKey, Reader};
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Forwards a client's request. The controller's response goes back to the client unchanged.
     pub(crate) fn forward_to_active_controller(&mut self, request: &Request<S::Chunk>) {
         self.cluster.forwards.begin(context!(self), request.frame.clone(), ForwardedFor::Client(request.clone()));

@@ -6,14 +6,14 @@ use crate::client::{Identity, loopback};
 use crate::controller::CONTROLLER;
 use crate::io::ReplyPart;
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, Chunk, Client, ConnId, Origin, Store};
+use crate::{Broker, Chunk, Client, ConnId, Origin, Storage};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The connection id of this link in an [`Origin`]. No transport uses it.
 pub(in crate::serve) const IN_PROCESS_CONN: ConnId = ConnId(u64::MAX);
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     pub(super) fn send_local_requests(&mut self) {
         while let Some((seq, frame)) = self.cluster.links.local_requests.pop_front() {
             // The node needs no ACL. A client's request is in an envelope, and is authorized as that client.

@@ -11,12 +11,12 @@ use crate::connections::Connections;
 use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
 use crate::serve::connections::Context;
-use crate::{Broker, BrokerSettings, Chunk, Control, Effect, Now, Origin, Store};
+use crate::{Broker, BrokerSettings, Chunk, Control, Effect, Now, Origin, Storage};
 
 /// A connection is closed this long after its first Produce, Fetch or group request.
 const CONNECTION_AGE_US: u64 = 2_000_000;
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Whether this shard's partitions probably have other leaders than its metadata says.
     pub fn is_isolated(&self) -> bool {
         self.cluster.is_isolated
@@ -30,7 +30,7 @@ impl<C> Cluster<C> {
         now: Now,
         image: &MetadataImage,
         settings: &BrokerSettings,
-        partitions: &Partitions<impl Store>,
+        partitions: &Partitions<impl Storage>,
     ) -> bool {
         let (health, me, silent_ms) = (image.health(), settings.node_id, settings.cluster().unheard_ms());
         let is_silent =

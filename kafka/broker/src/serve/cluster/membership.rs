@@ -12,7 +12,7 @@ use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Effect, ShardId, Store};
+use crate::{Broker, Effect, ShardId, Storage};
 use protocol::ErrorCode;
 
 impl<C> Cluster<C> {
@@ -36,7 +36,7 @@ impl<C> Cluster<C> {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Joins the metadata quorum with the recovered metadata log.
     pub(in crate::serve) fn start_quorum(&mut self) {
         let (found, restored) = (std::mem::take(&mut self.cluster.found), self.cluster.restored.take().map(|it| *it));

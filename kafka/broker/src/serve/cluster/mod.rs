@@ -35,7 +35,7 @@ use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
-use crate::{Broker, Chunk, Effect, Store};
+use crate::{Broker, Chunk, Effect, Storage};
 use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 
@@ -136,7 +136,7 @@ impl<C: Chunk> Cluster<C> {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// Sets the recovered metadata log, which only shard 0 uses, and the checkpointed high watermarks. Call it before
     /// [`Broker::start`].
     pub fn adopt_cluster(&mut self, metadata: FoundMetadata, high_watermarks: HighWatermarks) {

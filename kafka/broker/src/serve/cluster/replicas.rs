@@ -8,9 +8,9 @@ use crate::region::context::Context;
 use crate::region::{Region, RegionEvent};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Effect, PartitionKey, Store};
+use crate::{Broker, Effect, PartitionKey, Storage};
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     /// The periodic pass over the replicas: advances high watermarks, finds damage, and proposes ISR changes to the
     /// controller.
     pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {

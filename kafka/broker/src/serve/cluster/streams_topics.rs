@@ -7,7 +7,7 @@ use crate::cluster::forward::{ForwardedFor, create_topics_frame, refused_topics}
 use crate::controller::plan::Rejection;
 use crate::group::ids::GroupId;
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, Chunk, Client, Store};
+use crate::{Broker, Chunk, Client, Storage};
 use protocol::ErrorCode;
 use protocol::messages::create_topics::CreatableTopic;
 
@@ -31,7 +31,7 @@ impl StreamsTopics {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl<S: Storage> Broker<S> {
     pub(in crate::serve) fn handle_streams_topics(&mut self, StreamsTopics { group, hop }: StreamsTopics) {
         match hop {
             Hop::Create(client, topics) => {

@@ -13,7 +13,7 @@ use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
 use crate::partition::request::{FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo};
 use crate::share_state::{Persister, ShareKey, StateResult};
-use crate::{Chunk, Now, PartitionKey, ShardId, Store};
+use crate::{Chunk, Now, PartitionKey, ShardId, Storage};
 use partition::{Attempt, SharePartition};
 use protocol::ErrorCode;
 use rustc_hash::FxHashMap;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub(crate) const SLOT: u32 = u32::MAX - 1;
 
 /// What [`Leader`] borrows from its shard.
-pub(crate) struct Context<'a, S: Store> {
+pub(crate) struct Context<'a, S: Storage> {
     pub(crate) now: Now,
     pub(crate) me: ShardId,
     pub(crate) image: &'a MetadataImage,
@@ -77,7 +77,7 @@ impl<C: Chunk> Leader<C> {
         self.timers.first().map(|(ms, _)| *ms)
     }
 
-    pub(crate) fn handle_acquire<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, visit: Box<Visit<C>>) {
+    pub(crate) fn handle_acquire<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, visit: Box<Visit<C>>) {
         // Leaders are not told when offsets are reset or a group is deleted. Both need an empty group, so a new session follows.
         for &partition in &visit.added {
             if let Some(partition) =
@@ -89,7 +89,7 @@ impl<C: Chunk> Leader<C> {
         self.visit(cx, visit, 0, None);
     }
 
-    pub(crate) fn handle_cancel<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, request: RequestId) {
+    pub(crate) fn handle_cancel<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, request: RequestId) {
         for (_, read) in self.reads.values_mut() {
             if let Read::Records { visit, .. } = read {
                 visit.take_if(|visit| visit.request == request);
@@ -98,7 +98,7 @@ impl<C: Chunk> Leader<C> {
         self.dequeue(cx, request);
     }
 
-    pub(crate) fn handle_acknowledge<S: Store<Chunk = C>>(
+    pub(crate) fn handle_acknowledge<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         ticket: ReplyTo,
@@ -116,7 +116,7 @@ impl<C: Chunk> Leader<C> {
         self.settle(cx, key);
     }
 
-    pub(crate) fn handle_release<S: Store<Chunk = C>>(
+    pub(crate) fn handle_release<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         key: &ShareKey,
@@ -129,7 +129,7 @@ impl<C: Chunk> Leader<C> {
     }
 
     /// The share coordinator has responded to a read or write.
-    pub(crate) fn handle_persisted<S: Store<Chunk = C>>(
+    pub(crate) fn handle_persisted<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         key: &ShareKey,
@@ -142,7 +142,7 @@ impl<C: Chunk> Leader<C> {
     }
 
     /// The log has responded.
-    pub(crate) fn handle_read<S: Store<Chunk = C>>(
+    pub(crate) fn handle_read<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         ticket: u64,
@@ -163,7 +163,7 @@ impl<C: Chunk> Leader<C> {
         self.settle(cx, &key);
     }
 
-    pub(crate) fn handle_dead_lettered<S: Store<Chunk = C>>(
+    pub(crate) fn handle_dead_lettered<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         key: &ShareKey,
@@ -176,21 +176,21 @@ impl<C: Chunk> Leader<C> {
     }
 
     /// A topic partition at which fetches wait may have new records or another leader.
-    pub(crate) fn handle_change<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, partition: PartitionKey) {
+    pub(crate) fn handle_change<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, partition: PartitionKey) {
         let keys = self.table.range(ShareKey { partition, group: Arc::default() }..).map(|(key, _)| key);
         for key in Vec::from_iter(keys.take_while(|key| key.partition == partition).cloned()) {
             self.settle(cx, &key);
         }
     }
 
-    pub(crate) fn on_time<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>) {
+    pub(crate) fn on_time<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>) {
         while let Some((_, key)) = self.timers.first().filter(|(ms, _)| *ms <= cx.now.mono_ms).cloned() {
             self.settle(cx, &key);
         }
     }
 
     /// Acquires from the visit's partitions, beginning at index `first`, for which `read` may have come from disk.
-    fn visit<S: Store<Chunk = C>>(
+    fn visit<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         mut visit: Box<Visit<C>>,
@@ -235,7 +235,7 @@ impl<C: Chunk> Leader<C> {
         cx.outbox.push_back((visit.request.0, ShareMessage::Acquired(visit)));
     }
 
-    fn dequeue<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, request: RequestId) {
+    fn dequeue<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, request: RequestId) {
         let Some((group, partitions)) = self.queued.remove(&request) else { return };
         for partition in partitions {
             let key = ShareKey { partition, group: Arc::clone(&group) };
@@ -245,7 +245,7 @@ impl<C: Chunk> Leader<C> {
         }
     }
 
-    fn open<S: Store<Chunk = C>>(
+    fn open<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         key: &ShareKey,
@@ -261,7 +261,7 @@ impl<C: Chunk> Leader<C> {
         Ok(self.table.entry(key.clone()).or_insert_with(new))
     }
 
-    fn read<S: Store<Chunk = C>>(
+    fn read<S: Storage<Chunk = C>>(
         &mut self,
         cx: &mut Context<'_, S>,
         key: &ShareKey,
@@ -273,7 +273,7 @@ impl<C: Chunk> Leader<C> {
         cx.partitions.handle_requests(cx.now, cx.me, self.next_ticket, vec![(SLOT, key.partition, ask)]);
     }
 
-    fn settle<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, key: &ShareKey) {
+    fn settle<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, key: &ShareKey) {
         let Some(partition) = self.table.get_mut(key) else { return };
         let next_ms = partition.settle(cx);
 

@@ -2,7 +2,7 @@
 
 use super::Context;
 use super::load::{Load, Log, Step};
-use crate::Store;
+use crate::Storage;
 use crate::group::memory::Charge;
 use crate::metadata::MetadataImage;
 use crate::partition::fetch::share::LeaderView;
@@ -120,7 +120,7 @@ impl SharePartition {
         self.unload_if_requested();
     }
 
-    pub(super) fn acquire<S: Store>(
+    pub(super) fn acquire<S: Storage>(
         &mut self,
         cx: &mut Context<'_, S>,
         member: &Arc<str>,
@@ -180,7 +180,7 @@ impl SharePartition {
     }
 
     /// On success the ticket gets its response once the state is durable.
-    pub(super) fn acknowledge<S: Store>(
+    pub(super) fn acknowledge<S: Storage>(
         &mut self,
         cx: &mut Context<'_, S>,
         ticket: ReplyTo,
@@ -206,7 +206,7 @@ impl SharePartition {
     }
 
     /// Returns the lookup for [`SharePartition::handle_start_offset`], if the state has no start offset.
-    pub(super) fn handle_persisted<S: Store>(
+    pub(super) fn handle_persisted<S: Storage>(
         &mut self,
         cx: &mut Context<'_, S>,
         result: StateResult,
@@ -258,7 +258,7 @@ impl SharePartition {
         None
     }
 
-    pub(super) fn handle_start_offset<S: Store>(
+    pub(super) fn handle_start_offset<S: Storage>(
         &mut self,
         cx: &Context<'_, S>,
         listed: Result<TimestampAndOffset, ErrorCode>,
@@ -280,7 +280,7 @@ impl SharePartition {
     }
 
     /// Does what has become possible. Returns when to call it again, or `None` if the share partition can be dropped.
-    pub(super) fn settle<S: Store>(&mut self, cx: &mut Context<'_, S>) -> Option<u64> {
+    pub(super) fn settle<S: Storage>(&mut self, cx: &mut Context<'_, S>) -> Option<u64> {
         let (log, now_ms) = (self.refresh(cx), cx.now.mono_ms);
         self.write(cx);
         if let Some(window) = self.window().filter(|it| !self.is_dead_lettering && it.dead_letters().next().is_some()) {
@@ -347,7 +347,7 @@ impl SharePartition {
     }
 
     /// Catches up with the metadata, the log and the clock.
-    fn refresh<S: Store>(&mut self, cx: &mut Context<'_, S>) -> Result<LeaderView, ErrorCode> {
+    fn refresh<S: Storage>(&mut self, cx: &mut Context<'_, S>) -> Result<LeaderView, ErrorCode> {
         self.config.refresh(cx.image, &self.key.group);
         let log = cx.partitions.leader_view(self.key.partition);
         match (&mut self.phase, log) {
@@ -369,7 +369,7 @@ impl SharePartition {
         respond(outbox, std::mem::take(&mut self.unwritten), Err(failure));
     }
 
-    fn write<S: Store>(&mut self, cx: &mut Context<'_, S>) {
+    fn write<S: Storage>(&mut self, cx: &mut Context<'_, S>) {
         let (Phase::Active(window), None) = (&mut self.phase, &self.writing) else { return };
         if !window.is_dirty() {
             respond(cx.outbox, std::mem::take(&mut self.unwritten), Ok(()));
@@ -385,13 +385,13 @@ impl SharePartition {
         }
     }
 
-    fn submit<S: Store>(&self, cx: &mut Context<'_, S>, operation: Operation) {
+    fn submit<S: Storage>(&self, cx: &mut Context<'_, S>, operation: Operation) {
         // The key identifies the operation, since there is one at a time.
         cx.persister.submit(cx.now, Caller::Partition, self.key.clone(), operation);
     }
 
     /// Returns the error for the acknowledgements.
-    fn write_failed<S: Store>(&mut self, cx: &mut Context<'_, S>, code: ErrorCode) -> Failure {
+    fn write_failed<S: Storage>(&mut self, cx: &mut Context<'_, S>, code: ErrorCode) -> Failure {
         tracing::debug!(share_partition = %self.key, ?code, "cannot write the share state");
         cx.counters.failed_state_writes += 1;
         if let Some(failure) = fenced(code) {

@@ -1,7 +1,7 @@
 //! Requests about the share group `g` and the topic `t`. Those to the share coordinator are about partition 0.
 
 pub(super) use crate::transactions::rig::{Rig, Told, told};
-use broker::Store;
+use broker::internal::LogStorage;
 use broker::testing::Memory;
 use protocol::batch::{Limits, iter_batches};
 use protocol::messages::*;

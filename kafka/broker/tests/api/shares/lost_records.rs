@@ -1,7 +1,7 @@
 //! A log loses records that the group has acknowledged, and new records get their offsets.
 
 use super::queue::*;
-use broker::Store;
+use broker::internal::LogStorage;
 use broker::metadata::record::Record;
 use protocol::messages::RegisterBrokerRecord;
 

@@ -6,7 +6,7 @@ use crate::request::{Disconnect, Header};
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
 use crate::share::dead_letters;
-use crate::{Broker, ConnId, Store};
+use crate::{Broker, ConnId, Storage};
 use protocol::flat_produce::PartitionSuccess;
 use protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
@@ -21,7 +21,7 @@ const ABORTABLE_SINCE: i16 = 11;
 
 /// Takes the result of one partition, and responds if it was the request's last.
 #[inline(always)]
-pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: ReplyTo, result: ProduceStatus) {
+pub(crate) fn resolve<S: Storage>(broker: &mut Broker<S>, ticket: ReplyTo, result: ProduceStatus) {
     if ticket.slot == dead_letters::SLOT {
         broker.dead_letters_written(
             ticket.request_id,
@@ -33,7 +33,7 @@ pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: ReplyTo, result:
 }
 
 /// Responds to the requests that have timed out.
-pub(crate) fn expire<S: Store>(broker: &mut Broker<S>) {
+pub(crate) fn expire<S: Storage>(broker: &mut Broker<S>) {
     while let Some(mut expired) = broker.pending_produces.pop_expired(broker.now.mono_ms) {
         let has_controller = broker.image.controller_id().is_some();
         let message =
@@ -47,7 +47,7 @@ pub(crate) fn expire<S: Store>(broker: &mut Broker<S>) {
 }
 
 /// Responds to a request that has all its results.
-pub(super) fn finish<S: Store>(broker: &mut Broker<S>, request: Box<PendingProduce>) {
+pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingProduce>) {
     let mut first_error = None;
     for (topic, id) in request.body.topics().iter().zip(&request.topic_ids) {
         let error = request.parts[topic.partitions.clone()].iter().find_map(|part| match part {
@@ -83,7 +83,7 @@ pub(super) fn finish<S: Store>(broker: &mut Broker<S>, request: Box<PendingProdu
     broker.pending_produces.release(request);
 }
 
-fn respond_success<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
+fn respond_success<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce) {
     let success_of = |at: usize| {
         let ProduceStatus::Appended(produced) = request.parts[at] else {
             unreachable!("every partition has succeeded")
@@ -103,7 +103,7 @@ fn respond_success<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
 
 /// Builds the whole message, which has room for errors and leader hints.
 #[cold]
-fn respond_in_full<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
+fn respond_in_full<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce) {
     let PendingProduce { origin, version, correlation_id, throttle_ms, ref body, ref parts, .. } = *request;
     let partition = |at: usize| partition_response(version, body.partitions()[at].index, &parts[at]);
     let topics = body.topics().iter().map(|topic| TopicProduceResponse {
@@ -121,7 +121,7 @@ fn respond_in_full<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
 }
 
 /// Tells a producer that has asked the wrong broker which is the right one, which spares it a pause and a Metadata request.
-fn name_leaders<S: Store>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
+fn name_leaders<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
     let leader_of = |name: &str, id: Uuid, index| {
         let topic = if id == Uuid::ZERO { broker.image.topic(name)?.id } else { id };
         broker.leader_hint(conn, crate::PartitionKey { topic, index })

@@ -10,7 +10,7 @@ use crate::io::Offset;
 use crate::partition::legacy::convert::{DownConverted, down_convert};
 use crate::partition::request::FetchResult;
 use crate::serve::pending_requests::{PendingRequest, RequestKind};
-use crate::{Broker, Store};
+use crate::{Broker, Storage};
 use smallvec::SmallVec;
 
 /// How often one fetch is retried. A partition that still has only control batches is then returned empty.
@@ -24,7 +24,7 @@ pub(super) enum Conversion<C> {
 }
 
 /// Down-converts the selected `records` of each slot.
-pub(super) fn down_convert_all<S: Store>(
+pub(super) fn down_convert_all<S: Storage>(
     broker: &mut Broker<S>,
     fetch: &DelayedFetch,
     results: &[&FetchResult<S::Chunk>],
@@ -61,7 +61,7 @@ pub(super) fn down_convert_all<S: Store>(
 }
 
 /// Starts `fetch` in place of `request`, with the same deadline.
-pub(super) fn retry<S: Store>(broker: &mut Broker<S>, request: &PendingRequest<S::Chunk>, mut fetch: DelayedFetch) {
+pub(super) fn retry<S: Storage>(broker: &mut Broker<S>, request: &PendingRequest<S::Chunk>, mut fetch: DelayedFetch) {
     let Some(conn) = broker.connections.by_id.get(&request.origin.conn) else { return };
     let split = split::by_partition(broker, &conn.client, &mut fetch);
     broker.fan_out(request.origin, &request.header, request.deadline_ms, split, RequestKind::Fetch(fetch));

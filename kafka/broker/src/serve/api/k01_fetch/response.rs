@@ -12,7 +12,7 @@ use crate::partition::request::FetchResult;
 use crate::request::Header;
 use crate::serve::connections::connection_context;
 use crate::serve::pending_requests::PendingRequest;
-use crate::{Broker, Chunk, Origin, Store};
+use crate::{Broker, Chunk, Origin, Storage};
 use protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -26,7 +26,7 @@ const STORAGE_ERROR_SINCE: i16 = 6;
 pub(super) type SelectedRecords<C> = SmallVec<[Vec<C>; 8]>;
 
 /// Responds with the results that the partitions have returned.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, request: &PendingRequest<S::Chunk>, fetch: &DelayedFetch) {
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, request: &PendingRequest<S::Chunk>, fetch: &DelayedFetch) {
     let (origin, header) = (request.origin, &request.header);
     let missing = FetchResult::failed(ErrorCode::UnknownServerError);
     let converted: Vec<FetchResult<S::Chunk>>;
@@ -84,7 +84,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, request: &PendingRequest<
 }
 
 /// Responds with a top-level error and no partitions.
-pub(super) fn respond_with_error<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, code: ErrorCode) {
+pub(super) fn respond_with_error<S: Storage>(broker: &mut Broker<S>, origin: Origin, header: &Header, code: ErrorCode) {
     let response = FetchResponse { error_code: code.code(), ..FetchResponse::default() };
     broker.respond(origin, header, |writer, version| response.encode(writer, version));
 }
@@ -129,7 +129,7 @@ fn select_within<C: Chunk>(results: &[&FetchResult<C>], bytes_max: usize) -> Sel
 }
 
 /// Counts the fetch and its bytes for each topic.
-fn update_metrics<S: Store>(
+fn update_metrics<S: Storage>(
     broker: &mut Broker<S>,
     request: &PendingRequest<S::Chunk>,
     fetch: &DelayedFetch,

@@ -8,7 +8,7 @@ use crate::connections::sessions::{
 };
 use crate::partition::request::FetchResult;
 use crate::replication::session::end_of_batches;
-use crate::{Broker, Client, Store};
+use crate::{Broker, Client, Storage};
 use protocol::messages::FetchRequest;
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(super) enum SessionUse {
 }
 
 /// Closes or updates the request's session. Returns the partitions to read, in order.
-pub(super) fn resolve<S: Store>(
+pub(super) fn resolve<S: Storage>(
     broker: &mut Broker<S>,
     client: &Client,
     body: &FetchRequest<'_>,
@@ -87,7 +87,7 @@ pub(super) fn listed_positions(body: &FetchRequest<'_>, version: i16) -> Vec<(To
 
 /// Records in the session what the response will have. Returns the response's session id and, for an incremental fetch, whether each slot
 /// is included.
-pub(super) fn record_response<S: Store>(
+pub(super) fn record_response<S: Storage>(
     broker: &mut Broker<S>,
     fetch: &DelayedFetch,
     results: &[&FetchResult<S::Chunk>],

@@ -5,13 +5,13 @@ use crate::connections::sender::FetchSender;
 use crate::connections::sessions::TopicRef;
 use crate::partition::request::{FetchResult, PartitionRequest, PartitionResponse};
 use crate::serve::pending_requests::SplitRequest;
-use crate::{Broker, Client, Store};
+use crate::{Broker, Client, Storage};
 use protocol::{ApiKey, ErrorCode};
 use smallvec::{SmallVec, smallvec};
 
 /// Authorizes and locates each partition, in order. Consecutive partitions of one topic share its entry in the response. Records the absent
 /// partitions and the owning shards in `fetch`.
-pub(super) fn by_partition<S: Store>(
+pub(super) fn by_partition<S: Storage>(
     broker: &Broker<S>,
     client: &Client,
     fetch: &mut DelayedFetch,

@@ -1,0 +1,272 @@
+//! The released names in `node::store`, and the methods of release 0.3's `Store` for [`EngineStore`].
+#![allow(deprecated, reason = "the released forms use each other")]
+
+use crate::store::{EngineStore, into_chunks, read_fault};
+use broker::config::CleanerSettings;
+use broker::internal::{DirStorage, LogStorage, RepairStorage};
+use broker::io::ReadFault;
+use broker::log_dirs::DirId;
+use broker::store::{
+    Append, AppendRefused, BatchFacts, CompactionTerms, KnownTransactions, LogId, LogOffsets, LogPlace, LogSettings,
+    LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreRead, VerbatimRefused,
+};
+use engine::log::{CheckpointedLog, LogConfig, Read, ReadError};
+use engine::mem::Slice;
+use protocol::batch::BatchView;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+pub use crate::store::{EngineChunk as Mem, StoreDir as Folder};
+
+#[doc(hidden)]
+#[deprecated(note = "the broker and the engine use the same `LogId`")]
+pub fn engine_id(log: LogId) -> LogId {
+    log
+}
+
+#[doc(hidden)]
+#[deprecated(note = "the broker and the engine use the same `LogId`")]
+pub fn broker_id(log: LogId) -> LogId {
+    log
+}
+
+#[doc(hidden)]
+#[deprecated(note = "only the node itself needs it")]
+pub fn chunks(slices: Vec<Slice>) -> Vec<Mem> {
+    into_chunks(slices)
+}
+
+#[doc(hidden)]
+#[deprecated(note = "only the node itself needs it")]
+pub fn fault(error: ReadError) -> ReadFault {
+    read_fault(error)
+}
+
+#[doc(hidden)]
+#[deprecated(note = "use `LogConfig::from`")]
+pub fn config(settings: &LogSettings) -> LogConfig {
+    settings.into()
+}
+
+impl EngineStore {
+    #[doc(hidden)]
+    #[deprecated(note = "only the node itself needs it")]
+    pub fn miss(&mut self, promised: Vec<CheckpointedLog>, nameless: BTreeMap<PathBuf, bool>) {
+        self.set_missing_logs(promised, nameless)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "only the node itself needs it")]
+    pub fn count(&mut self, dir: &Path) {
+        self.count_log(dir)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "only the node itself needs it")]
+    pub fn recount(&mut self, from: &Path, to: &Path) {
+        self.count_moved_log(from, to)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "only the node itself needs it")]
+    pub fn look(&self, log: LogId, range: ReadRange) -> Read {
+        self.plan_read(log, range)
+    }
+}
+
+// The marker keeps the broker's adapter for `Store<()>` from overlapping the direct implementation of `Storage`.
+impl Store<EngineStore> for EngineStore {
+    type Chunk = Mem;
+
+    fn create(&mut self, spec: &LogSpec) -> LogId {
+        LogStorage::create(self, &spec.into())
+    }
+
+    fn write_off(&mut self, spec: &LogSpec) {
+        LogStorage::forget_lost_log(self, &spec.into())
+    }
+
+    fn forget_absent_logs(&mut self) {
+        LogStorage::forget_absent_logs(self)
+    }
+
+    fn is_blocked(&self, topic: &str, partition: i32) -> bool {
+        DirStorage::has_unreadable_dir(self, topic, partition)
+    }
+
+    fn configure(&mut self, log: LogId, settings: &LogSettings) {
+        LogStorage::set_config(self, log, &settings.into())
+    }
+
+    fn delete(&mut self, log: LogId) {
+        LogStorage::delete(self, log)
+    }
+
+    fn put_aside(&mut self, log: LogId) {
+        DirStorage::rename_to_stray(self, log)
+    }
+
+    fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
+        LogStorage::append(self, log, batch.into())
+    }
+
+    fn append_chunk(&mut self, log: LogId, records: &mut Mem, facts: BatchFacts) -> Result<(), AppendRefused> {
+        LogStorage::append_chunk(self, log, records, facts.into())
+    }
+
+    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
+        LogStorage::append_as_follower(self, log, batch)
+    }
+
+    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
+        LogStorage::truncate_by_epoch(self, log, epoch, end)
+    }
+
+    fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
+        LogStorage::truncate_fully_and_start_at(self, log, offset)
+    }
+
+    fn retain_from(&mut self, log: LogId, offset: i64) {
+        self.logs.retain_from(log, offset)
+    }
+
+    fn keep_tombstones(&mut self, log: LogId, on: bool) {
+        LogStorage::set_keep_tombstones(self, log, on)
+    }
+
+    fn set_peers_first_dirty(&mut self, log: LogId, offset: i64) {
+        LogStorage::set_peers_first_dirty_offset(self, log, offset)
+    }
+
+    fn is_fenced(&self, log: LogId) -> bool {
+        LogStorage::is_fenced(self, log)
+    }
+
+    fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<Mem> {
+        LogStorage::read(self, log, range)
+    }
+
+    fn offsets(&self, log: LogId) -> LogOffsets {
+        LogStorage::offsets(self, log).to_offsets()
+    }
+
+    fn advance_start(&mut self, log: LogId, to: i64) {
+        LogStorage::advance_log_start(self, log, to)
+    }
+
+    fn end_of_epoch(&self, log: LogId, epoch: i32) -> Option<(i32, i64)> {
+        LogStorage::end_offset_for_epoch(self, log, epoch)
+    }
+
+    fn max_timestamp(&self, log: LogId) -> Option<(i64, i64)> {
+        LogStorage::max_timestamp(self, log)
+    }
+
+    fn first_dirty(&self, log: LogId) -> i64 {
+        LogStorage::first_dirty_offset(self, log)
+    }
+
+    fn size_bytes(&self, log: LogId) -> u64 {
+        LogStorage::size_bytes(self, log)
+    }
+
+    fn segments(&self, log: LogId) -> Vec<(i64, i64)> {
+        LogStorage::segment_timestamps(self, log)
+    }
+
+    fn hold_rebuilt(&mut self, bytes: Vec<u8>) -> Mem {
+        LogStorage::track_converted(self, bytes)
+    }
+
+    fn rebuilt_bytes(&self) -> usize {
+        LogStorage::converted_bytes(self)
+    }
+
+    fn place(&self, log: LogId) -> LogPlace {
+        DirStorage::location(self, log)
+    }
+
+    fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused> {
+        DirStorage::move_log(self, log, to)
+    }
+
+    fn compact(&mut self, log: LogId, terms: CompactionTerms) {
+        LogStorage::compact(self, log, terms)
+    }
+
+    fn set_cleaner(&mut self, settings: &CleanerSettings) {
+        LogStorage::set_cleaner_settings(self, settings)
+    }
+
+    fn set_cordoned(&mut self, dirs: &[DirId]) {
+        DirStorage::set_cordoned_dirs(self, dirs)
+    }
+
+    fn take_offline(&mut self, dir: DirId) {
+        DirStorage::mark_dir_offline(self, dir)
+    }
+
+    fn missing_start(&self, log: LogId) -> Option<i64> {
+        RepairStorage::missing_start(self, log)
+    }
+
+    fn set_missing_start(&mut self, log: LogId, start: Option<i64>) {
+        RepairStorage::set_missing_start(self, log, start)
+    }
+
+    fn keep_truncated(&mut self, log: LogId) -> Option<String> {
+        DirStorage::preserve_truncated(self, log)
+    }
+
+    fn read_back(&mut self, log: LogId) {
+        RepairStorage::start_verification(self, log)
+    }
+
+    fn is_read_back(&self, log: LogId) -> Option<bool> {
+        RepairStorage::is_verification_done(self, log)
+    }
+
+    fn suspect_logs(&self) -> Vec<LogId> {
+        RepairStorage::logs_with_read_errors(self)
+    }
+
+    fn needs_repair(&self, log: LogId) -> bool {
+        RepairStorage::needs_repair(self, log)
+    }
+
+    fn repair(&mut self, log: LogId, policy: RepairPolicy) {
+        RepairStorage::start_repair(self, log, policy)
+    }
+
+    fn supply(&mut self, log: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String> {
+        RepairStorage::supply_batches(self, log, records, peer_epoch)
+    }
+
+    fn supply_nothing(&mut self, log: LogId) {
+        RepairStorage::report_batches_unavailable(self, log)
+    }
+
+    fn unreadable_offsets(&self, log: LogId) -> Option<i64> {
+        RepairStorage::unreadable_offsets(self, log)
+    }
+
+    fn salvage(&mut self, log: LogId, known: KnownTransactions) {
+        RepairStorage::start_salvage(self, log, known)
+    }
+
+    fn has_repair_event(&self) -> bool {
+        RepairStorage::has_repair_event(self)
+    }
+
+    fn poll_repair(&mut self) -> Option<(LogId, RepairEvent)> {
+        RepairStorage::poll_repair(self)
+    }
+
+    fn set_move_rate(&mut self, bytes_per_s: Option<u64>) {
+        DirStorage::set_move_rate(self, bytes_per_s)
+    }
+
+    fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
+        LogStorage::write_snapshot(self, log, upto, state)
+    }
+}

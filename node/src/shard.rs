@@ -1,121 +1,131 @@
-//! The one loop: a shard's machines around its driver, turn by turn.
+//! The event loop. A node runs one shard per core: a thread with its own connections, partitions and I/O driver.
+//!
+//! The transports, the broker and the logs are state machines that do no I/O themselves. One iteration of the loop, a
+//! *turn*, passes the driver's completions to them, and their new operations to the driver:
 //!
 //! ```text
-//!            ┌────────────── completions ───────────────┐
-//!   driver ──┼─► transport ── frames ──► broker ── replies ─► transport ── sends, receives ─► driver
-//!            ├─► logs ─────── durable ──►   │  ├─ appends (in the call) ─► logs ── writes ────► driver
-//!            ├─► tasks ────── read ─────►   │  └─ reads ──► tasks ── reads ───────────────────► driver
-//!   mailbox ─┴─────────────── messages ─►   └──── messages ─► mailbox
+//!  completions                                                                   submissions
+//!  socket ───► transport ── requests ──► ┌────────┐ ── responses ──► transport ──► socket
+//!  disk ─────► logs ─────── durable ───► │ broker │ ── append, truncate ─► logs ──► disk
+//!  disk ─────► tasks ────── records ───► │        │ ── disk reads ──────► tasks ──► disk
+//!  other shards ─────────── messages ──► └────────┘ ── messages ──────────────────► other shards
 //! ```
-//! Everything of a turn is batched: one reap, one send a connection, one wake-up a peer, one submit. Meaning is the
-//! broker's, bytes are the engine's; here is only the order of things.
+//!
+//! A turn batches its work: it reaps and submits once, sends once per connection, and wakes each other shard at most
+//! once. This module only orders the steps. `connections` passes requests to the broker, `effects` carries out what the
+//! broker decides, `reads` serves fetches from disk, and `cluster` has the connections to other nodes.
 
 mod broker_reserve;
 mod cluster;
 mod connections;
+mod effects;
 mod log_dirs;
 mod probes;
 mod reads;
 mod shutdown;
+mod startup;
 mod stray_dirs;
 
 pub use crate::transports::ControllerQuic;
 
+use crate::cluster::Inbox;
+use crate::cluster::addresses::NodeAddresses;
 use crate::cluster::dial::Dialer;
-use crate::counters::ShardCounters;
-use crate::disk_reads::{DiskRead, DiskReadQueue, MAX_WAIT_MS, MEMORY_POLL_MS, WaitLimit};
+use crate::disk_reads::{DiskReadQueue, MEMORY_POLL_MS};
 use crate::lifecycle::Lifecycle;
 use crate::log_throttle::LogThrottle;
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
+use crate::metrics::{Probe, SupplementSlot};
 use crate::reconfig::MainThreadTask;
-use crate::shards::MetadataCounts;
-use crate::store::{self, EngineChunk, EngineStore};
+use crate::store::EngineStore;
 use crate::zero_copy;
-use broker::controller::plan::TakeOver;
-use broker::internal::ShardEffect;
-use broker::io::ReplyPart;
+use broker::api::telemetry::Pushed;
 use broker::store::LogId;
-use broker::{Broker, Effect, Input, Now, Responses};
+use broker::{Broker, Input, Now};
 use engine::internal::LatencyHistogram;
 use engine::io::{Done, Owner};
-use engine::log::{LogEvent, ShutdownError};
+use engine::log::ShutdownError;
 use engine::mailbox::Parking;
-use engine::mem::Slice;
 use engine::shard::Io;
 use engine::time::Mono;
-use protocol::Uuid;
 use shutdown::Phase;
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
-use transport::replies::Answer;
-use transport::{Binding, Event, ListenContext, Namespace, Transport, TransportSet};
+use transport::{Event, Namespace, Transport, TransportSet};
 
-/// What the loop does after a turn.
+/// What the event loop does after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// Something is due already: take the next turn at once.
+    /// Work is waiting: run the next turn at once.
     Again,
-    /// Nothing to do before this time, unless something completes.
+    /// Park until this deadline, if there is one, or until an operation completes.
     Park(Option<Mono>),
-    /// The shard has ended; [`Shard::take_result`] says how.
+    /// The shard has stopped; [`Shard::take_result`] says how.
     Finished,
 }
 
-/// One core of the broker.
+/// One core's event loop, and the state machines that it drives.
+///
+/// Call [`Shard::turn`] until it returns [`Turn::Finished`], and park as it says in between. [`Shard::run`] does that.
 pub struct Shard {
     io: Io,
+
+    /// The transports of the broker's listeners, for clients and followers.
     pub(crate) transports: TransportSet,
-    /// Empty, except on shard 0 of a controller.
+    /// The memory budget of each of those transports.
+    pub(crate) transport_budget_bytes: usize,
+    /// The transports of the controller listeners. Empty, except on shard 0 of a controller.
     pub(crate) controller: TransportSet,
+    /// The outgoing connections to other nodes, such as those of the replica fetchers.
     dialer: Dialer,
+    /// Connections that migrated here before the metadata was loaded, or before their transport was open.
+    pending_connections: Vec<MigratedConnection>,
+    unidentified: broker_reserve::Unidentified,
+    /// The other nodes' IP addresses, on shard 0 of a cluster's node.
+    addresses: Option<NodeAddresses>,
+
+    /// This shard's part of the broker. It owns the store, which has the logs of the shard's partitions.
     broker: Broker<EngineStore>,
     mailboxes: Mailboxes,
     lifecycle: Arc<Lifecycle>,
     phase: Phase,
-    /// What tasks found, for the broker.
-    inbox: Rc<RefCell<VecDeque<Input<EngineChunk>>>>,
-    /// Reads that wait for memory.
+    /// The inputs that tasks and links have produced for the broker: disk reads, and responses from other nodes.
+    inbox: Inbox,
+    to_main_thread: Box<dyn FnMut(MainThreadTask)>,
+    /// The first log write that failed before clients could connect.
+    startup_failure: Option<String>,
+
+    /// The disk reads that wait for memory.
     disk_reads: Rc<RefCell<DiskReadQueue>>,
-    /// Searches by time that met a segment which left service meanwhile: ticket, log, timestamp.
-    timestamp_retries: Rc<RefCell<Vec<(u64, LogId, i64)>>>,
-    /// What this shard last said that it waits for, in bytes.
+    /// The memory that those reads wait for, as last published to `lifecycle`.
     read_demand_bytes: usize,
-    log_throttle: LogThrottle,
-    unidentified: broker_reserve::Unidentified,
-    /// On shard 0 of a cluster's node.
-    addresses: Option<crate::cluster::addresses::NodeAddresses>,
-    /// Of records, in answers.
-    fetched: FetchCounters,
-    /// Connections that came before the metadata was known here, or before their transport was open.
-    pending_connections: Vec<MigratedConnection>,
-    /// How often somebody had asked for the counts when they were last logged.
-    counter_requests: usize,
-    /// How long its turns took.
-    turn_times: LatencyHistogram,
-    /// `log.journal.dirs` waits for its feature level, which was logged.
+    /// Timestamp lookups to repeat, because their segment was replaced or deleted: ticket, log and timestamp.
+    timestamp_retries: Rc<RefCell<Vec<(u64, LogId, i64)>>>,
     external_journals: log_dirs::ExternalJournals,
     probed_dirs: log_dirs::ProbedDirs,
     stray_result: stray_dirs::StrayResult,
+
+    /// Requests for this shard's metrics.
+    probes: Option<Receiver<Probe>>,
+    pub(crate) supplement: SupplementSlot,
+    /// Receives the metrics that clients push (KIP-714).
+    pushes: Option<SyncSender<Box<Pushed>>>,
+    fetched: FetchCounters,
+    turn_times: LatencyHistogram,
+    /// The number of SIGUSR1 requests when the counters were last logged.
+    counter_requests: usize,
+    log_throttle: LogThrottle,
+
+    /// Empty between turns; kept for its capacity.
     completions: Vec<Done>,
     /// Empty between turns; kept for its capacity.
     events: VecDeque<Event>,
-    /// Takes what is to be done outside the shards.
-    to_main_thread: Box<dyn FnMut(MainThreadTask)>,
-    /// Why a log did not take what the start had to write.
-    startup_failure: Option<String>,
-    /// Where operators look.
-    probes: Option<Receiver<crate::metrics::Probe>>,
-    pub(crate) supplement: crate::metrics::SupplementSlot,
-    /// The memory budget of each transport.
-    pub(crate) transport_budget_bytes: usize,
-    pushes: Option<SyncSender<Box<broker::api::telemetry::Pushed>>>,
 }
 
-/// Record bytes in answers, and those of them that had to be copied.
+/// The record bytes in fetch responses, and the part of them that had to be copied.
 #[derive(Clone, Copy, Debug, Default)]
 struct FetchCounters {
     bytes: u64,
@@ -123,7 +133,7 @@ struct FetchCounters {
 }
 
 impl Shard {
-    /// A shard whose broker has adopted its partitions.
+    /// Creates a shard around a broker whose logs have been recovered, and starts that broker.
     pub fn with_transports(
         io: Io,
         transports: TransportSet,
@@ -132,122 +142,70 @@ impl Shard {
         lifecycle: Arc<Lifecycle>,
         disk_reads: DiskReadQueue,
     ) -> Shard {
-        let (phase, inbox, disk_reads, completions) =
-            (Phase::Serving, Rc::default(), Rc::new(RefCell::new(disk_reads)), Vec::new());
-        let (read_demand_bytes, log_throttle, fetched, counter_requests) =
-            (0, LogThrottle::default(), FetchCounters::default(), 0);
+        let inbox = Inbox::default();
+        let dialer = Dialer::new(io.clone(), Rc::clone(&inbox));
         let mut shard = Shard {
-            dialer: Dialer::new(io.clone(), Rc::clone(&inbox)),
             io,
-            transports,
-            controller: TransportSet::default(),
             broker,
             mailboxes,
             lifecycle,
-            phase,
+            phase: Phase::Serving,
             inbox,
-            disk_reads,
-            timestamp_retries: Rc::default(),
-            read_demand_bytes,
-            log_throttle,
+            to_main_thread: Box::new(drop),
+            startup_failure: None,
+            transports,
+            transport_budget_bytes: usize::MAX,
+            controller: TransportSet::default(),
+            dialer,
+            pending_connections: Vec::new(),
             unidentified: broker_reserve::Unidentified::default(),
             addresses: None,
-            fetched,
-            pending_connections: Vec::new(),
-            counter_requests,
-            turn_times: LatencyHistogram::default(),
+            disk_reads: Rc::new(RefCell::new(disk_reads)),
+            read_demand_bytes: 0,
+            timestamp_retries: Rc::default(),
             external_journals: log_dirs::ExternalJournals::default(),
             probed_dirs: log_dirs::ProbedDirs::default(),
             stray_result: Rc::default(),
-            completions,
-            events: VecDeque::new(),
-            to_main_thread: Box::new(drop),
-            startup_failure: None,
             probes: None,
             supplement: Arc::default(),
-            transport_budget_bytes: usize::MAX,
             pushes: None,
+            fetched: FetchCounters::default(),
+            turn_times: LatencyHistogram::default(),
+            counter_requests: 0,
+            log_throttle: LogThrottle::default(),
+            completions: Vec::new(),
+            events: VecDeque::new(),
         };
+
         let now = shard.clock(shard.io.now());
         shard.broker.start(now);
         shard
     }
 
-    /// Lets connections be dealt out among the shards that say so, and move between them, where the driver can do that.
-    pub fn enable_connection_migration(&mut self) {
-        if self.io.with_driver(|driver| driver.hands_over()) {
-            self.transports.iter_mut().for_each(|transport| transport.share(usize::from(self.mailboxes.shard_id().0)));
-        }
-    }
-
-    /// Gives what is to be done outside the shards to `outside`, instead of dropping it.
-    pub fn set_main_thread_sender(&mut self, to_main_thread: impl FnMut(MainThreadTask) + 'static) {
-        self.to_main_thread = Box::new(to_main_thread);
-    }
-
-    /// Opens the broker's listeners, unless the shard is draining already.
-    pub(crate) fn open_listeners(
-        &mut self,
-        bindings: &mut [Box<dyn Binding>],
-        context: &ListenContext,
-    ) -> io::Result<()> {
-        if !matches!(self.phase, Phase::Serving | Phase::ControlledShutdown) {
-            return Ok(());
-        }
-        bindings.iter_mut().try_for_each(|binding| binding.listen(context, &mut self.transports))
-    }
-
-    /// Which one it is.
+    /// This shard's index, from 0.
     pub fn index(&self) -> usize {
         usize::from(self.mailboxes.shard_id().0)
     }
 
-    /// Whether no stop has begun.
+    /// This shard's part of the broker.
+    pub fn broker(&self) -> &Broker<EngineStore> {
+        &self.broker
+    }
+
+    /// Whether no shutdown has begun.
     pub(crate) fn is_serving(&self) -> bool {
         matches!(self.phase, Phase::Serving)
     }
 
-    /// True once the metadata is known here, or known to be unusable: before, every topic would look unknown.
-    pub fn is_loaded(&self) -> bool {
-        self.broker.is_ready() || self.failure().is_some()
-    }
-
-    /// How much the metadata lists.
-    pub fn metadata_counts(&self) -> MetadataCounts {
-        let image = self.broker.image();
-        MetadataCounts { topics: image.topic_count(), partitions: image.partition_count() }
-    }
-
-    /// Why this shard cannot serve.
-    pub fn failure(&self) -> Option<&str> {
-        self.broker.start_failure().or_else(|| self.startup_failure().filter(|_| !self.broker.is_ready()))
-    }
-
-    /// Why a log did not take what was written before clients came: only a start does that, and it would wait for ever.
-    pub fn startup_failure(&self) -> Option<&str> {
-        self.startup_failure.as_deref().or(self.broker.metadata_log_failure())
-    }
-
-    /// Makes topics of the logs that the metadata does not know; they exist once [`Shard::has_topics`] their ids. For shard 0.
-    /// `producer_id` is the highest in the logs of any shard.
-    pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
-        self.broker.take_over(found, producer_id)
-    }
-
-    /// True once the metadata here lists all of `topics`.
-    pub fn has_topics(&self, topics: &[Uuid]) -> bool {
-        topics.iter().all(|id| self.broker.image().topic_by_id(*id).is_some())
-    }
-
-    /// Turns and parks until `enough`, or until the shard has nothing left to do; true in the first case.
-    pub fn run_until(&mut self, enough: impl Fn(&Shard) -> bool) -> bool {
+    /// Runs the event loop until `is_done` holds, and returns true. Returns false if the shard stops first.
+    pub fn run_until(&mut self, is_done: impl Fn(&Shard) -> bool) -> bool {
         loop {
             match self.turn() {
                 Turn::Finished => return false,
-                _ if enough(self) => return true,
+                _ if is_done(self) => return true,
                 Turn::Again => {}
                 Turn::Park(until) => {
-                    if let Some(_asleep) = self.prepare_park() {
+                    if let Some(_parking) = self.prepare_park() {
                         self.io.park(until);
                     }
                 }
@@ -255,30 +213,69 @@ impl Shard {
         }
     }
 
-    /// Turns and parks until the shard has ended.
+    /// Runs the event loop until the shard has stopped.
     pub fn run(mut self) -> Result<(), ShutdownError> {
         while self.run_until(|_| false) {}
         self.take_result().unwrap_or(Ok(()))
     }
 
-    /// Announces that this shard sleeps until something completes or its time comes; senders of mail wake it while the
-    /// guard lives. `None` when there is mail already: take the next turn.
+    /// Announces that this shard is about to park. While the guard lives, other shards wake it when they send it a
+    /// message. Returns `None` if a message is already waiting.
     pub fn prepare_park(&mut self) -> Option<Parking> {
         self.mailboxes.park()
     }
 
-    /// How the shard ended; to be asked once, after [`Turn::Finished`].
+    /// Whether the logs were closed cleanly. It is available once, after [`Turn::Finished`].
     pub fn take_result(&mut self) -> Option<Result<(), ShutdownError>> {
         match &mut self.phase {
-            Phase::Ended(result) => result.take(),
+            Phase::Stopped(result) => result.take(),
             _ => None,
         }
     }
 
-    /// One turn.
+    /// Runs one iteration of the event loop. It never blocks.
     pub fn turn(&mut self) -> Turn {
-        let (mut completions, began) = (std::mem::take(&mut self.completions), self.io.now());
+        let began = self.io.now();
+        let now = self.reap_completions();
+        if matches!(self.phase, Phase::Closing(_) | Phase::Stopped(_)) {
+            return self.turn_closing(now);
+        }
+
+        self.transports.iter_mut().for_each(|transport| transport.tick(now));
+        self.advance_shutdown(now);
+        if matches!(self.phase, Phase::Closing(_)) {
+            return Turn::Again;
+        }
+
+        // The broker measures request latency by this clock, and needs to know how far connections exceed their budget.
+        self.broker.set_request_clock(now.0 / 1_000);
+        let overdrafts = self.transports.iter().map(|it| it.spent_bytes().saturating_sub(self.transport_budget_bytes));
+        self.broker.note_network_overdraft(|| overdrafts.sum());
+        self.serve_probes();
+
+        // All requests are handled before any write starts, so that their appends share writes and fsyncs.
+        self.process_inputs(now);
+        self.drive_stray_task();
+        self.process_effects(now);
+        self.start_reads();
+
+        self.submit_client_ops();
+        self.submit_cluster_ops();
+        self.send_connections();
+        self.forward_datagrams();
+        self.mailboxes.flush(&self.io);
+
+        self.log_counters_if_requested();
+        self.turn_times.record(self.io.now().since(began));
+        self.next_turn(now)
+    }
+
+    /// Polls the driver and the tasks, and passes each completion to the state machine that submitted its operation.
+    /// Returns the time of this turn.
+    fn reap_completions(&mut self) -> Mono {
+        let mut completions = std::mem::take(&mut self.completions);
         self.io.turn(&mut completions);
+
         let now = self.io.now();
         for done in completions.drain(..) {
             match done.token.owner() {
@@ -288,42 +285,14 @@ impl Shard {
                     namespace => self.transports.owner(namespace).handle(done, now),
                 },
                 Owner::Node => self.complete_controller_op(done, now),
-                Owner::Task => unreachable!("tasks get theirs from Io"),
+                Owner::Task => unreachable!("Io delivers the completions of tasks"),
             }
         }
         self.completions = completions;
-        if matches!(self.phase, Phase::Closing(_) | Phase::Ended(_)) {
-            return self.turn_closing(now);
-        }
-        self.transports.iter_mut().for_each(|transport| transport.tick(now));
-        self.advance_shutdown(now);
-        if matches!(self.phase, Phase::Closing(_)) {
-            return Turn::Again;
-        }
-        self.broker.set_request_clock(now.0 / 1_000);
-        let overdrafts = self.transports.iter().map(|it| it.spent_bytes().saturating_sub(self.transport_budget_bytes));
-        self.broker.note_network_overdraft(|| overdrafts.sum());
-        self.serve_probes();
-        self.process_inputs(now);
-        self.drive_stray_task();
-        self.process_effects(now);
-        self.start_reads();
-        for transport in self.transports.iter_mut() {
-            zero_copy::lease_buffers(transport, &mut self.broker);
-            transport.set_read_pressure(self.mailboxes.is_congested());
-            while let Some((token, op)) = transport.poll_op() {
-                self.io.submit(token, op);
-            }
-        }
-        self.submit_cluster_ops();
-        self.send_connections();
-        self.forward_datagrams();
-        self.mailboxes.flush(&self.io);
-        self.log_counters_if_requested();
-        self.turn_times.record(self.io.now().since(began));
-        self.next_turn(now)
+        now
     }
 
+    /// While the logs are closing, they belong to the shutdown and no longer to the broker's store.
     fn complete_log_op(&mut self, done: Done) {
         match &mut self.phase {
             Phase::Closing(closing) => closing.logs.handle(done),
@@ -331,46 +300,28 @@ impl Shard {
         }
     }
 
-    /// What was done so far.
-    pub fn counters(&self) -> ShardCounters {
-        let store = self.broker.store();
-        ShardCounters {
-            net: self.transports.iter().map(Transport::tally).sum(),
-            connections: self.transports.connection_count(),
-            driver_bytes: self.io.with_driver(|driver| driver.copied_bytes()),
-            produced_bytes: store.produced_bytes(),
-            tail_bytes: store.logs.copied_bytes(),
-            edge_bytes: store.logs.partial_block_bytes(),
-            fetched_bytes: self.fetched.bytes,
-            fetch_copied_bytes: self.fetched.copied_bytes,
-            mail: self.mailboxes.sent(),
-            strays: self.mailboxes.forwarded_datagrams(),
-        }
-    }
-
-    fn log_counters_if_requested(&mut self) {
-        let requests = self.lifecycle.counter_requests();
-        if std::mem::replace(&mut self.counter_requests, requests) != requests {
-            tracing::info!("counters of shard {}: {}", self.mailboxes.shard_id().0, self.counters());
-        }
-    }
-
-    /// Everything that happened outside, to the broker.
+    /// Passes all new input to the broker.
     fn process_inputs(&mut self, mono: Mono) {
         let now = self.clock(mono);
+
+        // Requests for the partitions of this shard, and responses from those of others.
         while let Some((from, item)) = self.mailboxes.receive_item() {
             match item {
                 MailboxItem::Bundle(bundle) => self.broker.handle_bundle(from, bundle, now),
                 MailboxItem::Message(msg) => self.broker.handle_message(from, msg, now),
                 MailboxItem::Connection(migrated) => self.pending_connections.push(*migrated),
-                MailboxItem::Datagrams(stray) => self.receive_datagrams(*stray, mono),
+                MailboxItem::Datagrams(datagrams) => self.receive_datagrams(*datagrams, mono),
             }
         }
+
+        // Without the metadata, every topic would look unknown to a migrated connection.
         if self.is_loaded() {
             std::mem::take(&mut self.pending_connections)
                 .into_iter()
                 .for_each(|migrated| self.adopt_connection(migrated, mono, now));
         }
+
+        // Requests: first those to the controller, then those of clients and followers.
         self.poll_controller_events(mono, now);
         self.dialer.tick(mono);
         while self.transports.iter_mut().any(|transport| transport.poll_events(&mut self.events)) {
@@ -379,64 +330,41 @@ impl Shard {
             }
         }
         self.expire_unidentified(mono);
+
+        // Completed disk reads, and responses from other nodes, such as a leader's Fetch responses.
         loop {
             let Some(input) = self.inbox.borrow_mut().pop_front() else { break };
             self.broker.handle(input, now);
         }
+
+        // Timers come last, so that a delayed fetch or produce that these inputs complete does not time out.
         if self.broker.next_deadline().is_some_and(|at| at <= now.mono_ms) {
             self.report_disk_progress();
             self.broker.handle(Input::Tick, now);
         }
     }
 
-    /// Effects to where they belong, and what the logs have to say to them, until both are quiet.
-    fn process_effects(&mut self, mono: Mono) {
-        let now = self.clock(mono);
-        loop {
-            self.send_responses();
-            while let Some(effect) = self.broker.poll_shard_effect() {
-                self.apply_effect(effect);
-                self.send_responses();
-            }
-            let wall = engine::time::Wall(self.broker.image().time(now).wall_ms);
-            self.broker.store_mut().logs.pump(mono, wall);
-            let mut quiet = true;
-            while let Some(event) = self.broker.store_mut().logs.poll_event() {
-                log_storage_event(&event);
-                if !self.lifecycle.is_open() {
-                    self.startup_failure = self.startup_failure.take().or_else(|| write_failure(&event));
-                }
-                if let LogEvent::Relocated { from, to, .. } = &event {
-                    self.broker.store_mut().count_moved_log(from, to);
-                }
-                if let Some(event) = store::store_event(&event) {
-                    self.broker.handle(Input::Store(event), now);
-                    quiet = false;
-                }
-            }
-            while let Some(id) = self.broker.store_mut().logs.poll_checkpointed_start() {
-                self.broker.handle_checkpointed_start(id, now);
-                quiet = false;
-            }
-            if quiet {
-                return;
+    /// Submits the accepts, receives and sends of the broker's listeners.
+    fn submit_client_ops(&mut self) {
+        for transport in self.transports.iter_mut() {
+            zero_copy::lease_buffers(transport, &mut self.broker);
+
+            // Requests cause the messages to other shards, so full mailboxes pause the reading of requests.
+            transport.set_read_pressure(self.mailboxes.is_congested());
+            while let Some((token, op)) = transport.poll_op() {
+                self.io.submit(token, op);
             }
         }
     }
 
-    fn send_responses(&mut self) {
-        while let Some(Responses { conn, seqs, frames }) = self.broker.poll_responses() {
-            let (transport, conn) = cluster::transport_of(&mut self.transports, &mut self.controller, conn);
-            transport.reply_copied(conn, seqs, frames);
-        }
-    }
-
+    /// Whether work is left, or else the earliest deadline of any state machine.
     fn next_turn(&self, now: Mono) -> Turn {
         if !self.inbox.borrow().is_empty()
             || (matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop())
         {
             return Turn::Again;
         }
+
         let broker = self.broker.next_deadline().map(|at| Mono(at.saturating_mul(1_000_000)));
         let drain = match self.phase {
             Phase::Draining { until } => until,
@@ -453,106 +381,9 @@ impl Shard {
         if until.is_some_and(|at| at <= now) { Turn::Again } else { Turn::Park(until) }
     }
 
-    /// Both clocks. The broker's millisecond is rounded down, so that its deadlines are never seen early.
+    /// The monotonic and the wall clock, for the broker. Milliseconds are rounded down, so that no deadline expires
+    /// early.
     fn clock(&self, mono: Mono) -> Now {
         Now { mono_ms: mono.0 / 1_000_000, wall_ms: self.io.wall().0 }
-    }
-
-    fn apply_effect(&mut self, effect: ShardEffect<EngineChunk>) {
-        match effect {
-            Effect::Reply { conn, seq, parts } => {
-                let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
-                self.respond(conn, seq, Answer::Send(parts));
-            }
-            Effect::NoReply { conn, seq } => self.respond(conn, seq, Answer::Silence),
-            Effect::Close { conn, seq, reason } => self.respond(conn, seq, Answer::Close(reason)),
-            Effect::Control { conn, control } => self.control(conn, control),
-            Effect::Move { conn, to } => self.move_connection(conn, to),
-            Effect::Send { to, msg } => self.mailboxes.send_bundled(to, msg),
-            Effect::ReadDisk { ticket, log, range, may_be_empty } => {
-                let wait = if may_be_empty {
-                    WaitLimit::Until(self.io.now().plus_millis(MAX_WAIT_MS))
-                } else {
-                    WaitLimit::Endless
-                };
-                self.queue_read(DiskRead { ticket, log, range, wait, cost_bytes: 0 });
-            }
-            Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
-            Effect::TryStores { ticket, values, named } => self.try_stores(ticket, values, named),
-            Effect::FindTime { ticket, log, timestamp } => self.find_time(ticket, log, timestamp),
-            Effect::Reconfigured => (self.to_main_thread)(MainThreadTask::Configs(Arc::clone(self.broker.image()))),
-            Effect::Published => {
-                self.apply_journal_dirs();
-                let image = self.broker.image();
-                self.dialer.prefetch(image);
-                self.addresses.iter_mut().for_each(|addresses| addresses.follow(image));
-                if image.settings().statics.contains_key("zookeeper.listener") {
-                    (self.to_main_thread)(MainThreadTask::Image(Arc::clone(image)));
-                }
-                if !image.settings().security.first_users.is_empty() && !image.clients().credentials.is_empty() {
-                    (self.to_main_thread)(MainThreadTask::Users);
-                }
-            }
-            Effect::Telemetry(pushed) => drop(self.pushes.as_ref().map(|pushes| pushes.try_send(pushed))),
-            Effect::Cluster(effect) => self.apply_cluster_effect(effect),
-            Effect::Loggers(loggers) => (self.to_main_thread)(MainThreadTask::Loggers(loggers)),
-        }
-    }
-
-    fn slice_of(&mut self, part: ReplyPart<EngineChunk>) -> Slice {
-        let chunk = match part {
-            ReplyPart::Bytes(bytes) => return Slice::from(bytes),
-            ReplyPart::Chunk(chunk) => chunk,
-        };
-        self.fetched.bytes += chunk.len() as u64;
-        self.fetched.copied_bytes += if matches!(chunk, EngineChunk::Slice(_)) { 0 } else { chunk.len() as u64 };
-        chunk.into_slice()
-    }
-}
-
-/// Why a log takes no records, if `event` says so.
-fn write_failure(event: &LogEvent) -> Option<String> {
-    match event {
-        LogEvent::Fenced { error, .. } => Some(error.clone()),
-        LogEvent::Rejected { shortage, .. } => Some(shortage.to_string()),
-        _ => None,
-    }
-}
-
-/// Storage trouble goes to the operator's log here; clients hear of it from the broker.
-fn log_storage_event(event: &LogEvent) {
-    match event {
-        LogEvent::Fenced { error, .. } => {
-            marks::reached!("node: a log was fenced");
-            tracing::error!("a partition is offline until a restart has verified it: {error}");
-        }
-        // The log set has said so once, for all logs that meet the same.
-        LogEvent::Rejected { id, from, shortage } => {
-            tracing::debug!(log = id.0, "{shortage}: records from offset {from} on were not stored");
-        }
-        LogEvent::Damaged { file, damage, .. } => {
-            tracing::error!(
-                "{}: {damage}; these records are not served: restore the file, unless it is repaired from another replica",
-                file.display()
-            );
-        }
-        LogEvent::Healed { id } => {
-            marks::reached!("node: a full log healed");
-            tracing::debug!(log = id.0, "appends are accepted again");
-        }
-        LogEvent::Relocated { id, from, to } => {
-            marks::reached!("node: a log was moved to another directory");
-            tracing::info!(log = id.0, "moved from {} to {}", from.display(), to.display());
-        }
-        LogEvent::NotRelocated { id, error } => {
-            tracing::error!(log = id.0, "not moved to another log directory, it is served where it was: {error}");
-        }
-        LogEvent::Durable { .. }
-        | LogEvent::StartMoved { .. }
-        | LogEvent::Sealed { .. }
-        | LogEvent::Uncompacted { .. }
-        | LogEvent::Truncated { .. }
-        | LogEvent::Left { .. }
-        | LogEvent::Deleted { .. } => {}
     }
 }

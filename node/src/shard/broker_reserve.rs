@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use transport::{Admission, CloseReason, ConnId, Control, Namespace, Reserve};
 
-/// A connection that is over a limit must send its first request within so many milliseconds.
+/// A connection that is over a limit must send its first request within this many milliseconds.
 const FIRST_REQUEST_MS: u64 = 2_000;
 /// Lets a connection receive only while it holds nothing. That is enough for an ApiVersions request.
 const FIRST_REQUEST_BYTES: usize = 1;
@@ -24,7 +24,7 @@ const BROKER_BYTES: usize = 8 << 20;
 const FURTHER_BYTES: usize = 64 << 10;
 /// The connections of one broker that get [`BROKER_BYTES`], and those that get [`FURTHER_BYTES`]. The shards divide them.
 const PER_BROKER: [usize; 2] = [8, 512];
-/// A shard's least share of those.
+/// A shard's minimum share of those.
 const SHARE_MIN: [usize; 2] = [1, 64];
 
 /// The connections of a shard that use the reserve.
@@ -59,7 +59,7 @@ pub(super) struct Unidentified {
     /// Each with the limit that it exceeds, if any, and whether it is new.
     connections: HashMap<ConnId, (Option<CloseReason>, bool)>,
     grants: Grants,
-    /// Of those that exceed one, earliest first.
+    /// The deadlines of the connections that exceed a limit, earliest first.
     deadlines: VecDeque<(Mono, ConnId)>,
 }
 
@@ -75,7 +75,7 @@ impl Unidentified {
 }
 
 impl Shard {
-    /// Enables the reserve. Shard 0 also keeps track of the other nodes' addresses. Before the first turn.
+    /// Enables the reserve. Shard 0 also tracks the other nodes' addresses. Call it before the first turn.
     pub(crate) fn reserve_for_brokers(&mut self, settings: &ShardSettings) -> io::Result<()> {
         let Some(listener) = settings.broker.inter_broker_listener() else { return Ok(()) };
         let admission = &settings.live.admission;

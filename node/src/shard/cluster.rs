@@ -1,5 +1,8 @@
-//! A shard among other nodes: what its broker wants of sockets and files, and the controller's listener. That has transports of its
-//! own, so that it is open before and after those for clients, and no crowd of clients takes its memory or its connections.
+//! A shard's part in the cluster: its links (outgoing connections to other nodes), the cluster's files, and the
+//! controller listener.
+//!
+//! The controller listener has its own transports. It is therefore open before and after the client listeners, and
+//! clients cannot exhaust its memory or its connections.
 
 use super::Shard;
 use crate::cluster::dial::Resolver;
@@ -14,22 +17,21 @@ use std::collections::HashMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use transport::replies::Answer;
 use transport::{
-    Admission, Binding, ConnId, Control, Dialer, Event, Limits, ListenContext, Namespace, Role, Transport, TransportSet,
+    Admission, Binding, ConnId, Dialer, Event, Limits, ListenContext, Namespace, Role, Transport, TransportSet,
 };
 
-/// Set in the ids of the controller's connections.
+/// Marks the ids of the connections to the controller listener.
 const CONTROLLER_BIT: u64 = Namespace::NODE_BIT;
-/// Longest request to a controller, in bytes: more than one batch of the metadata log can come of.
+/// The largest request to a controller, in bytes. A larger one could not fit into one batch of the metadata log.
 const FRAME_BYTES_MAX: usize = 16 << 20;
-/// The controller's connections. A node has four, and one for each shard.
+/// The controller's connection limit. Each node has four connections, plus one per shard.
 const CONNECTIONS_MAX: usize = 4_096;
-/// One that is silent for so many milliseconds is closed; nodes make another when they need it.
+/// The idle timeout of those connections, in milliseconds. Nodes reconnect when they need to.
 const IDLE_MS: u64 = 60_000;
 
 impl Shard {
-    /// Opens the controller's listeners. For shard 0, before the first turn.
+    /// Opens the controller listeners. Call it on shard 0, before the first turn.
     pub(crate) fn open_controller(&mut self, bindings: &mut [Box<dyn Binding>]) -> io::Result<()> {
         let context = self.controller_context();
         bindings.iter_mut().try_for_each(|binding| binding.listen(&context, &mut self.controller))
@@ -47,31 +49,27 @@ impl Shard {
         ListenContext { io: self.io.clone(), role: Role::Controller, limits, admission }
     }
 
-    /// Reaches other nodes through `dialer`. Before the first turn.
+    /// Sets the transport of the links. Call it before the first turn.
     pub fn set_dialer(&mut self, dialer: Box<dyn Dialer>) {
         self.dialer.transport = dialer;
     }
 
-    /// Speaks TLS to brokers, and to controllers, where there is a way for that. Before the first turn.
+    /// Sets the TLS configurations of the links to brokers and to controllers. Call it before the first turn.
     pub fn set_link_tls(&mut self, tls: [Option<Connector>; 2]) {
         self.dialer.set_tls(tls);
     }
 
-    /// Looks other nodes up with `resolver` instead of the system's. Before the first turn.
+    /// Replaces the system's DNS resolver. Call it before the first turn.
     pub fn set_resolver(&mut self, resolver: Resolver) {
         self.dialer.resolver = resolver;
     }
 
-    /// True once the metadata sends clients here.
+    /// Whether this node has joined its cluster, so that the metadata directs clients to it.
     pub fn has_joined(&self) -> bool {
         self.broker.has_joined()
     }
 
-    /// Its broker, to look at.
-    pub fn broker(&self) -> &broker::Broker<crate::store::EngineStore> {
-        &self.broker
-    }
-
+    /// Carries out an effect on a link, such as sending a follower's Fetch request, or on the cluster's files.
     pub(super) fn apply_cluster_effect(&mut self, effect: ClusterEffect) {
         let files = self.broker.store().cluster.clone();
         let files = || files.unwrap_or_else(|| unreachable!("recovery has opened the files"));
@@ -97,7 +95,7 @@ impl Shard {
         }
     }
 
-    /// Gives the broker what has happened at the controller's listener.
+    /// Passes the controller listener's requests and connection events to the broker.
     pub(super) fn poll_controller_events(&mut self, mono: Mono, now: Now) {
         self.controller.iter_mut().for_each(|transport| transport.tick(mono));
         loop {
@@ -115,49 +113,35 @@ impl Shard {
         }
     }
 
-    /// Answers a request, at whichever listener it came.
-    pub(super) fn respond(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
-        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
-        transport.answer(conn, seq, answer);
-    }
-
-    /// Tells a connection something, at whichever listener it came.
-    pub(super) fn control(&mut self, conn: broker::ConnId, control: broker::Control) {
-        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
-        transport.control(
-            conn,
-            match control {
-                broker::Control::Mute(on) => Control::Mute(on),
-                broker::Control::FrameBytesMax(max) => Control::FrameBytesMax(max),
-                broker::Control::End(reason) => Control::End(reason),
-            },
-        );
-    }
-
-    /// The controller's ops go under the node's tokens, which keeps them apart from those of the clients' transports.
+    /// Submits the socket operations of the links and the controller listener. The latter get `Owner::Node` tokens,
+    /// which tells their completions from those of the client listeners.
     pub(super) fn submit_cluster_ops(&mut self) {
         self.dialer.transport.submit_ops();
-        let own = |token: Token| Token::new(Owner::Node, token.payload());
+        let as_node_token = |token: Token| Token::new(Owner::Node, token.payload());
         for transport in self.controller.iter_mut() {
             while transport.poll_large().is_some() {}
             while let Some((token, op)) = transport.poll_op() {
-                self.io.submit(own(token), if let Op::Cancel(other) = op { Op::Cancel(own(other)) } else { op });
+                self.io.submit(
+                    as_node_token(token),
+                    if let Op::Cancel(other) = op { Op::Cancel(as_node_token(other)) } else { op },
+                );
             }
         }
     }
 
+    /// Restores the token that `submit_cluster_ops` has replaced, and passes the completion to its transport.
     pub(super) fn complete_controller_op(&mut self, done: Done, now: Mono) {
         let token = Token::new(Owner::Net, done.token.payload());
         self.controller.owner(Namespace::of_op(token)).handle(Done { token, ..done }, now);
     }
 
-    /// When the controller's listener or a link has something to do.
+    /// The earliest deadline of the controller listener and the links.
     pub(super) fn cluster_deadline(&self) -> Option<Mono> {
         self.controller.iter().filter_map(Transport::next_deadline).chain(self.dialer.transport.next_deadline()).min()
     }
 }
 
-/// The transport that has a connection of the broker, and the connection's id there.
+/// The transport that owns one of the broker's connections, and the connection's id there.
 pub(super) fn transport_of<'a>(
     clients: &'a mut TransportSet,
     controller: &'a mut TransportSet,

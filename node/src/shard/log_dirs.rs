@@ -1,4 +1,5 @@
-//! A shard's log directories: what it measures for the broker's [disk watchdog](broker::cluster::health), and where their journals go.
+//! A shard's log directories: the probes for the broker's [disk watchdog](broker::cluster::health), their free space,
+//! and the location of their journals.
 
 use super::Shard;
 use crate::cluster::disk_probe;
@@ -6,7 +7,8 @@ use crate::journal_dirs;
 use broker::Input;
 use broker::cluster::ClusterInput;
 use broker::cluster::health::Probed;
-use broker::log_dirs::DirId;
+use broker::log_dirs::{DirId, Volume};
+use engine::io::Op;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -22,22 +24,24 @@ pub(super) struct ExternalJournals {
     has_warned_of_level: bool,
     /// Each probe that waits for such a device holds a clone.
     probes: Rc<()>,
-    /// What had been written to segments at the last look.
+    /// The bytes written to segments at the last check.
     written_bytes: u64,
 }
 
 impl Shard {
+    /// Writes and flushes a small file in `dir`, and reports the result to the broker's watchdog.
     pub(super) fn probe_dir(&self, dir: DirId) {
         let (io, inbox) = (self.io.clone(), Rc::clone(&self.inbox));
         let path = self.broker.store().dirs()[usize::from(dir.0)].path.clone();
-        let has_log = self.broker.image().settings().cluster().metadata_directory == usize::from(dir.0);
-        let files = self.broker.store().cluster.clone().filter(|_| has_log);
+        let has_metadata_log = self.broker.image().settings().cluster().metadata_directory == usize::from(dir.0);
+        let files = self.broker.store().cluster.clone().filter(|_| has_metadata_log);
         let release = self.broker.store().logs.release_space(&path, RELEASE_MS);
         let journal = self.broker.store().logs.journal_prefix(&path);
         let journal = journal.map(|prefix| (prefix, Rc::clone(&self.external_journals.probes)));
         let contents = self.broker.probe_contents(dir);
         let probed_dirs = Rc::clone(&self.probed_dirs);
         let was_probed = probed_dirs.borrow().contains(&dir);
+
         self.io.spawn(async move {
             if let Some((prefix, _probing)) = journal {
                 disk_probe::probe_journal(&io, &prefix).await;
@@ -50,15 +54,33 @@ impl Shard {
             if !was_probed && matches!(result, Probed::Written(_)) {
                 probed_dirs.borrow_mut().push(dir);
             }
-            // Preallocated space goes before a producer is refused.
+
+            // Preallocated space is released before a producer is refused for a full disk.
             if matches!(&result, Probed::Written(volume) if volume.usable_bytes < volume.reserve_bytes()) {
                 release.await;
                 result = disk_probe::probe(&io, &path, &contents).await;
             }
+
             inbox.borrow_mut().push_back(Input::Cluster(ClusterInput::DirProbed(dir, result)));
             if let Some(files) = files {
                 files.check_files(inbox).await;
             }
+        });
+    }
+
+    /// Measures the size and free space of each log directory's volume, for DescribeLogDirs.
+    pub(super) fn measure_dirs(&mut self, ticket: u64) {
+        let dirs = self.broker.store().dirs().to_vec();
+        let (io, inbox) = (self.io.clone(), Rc::clone(&self.inbox));
+        self.io.spawn(async move {
+            let mut volumes = Vec::new();
+            for dir in dirs {
+                let done = io.call(Op::FreeSpace { path: dir.path, free: 0, total: 0 }).await;
+                let measured = done.result.is_ok() && dir.is_online;
+                let Op::FreeSpace { free, total, .. } = done.op else { unreachable!("a completion returns its op") };
+                volumes.push(measured.then_some(Volume { total_bytes: total, usable_bytes: free }));
+            }
+            inbox.borrow_mut().push_back(Input::DirsMeasured { ticket, volumes });
         });
     }
 

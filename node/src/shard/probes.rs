@@ -1,30 +1,32 @@
-//! What other threads ask of a shard for operators, answered between two turns' work.
+//! Serves other threads' requests for this shard's metrics, and logs its counters on SIGUSR1.
 
 use super::Shard;
+use crate::counters::ShardCounters;
 use crate::metrics::{Probe, ShardReading, Supplement};
 use broker::api::telemetry::Pushed;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
+use transport::Transport;
 
-/// Replicas that are read in one turn: some tens of microseconds.
+/// How many replicas one probe reads, which takes some tens of microseconds.
 const REPLICAS_PER_PROBE: usize = 200;
 
 impl Shard {
-    /// Answers `probes` from now on, and gives what clients push to `pushes`.
+    /// Serves `probes` from now on, and sends the metrics that clients push to `pushes`.
     pub fn set_probes(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
         (self.probes, self.pushes) = (Some(probes), pushes);
     }
 
     pub(super) fn serve_probes(&mut self) {
         while let Some(probe) = self.probes.as_ref().and_then(|probes| probes.try_recv().ok()) {
-            // Who has asked may have given up.
+            // The requester may have timed out, so a failed send is ignored.
             match probe {
-                Probe::Read(answer) => {
+                Probe::Read(reply) => {
                     self.update_supplement();
-                    drop(answer.send(self.reading()));
+                    drop(reply.send(self.reading()));
                 }
-                Probe::Replicas(after, answer) => drop(answer.send(self.broker.replicas(after, REPLICAS_PER_PROBE))),
+                Probe::Replicas(after, reply) => drop(reply.send(self.broker.replicas(after, REPLICAS_PER_PROBE))),
                 Probe::Listen(listener) if self.is_serving() => {
                     match self.io.with_driver(|driver| driver.adopt_listener(listener)) {
                         Ok(id) => self.listen(id),
@@ -35,6 +37,30 @@ impl Shard {
                 }
                 Probe::Listen(_) => {}
             }
+        }
+    }
+
+    /// This shard's counters since its start.
+    pub fn counters(&self) -> ShardCounters {
+        let store = self.broker.store();
+        ShardCounters {
+            net: self.transports.iter().map(Transport::tally).sum(),
+            connections: self.transports.connection_count(),
+            driver_bytes: self.io.with_driver(|driver| driver.copied_bytes()),
+            produced_bytes: store.produced_bytes(),
+            tail_bytes: store.logs.copied_bytes(),
+            edge_bytes: store.logs.partial_block_bytes(),
+            fetched_bytes: self.fetched.bytes,
+            fetch_copied_bytes: self.fetched.copied_bytes,
+            mail: self.mailboxes.sent(),
+            strays: self.mailboxes.forwarded_datagrams(),
+        }
+    }
+
+    pub(super) fn log_counters_if_requested(&mut self) {
+        let requests = self.lifecycle.counter_requests();
+        if std::mem::replace(&mut self.counter_requests, requests) != requests {
+            tracing::info!("counters of shard {}: {}", self.mailboxes.shard_id().0, self.counters());
         }
     }
 
@@ -62,7 +88,7 @@ impl Shard {
 
     fn reading(&self) -> ShardReading {
         let (counters, store) = (self.counters(), self.broker.store());
-        let transports = self.transports.iter().map(|transport| transport.spent_bytes()).max().unwrap_or(0);
+        let network_bytes = self.transports.iter().map(|transport| transport.spent_bytes()).max().unwrap_or(0);
         let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID);
         ShardReading {
             image: Arc::clone(self.broker.image()),
@@ -73,7 +99,7 @@ impl Shard {
             folders: store.dirs().to_vec(),
             connections: counters.connections,
             connections_by_listener: self.broker.connections_by_listener(),
-            memory_bytes: [transports, store.logs.tail_cache_bytes(), self.read_demand_bytes],
+            memory_bytes: [network_bytes, store.logs.tail_cache_bytes(), self.read_demand_bytes],
             cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
         }
     }

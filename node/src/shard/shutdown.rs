@@ -1,4 +1,4 @@
-//! How a shard stops: no new connections, the last answers, the logs flushed and marked clean.
+//! A shard's shutdown: it hands over its leaderships, drains its connections, and flushes and closes its logs.
 
 use super::{Shard, Turn};
 use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
@@ -12,39 +12,40 @@ use transport::Transport;
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::shard::stop";
 
-/// How far stopping has come.
+/// How far the shard's shutdown has progressed. The phases follow each other in this order.
 pub(super) enum Phase {
     Serving,
-    /// Clients are still served, while other nodes take over.
+    /// Clients are still served, while the controller moves this broker's leaderships to other nodes.
     ControlledShutdown,
-    /// No new connection; open ones may get their answers until then. None once they were told to go.
+    /// No connection is accepted. Open ones may get their responses until the deadline, which is `None` once it has
+    /// passed and they are being closed.
     Draining {
         until: Option<Mono>,
     },
-    /// No connection is left; other shards may still need answers.
+    /// This shard has no connection left, but still serves its partitions to the connections of other shards.
     Drained,
-    /// No shard has a connection: the logs flush everything and are marked clean.
+    /// No shard has a connection. The logs are flushed, and get their clean-shutdown markers.
     Closing(Box<Closing>),
-    /// Nothing is left to do.
-    Ended(Option<Result<(), ShutdownError>>),
+    /// The shard has stopped, with this result until it is taken.
+    Stopped(Option<Result<(), ShutdownError>>),
 }
 
-/// Logs on their way to their end, and what the other threads were told of it.
+/// The logs that are being closed, and the progress that was last reported to the main thread.
 pub(super) struct Closing {
     pub(super) logs: Shutdown,
     steps: usize,
     unclosed: usize,
-    /// When the logs that are left are counted again: that looks at each.
+    /// When the unclosed logs are counted next. Counting visits every log.
     count_at: Mono,
-    /// Until when the last snapshot of the metadata is waited for.
+    /// The deadline for the last metadata snapshot and high watermark checkpoint.
     snapshot_until: Mono,
 }
 
-/// Time between two counts of the logs that are left, in milliseconds.
-const COUNT_MS: u64 = 500;
+/// How often the unclosed logs are counted, in milliseconds.
+const COUNT_INTERVAL_MS: u64 = 500;
 
-/// How long a stop waits for a snapshot that the next start can do without, in milliseconds.
-const SNAPSHOT_MS: u64 = 2_000;
+/// How long a shutdown waits for a snapshot, which the next start can do without, in milliseconds.
+const SNAPSHOT_TIMEOUT_MS: u64 = 2_000;
 
 impl Closing {
     fn report_progress(&mut self, lifecycle: &Lifecycle, now: Mono) {
@@ -56,13 +57,13 @@ impl Closing {
         if now >= self.count_at {
             let unclosed = self.logs.remaining();
             lifecycle.update_unclosed_logs(self.unclosed, unclosed);
-            (self.unclosed, self.count_at) = (unclosed, now.plus_millis(COUNT_MS));
+            (self.unclosed, self.count_at) = (unclosed, now.plus_millis(COUNT_INTERVAL_MS));
         }
     }
 }
 
 impl Shard {
-    /// Flushes everything, marks the logs clean, and ends the shard.
+    /// Snapshots the producer state, and starts to flush and close the logs.
     pub(super) fn begin_close(&mut self, now: Mono) {
         self.broker.snapshot_producer_state();
         tracing::debug!(target: LOGGER, "counters of shard {}: {}", self.mailboxes.shard_id().0, self.counters());
@@ -73,23 +74,26 @@ impl Shard {
             steps: 0,
             unclosed: 0,
             count_at: now,
-            snapshot_until: now.plus_millis(SNAPSHOT_MS),
+            snapshot_until: now.plus_millis(SNAPSHOT_TIMEOUT_MS),
         }));
     }
 
+    /// One turn while the logs are closing. The broker gets no more input.
     pub(super) fn turn_closing(&mut self, now: Mono) -> Turn {
-        // What the others still say concerns nobody here any more.
+        // No request is left, so messages from other shards are dropped, and migrating connections are closed.
         while let Some((_, item)) = self.mailboxes.receive_item() {
             if let MailboxItem::Connection(migrated) = item {
                 self.discard(*migrated);
             }
         }
+
         let Phase::Closing(closing) = &mut self.phase else { return Turn::Finished };
         let store = self.broker.store();
         let is_writing = store.cluster.as_ref().is_some_and(|files| files.is_writing());
         if is_writing && now < closing.snapshot_until {
             return Turn::Park(Some(closing.snapshot_until));
         }
+
         match closing.logs.poll(now, self.io.wall()) {
             None => {
                 closing.report_progress(&self.lifecycle, now);
@@ -97,24 +101,28 @@ impl Shard {
             }
             Some(result) => {
                 self.lifecycle.update_unclosed_logs(closing.unclosed, 0);
-                self.phase = Phase::Ended(Some(result));
+                self.phase = Phase::Stopped(Some(result));
                 self.io.abandon_tasks();
                 Turn::Finished
             }
         }
     }
 
+    /// Moves through as many shutdown phases as are due.
     pub(super) fn advance_shutdown(&mut self, now: Mono) {
         if matches!(self.phase, Phase::Serving) && self.lifecycle.is_stop_requested() {
             self.broker.handle(Input::Cluster(ClusterInput::Leave), self.clock(now));
             self.phase = Phase::ControlledShutdown;
         }
+
+        // The broker may stop once the controller has moved its leaderships. It then completes its delayed requests.
         if matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop() {
             self.transports.iter_mut().for_each(Transport::stop);
             self.broker.handle(Input::Stopping, self.clock(now));
             self.process_effects(now);
             self.phase = Phase::Draining { until: Some(now.plus_millis(DRAIN_TIMEOUT_MS)) };
         }
+
         if let Phase::Draining { until } = &mut self.phase {
             if until.take_if(|until| *until <= now).is_some() {
                 self.transports.iter_mut().for_each(Transport::close_all);
@@ -124,6 +132,7 @@ impl Shard {
                 self.lifecycle.mark_drained();
             }
         }
+
         if matches!(self.phase, Phase::Drained) && self.lifecycle.is_drained() {
             self.begin_close(now);
         }

@@ -2,6 +2,7 @@
 //!
 //! They are unsupported: any release may change or remove them.
 
+pub use crate::commands::rescue::RescueCommand;
 pub use crate::counters::ShardCounters;
 pub use crate::credential_reload::CredentialReloader;
 pub use crate::disk_reads::{DiskReadQueue, MAX_WAIT_MS};
@@ -9,3 +10,17 @@ pub use crate::lifecycle::Lifecycle;
 pub use crate::mailboxes::{Mailboxes, mesh};
 pub use crate::reconfig::{MainThreadTask, Reconfigurer};
 pub use crate::request_kinds::{is_produce, is_serialized, may_overtake};
+pub use crate::version::init as init_version;
+
+use crate::recover::ScanResult;
+use engine::internal::CommitPolicy;
+
+/// Lets stop signals end the process if it is a container's process 1.
+pub fn exit_on_stop_signals_as_init() {
+    crate::sys::exit_on_stop_signals_as_init();
+}
+
+/// Replaces the default thresholds of the write path, for `shards` shards.
+pub fn with_commit_policy(scanned: ScanResult, shards: usize, policy: CommitPolicy) -> ScanResult {
+    scanned.with_commit_policy(shards, policy)
+}

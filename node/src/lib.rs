@@ -38,7 +38,7 @@ pub mod store;
 pub mod sys;
 mod systemd;
 mod transports;
-pub mod version;
+mod version;
 mod zero_copy;
 pub mod zookeeper;
 

@@ -3,7 +3,7 @@
 use clap::CommandFactory;
 use node::args::{Cli, Command, StartArgs};
 use node::commands::gateway;
-use node::commands::rescue::RescueCommand;
+use node::internal::{self, RescueCommand};
 use node::scripts::Todo;
 use node::{boot, dump, hand_back, logging, output, verify};
 use std::ffi::OsString;
@@ -15,9 +15,9 @@ use std::time::Duration;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    node::version::init();
+    internal::init_version();
     abort_on_panic();
-    node::sys::exit_on_stop_signals_as_init();
+    internal::exit_on_stop_signals_as_init();
     let _gateways = gateway::lend_to_commands();
     let args: Vec<OsString> = std::env::args_os().collect();
     if let Some(exit_code) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {

@@ -99,7 +99,7 @@ impl ScanResult {
     }
 
     /// Replaces the default thresholds of the write path, for `shards` shards.
-    pub fn with_commit_policy(self, shards: usize, policy: CommitPolicy) -> ScanResult {
+    pub(crate) fn with_commit_policy(self, shards: usize, policy: CommitPolicy) -> ScanResult {
         ScanResult { devices: Some(Devices::new(shards, policy)), ..self }
     }
 

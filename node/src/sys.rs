@@ -132,7 +132,7 @@ impl Signals {
 /// Lets stop signals end a container's process 1 as they end any other, whenever nothing waits for them.
 ///
 /// The kernel drops a signal for process 1 that is neither handled nor blocked.
-pub fn exit_on_stop_signals_as_init() {
+pub(crate) fn exit_on_stop_signals_as_init() {
     extern "C" fn exit(signal: libc::c_int) {
         // SAFETY: _exit may be called in a signal handler. The code is what a shell reports for a process that the signal ended.
         unsafe { libc::_exit(128 + signal) }

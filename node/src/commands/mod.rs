@@ -4,8 +4,8 @@ pub mod cluster;
 pub mod gateway;
 pub mod migrate;
 pub mod principal;
-pub mod rebuild_metadata;
-pub mod rescue;
+mod rebuild_metadata;
+pub(crate) mod rescue;
 
 use cli::failure::Failure;
 

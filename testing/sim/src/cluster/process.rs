@@ -167,8 +167,9 @@ impl Process {
         }
         let (io, scan_orders) = (members[0].io.clone(), settings.clone());
         let (shards, policy) = (setup.shards, setup.policy);
-        let scan =
-            async move { recover::scan(&io, &scan_orders).await.map(|it| it.with_commit_policy(shards, policy)) };
+        let scan = async move {
+            recover::scan(&io, &scan_orders).await.map(|it| internal::with_commit_policy(it, shards, policy))
+        };
         let scanned = members[0].io.spawn_for_result(scan);
         Process {
             settings,

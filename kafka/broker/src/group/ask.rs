@@ -1,8 +1,5 @@
 //! What a coordinator is asked about groups by another shard, and what it answers.
 
-#[doc(hidden)]
-pub use crate::compat::in_group::*;
-
 use super::consumer::describe::DescribedConsumerGroup;
 use super::describe::{DescribedGroup, ListedGroup, Undescribed};
 use super::ids::{GroupId, MemberId};

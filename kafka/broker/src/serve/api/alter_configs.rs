@@ -1,5 +1,5 @@
-//! What AlterConfigs (33) and IncrementalAlterConfigs (44) have in common: which resources a request names, and what becomes of
-//! each of them. What an alteration comes to is planned by the [controller](crate::controller::plan).
+//! The common part of AlterConfigs (33) and IncrementalAlterConfigs (44): validating and authorizing each resource. The
+//! [controller](crate::controller::plan) plans the resulting records.
 
 use super::controller_request::{Planning, invalid};
 use crate::config::alter::{Operation, Step};
@@ -17,16 +17,16 @@ use protocol::{ApiKey, ErrorCode};
 use security::acl;
 use std::collections::HashMap;
 
-/// Whether the keys that are not named fall back.
+/// What happens to the keys that a request does not name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// They stay.
+    /// They keep their values.
     Incremental,
-    /// They fall back.
+    /// They revert to their defaults.
     Replace,
 }
 
-/// What a request comes to.
+/// The planned changes of a request.
 #[derive(Debug)]
 pub(crate) struct Planned {
     pub(crate) plan: Plan,
@@ -35,7 +35,7 @@ pub(crate) struct Planned {
     pub(crate) outcomes: Vec<Result<(), Rejection>>,
 }
 
-/// The body of either request. That of AlterConfigs becomes one that sets each of its keys.
+/// Decodes either request. An AlterConfigs body becomes an incremental one that sets each of its keys.
 pub(crate) fn decode<C: Chunk>(request: &Request<C>) -> Result<IncrementalAlterConfigsRequest<'_>, Disconnect> {
     if request.header.key == ApiKey::IncrementalAlterConfigs {
         return request.body(IncrementalAlterConfigsRequest::decode);
@@ -50,19 +50,19 @@ pub(crate) fn decode<C: Chunk>(request: &Request<C>) -> Result<IncrementalAlterC
     Ok(IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: body.validate_only })
 }
 
-/// Plans all resources of a request. Those that are refused leave the others alone.
-pub(crate) fn plan(planning: &Planning<'_>, asked: &[Resource<'_>], mode: Mode) -> Planned {
+/// Plans all resources of a request. A rejected resource does not affect the others.
+pub(crate) fn plan(planning: &Planning<'_>, resources: &[Resource<'_>], mode: Mode) -> Planned {
     let (mut plan, mut loggers) = (planning.controller.plan(), planning.loggers.clone());
-    let mut times: HashMap<(i8, &str), usize> = HashMap::new();
-    asked.iter().for_each(|it| *times.entry((it.resource_type, &*it.resource_name)).or_default() += 1);
-    let outcomes = asked.iter().map(|resource| {
+    let mut occurrences: HashMap<(i8, &str), usize> = HashMap::new();
+    resources.iter().for_each(|it| *occurrences.entry((it.resource_type, &*it.resource_name)).or_default() += 1);
+    let outcomes = resources.iter().map(|resource| {
         let (kind, name) = (resource.resource_type, &*resource.resource_name);
-        if times.get(&(kind, name)) != Some(&1) {
+        if occurrences.get(&(kind, name)) != Some(&1) {
             return Err(invalid("Each resource must appear at most once."));
         }
         planning.access.configs(kind, name)?;
 
-        // These keys make the nodes log in elsewhere with their own credentials, and stop producers.
+        // These keys make the nodes authenticate to another cluster with their own credentials, and can stop producers.
         if alters_region(plan.image(), resource, mode) && !planning.access.may_on_cluster(acl::Operation::ClusterAction)
         {
             let message = "Changing region.* needs the CLUSTER_ACTION permission on the cluster.";
@@ -75,6 +75,7 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Resource<'_>], mode: Mode) 
             alter(&mut plan, resource, mode)
         }
     });
+
     let outcomes = outcomes.collect();
     Planned { plan, loggers, outcomes }
 }
@@ -90,13 +91,15 @@ fn alters_region(image: &MetadataImage, resource: &Resource<'_>, mode: Mode) -> 
     resource.configs.iter().map(|it| &*it.name).chain(replaced).any(|key| key.starts_with(region::PREFIX))
 }
 
-/// All steps of a request for loggers, or none.
+/// Applies all logger level changes of a resource, or none.
 fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Resource<'_>) -> Result<Loggers, Rejection> {
-    let How::Steps(steps) = how(resource, Mode::Incremental)? else { unreachable!("it was asked for steps") };
+    let How::Steps(steps) = parse_changes(resource, Mode::Incremental)? else {
+        unreachable!("incremental changes are steps")
+    };
     let unexpected = |own, got| format!("Unexpected node id. Expected {own}, but received {got}");
     check_own_node_id(settings, "Node", &resource.resource_name, unexpected)?;
     steps.iter().try_fold(loggers.clone(), |loggers, step| {
-        let done = match step.operation {
+        let result = match step.operation {
             Operation::Set => loggers.with(&step.key, &step.value),
             Operation::Delete => loggers.without(&step.key),
             Operation::Append | Operation::Subtract => {
@@ -104,7 +107,7 @@ fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Resour
                 return Err(invalid(format!("{operation} operation is not allowed for the BROKER_LOGGER resource")));
             }
         };
-        done.map_err(|error| {
+        result.map_err(|error| {
             let code = match error {
                 LoggerError::Root => ErrorCode::InvalidRequest,
                 LoggerError::Unknown(_) | LoggerError::Level { .. } | LoggerError::TooMany => ErrorCode::InvalidConfig,
@@ -115,13 +118,13 @@ fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Resour
 }
 
 fn alter(plan: &mut Plan, resource: &Resource<'_>, mode: Mode) -> Result<(), Rejection> {
-    let how = how(resource, mode)?;
+    let how = parse_changes(resource, mode)?;
     let target = target(plan, resource)?;
     plan.alter_configs(&target, &how)
 }
 
-/// What a resource asks for, once its form is right.
-fn how(resource: &Resource<'_>, mode: Mode) -> Result<How, Rejection> {
+/// Validates the form of a resource's changes, and returns them.
+fn parse_changes(resource: &Resource<'_>, mode: Mode) -> Result<How, Rejection> {
     let mut steps = Vec::with_capacity(resource.configs.len());
     let mut nulls = Vec::new();
     for config in &resource.configs {
@@ -136,6 +139,7 @@ fn how(resource: &Resource<'_>, mode: Mode) -> Result<How, Rejection> {
         let value = config.value.as_deref().unwrap_or_default().to_owned();
         steps.push(Step { key, operation, value });
     }
+
     if !nulls.is_empty() {
         return Err(invalid(format!("Null value not supported for : {}", nulls.join(", "))));
     }
@@ -145,6 +149,7 @@ fn how(resource: &Resource<'_>, mode: Mode) -> Result<How, Rejection> {
     if keys.len() < steps.len() {
         return Err(invalid("Error due to duplicate config keys"));
     }
+
     Ok(match mode {
         Mode::Incremental => How::Steps(steps),
         Mode::Replace => How::Replace(steps.into_iter().map(|step| (step.key, step.value)).collect_map()),
@@ -170,7 +175,8 @@ fn target(plan: &Plan, resource: &Resource<'_>) -> Result<Target, Rejection> {
     }
 }
 
-/// Brokers are named by their number, and describe and change only themselves. `noun` is what the API's errors call a broker.
+/// Checks that `name` is this node's id, because a broker describes and alters only itself. `noun` is what the API's
+/// error messages call a broker.
 pub(super) fn check_own_node_id(
     settings: &BrokerSettings,
     noun: &str,
@@ -179,7 +185,7 @@ pub(super) fn check_own_node_id(
 ) -> Result<(), Rejection> {
     let own = settings.node_id;
     match name.parse::<i32>() {
-        // Each of our cores may be a broker; their configuration is the node's.
+        // With `core.endpoints` each core has a broker id, and they share the node's configuration.
         Ok(number) if settings.node_of(number) == own => Ok(()),
         Ok(number) => Err(invalid(unexpected(own, number))),
         Err(_) => Err(invalid(format!("{noun} id must be an integer, but it is: {name}"))),

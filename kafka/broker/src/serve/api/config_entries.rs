@@ -1,7 +1,9 @@
-//! The entries of a described configuration, by kind of resource: value, source, synonyms, type, documentation.
+//! Builds the entries of a DescribeConfigs response for each type of resource: value, source, synonyms, type and
+//! documentation.
 //!
-//! `durability` has the value in force on this broker, which flush settings can strengthen; other brokers' files are unknown here. It is
-//! shown only where it is set or is requested by name, because tools copy every key they are told to Kafka clusters.
+//! `durability` has its effective value on this broker, which flush settings can strengthen; other brokers' files are
+//! unknown here. It is listed only if it is set or requested by name, because tools copy every listed key to Kafka
+//! clusters.
 
 use super::effective_configs;
 use crate::config::broker::{self, BrokerKey, HOST_DEFAULT_PREFIX, Scope};
@@ -20,17 +22,17 @@ use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use std::collections::BTreeSet;
 
-/// Kafka's number for the type of a value that nobody knows.
+/// Kafka's `ConfigType.UNKNOWN`.
 const UNKNOWN_TYPE: i8 = 0;
 const DURABILITY: &str = "durability";
 
-/// One key of an answer.
+/// One configuration key in a response.
 pub(crate) type Entry = DescribeConfigsResourceResult<'static>;
 
 type Synonym = DescribeConfigsSynonym<'static>;
 
-/// A `durability` that `flush.ms` has strengthened keeps the source of the key itself. Tools would take the source "topic" for an
-/// override, and copy it to clusters that do not know the key.
+/// A `durability` that `flush.ms` has strengthened keeps the source of the key itself. Tools would take the source
+/// "topic" for an override, and copy it to clusters that do not know the key.
 fn topic_value(image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> (String, Source) {
     let (value, source) = image.layers().topic_value(key, &topic.overrides);
     match key.name {
@@ -39,12 +41,12 @@ fn topic_value(image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> (St
     }
 }
 
-/// Describes what an image says.
+/// Describes the configurations in a metadata image.
 pub(crate) struct Describe<'i> {
     pub(crate) image: &'i MetadataImage,
-    /// Synonyms are wanted.
+    /// The request's `include_synonyms`.
     pub(crate) synonyms: bool,
-    /// Documentation is wanted.
+    /// The request's `include_documentation`.
     pub(crate) documentation: bool,
 }
 
@@ -57,20 +59,20 @@ impl Describe<'_> {
         let (value, source) = topic_value(self.image, topic, key);
         let mut synonyms = Vec::new();
         if self.synonyms {
-            let own = topic.overrides.get(key.name);
-            synonyms.extend(own.map(|value| synonym(key.name, &shown(key.kind, value), Source::Topic)));
+            let overridden = topic.overrides.get(key.name);
+            synonyms.extend(overridden.map(|value| synonym(key.name, &shown(key.kind, value), Source::Topic)));
             let names: Vec<&'static str> = key.synonyms.iter().map(|synonym| synonym.key).collect();
-            synonyms.extend(self.said_of(&names, key.kind));
+            synonyms.extend(self.synonyms_of(&names, key.kind));
         }
         self.entry(key.name, Some(value), source, synonyms, key.kind, key.doc)
     }
 
-    /// What was said about broker keys, and their defaults behind it. Only the first of several keys is known to a reader by that
-    /// name: where nothing is said about it, defaults of others would mislead.
-    fn said_of(&self, names: &[&'static str], kind: Kind) -> Vec<Synonym> {
-        let said = self.image.layers().said(names.iter().copied());
+    /// The configured values of these broker keys, followed by their defaults. The defaults are left out if the first
+    /// key has neither a value nor a default: those of its fallbacks would mislead.
+    fn synonyms_of(&self, names: &[&'static str], kind: Kind) -> Vec<Synonym> {
+        let configured = self.image.layers().said(names.iter().copied());
         let mut synonyms: Vec<Synonym> =
-            said.map(|(name, value, source)| synonym(name, &shown(kind, value), source)).collect();
+            configured.map(|(name, value, source)| synonym(name, &shown(kind, value), source)).collect();
         let defaults = names.iter().filter_map(|name| Some((*name, effective_configs::default(self.image, name)?)));
         let defaults: Vec<(&str, String)> = defaults.collect();
         let first = names.first().copied().unwrap_or_default();
@@ -80,58 +82,58 @@ impl Describe<'_> {
         synonyms
     }
 
-    /// What was set for all brokers at run time.
+    /// The dynamic cluster-wide defaults.
     pub(crate) fn all_brokers(&self) -> Vec<Entry> {
         let set = self.image.layers().cluster;
         let entry = |key: &'static BrokerKey| {
             let value = set.get(key.name)?;
             let value = (key.kind != Kind::Password).then(|| shown(key.kind, value));
-            let said =
+            let configured =
                 Synonym { value: value.clone().map(Into::into), ..synonym(key.name, "", Source::DynamicDefault) };
-            let synonyms = if self.synonyms { vec![said] } else { Vec::new() };
+            let synonyms = if self.synonyms { vec![configured] } else { Vec::new() };
             Some(self.broker_entry(key, value, Source::DynamicDefault, synonyms))
         };
         let known = broker::keys().filter_map(entry);
-        known.chain(self.others(&[(set, Source::DynamicDefault)])).collect()
+        known.chain(self.unknown_entries(&[(set, Source::DynamicDefault)])).collect()
     }
 
     pub(crate) fn broker(&self) -> Vec<Entry> {
-        let entries = broker::keys().map(|key| self.own_entry(key));
+        let entries = broker::keys().map(|key| self.local_broker_entry(key));
         let layers = self.image.layers();
         let layers = [
             (layers.broker, Source::DynamicBroker),
             (layers.cluster, Source::DynamicDefault),
             (layers.statics, Source::Static),
         ];
-        entries.chain(self.others(&layers)).collect()
+        entries.chain(self.unknown_entries(&layers)).collect()
     }
 
-    /// What was set in these layers, strongest first, under names that are no broker's key: for plug-ins, as far as anybody knows,
-    /// and so perhaps secret. Those of one listener are like the key that they are based on.
-    fn others(&self, layers: &[(&Values, Source)]) -> Vec<Entry> {
+    /// The keys in these layers, highest precedence first, that are not broker settings. They may belong to plugins, so
+    /// they are treated as sensitive. A listener-prefixed key is treated like its base key.
+    fn unknown_entries(&self, layers: &[(&Values, Source)]) -> Vec<Entry> {
         let names: BTreeSet<&str> =
             layers.iter().flat_map(|(values, _)| values.keys()).map(String::as_str).collect_set();
         let internal = [BOOTSTRAP_PREFIX, HOST_DEFAULT_PREFIX, ControllerListener::PREFIX];
         let is_internal = |name: &str| internal.iter().any(|prefix| name.starts_with(prefix));
-        let others = names.into_iter().filter(|name| broker::find(name).is_none() && !is_internal(name));
-        others.filter_map(|name| self.other(name, layers)).collect()
+        let unknown_entries = names.into_iter().filter(|name| broker::find(name).is_none() && !is_internal(name));
+        unknown_entries.filter_map(|name| self.unknown_entry(name, layers)).collect()
     }
 
-    fn other(&self, name: &str, layers: &[(&Values, Source)]) -> Option<Entry> {
+    fn unknown_entry(&self, name: &str, layers: &[(&Values, Source)]) -> Option<Entry> {
         let base = broker::base(name);
-        let open = base.filter(|key| key.kind != Kind::Password);
-        let value = |text: &str| open.map(|key| shown(key.kind, text).into());
+        let visible = base.filter(|key| key.kind != Kind::Password);
+        let value = |text: &str| visible.map(|key| shown(key.kind, text).into());
         let set = layers.iter().filter_map(|(values, source)| Some((values.get(name)?.as_str(), *source)));
         let mut synonyms: Vec<Synonym> =
             set.clone().map(|(text, source)| Synonym { value: value(text), ..synonym(name, "", source) }).collect();
-        synonyms.extend(open.and_then(|key| Some(synonym(key.name, key.default?, Source::Default))));
+        synonyms.extend(visible.and_then(|key| Some(synonym(key.name, key.default?, Source::Default))));
         let (text, source) = set.into_iter().next()?;
         Some(Entry {
             name: name.to_owned().into(),
             value: value(text),
             read_only: true,
             config_source: source as i8,
-            is_sensitive: open.is_none(),
+            is_sensitive: visible.is_none(),
             synonyms: if self.synonyms { synonyms } else { Vec::new() },
             config_type: base.map_or(UNKNOWN_TYPE, |key| key.kind as i8),
             is_default: false,
@@ -139,7 +141,7 @@ impl Describe<'_> {
         })
     }
 
-    fn own_entry(&self, key: &'static BrokerKey) -> Entry {
+    fn local_broker_entry(&self, key: &'static BrokerKey) -> Entry {
         let settings = self.image.settings();
         let layers = self.image.layers();
         let (value, source) = match (key.name, layers.broker_value(key.name)) {
@@ -155,6 +157,7 @@ impl Describe<'_> {
                 (effective_configs::capped(self.image, key.name).or_else(|| Some(shown(key.kind, &value))), source)
             }
         };
+
         let secret = key.kind == Kind::Password;
         let mut synonyms = Vec::new();
         if self.synonyms {
@@ -162,9 +165,9 @@ impl Describe<'_> {
                 [] => &[key.name],
                 several => several,
             };
-            let said = self.said_of(names, key.kind).into_iter();
-            synonyms.extend(self.other_name_of_id(key, &value));
-            synonyms.extend(said.skip_while(|synonym| synonym.name != key.name));
+            let configured = self.synonyms_of(names, key.kind).into_iter();
+            synonyms.extend(self.id_alias(key, &value));
+            synonyms.extend(configured.skip_while(|synonym| synonym.name != key.name));
             if secret {
                 synonyms.iter_mut().for_each(|synonym| synonym.value = None);
             }
@@ -172,18 +175,18 @@ impl Describe<'_> {
         self.broker_entry(key, value.filter(|_| !secret), source, synonyms)
     }
 
-    /// Of `node.id` and `broker.id`, whichever was not set takes the other's value, as if it had been.
-    fn other_name_of_id(&self, key: &BrokerKey, value: &Option<String>) -> Option<Synonym> {
+    /// If only one of `node.id` and `broker.id` is set, the other gets a synonym with the same value and source.
+    fn id_alias(&self, key: &BrokerKey, value: &Option<String>) -> Option<Synonym> {
         let is_id = matches!(key.name, "node.id" | "broker.id");
-        let is_said = self.image.layers().said([key.name].into_iter()).next().is_some();
+        let is_configured = self.image.layers().said([key.name].into_iter()).next().is_some();
         let source = self.source_of_id();
-        let value = value.as_ref().filter(|_| is_id && !is_said && source != Source::Default)?;
+        let value = value.as_ref().filter(|_| is_id && !is_configured && source != Source::Default)?;
         Some(synonym(key.name, value, source))
     }
 
     fn source_of_id(&self) -> Source {
-        let said = self.image.layers().said(["node.id", "broker.id"].into_iter()).next();
-        said.map_or(Source::Default, |(_, _, source)| source)
+        let configured = self.image.layers().said(["node.id", "broker.id"].into_iter()).next();
+        configured.map_or(Source::Default, |(_, _, source)| source)
     }
 
     fn broker_entry(
@@ -216,11 +219,11 @@ impl Describe<'_> {
     pub(crate) fn client_metrics(&self, name: &str) -> Vec<Entry> {
         let set = self.image.client_metrics(name);
         let entry = |key: &'static ClientMetricsKey| {
-            let own = set.and_then(|values| values.get(key.name)).map(|value| shown(key.kind, value));
-            let said = own.iter().filter(|_| self.synonyms);
-            let synonyms = said.map(|value| synonym(key.name, value, Source::ClientMetrics)).collect();
-            let source = if own.is_some() { Source::ClientMetrics } else { Source::Default };
-            let value = own.unwrap_or_else(|| key.default.to_owned());
+            let overridden = set.and_then(|values| values.get(key.name)).map(|value| shown(key.kind, value));
+            let configured = overridden.iter().filter(|_| self.synonyms);
+            let synonyms = configured.map(|value| synonym(key.name, value, Source::ClientMetrics)).collect();
+            let source = if overridden.is_some() { Source::ClientMetrics } else { Source::Default };
+            let value = overridden.unwrap_or_else(|| key.default.to_owned());
             self.entry(key.name, Some(value), source, synonyms, key.kind, key.doc)
         };
         client_metrics::KEYS.iter().map(entry).collect()
@@ -232,10 +235,10 @@ impl Describe<'_> {
             let (value, source) = key.value(self.image.layers(), set);
             let mut synonyms = Vec::new();
             if self.synonyms {
-                let own = set.and_then(|values| values.get(key.name));
-                synonyms.extend(own.map(|value| synonym(key.name, &shown(key.kind, value), Source::Group)));
+                let overridden = set.and_then(|values| values.get(key.name));
+                synonyms.extend(overridden.map(|value| synonym(key.name, &shown(key.kind, value), Source::Group)));
                 match key.synonym {
-                    Some(name) => synonyms.extend(self.said_of(&[name], key.kind)),
+                    Some(name) => synonyms.extend(self.synonyms_of(&[name], key.kind)),
                     None => synonyms.push(synonym(key.name, key.default, Source::Default)),
                 }
             }
@@ -275,10 +278,10 @@ pub(crate) fn is_wanted(entry: &Entry, keys: Option<&[Str<'_>]>) -> bool {
     }
 }
 
-/// Some keys are shown only where somebody set them.
+/// Some keys are listed only if they are set.
 fn is_shown(entry: &Entry) -> bool {
-    let quiet = crate::config::topic::OWN.contains(&&*entry.name) || !broker::is_listed(&entry.name);
-    !quiet || entry.config_source != Source::Default as i8
+    let is_hidden_by_default = crate::config::topic::OWN.contains(&&*entry.name) || !broker::is_listed(&entry.name);
+    !is_hidden_by_default || entry.config_source != Source::Default as i8
 }
 
 fn synonym(name: &str, value: &str, source: Source) -> Synonym {

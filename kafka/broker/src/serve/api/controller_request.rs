@@ -1,4 +1,5 @@
-//! Requests that the controller serves: what each comes to, and its answer, which waits until the change is done.
+//! Requests that the active controller serves. Each API has a [`Planner`], which turns a request into metadata records
+//! and a response. `controller_host` holds the response until the records are committed.
 
 use crate::Now;
 use crate::access::Access;
@@ -11,30 +12,30 @@ use protocol::messages::*;
 use protocol::{EncodeError, ErrorCode, Str, Writer};
 use std::collections::HashMap;
 
-/// Says what a request comes to. Sending it to the controller, writing and answering are the caller's.
+/// Plans a request. The caller forwards it to the controller, commits the records and sends the response.
 pub(crate) type Planner<C> = fn(&mut Planning<'_>, &Request<C>) -> Result<Change, Disconnect>;
 
 /// What a [`Planner`] works with.
 pub(crate) struct Planning<'a> {
     pub(crate) controller: &'a mut Controller,
-    /// The levels of this node's loggers, which no record has.
+    /// This node's logger levels, which are not part of the metadata.
     pub(crate) loggers: &'a mut Loggers,
-    /// By the newest metadata, with the changes that are under way.
+    /// Authorizes against the newest metadata, including uncommitted changes.
     pub(crate) access: Access<'a>,
     pub(crate) now: Now,
 }
 
-/// What a request comes to.
+/// The result of planning a request.
 pub(crate) struct Change {
-    /// `None` where the request only asks.
+    /// The records to commit; `None` if the request changes nothing.
     pub(crate) plan: Option<Plan>,
     pub(crate) response: ControllerResponse,
-    /// How long the answer waits for this change and those before it; `None` sends it at once.
+    /// How long the response waits for this change and those before it. `None` sends it at once.
     pub(crate) timeout_ms: Option<i32>,
 }
 
 impl Change {
-    /// Of a request without a timeout of its own.
+    /// The change of a request that has no timeout field.
     pub(crate) fn of(plan: Plan, response: impl Into<ControllerResponse>) -> Change {
         Change {
             timeout_ms: Some(plan.image().settings().request_timeout_ms),
@@ -43,15 +44,15 @@ impl Change {
         }
     }
 
-    /// Without the plan, if the request only asks for validation.
+    /// Drops the plan if the request is `validate_only`.
     pub(crate) fn dry_run_if(self, validate_only: bool) -> Change {
         Change { plan: self.plan.filter(|_| !validate_only), ..self }
     }
 }
 
-macro_rules! answers {
+macro_rules! responses {
     ($($key:ident $response:ty,)*) => {
-        /// The answer as it will be if the change succeeds.
+        /// The response as it will be sent if the change succeeds.
         #[derive(Clone, Debug, PartialEq)]
         pub(crate) enum ControllerResponse {
             $($key($response),)*
@@ -73,7 +74,7 @@ macro_rules! answers {
     };
 }
 
-answers! {
+responses! {
     CreateTopics CreateTopicsResponse<'static>,
     DeleteTopics DeleteTopicsResponse<'static>,
     CreatePartitions CreatePartitionsResponse<'static>,
@@ -102,20 +103,23 @@ answers! {
 }
 
 impl ControllerResponse {
-    /// The change failed: everything that would have succeeded did not, and without a controller or the right nothing else is told either.
-    pub(crate) fn fail(&mut self, why: &Rejection) {
-        let error_code = why.code.code();
-        let is_denied = why.code == ErrorCode::ClusterAuthorizationFailed;
+    /// Marks the change as failed. The error replaces every success. NOT_CONTROLLER and CLUSTER_AUTHORIZATION_FAILED
+    /// replace other errors too.
+    pub(crate) fn fail(&mut self, rejection: &Rejection) {
+        let error_code = rejection.code.code();
+        let is_denied = rejection.code == ErrorCode::ClusterAuthorizationFailed;
         let fail = |code: &mut i16, message: &mut Option<Str<'static>>| {
-            if *code == ErrorCode::None.code() || why.code == ErrorCode::NotController || is_denied {
-                (*code, *message) = (error_code, Some(why.message.clone().into()));
+            if *code == ErrorCode::None.code() || rejection.code == ErrorCode::NotController || is_denied {
+                (*code, *message) = (error_code, Some(rejection.message.clone().into()));
             }
         };
+
         macro_rules! each {
             ($results:expr) => {
                 $results.into_iter().for_each(|it| fail(&mut it.error_code, &mut it.error_message))
             };
         }
+
         match self {
             Self::CreateTopics(response) => each!(&mut response.topics),
             Self::DeleteTopics(response) => each!(&mut response.responses),
@@ -167,9 +171,12 @@ impl ControllerResponse {
     }
 }
 
-/// Code and message of an outcome.
+/// The error code and message of an outcome.
 pub(crate) fn error_of(outcome: Result<(), Rejection>) -> (i16, Option<Str<'static>>) {
-    outcome.map_or_else(|why| (why.code.code(), Some(why.message.into())), |()| (ErrorCode::None.code(), None))
+    outcome.map_or_else(
+        |rejection| (rejection.code.code(), Some(rejection.message.into())),
+        |()| (ErrorCode::None.code(), None),
+    )
 }
 
 /// An INVALID_REQUEST.
@@ -177,14 +184,14 @@ pub(crate) fn invalid(message: impl Into<String>) -> Rejection {
     Rejection::new(ErrorCode::InvalidRequest, message)
 }
 
-/// Each topic of a request once, at its first mention, with an error if it is named again.
+/// Each topic of a request once, at its first mention, with an error if it is duplicated.
 pub(super) fn unique_topics<T>(
     topics: &[T],
     name: fn(&T) -> &str,
 ) -> impl Iterator<Item = (&T, Result<(), Rejection>)> {
-    let mut times: HashMap<&str, usize> = HashMap::new();
-    topics.iter().for_each(|topic| *times.entry(name(topic)).or_default() += 1);
-    topics.iter().filter_map(move |topic| match times.remove(name(topic))? {
+    let mut occurrences: HashMap<&str, usize> = HashMap::new();
+    topics.iter().for_each(|topic| *occurrences.entry(name(topic)).or_default() += 1);
+    topics.iter().filter_map(move |topic| match occurrences.remove(name(topic))? {
         1 => Some((topic, Ok(()))),
         _ => Some((topic, Err(invalid("Duplicate topic name.")))),
     })

@@ -1,6 +1,6 @@
-//! The answers to requests that are refused as a whole for want of a right. Those that the controller plans are
-//! [`ControllerResponse::fail`](super::controller_request::ControllerResponse::fail)'s; what is refused in part is its
-//! handler's.
+//! The error responses to requests that fail as a whole, usually for lack of a permission.
+//! [`ControllerResponse::fail`](super::controller_request::ControllerResponse::fail) does this for the controller's
+//! requests, and each handler reports the errors of single topics or groups.
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Storage};
@@ -8,10 +8,11 @@ use protocol::messages::*;
 use protocol::{ApiKey, ErrorCode};
 
 impl<S: Storage> Broker<S> {
-    /// Answers a request with `code`, wherever its answer has room for one.
+    /// Responds with `code`, at the top level or for every partition. Closes the connection if the response has no such
+    /// field.
     pub(crate) fn deny(&mut self, request: &Request<S::Chunk>, code: ErrorCode) {
-        if let Err(refusal) = respond_denied(self, request, code) {
-            self.close_connection(request.origin, &refusal);
+        if let Err(error) = respond_denied(self, request, code) {
+            self.close_connection(request.origin, &error);
         }
     }
 }
@@ -24,7 +25,7 @@ fn respond_denied<S: Storage>(
     let (error_code, error_message, version) = (code.code(), Some(code.message().into()), request.header.version);
     macro_rules! send {
         ($response:ident { $($field:ident $(: $value:expr)?),* }) => {{
-            #[allow(clippy::needless_update, reason = "some answers have no other field")]
+            #[allow(clippy::needless_update, reason = "some responses have no other field")]
             let response = $response { $($field $(: $value)?,)* ..Default::default() };
             broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
         }};

@@ -1,4 +1,5 @@
-//! The broker keys whose value in force is not what Kafka's table says: Ringlog has another default, or caps what was set.
+//! The broker settings whose effective value differs from Kafka's, because Ringlog has another default or caps the
+//! configured value.
 
 use crate::config::broker::{self, HOST_DEFAULT_PREFIX, dynamic};
 use crate::controller::limits::SNAPSHOT_EVERY_BYTES;
@@ -34,7 +35,7 @@ pub(super) fn default(image: &MetadataImage, name: &str) -> Option<String> {
     own.or_else(|| Some(broker::find(name)?.default?.to_owned()))
 }
 
-/// The value in force of a key that is set, if there is a cap on it.
+/// The effective value of a key that is set, if it has a cap.
 pub(super) fn capped(image: &MetadataImage, name: &str) -> Option<String> {
     match name {
         HEARTBEAT => Some(ClusterSettings::new(&image.settings().statics).heartbeat_interval_ms.to_string()),

@@ -1,13 +1,14 @@
-//! OffsetFetch, key 9, versions 1 to 10; 0, which read ZooKeeper, is answered like 1, but for a partition without an offset: that is
-//! UNKNOWN_TOPIC_OR_PARTITION with offset -1, as it was.
+//! OffsetFetch, key 9, versions 1 to 10. Version 0, which read ZooKeeper, is served like version 1, except that a
+//! partition without an offset is UNKNOWN_TOPIC_OR_PARTITION, as it was in Kafka.
 //!
-//! Behaviour: durable offsets only; -1 where a group has none, also for groups that do not exist. Without topics (null, from
-//! version 2 on) all offsets of the group. From version 8 on several groups at once, each with its own error, which may live on
-//! several shards.
+//! Behaviour: returns durable offsets only, and -1 if the group has none or does not exist. A null topic list (from
+//! version 2 on) means all of the group's offsets. From version 8 on a request has several groups, each with its own
+//! error, which may be on different shards.
 //!
-//! KIPs: 320 (leader epoch), 447 (require_stable: UNSTABLE_OFFSET_COMMIT while a transaction has one), 709 (several groups),
-//! 848 (member epoch, of groups of the new protocol), 516 (topic ids from version 10 on). Deviations: a group or partition that
-//! is named twice is answered once, for its first entry.
+//! KIPs: 320 (leader epoch), 447 (require_stable: UNSTABLE_OFFSET_COMMIT while a transaction has a pending offset), 709
+//! (several groups), 848 (member epoch), 516 (topic ids from version 10 on).
+//!
+//! Deviations: a group or partition that is named twice is listed once, for its first entry.
 
 use super::dedup::distinct_by;
 use crate::access::Access;
@@ -29,18 +30,18 @@ use std::sync::Arc;
 const GROUPS_SINCE: i16 = 8;
 /// First version that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;
-/// From this version on a partition without an offset is no error.
+/// First version in which a partition without an offset is not an error.
 const NONE_SINCE: i16 = 1;
-/// First version with an error for the whole answer.
+/// First version with a top-level error code.
 const TOP_ERROR_SINCE: i16 = 2;
 
 /// Looks up the offsets of one request.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetFetchRequest::decode)?;
     let version = request.header.version;
-    let asks: Vec<_> = if version >= GROUPS_SINCE {
+    let queries: Vec<_> = if version >= GROUPS_SINCE {
         let groups = distinct_by(&body.groups, |&group| &group.group_id);
-        groups.map(|group| ask_group(broker, request.origin, group, version, body.require_stable)).collect()
+        groups.map(|group| group_query(broker, request.origin, group, version, body.require_stable)).collect()
     } else {
         let topics = body.topics.as_ref().map(|topics| {
             let topic = topics.iter().map(|t| OffsetsTopic {
@@ -48,7 +49,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
                 id: [0; 16],
                 partitions: t.partition_indexes.clone(),
             });
-            without_repeats(topic.collect())
+            dedup_partitions(topic.collect())
         });
         vec![OffsetsQuery {
             origin: request.origin,
@@ -58,11 +59,12 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             require_stable: body.require_stable,
         }]
     };
-    broker.query_groups(request, asks.into_iter().map(GroupQuery::Fetch).collect());
+
+    broker.query_groups(request, queries.into_iter().map(GroupQuery::Fetch).collect());
     Ok(())
 }
 
-fn ask_group<S: Storage>(
+fn group_query<S: Storage>(
     broker: &Broker<S>,
     origin: Origin,
     group: &OffsetFetchRequestGroup<'_>,
@@ -73,20 +75,22 @@ fn ask_group<S: Storage>(
         true => broker.image.topic_by_id(id).map_or_else(|| Arc::from(""), |topic| topic.name.clone()),
         false => Arc::from(name),
     };
+
     let topics = group.topics.as_ref().map(|topics| {
         let topic = topics.iter().map(|t| OffsetsTopic {
             name: name(&t.name, t.topic_id),
             id: t.topic_id.0,
             partitions: t.partition_indexes.clone(),
         });
-        without_repeats(topic.collect())
+        dedup_partitions(topic.collect())
     });
+
     let reader = group.member_id.as_deref().map(|member| (member.into(), group.member_epoch));
     OffsetsQuery { origin, group: (&*group.group_id).into(), reader, topics, require_stable }
 }
 
-/// Each offset may carry kilobytes of metadata.
-fn without_repeats(mut topics: Vec<OffsetsTopic>) -> Vec<OffsetsTopic> {
+/// Removes repeated partitions, because each offset may carry kilobytes of metadata.
+fn dedup_partitions(mut topics: Vec<OffsetsTopic>) -> Vec<OffsetsTopic> {
     let mut seen: HashMap<_, HashSet<i32>> = HashMap::new();
     for topic in &mut topics {
         let seen = seen.entry((Arc::clone(&topic.name), topic.id)).or_default();
@@ -95,42 +99,43 @@ fn without_repeats(mut topics: Vec<OffsetsTopic>) -> Vec<OffsetsTopic> {
     topics
 }
 
-/// Answers once every group was looked up.
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
-    let version = gather.header.version;
-    let fetched = tells.iter().filter_map(|tell| match tell {
+/// Responds once every group has been looked up.
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroupRequest, results: &[GroupResult]) {
+    let version = pending.header.version;
+    let fetched = results.iter().filter_map(|result| match result {
         GroupResult::Fetched(fetched) => Some(fetched),
         _ => None,
     });
-    let access = broker.access_of(&gather.client, gather.header.key);
+    let access = broker.access_of(&pending.client, pending.header.key);
     let response = if version >= GROUPS_SINCE {
-        let groups = fetched.map(|tell| encode_group(broker, access, tell, version)).collect();
+        let groups = fetched.map(|result| encode_group(broker, access, result, version)).collect();
         OffsetFetchResponse { groups, ..OffsetFetchResponse::default() }
     } else {
-        fetched.map(|tell| encode_single(access, tell, version)).next().unwrap_or_default()
+        fetched.map(|result| encode_single(access, result, version)).next().unwrap_or_default()
     };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn encode_group<'a, S: Storage>(
     broker: &Broker<S>,
     access: Access<'_>,
-    tell: &'a OffsetsResult,
+    result: &'a OffsetsResult,
     version: i16,
 ) -> OffsetFetchResponseGroup<'a> {
     let mut response = OffsetFetchResponseGroup {
-        group_id: tell.group.as_str().into(),
-        error_code: tell.error.code(),
+        group_id: result.group.as_str().into(),
+        error_code: result.error.code(),
         ..OffsetFetchResponseGroup::default()
     };
-    if tell.error != ErrorCode::None {
+
+    if result.error != ErrorCode::None {
         return response;
     }
-    for (topic, found, is_denied) in visible(access, tell) {
+    for (topic, found, is_denied) in visible(access, result) {
         let is_named = topic.id == [0; 16];
         let known = broker.image.topic(&topic.name).filter(|_| is_named).map(|t| t.id.0);
         let id = known.unwrap_or(topic.id);
-        // Offsets of a topic that is gone, or never was, cannot be named by id.
+        // A topic that does not exist has no id to list its offsets under.
         if version >= TOPIC_IDS_SINCE && is_named && known.is_none() {
             continue;
         }
@@ -138,7 +143,7 @@ fn encode_group<'a, S: Storage>(
         let error = if missing { ErrorCode::UnknownTopicId } else { ErrorCode::None };
         let partitions = topic.partitions.iter().zip(found);
         let partitions =
-            partitions.map(|(index, it)| encode_partition(tell, topic, is_denied, *index, it.as_ref(), error));
+            partitions.map(|(index, it)| encode_partition(result, topic, is_denied, *index, it.as_ref(), error));
         response.topics.push(OffsetFetchResponseTopics {
             name: (&*topic.name).into(),
             topic_id: Uuid(id),
@@ -148,19 +153,20 @@ fn encode_group<'a, S: Storage>(
     response
 }
 
-/// Versions 0 to 7. The first two have no error but those of partitions.
-fn encode_single<'a>(access: Access<'_>, tell: &'a OffsetsResult, version: i16) -> OffsetFetchResponse<'a> {
-    if tell.error != ErrorCode::None && version >= TOP_ERROR_SINCE {
-        return OffsetFetchResponse { error_code: tell.error.code(), ..OffsetFetchResponse::default() };
+/// The response of versions 0 to 7. Versions 0 and 1 have errors only per partition.
+fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16) -> OffsetFetchResponse<'a> {
+    if result.error != ErrorCode::None && version >= TOP_ERROR_SINCE {
+        return OffsetFetchResponse { error_code: result.error.code(), ..OffsetFetchResponse::default() };
     }
-    let missing = match tell.error {
+    let missing = match result.error {
         ErrorCode::None => ErrorCode::UnknownTopicOrPartition,
         error => error,
     };
-    let topics = visible(access, tell).map(|(topic, found, is_denied)| {
+
+    let topics = visible(access, result).map(|(topic, found, is_denied)| {
         let partitions = topic.partitions.iter().zip(found).map(|(index, committed)| {
-            let error = if version < NONE_SINCE && committed.is_none() { missing } else { tell.error };
-            let it = encode_partition(tell, topic, is_denied, *index, committed.as_ref(), error);
+            let error = if version < NONE_SINCE && committed.is_none() { missing } else { result.error };
+            let it = encode_partition(result, topic, is_denied, *index, committed.as_ref(), error);
             OffsetFetchResponsePartition {
                 partition_index: it.partition_index,
                 committed_offset: it.committed_offset,
@@ -174,38 +180,41 @@ fn encode_single<'a>(access: Access<'_>, tell: &'a OffsetsResult, version: i16) 
     OffsetFetchResponse { topics: topics.collect(), ..OffsetFetchResponse::default() }
 }
 
-/// The topics of an answer, and whether each is denied. Those that were not named are left out then.
+/// The topics of a result, and whether each is unauthorized. Unauthorized topics are left out if the request asked for
+/// all.
 fn visible<'a>(
     access: Access<'_>,
-    tell: &'a OffsetsResult,
+    result: &'a OffsetsResult,
 ) -> impl Iterator<Item = (&'a OffsetsTopic, &'a [Option<Committed>], bool)> {
-    let access = if tell.is_of_all { access.quietly() } else { access };
+    let access = if result.is_of_all { access.quietly() } else { access };
     let is_denied =
-        move |name: &str| tell.error == ErrorCode::None && !name.is_empty() && access.topic_name(name).is_err();
-    let all = tell.topics.iter().map(move |(topic, found)| (topic, &found[..], is_denied(&topic.name)));
-    let mut topics: Vec<_> = all.filter(|(.., is_denied)| !(*is_denied && tell.is_of_all)).collect();
+        move |name: &str| result.error == ErrorCode::None && !name.is_empty() && access.topic_name(name).is_err();
+    let all = result.topics.iter().map(move |(topic, found)| (topic, &found[..], is_denied(&topic.name)));
+    let mut topics: Vec<_> = all.filter(|(.., is_denied)| !(*is_denied && result.is_of_all)).collect();
 
     // As in Kafka, unauthorized topics and unknown topic ids follow the others.
     topics.sort_by_key(|(topic, _, is_denied)| *is_denied || topic.name.is_empty());
     topics.into_iter()
 }
 
-/// What is said of one partition: `committed` and `error`, unless its topic is denied or a transaction may be about to replace it.
+/// One partition's entry: `committed` and `error`, unless its topic is unauthorized or a transaction has a pending
+/// offset for it.
 fn encode_partition<'a>(
-    tell: &OffsetsResult,
+    result: &OffsetsResult,
     topic: &OffsetsTopic,
     is_denied: bool,
     partition: i32,
     committed: Option<&'a Committed>,
     error: ErrorCode,
 ) -> OffsetFetchResponsePartitions<'a> {
-    let is_unstable = !tell.unstable.is_empty()
-        && tell.unstable.contains(&TopicPartition { topic: Arc::clone(&topic.name), partition });
+    let is_unstable = !result.unstable.is_empty()
+        && result.unstable.contains(&TopicPartition { topic: Arc::clone(&topic.name), partition });
     let (committed, error) = match (is_denied, is_unstable) {
         (true, _) => (None, ErrorCode::TopicAuthorizationFailed),
         (false, true) => (None, ErrorCode::UnstableOffsetCommit),
         (false, false) => (committed, error),
     };
+
     OffsetFetchResponsePartitions {
         partition_index: partition,
         committed_offset: committed.map_or(-1, |it| it.offset),

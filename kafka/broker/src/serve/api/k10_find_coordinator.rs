@@ -1,12 +1,14 @@
 //! FindCoordinator, key 10, versions 0 to 6.
 //!
-//! Behaviour: the coordinator of a group, or of a transactional id, is the leader of its partition of `__consumer_offsets` or
-//! `__transaction_state`; with `core.endpoints` that is the core which owns it. The first question has the topic made; until that is
-//! there the answer is COORDINATOR_NOT_AVAILABLE, and clients ask again, as with Kafka. From version 4 on several keys at once.
+//! Behaviour: the coordinator of a group, or of a transactional id, is the leader of its partition of
+//! `__consumer_offsets` or `__transaction_state`; with `core.endpoints` that is the core which owns it. The first
+//! request triggers the topic's creation, and clients retry COORDINATOR_NOT_AVAILABLE until it exists, as with Kafka.
+//! From version 4 on a request has several keys.
 //!
 //! KIPs: 98 (key types), 699 (batches), 932 (key type 2, version 6). Deviations: none known.
 //!
-//! Share coordinators (key type 2) lead `__share_group_state`, and only brokers may look for them. Unknown key types are INVALID_REQUEST.
+//! Share coordinators (key type 2) lead `__share_group_state`, and only brokers may look for them. Unknown key types
+//! are INVALID_REQUEST.
 
 use crate::cores::Endpoint;
 use crate::metadata::Coordinated;
@@ -24,7 +26,7 @@ const KEY_TYPE_SHARE: i8 = 2;
 const SHARE_SINCE: i16 = 6;
 const NO_NODE: i32 = -1;
 
-/// Names the coordinator of each key.
+/// Finds the coordinator of each key.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FindCoordinatorRequest::decode)?;
     // As in Kafka, a success has the error's name as its message, except in a batched response.
@@ -47,6 +49,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             error_message: Some(error.message().into()),
         },
     };
+
     let response = if request.header.version >= BATCH_SINCE {
         let coordinators = body.coordinator_keys.iter().map(coordinator).collect();
         FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() }
@@ -54,18 +57,19 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         let Coordinator { node_id, host, port, error_code, error_message, .. } = coordinator(&body.key);
         FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..FindCoordinatorResponse::default() }
     };
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
 
-/// Who coordinates the key, or why nobody does.
+/// The endpoint of the key's coordinator.
 fn find<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     key_type: i8,
     key: &str,
 ) -> Result<Endpoint, ErrorCode> {
-    // Who has no right has no topic made either.
+    // Authorize first, so that an unauthorized client cannot trigger the topic's creation.
     let access = broker.access(request);
     let kind = match key_type {
         KEY_TYPE_GROUP => access.group(key).and(Ok(Coordinated::Groups))?,
@@ -77,6 +81,7 @@ fn find<S: Storage>(
         }
         _ => return Err(ErrorCode::InvalidRequest),
     };
+
     if broker.image.topic(kind.topic()).is_none() {
         broker.ensure_topic(kind.topic());
         return Err(ErrorCode::CoordinatorNotAvailable);

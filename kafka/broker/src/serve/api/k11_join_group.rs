@@ -1,11 +1,12 @@
 //! JoinGroup, key 11, versions 0 to 9.
 //!
-//! Behaviour: the machine of `group`; the answer waits for the whole join phase of a rebalance, at most the members' longest
-//! rebalance timeout. Version 0 has no rebalance timeout of its own: the session timeout counts.
+//! Behaviour: the group coordinator (`group::classic`) holds the response for the join phase of the rebalance, at most
+//! for the members' longest rebalance timeout. Version 0 has no rebalance timeout, so its session timeout is used.
 //!
-//! KIPs: 62, 134 (initial delay), 345 (instances, version 5), 394 (MEMBER_ID_REQUIRED, version 4), 429, 559 (protocol type and
-//! name, version 7), 800 (reason, version 8), 814 (skip_assignment, version 9). Deviations: a first join that is refused leaves
-//! no group behind; a JoinGroup sent again answers the older one with REBALANCE_IN_PROGRESS where Kafka forgets it.
+//! KIPs: 62, 134 (initial delay), 345 (static members, version 5), 394 (MEMBER_ID_REQUIRED, version 4), 429, 559
+//! (protocol type and name, version 7), 800 (reason, version 8), 814 (skip_assignment, version 9). Deviations: a
+//! rejected first join leaves no group behind. A repeated JoinGroup completes the earlier one with
+//! REBALANCE_IN_PROGRESS, where Kafka drops it.
 
 use crate::group::classic::join::{JoinReply, JoinRequest, JoinedMember};
 use crate::group::classic::member::Protocol;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 /// First version in which the protocol's name may be null.
 const NULL_NAME_SINCE: i16 = 7;
 
-/// Lets a member join.
+/// Passes a JoinGroup request to the coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(JoinGroupRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
@@ -27,6 +28,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     if let Some(reason) = &body.reason {
         tracing::debug!(group = &*body.group_id, member = &*body.member_id, %reason, "JoinGroup request");
     }
+
     let protocols =
         body.protocols.iter().map(|p| Protocol { name: (&*p.name).into(), metadata: (&*p.metadata).into() });
     let join = JoinRequest {
@@ -41,12 +43,13 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         protocol_type: (&*body.protocol_type).into(),
         protocols: protocols.collect(),
     };
+
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.join(broker.now, ticket, join);
     Ok(())
 }
 
-/// The response once the member is in, or is not.
+/// Builds the response, once the join has succeeded or failed.
 pub(crate) fn response(reply: &JoinReply, version: i16) -> JoinGroupResponse<'_> {
     let protocol = reply.protocol.as_deref().map(Cow::Borrowed);
     JoinGroupResponse {

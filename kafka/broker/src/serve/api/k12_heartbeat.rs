@@ -1,8 +1,10 @@
 //! Heartbeat, key 12, versions 0 to 4.
 //!
-//! Behaviour: restarts the member's session; REBALANCE_IN_PROGRESS asks it to join again. While the coordinator loads, every
-//! heartbeat succeeds, as in Kafka. KIPs: 62, 345 (instances, version 3). Deviations: one that has nothing to tell may be answered
-//! later, when it has (`group::hold`).
+//! Behaviour: renews the member's session. REBALANCE_IN_PROGRESS tells it to rejoin. While the coordinator loads, every
+//! heartbeat succeeds, as in Kafka.
+//!
+//! KIPs: 62, 345 (static members, version 3). Deviations: the response to a successful heartbeat may be delayed, so
+//! that it can announce a rebalance at once (`group::hold`).
 
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::request::Request;
@@ -11,7 +13,7 @@ use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::heartbeat::{HeartbeatRequest as Body, HeartbeatResponse};
 
-/// Takes a sign of life.
+/// Passes a heartbeat to the coordinator, and responds now or after a delay.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(Body::decode)?;
     broker.note_heartbeat(request, &body.group_id);
@@ -22,6 +24,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         member: (&*body.member_id).into(),
         instance: body.group_instance_id.as_deref().map(Into::into),
     };
+
     let coordinator = &mut broker.coordinators.groups.coordinator;
     let outcome = coordinator.heartbeat(broker.now, &heartbeat);
     match outcome.ok().and_then(|()| coordinator.hold_ms(&heartbeat, request.client.heartbeat_wait)) {
@@ -34,7 +37,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// The response, at once or when there is something to tell.
+/// Builds the response.
 pub(crate) fn response(error: ErrorCode) -> HeartbeatResponse {
     HeartbeatResponse { error_code: error.code(), ..HeartbeatResponse::default() }
 }

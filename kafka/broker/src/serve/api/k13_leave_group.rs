@@ -1,10 +1,10 @@
 //! LeaveGroup, key 13, versions 0 to 5.
 //!
-//! Behaviour: members go, and the rest rebalances. From version 3 on several at once, each with its own error; one without a
-//! member id is named by its instance, which is how administrators remove static members. Versions before have the
-//! single member's error as the error of the answer.
+//! Behaviour: removes members, and the rest of the group rebalances. From version 3 on a request has several members,
+//! each with its own error. One without a member id is identified by its instance id, which is how administrators
+//! remove static members. Earlier versions report the single member's error at the top level.
 //!
-//! KIPs: 345 (batches, instances), 800 (reason, version 5). Deviations: see `group::leave`.
+//! KIPs: 345 (batches, static members), 800 (reason, version 5). Deviations: see `group::leave`.
 
 use crate::group::classic::leave::Leaving;
 use crate::request::Request;
@@ -16,7 +16,7 @@ use protocol::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, Mem
 /// First version that names several members.
 const BATCH_SINCE: i16 = 3;
 
-/// Takes members out of their group.
+/// Removes members from their group.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(LeaveGroupRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
@@ -30,6 +30,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     } else {
         vec![Leaving { member: (&*body.member_id).into(), instance: None }]
     };
+
     let outcome = broker.coordinators.groups.coordinator.leave(broker.now, &(&*body.group_id).into(), &leaving);
     let response = match outcome {
         Err(error) => LeaveGroupResponse { error_code: error.code(), ..LeaveGroupResponse::default() },
@@ -42,6 +43,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             LeaveGroupResponse { error_code: error.code(), ..LeaveGroupResponse::default() }
         }
     };
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! SyncGroup, key 14, versions 0 to 5.
 //!
-//! Behaviour: the leader's assignment is appended to `__consumer_offsets`; once durable, every member that waits gets its part.
-//! KIPs: 345 (instances, version 3), 559 (protocol type and name, version 5). Deviations: a second assignment of the same
-//! generation is ignored while the first is being written.
+//! Behaviour: the leader's assignment is appended to `__consumer_offsets`; once that is durable, every waiting member
+//! gets its own assignment. KIPs: 345 (static members, version 3), 559 (protocol type and name, version 5). Deviations:
+//! a second assignment of the same generation is ignored while the first is being written.
 
 use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::request::Request;
@@ -11,7 +11,7 @@ use crate::{Broker, Storage};
 use protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use std::borrow::Cow;
 
-/// Takes a member's SyncGroup.
+/// Passes a SyncGroup request to the coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(SyncGroupRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
@@ -24,12 +24,13 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         protocol: body.protocol_name.as_deref().map(Into::into),
         assignments: body.assignments.iter().map(|a| ((&*a.member_id).into(), (&*a.assignment).into())).collect(),
     };
+
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.sync(broker.now, ticket, sync);
     Ok(())
 }
 
-/// The response once the assignment is durable, or a rebalance came first.
+/// Builds the response, once the assignment is durable or another rebalance has begun.
 pub(crate) fn response(reply: &SyncReply) -> SyncGroupResponse<'_> {
     SyncGroupResponse {
         error_code: reply.error.code(),

@@ -1,11 +1,11 @@
 //! DescribeGroups, key 15, versions 0 to 6.
 //!
-//! Behaviour: each group with its state and members; what members sent only while it is Stable, what they were assigned also while it
-//! is rebalanced. A group that
-//! is not there, or is of the new protocol, is Dead, from version 6 on with GROUP_ID_NOT_FOUND.
+//! Behaviour: returns each group's state and members. Member metadata is included only while the group is Stable, and
+//! assignments also during a rebalance. A group that does not exist, or is not a classic group, is Dead, and from
+//! version 6 on GROUP_ID_NOT_FOUND.
 //!
-//! KIPs: 345 (instances, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: a group that is named twice is
-//! described once.
+//! KIPs: 345 (static members, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: a group
+//! that is named twice is described once.
 
 use super::dedup::distinct;
 use crate::group::ask::{GroupQuery, GroupResult};
@@ -21,30 +21,30 @@ use protocol::messages::describe_groups::{
 use security::acl::Resource;
 use std::borrow::Cow;
 
-/// First version that tells GROUP_ID_NOT_FOUND.
+/// First version that returns GROUP_ID_NOT_FOUND.
 const NOT_FOUND_SINCE: i16 = 6;
 
 /// Describes the groups of one request.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeGroupsRequest::decode)?;
-    let asks = Vec::from_iter(distinct(&body.groups).map(|group| {
+    let queries = Vec::from_iter(distinct(&body.groups).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         GroupQuery::Describe { group: GroupId::from(&**group), operations }
     }));
-    broker.query_groups(request, asks);
+    broker.query_groups(request, queries);
     Ok(())
 }
 
-/// Answers once every group was asked about.
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
-    let groups = tells.iter().filter_map(|tell| match tell {
+/// Responds once every group has been looked up.
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroupRequest, results: &[GroupResult]) {
+    let groups = results.iter().filter_map(|result| match result {
         GroupResult::Described { group, operations, described } => {
-            Some(encode(group, *operations, described, gather.header.version))
+            Some(encode(group, *operations, described, pending.header.version))
         }
         _ => None,
     });
     let response = DescribeGroupsResponse { groups: groups.collect(), ..DescribeGroupsResponse::default() };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn encode<'a>(

@@ -1,8 +1,9 @@
 //! SaslHandshake, key 17, versions 0 and 1.
 //!
-//! Behaviour: names the mechanism of a login (`serve::authentication`). After version 0 its messages come bare, after
-//! version 1 in SaslAuthenticate. One that the listener lacks is UNSUPPORTED_SASL_MECHANISM, and ends the connection.
-//! At a listener without SASL, in a session without an end, or twice in a second, it is ILLEGAL_SASL_STATE.
+//! Behaviour: selects the SASL mechanism (`serve::authentication`). After version 0 the tokens are sent raw, and after
+//! version 1 in SaslAuthenticate requests. A mechanism that the listener does not offer is UNSUPPORTED_SASL_MECHANISM,
+//! and closes the connection. The result is ILLEGAL_SASL_STATE on a listener without SASL, in a session that never
+//! expires, and for a second re-authentication within a second.
 //!
 //! KIPs: 43, 152, 368. Deviations: ApiVersions may come before it more than once.
 
@@ -11,7 +12,7 @@ use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
-/// Begins a login.
+/// Starts an authentication or re-authentication.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, version) = (request.body(SaslHandshakeRequest::decode)?, request.header.version);
     let (mechanisms, (code, refusal)) = match broker.connections.auth_of(request.origin.conn) {

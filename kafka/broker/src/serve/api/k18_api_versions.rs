@@ -1,16 +1,16 @@
 //! ApiVersions, key 18, versions 0 to 5.
 //!
-//! Behaviour: every version is answered; one that is not known gets the answer of version 0 with UNSUPPORTED_VERSION and all
-//! keys, from which the client picks again (KIP-511). The response header is always version 0. From version 3 on the
-//! client's software name and version must match Kafka's pattern, or the answer is INVALID_REQUEST. A version 5 request that
-//! names another cluster or node gets REBOOTSTRAP_REQUIRED (KIP-1242).
+//! Behaviour: every version gets a response. An unknown one gets a version 0 response with UNSUPPORTED_VERSION and all
+//! keys, from which the client picks another (KIP-511). The response header is always version 0. From version 3 on the
+//! client's software name and version must match Kafka's pattern, or the response is INVALID_REQUEST. A version 5
+//! request that names another cluster or node gets REBOOTSTRAP_REQUIRED (KIP-1242).
 //!
-//! KIPs: 35, 511 (names), 482 (flexible), 584 and 1022 (features). Version 3 leaves out features whose lowest level is 0, which
-//! clients before 3.9 refuse (KAFKA-17011); version 4 has them.
+//! KIPs: 35, 511 (names), 482 (flexible), 584 and 1022 (features). Version 3 leaves out features whose lowest level is
+//! 0, which clients before 3.9 refuse (KAFKA-17011); version 4 has them.
 //!
-//! Deviations: only keys that work are listed. Versions that Kafka 4.0 removed are served and not listed, unless `legacy.clients`
-//! says otherwise; Produce is listed from 0 in any case (KAFKA-18659). To an unknown
-//! version Kafka lists ApiVersions alone; we list everything.
+//! Deviations: only keys that work are listed. Versions that Kafka 4.0 removed are served and not listed, unless
+//! `legacy.clients` says otherwise; Produce is listed from 0 in any case (KAFKA-18659). For an unknown version Kafka
+//! lists only ApiVersions; Ringlog lists every key.
 
 use crate::cluster::neighbours;
 use crate::connections::HeartbeatWait;
@@ -28,7 +28,7 @@ use protocol::sickness::{self, Sickness};
 use protocol::{ApiVersionRow, ErrorCode, cluster_probe};
 use std::collections::BTreeMap;
 
-/// A feature level of Kafka: what is supported, and what is switched on.
+/// A feature's supported range of levels, and its finalized level.
 #[derive(Clone, Copy)]
 struct Feature {
     name: &'static str,
@@ -37,18 +37,18 @@ struct Feature {
     finalized: i16,
 }
 
-/// Answers an ApiVersions request of any version.
+/// Responds to an ApiVersions request of any version.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    let known = ApiVersionsRequest::VERSIONS.contains(request.header.version);
-    if !known {
+    if !ApiVersionsRequest::VERSIONS.contains(request.header.version) {
         let response = response(broker, &request.client, ErrorCode::UnsupportedVersion, 0, -1);
         broker.respond(request.origin, &request.header, |writer, _| response.encode(writer, 0));
         return Ok(());
     }
+
     let body = request.body(ApiVersionsRequest::decode)?;
-    let named =
+    let has_valid_software =
         request.header.version < 3 || (is_valid(&body.client_software_name) && is_valid(&body.client_software_version));
-    let response = if !named || body.cluster_id.is_some() != (body.node_id != -1) {
+    let response = if !has_valid_software || body.cluster_id.is_some() != (body.node_id != -1) {
         ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
     } else if !request.client.is_at_controller && is_misrouted(broker, &body) {
         ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..ApiVersionsResponse::default() }
@@ -58,45 +58,55 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             conn.software =
                 Some(Box::new((body.client_software_name.to_string(), body.client_software_version.to_string())));
         }
-        let is_authenticated =
-            broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_authenticated(broker.now));
-        let ringlog = match &*body.client_software_name {
-            "ringlog" => 1 + i8::from(broker.has_joined()),
-            neighbours::CLIENT_SOFTWARE_NAME if is_authenticated => body
-                .client_software_version
-                .parse()
-                .is_ok_and(|id| broker.image.health().unreachable.contains(&id))
-                .into(),
-            sickness::CLIENT_SOFTWARE_NAME if is_authenticated => {
-                Sickness::encode(|cause| broker.cluster.faults.has(&broker.image, cause))
-            }
-            _ => 0,
-        };
+
         let mut response =
             response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version());
-        if &*body.client_software_name == cluster_probe::CLIENT_SOFTWARE_NAME {
-            let cluster_id = broker.image.cluster_id().or(broker.settings.cluster_id.as_deref());
-            response.supported_features.extend(cluster_id.map(cluster_probe::encode).map(|it| SupportedFeatureKey {
-                name: it.name,
-                min_version: it.min_version,
-                max_version: it.max_version,
-            }));
-        }
-        if &*body.client_software_name == sickness::CLIENT_SOFTWARE_NAME && is_authenticated {
-            let name = Build::current().feature_name().into();
-            response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
-            for name in Sickness::feature_names(|cause| broker.cluster.faults.has(&broker.image, cause)) {
-                response.supported_features.push(SupportedFeatureKey {
-                    name: name.into(),
-                    min_version: 1,
-                    max_version: 1,
-                });
-            }
-        }
-        ApiVersionsResponse { ringlog, ..response }
+        add_node_status(broker, request, &body, &mut response);
+        response
     };
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
+}
+
+/// Ringlog's nodes and tools probe a node with ApiVersions. Their client software name selects what the response adds.
+fn add_node_status<S: Storage>(
+    broker: &Broker<S>,
+    request: &Request<S::Chunk>,
+    body: &ApiVersionsRequest<'_>,
+    response: &mut ApiVersionsResponse<'static>,
+) {
+    let is_authenticated =
+        broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_authenticated(broker.now));
+    let has_fault = |cause: Sickness| broker.cluster.faults.has(&broker.image, cause);
+
+    // The private tagged field: whether this node has joined, whether it cannot reach a given peer, or its faults.
+    response.ringlog = match &*body.client_software_name {
+        "ringlog" => 1 + i8::from(broker.has_joined()),
+        neighbours::CLIENT_SOFTWARE_NAME if is_authenticated => {
+            body.client_software_version.parse().is_ok_and(|id| broker.image.health().unreachable.contains(&id)).into()
+        }
+        sickness::CLIENT_SOFTWARE_NAME if is_authenticated => Sickness::encode(has_fault),
+        _ => 0,
+    };
+
+    // What does not fit in that field is encoded in feature names.
+    if &*body.client_software_name == cluster_probe::CLIENT_SOFTWARE_NAME {
+        let cluster_id = broker.image.cluster_id().or(broker.settings.cluster_id.as_deref());
+        response.supported_features.extend(cluster_id.map(cluster_probe::encode).map(|it| SupportedFeatureKey {
+            name: it.name,
+            min_version: it.min_version,
+            max_version: it.max_version,
+        }));
+    }
+
+    if &*body.client_software_name == sickness::CLIENT_SOFTWARE_NAME && is_authenticated {
+        let name = Build::current().feature_name().into();
+        response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
+        for name in Sickness::feature_names(has_fault) {
+            response.supported_features.push(SupportedFeatureKey { name: name.into(), min_version: 1, max_version: 1 });
+        }
+    }
 }
 
 /// Whether the client expects another cluster or node at this address (KIP-1242).
@@ -115,10 +125,11 @@ fn response<S: Storage>(
 ) -> ApiVersionsResponse<'static> {
     let lowest = |row: &ApiVersionRow| broker.settings.legacy_clients.advertised_min(row.key, row.min);
     // The last row of a key counts, so the quorum has its own versions.
-    let of_controllers = CONTROLLER_VERSIONS.iter().chain(raft::VERSIONS).filter(|_| client.is_at_controller);
+    let controller_rows = CONTROLLER_VERSIONS.iter().chain(raft::VERSIONS).filter(|_| client.is_at_controller);
     let known: BTreeMap<i16, &ApiVersionRow> =
-        VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect_map();
+        VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(controller_rows).map(|row| (row.key as i16, row)).collect_map();
     let served = known.into_values().filter(|known| super::lookup(broker, client, known.key).is_advertised());
+
     let kraft_version = broker.cluster.kraft_version(broker.settings.cluster());
     let feature = |(name, min, max): (&'static str, i16, i16)| {
         // A single node can have inherited levels from Kafka that it does not serve.
@@ -126,12 +137,13 @@ fn response<S: Storage>(
         let in_quorum = kraft_version.filter(|_| name == features::KRAFT_VERSION).unwrap_or(0);
         Feature { name, min, max, finalized: finalized.max(in_quorum) }
     };
+
     let features = features::SUPPORTED.map(feature);
     let has_quic = broker.settings.cluster().has_quic_links;
     let quic = has_quic.then_some(Feature { name: features::RINGLOG_QUIC, min: 0, max: 1, finalized: 0 });
-    let own =
+    let ringlog_feature =
         Some(feature(features::RINGLOG_VERSIONS)).filter(|it| it.finalized > 0 || broker.image.is_upgrade_pending());
-    let listed = features.iter().chain(&own).chain(&quic).filter(|feature| version >= 4 || feature.min > 0);
+    let listed = features.iter().chain(&ringlog_feature).chain(&quic).filter(|feature| version >= 4 || feature.min > 0);
     ApiVersionsResponse {
         error_code: code.code(),
         api_keys: served
@@ -147,7 +159,7 @@ fn response<S: Storage>(
         finalized_features_epoch: features_epoch,
         finalized_features: features
             .iter()
-            .chain(&own)
+            .chain(&ringlog_feature)
             .filter(|feature| feature.finalized > 0)
             .map(|feature| FinalizedFeatureKey {
                 name: feature.name.into(),

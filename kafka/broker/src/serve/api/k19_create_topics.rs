@@ -1,10 +1,10 @@
 //! CreateTopics, key 19, versions 2 to 7; 0 and 1 for clients before 0.11.
 //!
-//! Behaviour: each topic succeeds or fails by itself; a name that appears twice is INVALID_REQUEST. -1 partitions or
-//! replicas take the broker's defaults. A manual assignment numbers its partitions from 0 without gaps and leaves both counts at
-//! -1. `validate_only` checks and changes nothing. The answer leaves when the topics can be written to.
+//! Behaviour: each topic succeeds or fails on its own; a name that appears twice is INVALID_REQUEST. -1 partitions or
+//! replicas take the broker's defaults. A manual assignment numbers its partitions from 0 without gaps and leaves both
+//! counts at -1. `validate_only` checks and changes nothing. The response is sent once the topics are writable.
 //!
-//! KIPs: 4, 464 (defaults), 525 (configuration in the answer from version 5 on), 516 (topic id from 7 on).
+//! KIPs: 4, 464 (defaults), 525 (configuration in the response from version 5 on), 516 (topic id from 7 on).
 //!
 //! Deviations: `remote.storage.enable=true` is refused until there is tiered storage.
 
@@ -24,10 +24,10 @@ use protocol::messages::create_topics::{
 };
 use security::acl::{Operation, Resource};
 
-/// First version that knows THROTTLING_QUOTA_EXCEEDED.
+/// First version that supports THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 6;
 
-/// Makes topics.
+/// Plans the creation of topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreateTopicsRequest::decode)?;
     let mut mutations = MutationQuota::of(planning, request, STRICT_SINCE);
@@ -40,29 +40,30 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .and_then(|()| mutations.check())
             .and_then(|()| new_topic(topic))
             .and_then(|new| plan.create_topic(&new, controller.random()));
-        planned.iter().for_each(|made| mutations.count(made.partitions.len()));
+        planned.iter().for_each(|created| mutations.count(created.partitions.len()));
         topics.push(match planned {
-            Ok(made) if !access.quietly().may(Operation::DescribeConfigs, Resource::Topic, &made.name) => {
+            Ok(created) if !access.quietly().may(Operation::DescribeConfigs, Resource::Topic, &created.name) => {
                 CreatableTopicResult {
                     topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
                     num_partitions: -1,
                     replication_factor: -1,
                     configs: Some(Vec::new()),
-                    ..succeeded(plan.image(), &made)
+                    ..succeeded(plan.image(), &created)
                 }
             }
-            Ok(made) => succeeded(plan.image(), &made),
+            Ok(created) => succeeded(plan.image(), &created),
             Err(rejection) => failed(topic.name.to_string(), rejection),
         });
     }
+
     let response = CreateTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), topics }.into();
     Ok(Change { plan: (!body.validate_only).then_some(plan), response, timeout_ms: Some(body.timeout_ms) })
 }
 
-fn new_topic(asked: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {
-    let partitions = asked.num_partitions;
-    let factor = asked.replication_factor;
-    let layout = if asked.assignments.is_empty() {
+fn new_topic(requested: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {
+    let partitions = requested.num_partitions;
+    let factor = requested.replication_factor;
+    let layout = if requested.assignments.is_empty() {
         Layout::Count {
             partitions: (partitions != -1).then_some(partitions),
             replication_factor: (factor != -1).then_some(factor),
@@ -71,24 +72,24 @@ fn new_topic(asked: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {
         let message = "With a manual assignment, the number of partitions and the replication factor must be -1";
         return Err(invalid(message));
     } else {
-        manual(&asked.assignments)?
+        manual_layout(&requested.assignments)?
     };
-    Ok(NewTopic { name: asked.name.to_string(), layout, configs: configs(asked)? })
+    Ok(NewTopic { name: requested.name.to_string(), layout, configs: configs(requested)? })
 }
 
-/// The values that a topic begins with. Of a key that is named twice the last counts, as in Kafka.
-fn configs(asked: &CreatableTopic<'_>) -> Result<Values, Rejection> {
-    let nulls = asked.configs.iter().filter(|config| config.value.is_none()).map(|config| &*config.name);
+/// A new topic's configuration. If a key is repeated, the last value is used, as in Kafka.
+fn configs(requested: &CreatableTopic<'_>) -> Result<Values, Rejection> {
+    let nulls = requested.configs.iter().filter(|config| config.value.is_none()).map(|config| &*config.name);
     let nulls: Vec<&str> = nulls.collect();
     if !nulls.is_empty() {
         let message = format!("Null value not supported for topic configs: {}", nulls.join(","));
         return Err(Rejection::new(ErrorCode::InvalidConfig, message));
     }
-    let pairs = asked.configs.iter().filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?)));
+    let pairs = requested.configs.iter().filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?)));
     Ok(pairs.map(|(key, value)| (key, value.to_string())).collect_map())
 }
 
-fn manual(assignments: &[CreatableReplicaAssignment]) -> Result<Layout, Rejection> {
+fn manual_layout(assignments: &[CreatableReplicaAssignment]) -> Result<Layout, Rejection> {
     let bad = |message: String| Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
     let mut sorted: Vec<&CreatableReplicaAssignment> = assignments.iter().collect();
     sorted.sort_unstable_by_key(|assignment| assignment.partition_index);
@@ -111,6 +112,7 @@ fn succeeded(image: &MetadataImage, topic: &TopicImage) -> CreatableTopicResult<
         config_source: entry.config_source,
         is_sensitive: entry.is_sensitive,
     });
+
     let factor = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
     CreatableTopicResult {
         name: topic.name.to_string().into(),
@@ -118,7 +120,7 @@ fn succeeded(image: &MetadataImage, topic: &TopicImage) -> CreatableTopicResult<
         num_partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
         replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
         configs: Some(configs.collect()),
-        // The default would be an empty text, and Kafka's answer has none.
+        // The default is an empty string, but Kafka sends null.
         error_message: None,
         ..CreatableTopicResult::default()
     }

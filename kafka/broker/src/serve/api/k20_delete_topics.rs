@@ -1,9 +1,10 @@
 //! DeleteTopics, key 20, versions 1 to 6; 0 for clients before 0.11.
 //!
-//! Behaviour: by name, from version 6 on by name or id. Both or neither is INVALID_REQUEST, as is a topic that is named
-//! twice. With `delete.topic.enable=false` everything is refused: TOPIC_DELETION_DISABLED, INVALID_REQUEST before version 3.
+//! Behaviour: topics are identified by name or, from version 6 on, by name or id. Giving both or neither is
+//! INVALID_REQUEST, as is a topic that is named twice. With `delete.topic.enable=false` everything is refused:
+//! TOPIC_DELETION_DISABLED, INVALID_REQUEST before version 3.
 //!
-//! KIPs: 4, 516 (ids). Deviations: the broker's own topics are refused with INVALID_TOPIC_EXCEPTION; Kafka deletes
+//! KIPs: 4, 516 (ids). Deviations: internal topics are refused with INVALID_TOPIC_EXCEPTION; Kafka deletes
 //! them. `offsets.topic.delete.enable` allows it for `__consumer_offsets`.
 
 use super::controller_request::{Change, Planning, error_of, invalid};
@@ -20,19 +21,21 @@ use protocol::{ErrorCode, Uuid};
 use security::acl::{Operation, Resource};
 use std::sync::Arc;
 
-/// First version that knows THROTTLING_QUOTA_EXCEEDED.
+/// First version that supports THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 5;
 
 /// Deletes topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(DeleteTopicsRequest::decode)?;
     let version = request.header.version;
-    // What a request names: version 6 has both fields.
+
+    // Convert older versions to the form of version 6, which has both a name and an id.
     let named: Vec<DeleteTopicState<'_>> = if version >= 6 {
         body.topics
     } else {
         body.topic_names.into_iter().map(|name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO }).collect()
     };
+
     let newest = planning.controller.newest();
     let allowed = newest.brokers_setting(ensemble::DELETE_TOPICS).unwrap_or(newest.settings().delete_topic_enable);
     let mut mutations = MutationQuota::of(planning, request, STRICT_SINCE);
@@ -44,6 +47,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let refused = named.iter().map(|topic| result(topic, None, Err(disabled.clone()))).collect();
         (planning.controller.plan(), refused)
     };
+
     Ok(Change {
         timeout_ms: Some(body.timeout_ms),
         ..Change::of(plan, DeleteTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), responses })
@@ -59,6 +63,7 @@ fn plan(
     let may_describe = |name: &str| {
         access.quietly().may_on_cluster(Operation::Delete) || access.may(Operation::Describe, Resource::Topic, name)
     };
+
     let mut plan = controller.plan();
     let before = Arc::clone(controller.newest());
     let targets: Vec<Result<Arc<TopicImage>, Rejection>> = named
@@ -78,16 +83,20 @@ fn plan(
         .collect();
     let mut results = Vec::with_capacity(named.len());
     for (topic, target) in named.iter().zip(&targets) {
-        let times = |id: Uuid| targets.iter().flatten().filter(|other| other.id == id).count();
+        let occurrences = |id: Uuid| targets.iter().flatten().filter(|other| other.id == id).count();
         let (found, outcome) = match target {
             Err(rejection) => (None, Err(rejection.clone())),
             Ok(found) if !may_describe(&found.name) => (None, Err(ErrorCode::TopicAuthorizationFailed.into())),
-            Ok(found) if times(found.id) > 1 => (None, Err(invalid("The request names this topic more than once"))),
+            Ok(found) if occurrences(found.id) > 1 => {
+                (None, Err(invalid("The request names this topic more than once")))
+            }
             Ok(found) => {
-                let may = access.topic_name(&found.name).map_err(Rejection::from).and_then(|()| mutations.check());
+                let allowed = access.topic_name(&found.name).map_err(Rejection::from).and_then(|()| mutations.check());
                 (
                     Some(found),
-                    may.and_then(|()| plan.delete_topic(found)).inspect(|()| mutations.count(found.partitions.len())),
+                    allowed
+                        .and_then(|()| plan.delete_topic(found))
+                        .inspect(|()| mutations.count(found.partitions.len())),
                 )
             }
         };

@@ -1,10 +1,11 @@
 //! DeleteRecords, key 21, versions 0 to 2.
 //!
-//! Behaviour: raises a partition's first offset, never lowers it; -1 stands for the high watermark. Answers with the first offset
-//! as it is then. An offset above the high watermark or below -1 is OFFSET_OUT_OF_RANGE, an internal topic
-//! INVALID_TOPIC_EXCEPTION, a topic that is compacted and not deleted, or in a follower region, POLICY_VIOLATION.
+//! Behaviour: advances a partition's log start offset, and returns it as the low watermark. -1 stands for the high
+//! watermark. An offset above the high watermark or below -1 is OFFSET_OUT_OF_RANGE, and an internal topic
+//! INVALID_TOPIC_EXCEPTION. A topic with only `cleanup.policy=compact`, or in a follower region, is POLICY_VIOLATION.
 //!
-//! KIPs: 107. Deviations: the answer waits until the start is durable on the replicas in sync. Kafka waits for all that run, and for no flush.
+//! KIPs: 107. Deviations: the response waits until the new log start offset is durable on the ISR. Kafka waits for all
+//! live replicas, but not for a flush.
 
 use crate::metadata::TopicImage;
 use crate::partition::request::{PartitionRequest, PartitionResponse};
@@ -18,21 +19,22 @@ use protocol::messages::delete_records::{
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
-/// The least timeout for partitions with one replica. Kafka responds for those without waiting, so clients may send none.
+/// The minimum timeout for partitions with one replica. Kafka responds for those without waiting, so clients may send
+/// 0.
 const FLUSH_MS: i32 = 30_000;
 
-/// Raises the starts of the partitions that one request names.
+/// Sends the new log start offsets to the partitions' owners.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DeleteRecordsRequest::decode)?;
     let (mut parts, mut is_replicated) = (SplitRequest::new(), false);
-    for asked in &body.topics {
-        parts.add_topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.access(request).topic_ref(&asked.name).and_then(deletable);
-        for partition in &asked.partitions {
-            let place = topic.and_then(|topic| broker.locate(topic, partition.partition_index));
+    for requested in &body.topics {
+        parts.add_topic(Arc::from(&*requested.name), Uuid::ZERO);
+        let topic = broker.access(request).topic_ref(&requested.name).and_then(deletable);
+        for partition in &requested.partitions {
+            let located = topic.and_then(|topic| broker.locate(topic, partition.partition_index));
             let state = topic.ok().and_then(|topic| topic.partition(partition.partition_index));
             is_replicated |= state.is_some_and(|state| state.replicas.len() > 1);
-            match place {
+            match located {
                 Err(code) => parts.add_result(partition.partition_index, PartitionResponse::DeleteRecords(Err(code))),
                 Ok((owner, key)) => {
                     parts.add_request(owner, key, PartitionRequest::DeleteRecords { offset: partition.offset })
@@ -40,6 +42,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             }
         }
     }
+
     let timeout_ms = body.timeout_ms.max(if is_replicated { 0 } else { FLUSH_MS });
     let deadline_ms = Some(broker.now.mono_ms + u64::from(timeout_ms.unsigned_abs()));
     let kind = RequestKind::DeleteRecords(Box::new(Requester::new(&request.client, &request.header)));
@@ -52,7 +55,7 @@ fn deletable(topic: &Arc<TopicImage>) -> Result<&Arc<TopicImage>, ErrorCode> {
         return Err(ErrorCode::InvalidTopicException);
     }
     let policy = topic.settings.cleanup_policy;
-    // A copy follows the start of its source, whatever that was once set to.
+    // A mirrored topic follows its source's log start offset, whatever the source's policy once was.
     if policy.compact && !policy.delete && !topic.settings.is_mirrored {
         Err(ErrorCode::PolicyViolation)
     } else {
@@ -60,15 +63,15 @@ fn deletable(topic: &Arc<TopicImage>) -> Result<&Arc<TopicImage>, ErrorCode> {
     }
 }
 
-/// Answers once every part is in.
-pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
+/// Responds once every partition has a result, or the request has timed out.
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, pending: &PendingRequest<S::Chunk>) {
     let topics =
-        gather.results(encode).map(|(name, partitions)| DeleteRecordsTopicResult { name: name.into(), partitions });
+        pending.results(encode).map(|(name, partitions)| DeleteRecordsTopicResult { name: name.into(), partitions });
     let response = DeleteRecordsResponse { topics: topics.collect(), ..DeleteRecordsResponse::default() };
-    if let RequestKind::DeleteRecords(requester) = &gather.kind {
+    if let RequestKind::DeleteRecords(requester) = &pending.kind {
         response.topics.iter().for_each(|topic| log(requester, topic));
     }
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn log(requester: &Requester, topic: &DeleteRecordsTopicResult<'_>) {

@@ -1,14 +1,14 @@
 //! InitProducerId, key 22, versions 0 to 5.
 //!
-//! Behaviour: an idempotent producer is given an id that nobody ever had, with epoch 0. Ids come from a block that this shard
-//! reserved in the metadata log. A producer that brings its id and epoch to have the epoch raised (KIP-360) is given a new id as
-//! well, as in Kafka, where raising is for transactional producers; bringing one without the other is INVALID_REQUEST.
+//! Behaviour: an idempotent producer gets a new id with epoch 0, from a block that this shard has reserved in the
+//! metadata log. One that sends its id and epoch for an epoch bump (KIP-360) also gets a new id, as in Kafka. Sending
+//! only one of the two is INVALID_REQUEST.
 //!
-//! With a transactional id the coordinator gives the id's next epoch, which fences every earlier producer, and aborts what one of them
-//! has left open.
+//! With a transactional id, the coordinator bumps the producer epoch, which fences all earlier producers, and aborts
+//! their open transaction.
 //!
-//! KIPs: 98, 360, 588. Deviations: the answer waits for that abort, where Kafka answers CONCURRENT_TRANSACTIONS. A producer that brings
-//! an old epoch is fenced without harm to the open transaction of its successor.
+//! KIPs: 98, 360, 588. Deviations: the response waits for that abort, where Kafka returns CONCURRENT_TRANSACTIONS. A
+//! producer that sends an old epoch is fenced without affecting its successor's open transaction.
 
 use super::k24_add_partitions_to_txn::downgrade_fenced;
 use crate::request::{Disconnect, Header, Request};
@@ -19,25 +19,26 @@ use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerId
 use security::acl::Operation;
 
 const NONE: i64 = -1;
-/// First version that knows PRODUCER_FENCED.
+/// First version that supports PRODUCER_FENCED.
 const FENCED_SINCE: i16 = 4;
 
-/// Gives a producer its id.
+/// Assigns a producer id, here or at the transaction coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(InitProducerIdRequest::decode)?;
-    let half = (body.producer_id == NONE) != (i64::from(body.producer_epoch) == NONE);
+    let is_incomplete = (body.producer_id == NONE) != (i64::from(body.producer_epoch) == NONE);
     let origin = request.origin;
     let access = broker.access(request);
-    let may = match &body.transactional_id {
+    let authorized = match &body.transactional_id {
         Some(id) => access.transactional_id(id),
         None if access.quietly().may_on_cluster(Operation::IdempotentWrite) || access.may_write_any_topic() => Ok(()),
         None => {
             access.may_on_cluster(Operation::IdempotentWrite).then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)
         }
     };
-    if let Err(code) = may {
+
+    if let Err(code) = authorized {
         respond_with_id(broker, origin, &request.header, Err(code));
-    } else if half {
+    } else if is_incomplete {
         respond_with_id(broker, origin, &request.header, Err(ErrorCode::InvalidRequest));
     } else if let Some(id) = &body.transactional_id {
         let current = (body.producer_id != NONE).then_some((body.producer_id, body.producer_epoch));
@@ -51,17 +52,17 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Answers once the coordinator has.
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
-    let producer = match *answer {
+/// Responds with the transaction coordinator's result.
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, result: &TxnResult) {
+    let producer = match *result {
         Ok(TxnOutcome::Producer(id, epoch)) => Ok((id, epoch)),
-        Ok(_) => unreachable!("a producer is answered with its id"),
+        Ok(_) => unreachable!("InitProducerId returns the producer id and epoch"),
         Err(code) => Err(downgrade_fenced(request.header.version, FENCED_SINCE, code)),
     };
     respond_with_id(broker, request.origin, &request.header, producer);
 }
 
-/// Answers with an id and an epoch, or with the reason why there is none.
+/// Responds with a producer id and epoch, or with an error.
 pub(crate) fn respond_with_id<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,

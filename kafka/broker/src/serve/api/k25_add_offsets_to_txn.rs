@@ -1,10 +1,11 @@
 //! AddOffsetsToTxn, key 25, versions 0 to 4.
 //!
-//! Behaviour: AddPartitionsToTxn for the group's partition of `__consumer_offsets`. If that topic does not exist, the request waits until
-//! it is created: KafkaJS does not retry this request.
+//! Behaviour: AddPartitionsToTxn for the group's partition of `__consumer_offsets`. If that topic does not exist, the
+//! request waits until it is created: KafkaJS does not retry this request.
 //!
-//! KIPs: 98, 588. Deviations: if the topic cannot be created, the response is COORDINATOR_LOAD_IN_PROGRESS. Kafka fails the
-//! FindCoordinator that follows. `serve::lost_coordinator` may close librdkafka's connection if the transaction then stalls.
+//! KIPs: 98, 588. Deviations: if the topic cannot be created, the response is COORDINATOR_LOAD_IN_PROGRESS. Kafka fails
+//! the FindCoordinator that follows. `serve::lost_coordinator` may close librdkafka's connection if the transaction
+//! then stalls.
 
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::group::offsets::TopicPartition;
@@ -31,6 +32,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     if broker.image.topic(OFFSETS_TOPIC).is_some() {
         return add(broker, request);
     }
+
     if !broker.pass_to_controller_shard(request) {
         broker.request_topics(&[OFFSETS_TOPIC.to_owned()], &[], Some(request));
     }
@@ -50,9 +52,9 @@ pub(crate) fn add<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk
     Ok(())
 }
 
-/// Answers once the coordinator has.
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnResult) {
-    let code = answer
+/// Responds with the transaction coordinator's result.
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, result: &TxnResult) {
+    let code = result
         .as_ref()
         .err()
         .map_or(ErrorCode::None, |code| downgrade_fenced(request.header.version, FENCED_SINCE, *code));

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers, key 27, versions 1 and 2; 0 where versions that Kafka 4.0 removed are served.
 //!
-//! Behaviour: another broker's coordinator, or an administrator who aborts a hanging transaction, has markers appended. Each partition
-//! answers when its marker is committed.
+//! Behaviour: another broker's coordinator, or an administrator who aborts a hanging transaction, appends markers. Each
+//! partition succeeds once its marker is committed.
 //!
 //! | error | when |
 //! |---|---|
@@ -9,7 +9,8 @@
 //! | INVALID_PRODUCER_EPOCH | the producer is in a later epoch |
 //! | NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, KAFKA_STORAGE_ERROR, REQUEST_TIMED_OUT | as for Produce |
 //!
-//! KIPs: 98, 664, 1228. Deviations: a commit marker from a Ringlog coordinator has the time of its decision, not of its append.
+//! KIPs: 98, 664, 1228. Deviations: a commit marker from a Ringlog coordinator has the time of its decision, not of its
+//! append.
 
 use crate::partition::request::{PartitionRequest, PartitionResponse, TxnMarkerParams};
 use crate::request::{Disconnect, Request};
@@ -25,32 +26,35 @@ use protocol::messages::write_txn_markers::{
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
-/// Asks the owners of the partitions.
+/// Sends the markers to the partitions' owners.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, times) = request.body(decision_times::decode)?;
     let mut parts = SplitRequest::new();
     let markers = body.markers.iter().enumerate();
-    for (at, marker, asked) in
-        markers.flat_map(|(at, marker)| marker.topics.iter().map(move |topic| (at, marker, topic)))
+    for (position, marker, requested) in
+        markers.flat_map(|(position, marker)| marker.topics.iter().map(move |topic| (position, marker, topic)))
     {
-        let ask = TxnMarkerParams {
+        let params = TxnMarkerParams {
             producer_id: marker.producer_id,
             epoch: marker.producer_epoch,
             marker: Marker { is_commit: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch },
             bumps_epoch: i16::from(marker.transaction_version) >= BUMPS_SINCE,
             may_be_stale: true,
         };
-        parts.add_topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.access(request).topic_ref(&asked.name);
-        for &index in &asked.partition_indexes {
+        parts.add_topic(Arc::from(&*requested.name), Uuid::ZERO);
+        let topic = broker.access(request).topic_ref(&requested.name);
+        for &index in &requested.partition_indexes {
             match topic.and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.add_result(index, PartitionResponse::WriteTxnMarker(Err(code))),
-                Ok((owner, key)) => {
-                    parts.add_request(owner, key, PartitionRequest::WriteTxnMarker(ask, times.get(at).copied()))
-                }
+                Ok((owner, key)) => parts.add_request(
+                    owner,
+                    key,
+                    PartitionRequest::WriteTxnMarker(params, times.get(position).copied()),
+                ),
             }
         }
     }
+
     let kind = RequestKind::WriteTxnMarkers(
         body.markers.iter().map(|marker| (marker.producer_id, marker.topics.len())).collect(),
     );
@@ -58,14 +62,15 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Answers once every part is in. `markers` are the producer id of each, and the number of its topics.
-pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>, markers: &[(i64, usize)]) {
-    let mut topics =
-        gather.results(encode).map(|(name, partitions)| WritableTxnMarkerTopicResult { name: name.into(), partitions });
+/// Responds once every partition has a result. `markers` has each marker's producer id and number of topics.
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, pending: &PendingRequest<S::Chunk>, markers: &[(i64, usize)]) {
+    let mut topics = pending
+        .results(encode)
+        .map(|(name, partitions)| WritableTxnMarkerTopicResult { name: name.into(), partitions });
     let marker =
         |&(producer_id, count)| WritableTxnMarkerResult { producer_id, topics: topics.by_ref().take(count).collect() };
     let response = WriteTxnMarkersResponse { markers: markers.iter().map(marker).collect() };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> WritableTxnMarkerPartitionResult {

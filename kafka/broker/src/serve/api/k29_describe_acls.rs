@@ -1,8 +1,8 @@
 //! DescribeAcls, key 29, versions 1 to 3.
 //!
-//! Behaviour: the rules that match a filter, by resource. SECURITY_DISABLED without an authorizer.
+//! Behaviour: returns the ACLs that match a filter, grouped by resource. SECURITY_DISABLED without an authorizer.
 //!
-//! KIPs: 140, 290 (prefixes), 373 (users). Deviations: the rules come in order.
+//! KIPs: 140, 290 (prefixes), 373 (users). Deviations: the ACLs are sorted.
 
 use super::controller_request::invalid;
 use crate::controller::plan::Rejection;
@@ -15,7 +15,7 @@ use protocol::messages::describe_acls::{
 };
 use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
 
-/// Describes rules.
+/// Describes ACLs.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, image) = (request.body(DescribeAclsRequest::decode)?, broker.image.clone());
     let filter = Filter {
@@ -27,9 +27,12 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         operation: Operation::of(body.operation),
         permission: Permission::of(body.permission_type),
     };
+
     let mut response = DescribeAclsResponse::default();
     match check_authorizer(&image).and_then(|()| check_filter(&filter)) {
-        Err(why) => (response.error_code, response.error_message) = (why.code.code(), Some(why.message.into())),
+        Err(rejection) => {
+            (response.error_code, response.error_message) = (rejection.code.code(), Some(rejection.message.into()))
+        }
         Ok(()) => {
             let mut found: Vec<&Acl> =
                 image.clients().acls.iter().map(|(_, acl)| acl).filter(|acl| filter.matches(acl)).collect();
@@ -40,23 +43,24 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             response.resources = groups.map(resource).collect();
         }
     }
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
 
-fn resource<'a>(rules: &[&'a Acl]) -> DescribeAclsResource<'a> {
+fn resource<'a>(acls: &[&'a Acl]) -> DescribeAclsResource<'a> {
     let entry = |acl: &&'a Acl| AclDescription {
         principal: (&acl.principal).into(),
         host: (&acl.host).into(),
         operation: acl.operation as i8,
         permission_type: acl.permission as i8,
     };
-    let Acl { resource, name, pattern, .. } = rules[0];
+    let Acl { resource, name, pattern, .. } = acls[0];
     DescribeAclsResource {
         resource_type: *resource as i8,
         resource_name: name.into(),
         pattern_type: *pattern as i8,
-        acls: rules.iter().map(entry).collect(),
+        acls: acls.iter().map(entry).collect(),
     }
 }
 

@@ -1,8 +1,10 @@
 //! CreateAcls, key 30, versions 1 to 3.
 //!
-//! Behaviour: each rule is added or refused by itself; one that is there is a success. The answer leaves once every shard decides by them.
+//! Behaviour: each ACL is created or rejected on its own, and one that already exists is a success. The response is
+//! sent once every shard enforces them.
 //!
-//! KIPs: 140, 290, 373, 801, 1276 (subnets). Deviations: a rule has at most 8 KiB. Hosts are compared as addresses, so `::1` matches.
+//! KIPs: 140, 290, 373, 801, 1276 (subnets). Deviations: an ACL has at most 8 KiB. Hosts are compared as addresses, so
+//! `::1` matches.
 
 use super::controller_request::{Change, Planning, error_of, invalid};
 use super::k29_describe_acls::check_authorizer;
@@ -14,10 +16,10 @@ use protocol::ErrorCode;
 use protocol::messages::create_acls::{AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 use security::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource, Subnet};
 
-/// Adds rules.
+/// Plans the creation of ACLs.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(CreateAclsRequest::decode)?, planning.controller.plan());
-    // Each rule is compared with those before it, which is too much work to do for a stranger.
+    // Authorize first: comparing each ACL with the earlier ones is too much work to do for an unauthorized client.
     let allowed = planning.access.cluster().map_err(Rejection::from).and_then(|()| check_authorizer(plan.image()));
     let results = body.creations.iter().map(|creation| {
         let acl = allowed.clone().and_then(|()| checked(creation));
@@ -40,6 +42,7 @@ fn checked(creation: &AclCreation<'_>) -> Result<Acl, Rejection> {
         operation: Operation::of(creation.operation),
         permission: Permission::of(creation.permission_type),
     };
+
     let why = match acl {
         Acl { resource: Resource::Unknown | Resource::Any, .. } => format!("Invalid resourceType {}", acl.resource),
         Acl { pattern: Pattern::Unknown | Pattern::Any | Pattern::Match, .. } => {
@@ -61,7 +64,8 @@ fn checked(creation: &AclCreation<'_>) -> Result<Acl, Rejection> {
     Err(invalid(why))
 }
 
-/// A node from before subnets would ignore a DENY for one, so they wait for the level that keeps such nodes out.
+/// A node without subnet support would ignore a DENY for one, so subnets need the metadata version that excludes such
+/// nodes.
 fn check_host(host: &str, metadata_version: i16) -> Result<(), Rejection> {
     if host.is_empty() {
         return Err(invalid("The host is empty: use * for all hosts"));
@@ -69,6 +73,7 @@ fn check_host(host: &str, metadata_version: i16) -> Result<(), Rejection> {
     if !host.contains('/') {
         return Ok(());
     }
+
     if metadata_version < ACL_SUBNETS_SINCE {
         let why = "A subnet as an ACL's host needs metadata.version 4.4-IV1: upgrade it with kafka-features";
         return Err(Rejection::new(ErrorCode::UnsupportedVersion, why));

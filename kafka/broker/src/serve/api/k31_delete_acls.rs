@@ -1,9 +1,9 @@
 //! DeleteAcls, key 31, versions 1 to 3.
 //!
-//! Behaviour: all filters look at the same rules, and each answers those that it matches. More than 10,000 are INVALID_REQUEST, and
-//! none goes. The answer leaves once no shard decides by them any more.
+//! Behaviour: all filters are matched against the same ACLs, and each returns its matches. More than 10,000 matches are
+//! INVALID_REQUEST, and nothing is deleted. The response is sent once no shard enforces them any more.
 //!
-//! KIPs: 140, 290, 373, 801. Deviations: a rule that several filters match counts once for each.
+//! KIPs: 140, 290, 373, 801. Deviations: an ACL that several filters match counts once for each.
 
 use super::controller_request::{Change, ControllerResponse, Planning, error_of, invalid};
 use super::k29_describe_acls::{check_authorizer, check_filter};
@@ -16,19 +16,19 @@ use protocol::messages::delete_acls::{
 };
 use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
 
-/// Removes rules.
+/// Plans the deletion of ACLs.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(DeleteAclsRequest::decode)?, planning.controller.plan());
     let (image, mut ids) = (planning.controller.newest(), Vec::new());
-    let results = body.filters.iter().map(|asked| {
+    let results = body.filters.iter().map(|requested| {
         let filter = Filter {
-            resource: Resource::of(asked.resource_type_filter),
-            name: asked.resource_name_filter.as_deref(),
-            pattern: Pattern::of(asked.pattern_type_filter),
-            principal: asked.principal_filter.as_deref(),
-            host: asked.host_filter.as_deref(),
-            operation: Operation::of(asked.operation),
-            permission: Permission::of(asked.permission_type),
+            resource: Resource::of(requested.resource_type_filter),
+            name: requested.resource_name_filter.as_deref(),
+            pattern: Pattern::of(requested.pattern_type_filter),
+            principal: requested.principal_filter.as_deref(),
+            host: requested.host_filter.as_deref(),
+            operation: Operation::of(requested.operation),
+            permission: Permission::of(requested.permission_type),
         };
         let (error_code, error_message) = error_of(check_authorizer(image).and_then(|()| check_filter(&filter)));
         let room = if error_code == 0 { (CHANGES_PER_REQUEST_MAX + 1).saturating_sub(ids.len()) } else { 0 };
@@ -36,6 +36,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let matching_acls = found.inspect(|(id, _)| ids.push(*id)).map(|(_, acl)| matching(acl)).collect();
         DeleteAclsFilterResult { error_code, error_message, matching_acls }
     });
+
     let mut response =
         ControllerResponse::from(DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() });
     let deleted = match ids.len() {
@@ -44,7 +45,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             "Cannot remove more than {CHANGES_PER_REQUEST_MAX} acls in a single delete operation."
         ))),
     };
-    deleted.unwrap_or_else(|why| response.fail(&why));
+
+    deleted.unwrap_or_else(|rejection| response.fail(&rejection));
     Ok(Change::of(plan, response))
 }
 

@@ -1,14 +1,15 @@
 //! DescribeConfigs, key 32, versions 1 to 4; 0 for clients before 1.1.
 //!
-//! Behaviour: the configuration of topics (type 2), brokers (4; the empty name asks for what was set for all brokers at run
-//! time), loggers (8), subscriptions to metrics of clients (16) and groups (32; the last two need not exist). Null or no keys
-//! asks for all. Each value comes with its source; synonyms and documentation where asked for. Secrets are shown as null. What
-//! an entry says is in `description`.
+//! Behaviour: describes topics (type 2), brokers (4; the empty name means the dynamic cluster-wide defaults), loggers
+//! (8), client metrics subscriptions (16) and groups (32). The last two need not exist. A null or empty key list means
+//! all keys. Each value has its source, and on request its synonyms and documentation. Sensitive values are null.
+//! `config_entries` builds the entries.
 //!
-//! KIPs: 133, 226 (sources, synonyms), 569 (types and documentation from version 3 on), 412, 714, 848. Deviations: the synonyms
-//! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
-//! that key's; Kafka shows the value and calls it a default. Our own keys and defaults are listed too, and [`private_resources`] adds a private resource type.
-//! A resource that is repeated with the same keys is described once. Those that do not fit `responses.bytes.max` are INVALID_REQUEST.
+//! KIPs: 133, 226 (sources, synonyms), 569 (types and documentation from version 3 on), 412, 714, 848. Deviations: the
+//! synonyms of a topic's key list every broker key that is set, even one in another unit (`log.retention.hours`), and
+//! the source is that key's; Kafka shows the value and calls it a default. Ringlog's own keys and defaults are listed
+//! too, and [`private_resources`] adds a private resource type. A resource that is repeated with the same keys is
+//! described once. Those that do not fit `responses.bytes.max` are INVALID_REQUEST.
 
 use super::alter_configs::check_own_node_id;
 use super::config_entries::{Describe, Entry, is_wanted};
@@ -29,28 +30,31 @@ use protocol::messages::describe_configs::{
 };
 use protocol::{ErrorCode, Str};
 
-/// Describes configurations. Loggers are the controller's shard's to describe.
+/// Describes configurations. Requests for loggers go to the controller's shard, which holds their levels.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
         broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
+
     let body = request.body(DescribeConfigsRequest::decode)?;
-    let of_loggers = body.resources.iter().any(|resource| resource.resource_type == ResourceType::BrokerLogger as i8);
-    if of_loggers && broker.pass_to_controller_shard(request) {
+    let has_loggers = body.resources.iter().any(|resource| resource.resource_type == ResourceType::BrokerLogger as i8);
+    if has_loggers && broker.pass_to_controller_shard(request) {
         return Ok(());
     }
+
     if private_resources::is_for_controller(&body) && !request.client.is_at_controller {
         if !broker.pass_to_controller_shard(request) {
             broker.forward_to_active_controller(request);
         }
         return Ok(());
     }
+
     if private_resources::serve_local(broker, request, &body) {
         return Ok(());
     }
 
-    // A private resource counts only in first place, which bounds the cost of a request.
+    // A private resource is served only as the first one, which bounds the cost of a request.
     let private = body.resources.first().filter(|it| it.resource_type == protocol::region::RESOURCE_TYPE);
     let mut results = Vec::from_iter(private.map(|resource| private_resources::describe(broker, request, resource)));
     let image = broker.image.clone();
@@ -61,7 +65,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         (it.resource_type, &it.resource_name, &it.configuration_keys)
     });
 
-    // Any name is a group with all its settings, so the metadata does not bound the response.
+    // Any name describes as a group with all its settings, so the metadata does not bound the response's size.
     let mut room = broker.response_memory.bytes_max();
     results.extend(others.map(|resource| {
         let result =
@@ -69,18 +73,19 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         room = room.saturating_sub(result.configs.iter().map(bytes_of).sum());
         result
     }));
+
     if request.header.version < SOURCES_SINCE {
-        tell_defaults(&mut results);
+        set_is_default(&mut results);
     }
     let response = DescribeConfigsResponse { throttle_time_ms: 0, results };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
 
-/// From this version on an answer names the source of a value; before, only whether it is a default.
+/// First version that returns a value's source, instead of only whether it is a default.
 const SOURCES_SINCE: i16 = 1;
 
-fn tell_defaults(results: &mut [DescribeConfigsResult<'_>]) {
+fn set_is_default(results: &mut [DescribeConfigsResult<'_>]) {
     for entry in results.iter_mut().flat_map(|result| &mut result.configs) {
         entry.is_default = entry.config_source == Source::Default as i8;
     }
@@ -109,16 +114,17 @@ fn result<'a>(
     loggers: &Loggers,
     resource: &DescribeConfigsResource<'a>,
 ) -> DescribeConfigsResult<'a> {
-    let may = access.configs(resource.resource_type, &resource.resource_name).map_err(Rejection::from);
-    let (mut configs, rejection) = match may.and_then(|()| entries(describe, loggers, resource)) {
+    let authorized = access.configs(resource.resource_type, &resource.resource_name).map_err(Rejection::from);
+    let (mut configs, rejection) = match authorized.and_then(|()| entries(describe, loggers, resource)) {
         Ok(configs) => (configs, None),
         Err(rejection) => (Vec::new(), Some(rejection)),
     };
+
     configs.retain(|entry| is_wanted(entry, resource.configuration_keys.as_deref()));
     configs.shrink_to_fit();
     DescribeConfigsResult {
         error_code: rejection.as_ref().map_or(ErrorCode::None, |rejection| rejection.code).code(),
-        // Kafka sends an empty text, not none, where all is well.
+        // On success Kafka sends an empty string, not null.
         error_message: Some(rejection.map_or_else(Str::default, |rejection| rejection.message.into())),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.clone(),

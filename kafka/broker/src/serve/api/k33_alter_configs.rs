@@ -1,7 +1,7 @@
 //! AlterConfigs, key 33, versions 0 to 2.
 //!
-//! Behaviour: the values that a resource names replace all that were set on it; keys that are not named fall back. Otherwise as
-//! IncrementalAlterConfigs (44), which took its place, except that loggers cannot be altered so.
+//! Behaviour: the given values replace the resource's whole dynamic configuration, so other keys revert to their
+//! defaults. Otherwise it works like its successor IncrementalAlterConfigs (44), except that it cannot alter loggers.
 //!
 //! KIPs: 133, 226. Deviations: none known.
 

@@ -1,13 +1,12 @@
 //! DescribeLogDirs, key 35, versions 1 to 5.
 //!
-//! Behaviour: every directory of `log.dirs` with what all shards have there: bytes of a replica's batches, and for one that is
-//! being moved a second entry in its new directory, future, with the offsets that it is behind. Topics null asks for all
-//! partitions, a list for those alone; a directory without any of them is listed all the same. A directory that cannot be used is
-//! KAFKA_STORAGE_ERROR, without replicas. From version 4 on the bytes of the volume, all and usable; from version 5 on
-//! whether new partitions keep away (`cordoned.log.dirs`).
+//! Behaviour: lists every directory of `log.dirs` with the size of each replica in it. A replica that is being moved
+//! also has a future entry in its new directory, with its offset lag. A null topic list means all partitions. A
+//! directory without matching partitions is listed too, and an offline one is KAFKA_STORAGE_ERROR. Version 4 adds the
+//! volume's total and usable bytes, and version 5 whether the directory is cordoned (`cordoned.log.dirs`).
 //!
-//! KIPs: 113, 827, 1066. Deviations: topics and partitions come in order. With `core.endpoints` each core is a broker and lists
-//! what it has; clients ask them all.
+//! KIPs: 113, 827, 1066. Deviations: topics and partitions are sorted. With `core.endpoints` each core is a broker and
+//! lists its own replicas; clients ask them all.
 
 use crate::config::cordon;
 use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
@@ -23,7 +22,7 @@ use protocol::messages::describe_log_dirs::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Asks all shards what they have where, and the system how large the directories are.
+/// Requests the replicas from every shard, and the volumes' sizes from the host.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeLogDirsRequest::decode)?;
     let wanted: Wanted = body.topics.map(|topics| {
@@ -34,32 +33,33 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         Arc::new(wanted)
     });
 
-    // With ports of their own, each core speaks for itself, and clients ask them all.
-    let (me, has_others) = (broker.shard, !broker.settings.has_core_endpoints());
+    // With `core.endpoints` each core is a broker, and clients query them all.
+    let (shard, has_others) = (broker.shard, !broker.settings.has_core_endpoints());
     let other_shards = if has_others { usize::from(broker.shard_count) - 1 } else { 0 };
-    let gather = broker.log_dirs.open(request.origin, request.header.clone(), other_shards);
-    broker.effects.push_back(Effect::MeasureDirs { ticket: gather });
+    let request_id = broker.log_dirs.open(request.origin, request.header.clone(), other_shards);
+    broker.effects.push_back(Effect::MeasureDirs { ticket: request_id });
     if has_others {
-        broker.broadcast(|| ShardMessage::ListReplicas { request_id: gather, wanted: wanted.clone() });
+        broker.broadcast(|| ShardMessage::ListReplicas { request_id, wanted: wanted.clone() });
     }
-    broker.send(me, ShardMessage::ListReplicas { request_id: gather, wanted });
+
+    broker.send(shard, ShardMessage::ListReplicas { request_id, wanted });
     Ok(())
 }
 
-/// Answers once every shard and the system have said what they know.
-pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, mut gather: PendingDescribe) {
+/// Responds once all results have arrived.
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, mut pending: PendingDescribe) {
     let order = |replica: &Replica| (replica.dir, Arc::clone(&replica.topic), replica.partition);
-    gather.replicas.sort_by_cached_key(order);
+    pending.replicas.sort_by_cached_key(order);
     let settings = Arc::clone(&broker.settings);
-    let volumes = gather.volumes.iter().copied().chain(std::iter::repeat(None));
+    let volumes = pending.volumes.iter().copied().chain(std::iter::repeat(None));
     let dirs = settings.log_dirs.iter().zip(volumes).enumerate().filter(|(at, _)| settings.is_for_partitions(*at));
     let results = dirs.map(|(at, (dir, volume))| {
-        let here = gather.replicas.iter().filter(|replica| usize::from(replica.dir.0) == at);
+        let here = pending.replicas.iter().filter(|replica| usize::from(replica.dir.0) == at);
         let is_cordoned = broker.image.supports_cordons() && cordon::is_cordoned(broker.image.layers(), &dir.path);
         result(dir, is_cordoned, volume.filter(|_| !dir.is_offline), here)
     });
     let response = DescribeLogDirsResponse { results: results.collect(), ..DescribeLogDirsResponse::default() };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn result<'a>(
@@ -74,6 +74,7 @@ fn result<'a>(
         result.error_code = ErrorCode::KafkaStorageError.code();
         return result;
     };
+
     let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
     result.total_bytes = bytes(volume.total_bytes);
     result.usable_bytes = bytes(volume.usable_bytes);

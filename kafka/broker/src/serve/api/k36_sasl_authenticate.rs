@@ -1,11 +1,11 @@
 //! SaslAuthenticate, key 36, versions 0 to 2.
 //!
-//! Behaviour: one message of a login (`serve::authentication`), and the server's. The last answer says when the session
-//! ends. A wrong proof is SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and ends the
-//! connection.
+//! Behaviour: exchanges one SASL token (`serve::authentication`). The last response has the session's lifetime. Bad
+//! credentials get SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and the connection is
+//! closed.
 //!
-//! KIPs: 152, 368. Deviations: SCRAM refuses an unknown user at the second message, as a wrong password. Another
-//! request in the middle of a login ends the connection without an answer.
+//! KIPs: 152, 368. Deviations: SCRAM refuses an unknown user at the second message, like a wrong password. Any other
+//! request during authentication closes the connection without a response.
 
 use crate::connections::auth::SaslState;
 use crate::request::{Disconnect, Request};
@@ -13,7 +13,7 @@ use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-/// Goes on with a login.
+/// Continues the SASL exchange.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(SaslAuthenticateRequest::decode)?;
     let stage = broker.connections.auth_of(request.origin.conn).map(|auth| &auth.state);

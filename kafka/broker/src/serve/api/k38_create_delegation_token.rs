@@ -1,9 +1,11 @@
 //! CreateDelegationToken, key 38, versions 1 to 3.
 //!
-//! Behaviour: a token by which SCRAM logs its owner in. It lives for `delegation.token.expiry.time.ms` unless it is renewed, and never
-//! longer than was asked or than `delegation.token.max.lifetime.ms`.
+//! Behaviour: creates a token with which its owner can authenticate over SCRAM. It expires after
+//! `delegation.token.expiry.time.ms` unless it is renewed, and never outlives the requested lifetime or
+//! `delegation.token.max.lifetime.ms`.
 //!
-//! KIPs: 48, 373 (for others). Deviations: tokens that have expired are removed when one is made, not by the hour.
+//! KIPs: 48, 373 (tokens for other users). Deviations: tokens that have expired are removed when a token is created,
+//! not hourly.
 
 use super::controller_request::{Change, Planning};
 use super::tokens;
@@ -16,7 +18,7 @@ use protocol::ErrorCode;
 use protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use security::acl::{Operation, Resource};
 
-/// Makes a token.
+/// Plans the creation of a token.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(CreateDelegationTokenRequest::decode)?, planning.controller.plan());
     let refused = |code: ErrorCode| CreateDelegationTokenResponse { error_code: code.code(), ..Default::default() };
@@ -24,6 +26,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         None | Some("") => request.client.principal().to_owned(),
         Some(name) => format!("{}:{name}", body.owner_principal_type.as_deref().unwrap_or("User")),
     };
+
     let mut response = create(planning, &mut plan, &request.client, owner.clone(), &body).unwrap_or_else(refused);
     (response.principal_type, response.principal_name) = tokens::parts(&owner);
     (response.token_requester_principal_type, response.token_requester_principal_name) =
@@ -47,16 +50,18 @@ fn create(
     } else if !owner.starts_with("User:") || body.renewers.iter().any(|it| it.principal_type != "User") {
         return Err(ErrorCode::InvalidPrincipalType);
     }
-    let life_ms = Some(body.max_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX).min(settings.lifetime_ms_max);
+
+    let lifetime_ms = Some(body.max_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX).min(settings.lifetime_ms_max);
     let token = Token {
         owner: owner.into(),
         requester: client.principal().to_owned().into(),
         renewers: body.renewers.iter().map(|it| format!("User:{}", it.principal_name).into()).collect(),
         issue_timestamp: now_ms,
-        max_timestamp: now_ms.saturating_add(life_ms),
-        expiration_timestamp: now_ms.saturating_add(life_ms.min(settings.expiry_ms)),
+        max_timestamp: now_ms.saturating_add(lifetime_ms),
+        expiration_timestamp: now_ms.saturating_add(lifetime_ms.min(settings.expiry_ms)),
         token_id: random_uuid(&mut || planning.controller.random().draw()).to_string().into(),
     };
+
     plan.put_token(token.clone()).map_err(|why| why.code)?;
     plan.delete_tokens(|other| other.expiration_timestamp < now_ms);
     Ok(CreateDelegationTokenResponse {

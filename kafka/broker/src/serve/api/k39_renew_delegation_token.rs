@@ -1,6 +1,6 @@
 //! RenewDelegationToken, key 39, versions 1 and 2.
 //!
-//! Behaviour: a token that has not expired lives for the time that is asked from now on, within the bounds that it was made with.
+//! Behaviour: extends an unexpired token to the requested period from now, within its maximum lifetime.
 //!
 //! KIPs: 48. Deviations: none known.
 
@@ -22,11 +22,12 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         } else if !tokens::belongs(&token, request.client.principal()) {
             return Err(ErrorCode::DelegationTokenOwnerMismatch);
         }
-        let life_ms = Some(body.renew_period_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX).min(settings.expiry_ms);
-        let ends_ms = token.max_timestamp.min(now_ms.saturating_add(life_ms));
-        token.expiration_timestamp = ends_ms;
-        plan.put_token(token).map(|()| ends_ms).map_err(|why| why.code)
+        let period_ms = Some(body.renew_period_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX).min(settings.expiry_ms);
+        let expiry_ms = token.max_timestamp.min(now_ms.saturating_add(period_ms));
+        token.expiration_timestamp = expiry_ms;
+        plan.put_token(token).map(|()| expiry_ms).map_err(|why| why.code)
     });
+
     let error_code = renewed.err().unwrap_or(ErrorCode::None).code();
     Ok(Change::of(
         plan,

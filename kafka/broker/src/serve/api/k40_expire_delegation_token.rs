@@ -1,7 +1,7 @@
 //! ExpireDelegationToken, key 40, versions 1 and 2.
 //!
-//! Behaviour: a token ends after the time that is asked; with a negative one it is removed. Sessions that it has opened last until the end
-//! that it had then, or `connections.max.reauth.ms`.
+//! Behaviour: the token expires after the requested period, and a negative period deletes it. Sessions that it has
+//! opened last until its earlier expiry time, or `connections.max.reauth.ms`.
 //!
 //! KIPs: 48. Deviations: none known.
 
@@ -12,11 +12,11 @@ use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-/// Ends a token.
+/// Changes a token's expiry time, or deletes it.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(ExpireDelegationTokenRequest::decode)?, planning.controller.plan());
     let (image, now_ms) = (planning.controller.newest(), planning.now.wall_ms);
-    let ended = tokens::settings(image, &request.client).and_then(|settings| {
+    let expired = tokens::settings(image, &request.client).and_then(|settings| {
         let mut token = tokens::find(image, settings, &body.hmac)?;
         if !tokens::belongs(&token, request.client.principal()) {
             return Err(ErrorCode::DelegationTokenOwnerMismatch);
@@ -26,13 +26,14 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         } else if token.expiration_timestamp < now_ms {
             return Err(ErrorCode::DelegationTokenExpired);
         }
-        let ends_ms = token.max_timestamp.min(now_ms.saturating_add(body.expiry_time_period_ms));
-        token.expiration_timestamp = ends_ms;
-        plan.put_token(token).map(|()| ends_ms).map_err(|why| why.code)
+        let expiry_ms = token.max_timestamp.min(now_ms.saturating_add(body.expiry_time_period_ms));
+        token.expiration_timestamp = expiry_ms;
+        plan.put_token(token).map(|()| expiry_ms).map_err(|why| why.code)
     });
-    let error_code = ended.err().unwrap_or(ErrorCode::None).code();
+
+    let error_code = expired.err().unwrap_or(ErrorCode::None).code();
     Ok(Change::of(
         plan,
-        ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms: ended.unwrap_or(0), throttle_time_ms: 0 },
+        ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms: expired.unwrap_or(0), throttle_time_ms: 0 },
     ))
 }

@@ -1,6 +1,7 @@
 //! DescribeDelegationToken, key 41, versions 1 to 3.
 //!
-//! Behaviour: the tokens of some owners or of all, with their secrets, as far as they are the client's or it has the right.
+//! Behaviour: returns the tokens of the given owners, or of all, with their HMACs. A client sees its own tokens, and
+//! those that it is authorized to describe.
 //!
 //! KIPs: 48, 373. Deviations: none known.
 
@@ -26,6 +27,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
                 || access.may(Operation::Describe, Resource::DelegationToken, &token.token_id)
                 || access.may(Operation::DescribeTokens, Resource::User, &token.owner))
     };
+
     let mut response = DescribeDelegationTokenResponse::default();
     match tokens::settings(&broker.image, &request.client) {
         Ok(settings) => {
@@ -34,6 +36,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         }
         Err(code) => response.error_code = code.code(),
     }
+
     for token in response.tokens.iter_mut().filter(|_| request.header.version < tokens::REQUESTER_SINCE) {
         (token.token_requester_principal_type, token.token_requester_principal_name) = Default::default();
     }

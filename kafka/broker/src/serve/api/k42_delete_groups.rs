@@ -1,7 +1,9 @@
 //! DeleteGroups, key 42, versions 0 to 3.
 //!
-//! Behaviour: groups without members go with all their offsets, once the tombstones are durable; each group has its own error:
-//! NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND. KIPs: 229. Deviations: none known.
+//! Behaviour: deletes empty groups with all their offsets, and responds once the tombstones are durable. Each group has
+//! its own error, such as NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
+//!
+//! KIPs: 229. Deviations: none known.
 
 use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::ids::GroupId;
@@ -21,9 +23,9 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Answers once every group is gone, or stays.
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
-    let results = tells.iter().filter_map(|tell| match tell {
+/// Responds once every group has a result.
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroupRequest, outcomes: &[GroupResult]) {
+    let results = outcomes.iter().filter_map(|outcome| match outcome {
         GroupResult::Deleted(group, error) => Some(DeletableGroupResult {
             group_id: group.as_str().into(),
             error_code: error.code(),
@@ -33,9 +35,9 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupR
     });
     let response = DeleteGroupsResponse { results: results.collect(), ..DeleteGroupsResponse::default() };
 
-    let requester = Requester::new(&gather.client, &gather.header);
+    let requester = Requester::new(&pending.client, &pending.header);
     for deleted in response.results.iter().filter(|result| result.error_code == 0) {
         requester.log(format_args!("Deleted group {}", security::printable(&deleted.group_id)));
     }
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }

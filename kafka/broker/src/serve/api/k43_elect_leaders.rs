@@ -1,10 +1,11 @@
 //! ElectLeaders, key 43, versions 0 to 2.
 //!
-//! Behaviour: type 0 gives a partition to its first replica if that is in sync; type 1 gives one without a leader to a replica that
-//! runs, which can lose records. Where all partitions are meant, those with ELECTION_NOT_NEEDED are left out.
+//! Behaviour: type 0 elects the preferred replica if it is in the ISR. Type 1 (unclean) elects a live replica for a
+//! partition without a leader, which can lose records. In a request for all partitions, those with ELECTION_NOT_NEEDED
+//! are left out.
 //!
-//! KIPs: 183, 460 (unclean elections, version 1). Deviations: an unclean election picks the most complete log, not the first replica.
-//! Type [`UNCLEAN_DRY_RUN`] only describes such an election.
+//! KIPs: 183, 460 (unclean elections, version 1). Deviations: an unclean election picks the most complete log, not the
+//! first replica. Type [`UNCLEAN_DRY_RUN`] only describes such an election.
 
 use super::controller_request::{Change, Planning, error_of};
 use crate::controller::elect::Election;
@@ -20,16 +21,19 @@ use protocol::messages::elect_leaders::{
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(ElectLeadersRequest::decode)?;
     let (mut plan, controller) = (planning.controller.plan(), &*planning.controller);
-    let asked: Vec<(String, Vec<i32>)> = match &body.topic_partitions {
+    let requested: Vec<(String, Vec<i32>)> = match &body.topic_partitions {
         None => plan
             .image()
             .topics()
             .map(|topic| (topic.name.to_string(), (0..).take(topic.partitions.len()).collect()))
             .collect(),
-        Some(topics) => topics.iter().map(|asked| (asked.topic.to_string(), asked.partitions.clone())).collect(),
+        Some(topics) => {
+            topics.iter().map(|requested| (requested.topic.to_string(), requested.partitions.clone())).collect()
+        }
     };
+
     let mut response = ElectLeadersResponse::default();
-    for (topic, partitions) in asked {
+    for (topic, partitions) in requested {
         let mut partition_result = Vec::new();
         for partition_id in partitions {
             let (logs, sessions, partition) = (&controller.logs, &controller.sessions, (&*topic, partition_id));

@@ -1,12 +1,12 @@
 //! IncrementalAlterConfigs, key 44, versions 0 to 1.
 //!
-//! Behaviour: sets, removes, or works on the list of single keys; what is not named stays. Each resource is altered whole or
-//! not at all, and by itself: a resource that is refused leaves the others alone. One that is named twice, a key that is named
-//! twice and a null value are INVALID_REQUEST; a value that its key does not take is INVALID_CONFIG. `validate_only` checks
-//! and changes nothing. The answer leaves once every shard acts on the change.
+//! Behaviour: sets, deletes, appends to or subtracts from single keys, and leaves the others unchanged. Each resource
+//! is altered atomically, and independently of the others. A duplicate resource, a duplicate key and a null value are
+//! INVALID_REQUEST, and an invalid value is INVALID_CONFIG. `validate_only` changes nothing. The response is sent once
+//! every shard has applied the change.
 //!
-//! KIPs: 339, 226 (brokers), 412 (loggers), 714 (client metrics), 848 (groups). Deviations: an operation that nobody knows is
-//! INVALID_REQUEST; Kafka answers UNKNOWN_SERVER_ERROR.
+//! KIPs: 339, 226 (brokers), 412 (loggers), 714 (client metrics), 848 (groups). Deviations: an unknown operation is
+//! INVALID_REQUEST; Kafka returns UNKNOWN_SERVER_ERROR.
 
 use super::alter_configs::{self, Mode, Planned};
 use super::controller_request::{Change, Planning, error_of};

@@ -1,6 +1,6 @@
 //! ListPartitionReassignments, key 46, version 0.
 //!
-//! Behaviour: of the partitions that are named, or of all, those with replicas that are being added or removed.
+//! Behaviour: lists the given partitions, or all, that have adding or removing replicas.
 //!
 //! KIPs: 455. Deviations: none known.
 
@@ -13,7 +13,7 @@ use protocol::messages::list_partition_reassignments::{
 };
 use std::collections::HashSet;
 
-/// Lists the moves that are under way.
+/// Lists the reassignments in progress.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(ListPartitionReassignmentsRequest::decode)?;
     let plan = planning.controller.plan();

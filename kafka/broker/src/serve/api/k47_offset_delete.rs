@@ -1,8 +1,9 @@
 //! OffsetDelete, key 47, version 0.
 //!
-//! Behaviour: offsets of topics that no member of the group reads are deleted, once the tombstones are durable;
-//! GROUP_SUBSCRIBED_TO_TOPIC for the others. A group with members that is not a consumer group keeps all
-//! (NON_EMPTY_GROUP). KIPs: 496. Deviations: none known.
+//! Behaviour: deletes offsets, and responds once the tombstones are durable. A topic that a member subscribes to is
+//! GROUP_SUBSCRIBED_TO_TOPIC. A group that has members and is not a consumer group is NON_EMPTY_GROUP.
+//!
+//! KIPs: 496. Deviations: none known.
 
 use super::k08_offset_commit::partition_error;
 use crate::group::delete::{OffsetDeleteReply, OffsetDeleteTopic};
@@ -30,7 +31,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// The response once the tombstones are durable, or it is known that they will not be.
+/// Builds the response, once the tombstones are durable or have failed.
 pub(crate) fn response(reply: &OffsetDeleteReply) -> OffsetDeleteResponse<'_> {
     let topics = reply.topics.iter().map(|topic| OffsetDeleteResponseTopic {
         name: (&*topic.name).into(),

@@ -1,7 +1,7 @@
 //! DescribeClientQuotas, key 48, versions 0 and 1.
 //!
-//! Behaviour: the quotas of the entities that have all that a filter names, and with `strict` nothing else. A filter that makes no sense is refused as by Kafka: INVALID_REQUEST, or UNSUPPORTED_VERSION for
-//! a type of entity that is none.
+//! Behaviour: returns the quotas of the entities that match all components of a filter and, with `strict`, have no
+//! others. As in Kafka, an invalid filter is INVALID_REQUEST, and an unknown entity type UNSUPPORTED_VERSION.
 //!
 //! KIPs: 546. Deviations: none known.
 
@@ -42,6 +42,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             ..Default::default()
         },
     };
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
@@ -77,6 +78,7 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
             _ => return invalid("match types are 0, 1 and 2"),
         }
     }
+
     let has_ip = components.iter().any(|component| *component.entity_type == *IP);
     if has_ip && components.len() > 1 {
         return invalid(
@@ -95,7 +97,7 @@ mod tests {
     type Component = (&'static str, i8, Option<&'static str>);
 
     #[test]
-    fn filters_are_checked_as_by_kafka() {
+    fn filters_are_validated_like_in_kafka() {
         let fine = None;
         let invalid = Some(ErrorCode::InvalidRequest);
         let cases: [(&[Component], Option<ErrorCode>); 9] = [

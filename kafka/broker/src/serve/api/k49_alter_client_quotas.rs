@@ -1,8 +1,8 @@
 //! AlterClientQuotas, key 49, versions 0 and 1.
 //!
-//! Behaviour: sets and removes [quotas](crate::quota); each entity is altered whole or is INVALID_REQUEST.
+//! Behaviour: sets and removes [quotas](crate::quota); each entity is altered atomically, or is INVALID_REQUEST.
 //!
-//! KIPs: 546, 599, 612. Deviations: an `ip` is an address, never a name.
+//! KIPs: 546, 599, 612. Deviations: an `ip` is an address, never a host name.
 
 use super::controller_request::{Change, Planning, error_of, invalid};
 use super::k48_describe_client_quotas::ENTITIES;
@@ -39,6 +39,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .map(|(kind, name)| EntityData { entity_type: kind.into(), entity_name: name.map(Into::into) });
         AnsweredEntry { error_code, error_message, entity: entity.collect() }
     });
+
     let response = AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() };
     Ok(Change::of(plan, response).dry_run_if(body.validate_only))
 }

@@ -1,7 +1,7 @@
 //! DescribeUserScramCredentials, key 50, version 0.
 //!
-//! Behaviour: the mechanisms and iterations of some users, or of all. One that has none is RESOURCE_NOT_FOUND, one that is named twice
-//! DUPLICATE_RESOURCE.
+//! Behaviour: returns the SCRAM mechanisms and iteration counts of the given users, or of all. A user without
+//! credentials is RESOURCE_NOT_FOUND, and one that is named twice DUPLICATE_RESOURCE.
 //!
 //! KIPs: 554. Deviations: none known.
 
@@ -18,19 +18,21 @@ use std::collections::BTreeMap;
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, credentials) =
         (request.body(DescribeUserScramCredentialsRequest::decode)?, broker.image.clients().credentials.clone());
-    let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut requested: BTreeMap<&str, usize> = BTreeMap::new();
     for user in body.users.iter().flatten() {
-        *asked.entry(&user.name).or_default() += 1;
+        *requested.entry(&user.name).or_default() += 1;
     }
-    if asked.is_empty() {
-        asked.extend(credentials.keys().map(|(name, _)| (name.as_str(), 1)));
+
+    if requested.is_empty() {
+        requested.extend(credentials.keys().map(|(name, _)| (name.as_str(), 1)));
     }
-    let results = asked.into_iter().map(|(user, times)| {
-        let own = credentials.range((user.to_owned(), i8::MIN)..=(user.to_owned(), i8::MAX)).filter(|_| times == 1);
-        let credential_infos: Vec<_> = own
+    let results = requested.into_iter().map(|(user, occurrences)| {
+        let stored =
+            credentials.range((user.to_owned(), i8::MIN)..=(user.to_owned(), i8::MAX)).filter(|_| occurrences == 1);
+        let credential_infos: Vec<_> = stored
             .map(|((_, mechanism), it)| CredentialInfo { mechanism: *mechanism, iterations: it.iterations })
             .collect();
-        let code = if times > 1 {
+        let code = if occurrences > 1 {
             Some(ErrorCode::DuplicateResource)
         } else {
             credential_infos.is_empty().then_some(ErrorCode::ResourceNotFound)
@@ -43,6 +45,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             credential_infos,
         }
     });
+
     let response =
         DescribeUserScramCredentialsResponse { error_message: None, results: results.collect(), ..Default::default() };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));

@@ -1,9 +1,10 @@
 //! AlterUserScramCredentials, key 51, version 0.
 //!
-//! Behaviour: sets and removes credentials. The salted password is not kept, only the two keys that are made of it. A user that is named
-//! twice, be it for two mechanisms, is DUPLICATE_RESOURCE. Sessions that are open go on.
+//! Behaviour: sets and removes credentials. Only the stored key and server key are kept, not the salted password. A
+//! user that is named twice, even for two mechanisms, is DUPLICATE_RESOURCE. Open sessions are not affected.
 //!
-//! KIPs: 554. Deviations: a salted password of another length than its mechanism's is UNACCEPTABLE_CREDENTIAL: nobody could log in by it.
+//! KIPs: 554. Deviations: a salted password of the wrong length for its mechanism is UNACCEPTABLE_CREDENTIAL, because
+//! it could never authenticate.
 
 use super::controller_request::{Change, Planning, error_of};
 use crate::controller::plan::{Plan, Rejection};
@@ -18,16 +19,16 @@ use security::Secret;
 use security::sasl::scram::{Hash, ITERATIONS, Salted};
 use std::collections::BTreeMap;
 
-/// The number of a mechanism, and the new credential unless it is to go.
+/// A mechanism's id, and the new credential or `None` to delete it.
 type Alteration<'a> = (i8, Option<&'a ScramCredentialUpsertion<'a>>);
 
 /// Alters users.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(AlterUserScramCredentialsRequest::decode)?, planning.controller.plan());
-    let mut asked: BTreeMap<&str, Vec<Alteration<'_>>> = BTreeMap::new();
-    body.deletions.iter().for_each(|it| asked.entry(&it.name).or_default().push((it.mechanism, None)));
-    body.upsertions.iter().for_each(|it| asked.entry(&it.name).or_default().push((it.mechanism, Some(it))));
-    let results = asked.into_iter().map(|(user, alterations)| {
+    let mut requested: BTreeMap<&str, Vec<Alteration<'_>>> = BTreeMap::new();
+    body.deletions.iter().for_each(|it| requested.entry(&it.name).or_default().push((it.mechanism, None)));
+    body.upsertions.iter().for_each(|it| requested.entry(&it.name).or_default().push((it.mechanism, Some(it))));
+    let results = requested.into_iter().map(|(user, alterations)| {
         let (error_code, error_message) = error_of(match alterations[..] {
             [one] => alter(&mut plan, user, one),
             _ => Err(Rejection::new(
@@ -37,6 +38,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         });
         AlterUserScramCredentialsResult { user: user.to_owned().into(), error_code, error_message }
     });
+
     let response = AlterUserScramCredentialsResponse { throttle_time_ms: 0, results: results.collect() };
     Ok(Change::of(plan, response))
 }

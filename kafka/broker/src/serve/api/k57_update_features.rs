@@ -1,8 +1,9 @@
 //! UpdateFeatures, key 57, versions 0 to 2.
 //!
-//! Behaviour: all levels of a request are set, or none. A level falls only where the request says that it may.
+//! Behaviour: all levels of a request are set, or none. A downgrade must be requested explicitly.
 //!
-//! KIPs: 584, 778, 1022. Deviations: `kraft.version` rises without a request, except on a node without a controller listener.
+//! KIPs: 584, 778, 1022. Deviations: `kraft.version` is upgraded without a request, except on a node without a
+//! controller listener.
 
 use super::controller_request::{Change, Planning, error_of};
 use crate::controller::plan::{Direction, Rejection};
@@ -26,6 +27,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         };
         plan.move_feature(&update.feature, update.max_version_level, direction)
     });
+
     let outcome = outcome.map_err(|why| {
         let message = format!("The update failed for all features since the following feature had an error: {why}");
         Rejection::new(why.code, message)
@@ -38,6 +40,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         error_code,
         error_message: None,
     });
+
     let response =
         UpdateFeaturesResponse { throttle_time_ms: 0, results: results.collect(), error_code, error_message };
     Ok(Change { plan, response: response.into(), timeout_ms: Some(body.timeout_ms) })

@@ -1,11 +1,11 @@
 //! Envelope, key 58, version 0, at a controller.
 //!
-//! Behaviour: a broker hands on a client's request, and gets the answer to it as bytes. NOT_CONTROLLER is said of the envelope, so
-//! that the broker tries again and the client hears nothing of it.
+//! Behaviour: a broker forwards a client's request, and gets the encoded response. NOT_CONTROLLER is an error of the
+//! envelope, so that the broker retries and the client never sees it.
 //!
-//! KIPs: 590. Deviations: an envelope without a principal is its sender's own; nodes of release 19c43844 send those. An envelope
-//! on a connection from before this controller's election closes it, and the broker sends it again.
-//! A broker accepts an envelope without a request from a node's console: see [`handle_proxy`].
+//! KIPs: 590. Deviations: an envelope without a principal has its sender's; nodes of release 0.2 send those. An
+//! envelope on a connection from before this controller's election closes it, and the broker sends it again. A broker
+//! accepts an envelope without a request from a node's console: see [`handle_proxy`].
 
 use super::Api;
 use crate::client::loopback::NODE_PRINCIPAL;
@@ -19,13 +19,15 @@ use security::acl::ANONYMOUS;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The principal of a console user whom the broker cannot verify. ANONYMOUS would not do: it is often a super user at the controllers.
+/// The principal of a console user whom the broker cannot verify. ANONYMOUS would not do: it is often a super user at
+/// the controllers.
 const UNVERIFIED: &str = "Console:unverified";
 
 /// Serves the request inside.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EnvelopeRequest::decode)?;
-    // It may have been delayed, and repeated at another controller since. Applied again, it would undo later changes.
+    // The envelope may have been delayed, and retried at another controller since. Applying it again would undo later
+    // changes.
     let opened_in = broker.connections.by_id.get(&request.origin.conn).and_then(|conn| conn.quorum_epoch);
     if opened_in.zip(broker.controller_epoch()).is_some_and(|(then, now)| then < now) {
         return Err(Disconnect::Unanswerable(
@@ -37,6 +39,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         respond(broker, request.origin, &request.header, Err(ErrorCode::PrincipalDeserializationFailure));
         return Ok(());
     };
+
     let inner = Request::decode(request.origin, client, S::Chunk::from_vec(body.request_data.to_vec()));
     let may_be_forwarded = |inner: &Request<S::Chunk>| {
         matches!(super::broker_api::<S>(inner.header.key), Api::Controller(_) | Api::Quorum | Api::TelemetryDisabled)
@@ -45,6 +48,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
                     .body(DescribeConfigsRequest::decode)
                     .is_ok_and(|body| super::private_resources::is_for_controller(&body)))
     };
+
     match inner.ok().filter(may_be_forwarded) {
         None => respond(broker, request.origin, &request.header, Err(ErrorCode::InvalidRequest)),
         Some(_) if broker.controller_host.controller().is_none() => {
@@ -58,9 +62,9 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Gives the connection the envelope's principal and address for good. The console uses this for a user whose credentials it cannot
-/// pass on. Only a super user on the inter-broker listener may do so, who gains no permission by it.
-/// A broker without an authorizer knows no super users, so there the connection becomes [`UNVERIFIED`].
+/// Permanently gives the connection the envelope's principal and address. The console uses this for a user whose
+/// credentials it cannot pass on. Only a super user on the inter-broker listener may do so, who gains no permission by
+/// it. A broker without an authorizer has no super users, so there the connection becomes [`UNVERIFIED`].
 pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (settings, sender) = (&broker.settings, &request.client);
     let is_own = sender.principal() == NODE_PRINCIPAL;
@@ -68,11 +72,13 @@ pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request
     if !is_own && settings.inter_broker_listener() != Some(settings.listener_at(sender.local)) {
         return Err(unknown());
     }
+
     let body = request.body(EnvelopeRequest::decode)?;
     let user = client_of(&body, sender).filter(|_| body.request_data.is_empty()).ok_or_else(unknown)?;
 
     let proxied = match &settings.security.authorizer {
-        // The controllers may have an authorizer. Any client could forge the user's principal, and the sender's is a node's.
+        // The controllers may have an authorizer. Any client could forge the user's principal, and the sender's is a
+        // node's.
         None if !is_own => {
             Ok((sender.peer, Some(Arc::new(Identity { principal: UNVERIFIED.to_owned(), by_token: true }))))
         }
@@ -81,17 +87,19 @@ pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request
         }
         _ => Ok((user.peer, user.identity)),
     };
+
     let outcome = proxied.map(|proxied| {
         if let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
             (conn.client.peer, conn.client.identity) = proxied;
         }
         &[][..]
     });
+
     respond(broker, request.origin, &request.header, outcome);
     Ok(())
 }
 
-/// Whose request it is.
+/// The client whose request the envelope carries.
 fn client_of(body: &EnvelopeRequest<'_>, sender: &Client) -> Option<Client> {
     let Some(principal) = &body.request_principal else { return Some(sender.clone()) };
     let mut rest = principal.strip_prefix(&PRINCIPAL_VERSION)?;
@@ -106,13 +114,14 @@ fn client_of(body: &EnvelopeRequest<'_>, sender: &Client) -> Option<Client> {
     })
 }
 
+/// Reads a compact string from the front of a serialized principal.
 fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
     let digits = rest.split_off(..=rest.iter().take(3).position(|byte| *byte < 0x80)?)?;
     let len = digits.iter().rfold(0, |len, byte| len << 7 | usize::from(byte & 0x7f));
     str::from_utf8(rest.split_off(..len.checked_sub(1)?)?).ok()
 }
 
-/// Answers with the header and body of the inner answer, or with why there is none.
+/// Responds with the header and body of the inner response, or with an error.
 pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,

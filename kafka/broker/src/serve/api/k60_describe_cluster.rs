@@ -1,11 +1,11 @@
 //! DescribeCluster, key 60, versions 0 to 2.
 //!
-//! Behaviour: the cluster's id, its brokers as this listener's clients reach them, and the controller. Endpoint type 2 asks
-//! a controller's listener for the controllers. At the wrong listener it is MISMATCHED_ENDPOINT_TYPE.
-//! Other types are UNSUPPORTED_ENDPOINT_TYPE.
+//! Behaviour: the cluster's id, its brokers as this listener's clients reach them, and the controller. On a controller
+//! listener, endpoint type 2 returns the controllers. A type that does not match the listener is
+//! MISMATCHED_ENDPOINT_TYPE. Other types are UNSUPPORTED_ENDPOINT_TYPE.
 //!
-//! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: a controller also accepts CLUSTER_ACTION, which can read the
-//! same from the metadata log.
+//! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: a controller also accepts CLUSTER_ACTION, which
+//! can read the same from the metadata log.
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Storage};
@@ -18,15 +18,17 @@ const CONTROLLERS: i8 = 2;
 
 /// Describes the cluster.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    // A new node asks a controller for the cluster's id, before there may be a quorum.
+    // A new node needs the cluster id from a controller, possibly before there is a quorum.
     let is_at_controller = request.client.is_at_controller;
     if !broker.is_ready() && !is_at_controller {
         broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
+
     let body = request.body(DescribeClusterRequest::decode)?;
     let image = broker.image.clone();
-    // A node that joins asks too, and may have only the right of nodes.
+
+    // A joining node sends this request too, and may have only CLUSTER_ACTION.
     let access = broker.access(request);
     let is_denied = is_at_controller
         && !access.quietly().may_on_cluster(Operation::ClusterAction)
@@ -48,6 +50,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         )),
         _ => Some((ErrorCode::UnsupportedEndpointType, "Endpoint types are 1 for brokers and 2 for controllers")),
     };
+
     let settings = image.settings();
     let (controller_id, nodes) = if is_at_controller {
         broker.cluster.controllers(&image, broker.settings.controller_listener_at(request.client.local))
@@ -59,6 +62,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     } else {
         (image.controller_for_clients(), image.live_endpoints(request.client.local))
     };
+
     let brokers = nodes.into_iter().map(|at| DescribeClusterBroker {
         broker_id: at.id,
         host: at.host.into(),
@@ -66,6 +70,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         rack: image.rack(at.id).filter(|_| !is_at_controller).map(Str::Borrowed),
         is_fenced: !is_at_controller && image.broker(at.id).is_some_and(|known| known.fenced),
     });
+
     let response = match refused {
         Some((code, message)) => DescribeClusterResponse {
             error_code: code.code(),
@@ -86,6 +91,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
                 .cluster_operations(body.include_cluster_authorized_operations),
         },
     };
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }

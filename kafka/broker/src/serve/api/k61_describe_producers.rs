@@ -1,8 +1,8 @@
 //! DescribeProducers, key 61, version 0.
 //!
-//! Behaviour: what a partition remembers of its producers: id, epoch, the last sequence and its timestamp, the epoch of the
-//! coordinator that wrote its last marker, and where its open transaction begins. A producer without one that was
-//! silent for `producer.id.expiration.ms` is forgotten and not listed.
+//! Behaviour: returns a partition's producer state: each producer's id, epoch, last sequence and timestamp, the
+//! coordinator epoch of its last marker, and the first offset of its open transaction. A producer without an open
+//! transaction expires after `producer.id.expiration.ms`.
 //!
 //! KIPs: 664. Deviations: a partition that is named twice is described once.
 
@@ -19,14 +19,14 @@ use protocol::{ErrorCode, Uuid};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Asks the owners of the partitions.
+/// Sends the request to the partitions' owners.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeProducersRequest::decode)?;
     let (mut parts, mut seen) = (SplitRequest::new(), HashSet::new());
-    for asked in &body.topics {
-        parts.add_topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.access(request).topic_ref(&asked.name);
-        for &index in &asked.partition_indexes {
+    for requested in &body.topics {
+        parts.add_topic(Arc::from(&*requested.name), Uuid::ZERO);
+        let topic = broker.access(request).topic_ref(&requested.name);
+        for &index in &requested.partition_indexes {
             match topic.and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.add_result(index, PartitionResponse::DescribeProducers(Err(code))),
                 Ok((owner, key)) if seen.insert(key) => {
@@ -36,15 +36,16 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             }
         }
     }
+
     broker.fan_out(request.origin, &request.header, None, parts, RequestKind::DescribeProducers);
     Ok(())
 }
 
-/// Answers once every part is in.
-pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, gather: &PendingRequest<S::Chunk>) {
-    let topics = gather.results(encode).map(|(name, partitions)| TopicResponse { name: name.into(), partitions });
+/// Responds once every partition has a result.
+pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, pending: &PendingRequest<S::Chunk>) {
+    let topics = pending.results(encode).map(|(name, partitions)| TopicResponse { name: name.into(), partitions });
     let response = DescribeProducersResponse { topics: topics.collect(), ..DescribeProducersResponse::default() };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> PartitionProducers<'static> {
@@ -53,6 +54,7 @@ fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> Parti
         Some(PartitionResponse::DescribeProducers(Err(code))) => (*code, &[][..]),
         _ => (ErrorCode::UnknownServerError, &[][..]),
     };
+
     let state = |active: &ActiveProducer| ProducerState {
         producer_id: active.producer_id,
         producer_epoch: i32::from(active.epoch),
@@ -61,6 +63,7 @@ fn encode<C>(partition_index: i32, slot: &Option<PartitionResponse<C>>) -> Parti
         coordinator_epoch: active.coordinator_epoch,
         current_txn_start_offset: active.transaction_start,
     };
+
     PartitionProducers {
         partition_index,
         error_code: code.code(),

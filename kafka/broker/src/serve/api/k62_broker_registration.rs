@@ -1,10 +1,12 @@
 //! BrokerRegistration, key 62, versions 0 to 4, at a controller.
 //!
-//! Behaviour: a broker's process is given an epoch, and is fenced until its heartbeats say that it has read the metadata. Another process
-//! with its id is DUPLICATE_BROKER_REGISTRATION until the session has ended. The answer has no room for a reason; the log has it.
+//! Behaviour: assigns a broker epoch. The broker stays fenced until its heartbeats show that it has caught up with the
+//! metadata. Another process with the same id is DUPLICATE_BROKER_REGISTRATION until the session has expired. The
+//! response has no error message, so the reason is logged.
 //!
-//! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: the request of a Ringlog broker carries a [`History`]. A process
-//! that has proved to be a [duplicate](crate::controller::duplicates) is refused even after the session has ended.
+//! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: the request of a Ringlog broker carries a
+//! [`History`]. A process that has proved to be a [duplicate](crate::controller::duplicates) is refused even after the
+//! session has ended.
 
 use super::controller_request::{Change, Planning};
 use crate::controller::history::History;
@@ -26,11 +28,13 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         port: at.port,
         security_protocol: at.security_protocol,
     });
+
     let features = body.features.iter().map(|it| BrokerFeature {
         name: it.name.to_string().into(),
         min_supported_version: it.min_supported_version,
         max_supported_version: it.max_supported_version,
     });
+
     let record = RegisterBrokerRecord {
         broker_id: body.broker_id,
         is_migrating_zk_broker: body.is_migrating_zk_broker,
@@ -41,6 +45,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         log_dirs: body.log_dirs.clone(),
         ..Default::default()
     };
+
     let (mut plan, sessions) = (planning.controller.plan(), &mut planning.controller.sessions);
     let outcome = if request.frame.len() > REGISTRATION_BYTES_MAX {
         Err(Rejection::new(
@@ -58,18 +63,22 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .check(&mut plan, sessions, &record, history, planning.now.mono_ms)
             .and_then(|()| plan.register_with_history(sessions, record, body.previous_broker_epoch, history))
     };
+
     let mut response = BrokerRegistrationResponse::default();
     match outcome {
         Ok(epoch) => {
             sessions.touch(plan.image(), body.broker_id, Some(request.origin.conn), planning.now.mono_ms);
             response.broker_epoch = epoch;
         }
-        Err(why) => {
-            // Every broker that is started again at once hears that one.
-            if why.code != ErrorCode::DuplicateBrokerRegistration {
-                plan.warn(format!("broker {} from {} is not registered: {why}", body.broker_id, request.client.peer));
+        Err(rejection) => {
+            // That error is normal for a broker that restarts quickly.
+            if rejection.code != ErrorCode::DuplicateBrokerRegistration {
+                plan.warn(format!(
+                    "broker {} from {} is not registered: {rejection}",
+                    body.broker_id, request.client.peer
+                ));
             }
-            response.error_code = why.code.code();
+            response.error_code = rejection.code.code();
         }
     }
     Ok(Change::of(plan, response))

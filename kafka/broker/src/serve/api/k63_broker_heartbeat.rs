@@ -1,6 +1,6 @@
 //! BrokerHeartbeat, key 63, versions 0 to 2, at a controller.
 //!
-//! Behaviour: keeps a broker's session, unfences it once it has read its own registration, and leads it through a
+//! Behaviour: renews a broker's session, unfences it once it has read its own registration, and leads it through a
 //! controlled shutdown.
 //!
 //! KIPs: 631, 858 (failed directories), 1066 (cordoned ones). Deviations: a heartbeat that changes nothing waits for no
@@ -18,7 +18,7 @@ use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-/// Takes a heartbeat.
+/// Handles a broker's heartbeat.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(BrokerHeartbeatRequest::decode)?;
     let mut plan = planning.controller.plan();
@@ -38,8 +38,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     }
     let response = compare_clocks(planning, &mut plan, request, body.broker_id, response)?;
 
-    // Responses keep their order. Behind a slow commit, the broker would take the controller for lost and drop the
-    // connection.
+    // Respond at once if possible. Responses are ordered, so behind a slow commit the broker would consider the
+    // controller lost, and disconnect.
     if (plan.is_empty() || plan.image().is_ringlog(body.broker_id)) && !should_shut_down {
         return Ok(Change { plan: Some(plan), response, timeout_ms: None });
     }

@@ -1,9 +1,9 @@
 //! UnregisterBroker, key 64, version 0.
 //!
-//! Behaviour: takes a broker that is gone out of the metadata. A number that no broker has is BROKER_ID_NOT_REGISTERED.
+//! Behaviour: removes a stopped broker's registration. An unknown id is BROKER_ID_NOT_REGISTERED.
 //!
-//! KIPs: 500. Deviations: a broker that is running is not taken out (INVALID_REQUEST): Kafka does that, and leaves its
-//! partitions without a leader until it is started again.
+//! KIPs: 500. Deviations: a running broker is INVALID_REQUEST. Kafka unregisters it, and leaves its partitions without
+//! a leader until it restarts.
 
 use super::controller_request::{Change, Planning, error_of, invalid};
 use crate::controller::plan::Rejection;

@@ -1,9 +1,9 @@
 //! DescribeTransactions, key 65, version 0.
 //!
-//! Behaviour: what the coordinator has durably of each id; TRANSACTIONAL_ID_NOT_FOUND for one that it does not know.
-//! Of a prepared transaction the partitions are shown that lack their marker.
+//! Behaviour: returns the durable state of each transactional id, or TRANSACTIONAL_ID_NOT_FOUND. For a prepared
+//! transaction, it lists the partitions that still lack their marker.
 //!
-//! KIPs: 664. Deviations: an id that is named twice is answered once.
+//! KIPs: 664. Deviations: an id that is named twice is described once.
 
 use crate::group::offsets::by_topic;
 use crate::request::{Disconnect, Request};
@@ -17,28 +17,28 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Asks the coordinators.
+/// Queries the transaction coordinators.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     broker.query_transactions(request, ids(request)?.iter().map(|id| TxnQuery::Describe(Arc::from(&**id))));
     Ok(())
 }
 
-/// Each once: its answer may be thousands of times as long.
+/// The ids of a request, without duplicates: a description may be thousands of times larger than its id.
 fn ids<C: Chunk>(request: &Request<C>) -> Result<Vec<Cow<'_, str>>, Disconnect> {
     let (mut ids, mut seen) = (request.body(DescribeTransactionsRequest::decode)?.transactional_ids, HashSet::new());
     ids.retain(|id| seen.insert(id.clone()));
     Ok(ids)
 }
 
-/// Answers once every coordinator has.
+/// Responds once every coordinator has returned its result.
 pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
-    answers: &[TxnResult],
+    results: &[TxnResult],
 ) -> Result<(), Disconnect> {
     let access = broker.access(request).quietly();
     let topic = |(topic, partitions): (Arc<str>, _)| TopicData { topic: topic.to_string().into(), partitions };
-    let states = ids(request)?.into_iter().zip(answers).map(|(transactional_id, answer)| match answer {
+    let states = ids(request)?.into_iter().zip(results).map(|(transactional_id, result)| match result {
         Ok(TxnOutcome::Transactions(found)) => {
             let (_, it) = &found[0];
             TransactionState {
@@ -56,9 +56,10 @@ pub(crate) fn respond<S: Storage>(
                     .collect(),
             }
         }
-        Ok(_) => unreachable!("an id is described by its transaction"),
+        Ok(_) => unreachable!("DescribeTransactions returns transactions"),
         Err(code) => TransactionState { error_code: code.code(), transactional_id, ..TransactionState::default() },
     });
+
     let response = DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())

@@ -1,7 +1,8 @@
 //! ListTransactions, key 66, versions 0 to 2.
 //!
-//! Behaviour: the ids that this broker coordinates, by state, producer id, age of the transaction and a pattern for the whole id.
-//! States that are none come back as such, and match nothing. While any partition is being read there is no list.
+//! Behaviour: lists the transactional ids that this broker coordinates, filtered by state, producer id, transaction
+//! duration and a pattern for the whole id. Unknown states are reported as such, and match nothing. The request fails
+//! while any coordinator partition is loading.
 //!
 //! KIPs: 664, 994 (duration, version 1), 1152 (pattern, version 2). Deviations: none known.
 
@@ -15,13 +16,14 @@ use protocol::messages::list_transactions::{ListTransactionsRequest, ListTransac
 use protocol::re2::Alphabet;
 use std::sync::Arc;
 
-/// Asks every shard.
+/// Queries the transaction coordinator of every shard.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListTransactionsRequest::decode)?;
     let text = body.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
     let Ok(pattern) = text.map(|text| Pattern::over(Alphabet::Unicode, text)).transpose() else {
         return respond(broker, request, &[Err(ErrorCode::InvalidRegularExpression)]);
     };
+
     let is_wanted = |state: &State| body.state_filters.contains(&state.name().into());
     let filter = Filter {
         states: (!body.state_filters.is_empty()).then(|| State::ALL.into_iter().filter(is_wanted).collect()),
@@ -30,22 +32,23 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         pattern,
         metadata_version: 0,
     };
+
     broker.query_transactions(request, [TxnQuery::List(Arc::new(filter))]);
     Ok(())
 }
 
-/// Answers once every shard has.
+/// Responds once every shard has returned its result.
 pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
-    answers: &[TxnResult],
+    results: &[TxnResult],
 ) -> Result<(), Disconnect> {
     let mut unknown_state_filters = request.body(ListTransactionsRequest::decode)?.state_filters;
     let names = State::ALL.map(State::name);
     unknown_state_filters.retain(|name| names.iter().all(|known| known != name));
     let mut response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
-    for answer in answers {
-        match answer {
+    for result in results {
+        match result {
             Ok(TxnOutcome::Transactions(all)) => {
                 response.transaction_states.extend(all.iter().map(|(id, it)| TransactionState {
                     transactional_id: (&**id).into(),
@@ -53,13 +56,14 @@ pub(crate) fn respond<S: Storage>(
                     transaction_state: it.state.name().into(),
                 }))
             }
-            Ok(_) => unreachable!("a list has transactions"),
+            Ok(_) => unreachable!("ListTransactions returns transactions"),
             Err(code) => {
                 response = ListTransactionsResponse { error_code: code.code(), ..Default::default() };
                 break;
             }
         }
     }
+
     response
         .transaction_states
         .retain(|it| broker.access(request).quietly().transactional_id(&it.transactional_id).is_ok());

@@ -1,6 +1,6 @@
 //! AllocateProducerIds, key 67, version 0, at a controller.
 //!
-//! Behaviour: a block of ids that no broker has had. KIPs: 730. Deviations: none known.
+//! Behaviour: allocates an unused block of producer ids. KIPs: 730. Deviations: none known.
 
 use super::controller_request::{Change, Planning};
 use crate::controller::limits::PRODUCER_IDS_PER_BLOCK;

@@ -1,13 +1,14 @@
 //! ConsumerGroupHeartbeat, key 68, versions 0 and 1.
 //!
-//! Behaviour: joins with epoch 0, tells what changed, acknowledges what was given up, leaves with -1 or, as a static member, with
-//! -2. What changed the group is answered once it is durable. The answer has an assignment where that changed, and where
-//! the request told everything. UNSUPPORTED_VERSION if `group.version` or `group.coordinator.rebalance.protocols` disables the protocol.
+//! Behaviour: a member joins with epoch 0, sends the fields that have changed, acknowledges revocations, and leaves
+//! with epoch -1 or, as a static member, -2. If the group has changed, the response waits until that is durable. It has
+//! the assignment if that has changed or the request was a full one. UNSUPPORTED_VERSION if `group.version` or
+//! `group.coordinator.rebalance.protocols` disables the protocol.
 //!
-//! KIPs: 848, 1082 (members choose their ids, version 1), 1263 (assignments at intervals). Deviations: regular expressions are
-//! matched at once, not in the background; racks are stored and told, but assignors ignore them. What a member
-//! says that it owns counts only with its current epoch, so that a late heartbeat gives nothing up. One that has nothing to tell may be
-//! answered later, when it has (`group::hold`).
+//! KIPs: 848, 1082 (members choose their ids, version 1), 1263 (assignments at intervals). Deviations: regular
+//! expressions are matched at once, not in the background; racks are stored and described, but assignors ignore them. A
+//! member's owned partitions count only with its current epoch, so that a late heartbeat revokes nothing. A response
+//! without changes may be delayed until there are some (`group::hold`).
 
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
@@ -21,7 +22,7 @@ use protocol::messages::consumer_group_heartbeat::{
 };
 use std::sync::Arc;
 
-/// Takes a heartbeat.
+/// Passes a heartbeat to the coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(ConsumerGroupHeartbeatRequest::decode)?;
     if !broker.image.serves_consumer_protocol() {
@@ -35,6 +36,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     for name in body.subscribed_topic_names.iter().flatten() {
         broker.access(request).topic_name(name).map_err(Unserved::Denied)?;
     }
+
     let heartbeat = ConsumerHeartbeat {
         viewer: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),
         version: request.header.version,
@@ -50,19 +52,20 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         names: body.subscribed_topic_names.as_ref().map(|names| names.iter().map(|name| Arc::from(&**name)).collect()),
         regex: body.subscribed_topic_regex.as_deref().map(Into::into),
         assignor: body.server_assignor.as_deref().map(Into::into),
-        owned: body.topic_partitions.as_deref().map(gather),
+        owned: body.topic_partitions.as_deref().map(partition_set),
     };
+
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.consumer_heartbeat(broker.now, ticket, heartbeat);
     broker.coordinators.groups.note_hold(request.origin, ticket);
     Ok(())
 }
 
-fn gather(topics: &[TopicPartitions]) -> PartitionSet {
+fn partition_set(topics: &[TopicPartitions]) -> PartitionSet {
     partitions::collect(topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic_id, index))))
 }
 
-/// The response once what changed is durable.
+/// Builds the response, once any change to the group is durable.
 pub(crate) fn response(reply: &Result<HeartbeatReply, Refused>) -> ConsumerGroupHeartbeatResponse<'_> {
     match reply {
         Ok(reply) => ConsumerGroupHeartbeatResponse {
@@ -83,6 +86,6 @@ pub(crate) fn response(reply: &Result<HeartbeatReply, Refused>) -> ConsumerGroup
 fn encode(partitions: &PartitionSet) -> Assignment {
     let topics = partitions
         .iter()
-        .map(|(topic, of)| TopicPartitions { topic_id: *topic, partitions: of.iter().copied().collect() });
+        .map(|(topic, indexes)| TopicPartitions { topic_id: *topic, partitions: indexes.iter().copied().collect() });
     Assignment { topic_partitions: topics.collect() }
 }

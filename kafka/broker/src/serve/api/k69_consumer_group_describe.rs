@@ -1,10 +1,11 @@
 //! ConsumerGroupDescribe, key 69, versions 0 and 1.
 //!
-//! Behaviour: each group of the new protocol with its epochs, and its members with what they have and what they are to have; a
-//! group that is not there, or is a classic one, is GROUP_ID_NOT_FOUND; the empty name is INVALID_GROUP_ID. Partitions of topics that are gone are left out.
+//! Behaviour: returns each consumer group's epochs, and its members with their current and target assignments. A group
+//! that does not exist or is a classic group is GROUP_ID_NOT_FOUND, and the empty id INVALID_GROUP_ID. Partitions of
+//! deleted topics are left out.
 //!
-//! KIPs: 848, 1099 (type of a member, version 1). Deviations: members are sorted by id; Kafka's are in hash order. A group that is
-//! named twice is described once.
+//! KIPs: 848, 1099 (type of a member, version 1). Deviations: members are sorted by id; Kafka's are in hash order. A
+//! group that is named twice is described once.
 
 use super::dedup::distinct;
 use crate::access::Access;
@@ -37,19 +38,20 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         return Ok(());
     }
 
-    let asks = Vec::from_iter(distinct(&body.group_ids).map(|group| {
+    let queries = Vec::from_iter(distinct(&body.group_ids).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         GroupQuery::DescribeConsumer { group: GroupId::from(&**group), operations }
     }));
-    broker.query_groups(request, asks);
+
+    broker.query_groups(request, queries);
     Ok(())
 }
 
-/// Answers once every group was asked about.
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, tells: &[GroupResult]) {
+/// Responds once every group has been looked up.
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroupRequest, results: &[GroupResult]) {
     let image = Arc::clone(&broker.image);
-    let access = broker.access_of(&gather.client, gather.header.key);
-    let groups = tells.iter().filter_map(|tell| match tell {
+    let access = broker.access_of(&pending.client, pending.header.key);
+    let groups = results.iter().filter_map(|result| match result {
         GroupResult::DescribedConsumer { group, operations, described } => {
             Some(encode(&image, access, group, *operations, described))
         }
@@ -57,7 +59,7 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupR
     });
     let response =
         ConsumerGroupDescribeResponse { groups: groups.collect(), ..ConsumerGroupDescribeResponse::default() };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn encode<'a>(
@@ -68,9 +70,10 @@ fn encode<'a>(
     described: &'a Result<DescribedConsumerGroup, Undescribed>,
 ) -> DescribedGroup<'a> {
     let base = DescribedGroup { group_id: id.as_str().into(), ..DescribedGroup::default() };
-    let is_hidden = |of: &PartitionSet| {
-        of.keys().any(|id| matches!(access.topic_by_id(*id), Err(ErrorCode::TopicAuthorizationFailed)))
+    let is_hidden = |indexes: &PartitionSet| {
+        indexes.keys().any(|id| matches!(access.topic_by_id(*id), Err(ErrorCode::TopicAuthorizationFailed)))
     };
+
     match described {
         Ok(group)
             if group.members.iter().any(|(_, member, target)| {
@@ -134,11 +137,11 @@ fn encode_member<'a>(
 }
 
 fn encode_partitions<'a>(image: &'a MetadataImage, partitions: &PartitionSet) -> Assignment<'a> {
-    let topics = partitions.iter().filter_map(|(topic, of)| {
+    let topics = partitions.iter().filter_map(|(topic, indexes)| {
         Some(TopicPartitions {
             topic_id: *topic,
             topic_name: (&*image.topic_by_id(*topic)?.name).into(),
-            partitions: of.iter().copied().collect(),
+            partitions: indexes.iter().copied().collect(),
         })
     });
     Assignment { topic_partitions: topics.collect() }

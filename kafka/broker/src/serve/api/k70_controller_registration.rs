@@ -1,6 +1,6 @@
 //! ControllerRegistration, key 70, version 0, at a controller.
 //!
-//! Behaviour: writes down where a controller listens and which features it has. KIPs: 919. Deviations: none known.
+//! Behaviour: records a controller's listeners and supported features. KIPs: 919. Deviations: none known.
 
 use super::controller_request::{Change, Planning, error_of};
 use crate::controller::limits::REGISTRATION_BYTES_MAX;
@@ -20,11 +20,13 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         port: at.port,
         security_protocol: at.security_protocol,
     });
+
     let features = body.features.iter().map(|it| ControllerFeature {
         name: it.name.to_string().into(),
         min_supported_version: it.min_supported_version,
         max_supported_version: it.max_supported_version,
     });
+
     let mut plan = planning.controller.plan();
     let outcome = if request.frame.len() > REGISTRATION_BYTES_MAX || body.controller_id < 0 {
         Err(ErrorCode::InvalidRegistration.into())
@@ -40,6 +42,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         });
         Ok(())
     };
+
     let (error_code, error_message) = error_of(outcome);
     Ok(Change::of(plan, ControllerRegistrationResponse { throttle_time_ms: 0, error_code, error_message }))
 }

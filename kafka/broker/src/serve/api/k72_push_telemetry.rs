@@ -1,53 +1,69 @@
 //! PushTelemetry, key 72, version 0.
 //!
-//! Behaviour: refused are, in this order, a push without an instance id or after the last one (INVALID_REQUEST), one before its interval is
-//! over (THROTTLING_QUOTA_EXCEEDED; not the first, nor the last), one for another subscription, an unknown codec, and more than
-//! `telemetry.max.bytes`, also after decompression.
+//! Behaviour: a push is rejected, in this order, if it has no instance id or follows a terminating one
+//! (INVALID_REQUEST); if it comes before its interval has passed and is neither the first nor terminating
+//! (THROTTLING_QUOTA_EXCEEDED); if it has another subscription id or an unknown codec; or if it exceeds
+//! `telemetry.max.bytes`, before or after decompression.
 //!
-//! KIPs: 714. Deviations: see [`telemetry`](super::telemetry). The payload is decoded off the shard, so a wrong one is counted, not refused.
+//! KIPs: 714. Deviations: see [`telemetry`](super::telemetry). The payload is decoded off the shard, so a malformed one
+//! is counted, not rejected.
 
-use super::telemetry::{self, Pushed, Wanted};
+use super::telemetry::{self, Pushed, Subscription};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Effect, Storage};
 use protocol::compress::{Codec, CompressError, decompress_capped};
 use protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use protocol::{ErrorCode, Uuid};
 
-/// Takes a client's metrics.
+/// Accepts a client's metrics, and passes them to the node's exporter.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(PushTelemetryRequest::decode)?;
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
-    let wanted =
-        telemetry::wanted(&mut broker.telemetry_patterns, &broker.image, conn, request, body.client_instance_id);
+    let subscription = telemetry::subscription_for(
+        &mut broker.telemetry_patterns,
+        &broker.image,
+        conn,
+        request,
+        body.client_instance_id,
+    );
+
     let (now_ms, bytes_max) = (broker.now.mono_ms, telemetry::bytes_max(&broker.settings).unsigned_abs() as usize);
     let pushes = conn.telemetry.get_or_insert_default();
-    let is_early = pushes.has_pushed && now_ms < pushes.last_ms + u64::from(wanted.interval_ms.unsigned_abs());
-    let taken = if body.client_instance_id == Uuid::ZERO || pushes.is_terminating {
+    let is_early = pushes.has_pushed && now_ms < pushes.last_ms + u64::from(subscription.interval_ms.unsigned_abs());
+    let accepted = if body.client_instance_id == Uuid::ZERO || pushes.is_terminating {
         Err(ErrorCode::InvalidRequest)
     } else if is_early && !body.terminating {
         Err(ErrorCode::ThrottlingQuotaExceeded)
     } else {
-        let taken = unpack(&body, &wanted, bytes_max);
+        let accepted = unpack(&body, &subscription, bytes_max);
         (pushes.last_ms, pushes.has_pushed, pushes.is_terminating) = (now_ms, true, body.terminating);
         // The last push is exempt from the interval, so it counts even if it fails, and lifts no throttle.
-        let is_stale = matches!(taken, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
+        let is_stale =
+            matches!(accepted, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
         pushes.may_resubscribe = is_stale && !body.terminating;
-        taken
+        accepted
     };
-    let error_code = taken.as_ref().err().map_or(0, |code| code.code());
-    // Who is not asked for metrics has no place among them.
-    if let Some(metrics) = taken.ok().filter(|_| !wanted.metrics.is_empty()) {
+
+    let error_code = accepted.as_ref().err().map_or(0, |code| code.code());
+    // The metrics of a client that no subscription matches are dropped.
+    if let Some(metrics) = accepted.ok().filter(|_| !subscription.metrics.is_empty()) {
         let client_id = request.header.client_id.as_deref().unwrap_or_default().to_owned();
-        let pushed = Pushed { instance: body.client_instance_id, client_id, interval_ms: wanted.interval_ms, metrics };
+        let pushed =
+            Pushed { instance: body.client_instance_id, client_id, interval_ms: subscription.interval_ms, metrics };
         broker.effects.push_back(Effect::Telemetry(Box::new(pushed)));
     }
+
     let response = PushTelemetryResponse { throttle_time_ms: 0, error_code };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
 
-fn unpack(body: &PushTelemetryRequest<'_>, wanted: &Wanted, bytes_max: usize) -> Result<Vec<u8>, ErrorCode> {
-    if body.subscription_id != wanted.id {
+fn unpack(
+    body: &PushTelemetryRequest<'_>,
+    subscription: &Subscription,
+    bytes_max: usize,
+) -> Result<Vec<u8>, ErrorCode> {
+    if body.subscription_id != subscription.id {
         return Err(ErrorCode::UnknownSubscriptionId);
     }
     let codec = Codec::from_id(body.compression_type.cast_unsigned()).ok_or(ErrorCode::UnsupportedCompressionType)?;

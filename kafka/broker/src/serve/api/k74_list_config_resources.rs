@@ -1,10 +1,10 @@
 //! ListConfigResources, key 74, versions 0 to 1.
 //!
-//! Behaviour: the names of resources that have a configuration. Version 0 lists subscriptions to metrics of clients; from
-//! version 1 on the request says which types, none meaning all: topics, brokers and their loggers, and the groups and
-//! subscriptions for which something was set. A type that nobody knows is UNSUPPORTED_VERSION.
+//! Behaviour: lists the resources that have a configuration. Version 0 lists client metrics subscriptions. From version
+//! 1 on the request selects the types, and none means all: topics, brokers, their loggers, and the groups and
+//! subscriptions that have settings. An unknown type is UNSUPPORTED_VERSION.
 //!
-//! The kinds come as in Kafka, from groups to topics.
+//! The types are ordered as in Kafka, from groups to topics.
 //!
 //! KIPs: 1000, 1142. Deviations: names are sorted; Kafka's are in hash order.
 
@@ -23,10 +23,11 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
+
     let body = request.body(ListConfigResourcesRequest::decode)?;
-    let wanted = wanted(request.header.version, &body.resource_types);
+    let types = requested_types(request.header.version, &body.resource_types);
     let image = broker.image.clone();
-    let response = match wanted {
+    let response = match types {
         Some(kinds) => ListConfigResourcesResponse {
             config_resources: kinds.into_iter().flat_map(|kind| names(&image, kind)).collect(),
             ..ListConfigResourcesResponse::default()
@@ -36,16 +37,17 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             ..ListConfigResourcesResponse::default()
         },
     };
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
 
-/// The types that a request asks for, each once; `None` if it names one that nobody knows.
-fn wanted(version: i16, asked: &[i8]) -> Option<Vec<ResourceType>> {
+/// The requested types, each once; `None` if one is unknown.
+fn requested_types(version: i16, requested: &[i8]) -> Option<Vec<ResourceType>> {
     if version == 0 {
         return Some(vec![ResourceType::ClientMetrics]);
     }
-    let known: Option<Vec<ResourceType>> = asked.iter().map(|number| ResourceType::of(*number)).collect();
+    let known: Option<Vec<ResourceType>> = requested.iter().map(|number| ResourceType::of(*number)).collect();
     let known = known?;
     Some(ResourceType::ALL.into_iter().rev().filter(|kind| known.is_empty() || known.contains(kind)).collect())
 }

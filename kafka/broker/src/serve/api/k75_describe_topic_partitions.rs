@@ -1,8 +1,8 @@
 //! DescribeTopicPartitions, key 75, version 0.
 //!
-//! Behaviour: the named topics, or all, in the order of their names, up to a number of partitions; where that ends in the
-//! middle, the answer carries a cursor from which the next request goes on. A negative cursor partition or a limit below 1 is
-//! INVALID_REQUEST for every topic. An unknown topic is UNKNOWN_TOPIC_OR_PARTITION.
+//! Behaviour: the named topics, or all, in the order of their names, up to a limit of partitions. If more remain, the
+//! response has a cursor for the next request. A negative cursor partition or a limit below 1 is INVALID_REQUEST for
+//! every topic. An unknown topic is UNKNOWN_TOPIC_OR_PARTITION.
 //!
 //! KIPs: 966. Deviations: none known.
 
@@ -37,28 +37,29 @@ fn response<'a>(
 ) -> DescribeTopicPartitionsResponse<'a> {
     let first = body.cursor.as_ref();
     let from = usize::try_from(first.map_or(0, |cursor| cursor.partition_index));
-    let most = body.response_partition_limit.min(image.settings().max_request_partition_size_limit);
-    let (Ok(from), Ok(mut room @ 1..)) = (from, usize::try_from(most)) else {
+    let limit = body.response_partition_limit.min(image.settings().max_request_partition_size_limit);
+    let (Ok(from), Ok(mut room @ 1..)) = (from, usize::try_from(limit)) else {
         let topics = body.topics.iter().map(|topic| failed(ErrorCode::InvalidRequest, topic.name.clone()));
         return DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() };
     };
+
     let start = first.map_or("", |cursor| &*cursor.topic_name);
-    let mut answer = DescribeTopicPartitionsResponse::default();
+    let mut response = DescribeTopicPartitionsResponse::default();
     for name in names_from(image, body, start) {
         if body.topics.is_empty() && access.quietly().topic_name(&name).is_err() {
             continue;
         } else if let Err(code) = access.topic_name(&name) {
-            answer.topics.push(failed(code, name));
+            response.topics.push(failed(code, name));
             continue;
         } else if room == 0 {
-            answer.next_cursor = Some(Cursor { topic_name: name, partition_index: 0 });
+            response.next_cursor = Some(Cursor { topic_name: name, partition_index: 0 });
             break;
         }
         let Some(topic) = image.topic(&name) else {
-            let known = names::validate(&name).is_ok();
-            let code = if known { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
+            let is_valid = names::validate(&name).is_ok();
+            let code = if is_valid { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
             let topic_authorized_operations = access.operations(true, security::acl::Resource::Topic, &name);
-            answer
+            response
                 .topics
                 .push(DescribeTopicPartitionsResponseTopic { topic_authorized_operations, ..failed(code, name) });
             continue;
@@ -66,17 +67,17 @@ fn response<'a>(
         let skip = if *name == *start { from } else { 0 };
         let end = topic.partitions.len().min(skip.saturating_add(room));
         room -= end.saturating_sub(skip);
-        answer.topics.push(page(image, access, topic, skip, end));
+        response.topics.push(page(image, access, topic, skip, end));
         if end < topic.partitions.len() {
             let partition_index = i32::try_from(end).unwrap_or(i32::MAX);
-            answer.next_cursor = Some(Cursor { topic_name: name, partition_index });
+            response.next_cursor = Some(Cursor { topic_name: name, partition_index });
             break;
         }
     }
-    answer
+    response
 }
 
-/// The wanted names from the cursor on, in order, each once.
+/// The requested names from the cursor on, sorted and without duplicates.
 fn names_from<'a>(image: &'a MetadataImage, body: &DescribeTopicPartitionsRequest<'a>, start: &str) -> Vec<Str<'a>> {
     if body.topics.is_empty() {
         return image.topics_from(start).map(|topic| Str::Borrowed(&*topic.name)).collect();
@@ -115,6 +116,7 @@ fn page<'a>(
             offline_replicas: image.offline_replicas(partition),
         }
     });
+
     DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(Str::Borrowed(&topic.name)),

@@ -1,10 +1,12 @@
 //! ShareGroupHeartbeat, key 76, version 1.
 //!
-//! Behaviour: epoch 0 joins, and -1 leaves. A change to the group is committed before the response. The response has the assignment if
-//! that has changed or the request has a subscription. UNSUPPORTED_VERSION while `share.version` is 0.
+//! Behaviour: epoch 0 joins, and -1 leaves. A change to the group is committed before the response. The response has
+//! the assignment if that has changed or the request has a subscription. UNSUPPORTED_VERSION while `share.version` is
+//! 0.
 //!
-//! KIPs: 932, 1263 (assignments at intervals). Deviations: while an assignment is pending, the heartbeat interval is at most
-//! `group.consumer.reconciliation.heartbeat.interval.ms`. A join during an offset reset or deletion is COORDINATOR_LOAD_IN_PROGRESS.
+//! KIPs: 932, 1263 (assignments at intervals). Deviations: while an assignment is pending, the heartbeat interval is at
+//! most `group.consumer.reconciliation.heartbeat.interval.ms`. A join during an offset reset or deletion is
+//! COORDINATOR_LOAD_IN_PROGRESS.
 
 use crate::group::consumer::heartbeat::HeartbeatReply;
 use crate::group::consumer::member::sorted_names;
@@ -33,6 +35,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         client_host: java_host(request.client.peer.ip()).into(),
         topics: body.subscribed_topic_names.map(|names| sorted_names(names.iter().map(|name| &**name))),
     };
+
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.share_heartbeat(broker.now, ticket, heartbeat);
     Ok(())

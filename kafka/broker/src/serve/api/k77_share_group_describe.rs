@@ -1,7 +1,8 @@
 //! ShareGroupDescribe, key 77, version 1.
 //!
-//! Behaviour: each group's epochs, members and assignments. An unknown group, or one of another type, is GROUP_ID_NOT_FOUND. A group
-//! that is assigned a topic which the client may not describe is TOPIC_AUTHORIZATION_FAILED.
+//! Behaviour: each group's epochs, members and assignments. An unknown group, or one of another type, is
+//! GROUP_ID_NOT_FOUND. A group that is assigned a topic which the client may not describe is
+//! TOPIC_AUTHORIZATION_FAILED.
 //!
 //! KIPs: 932. Deviations: members are sorted by id; a group that is named twice is described once.
 
@@ -37,14 +38,15 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         GroupQuery::DescribeShare { group: (&**group).into(), operations }
     }));
+
     broker.query_groups(request, queries);
     Ok(())
 }
 
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, answers: &[GroupResult]) {
-    let access = broker.access_of(&gather.client, gather.header.key);
-    let groups = answers.iter().map(|answer| {
-        let GroupResult::DescribedShare { group, operations, described } = answer else { unreachable!("{answer:?}") };
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroupRequest, results: &[GroupResult]) {
+    let access = broker.access_of(&pending.client, pending.header.key);
+    let groups = results.iter().map(|result| {
+        let GroupResult::DescribedShare { group, operations, described } = result else { unreachable!("{result:?}") };
         let group_id = group.as_str().into();
         match encode(access, group, described) {
             Ok(described) => DescribedGroup { group_id, authorized_operations: *operations, ..described },
@@ -56,8 +58,9 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupR
             },
         }
     });
+
     let response = ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn encode<'a>(

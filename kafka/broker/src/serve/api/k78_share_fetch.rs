@@ -1,7 +1,8 @@
 //! ShareFetch, key 78, versions 1 and 2.
 //!
-//! Behaviour: applies the request's acknowledgements, then acquires records of the session's partitions for the member, waiting up to
-//! `max_wait_ms`. The response leaves once the acknowledgements are durable. It has whole batches, and lists the acquired offsets.
+//! Behaviour: applies the request's acknowledgements, then acquires records of the session's partitions for the member,
+//! waiting up to `max_wait_ms`. The response leaves once the acknowledgements are durable. It has whole batches, and
+//! lists the acquired offsets.
 //!
 //! | error | when |
 //! |---|---|
@@ -17,9 +18,9 @@
 //!
 //! KIPs: 932, 1206 (acquire mode), 1222 (renewal).
 //!
-//! Deviations: Records are acquired while the fetch waits for `min_bytes`, so it then waits at most a tenth of the lock duration. A
-//! partition's error ends the wait only the first time. A consumer beyond its quota gets its records and then waits.
-//! A `min_bytes` of 0 counts as 1.
+//! Deviations: Records are acquired while the fetch waits for `min_bytes`, so it then waits at most a tenth of the lock
+//! duration. A partition's error ends the wait only the first time. A consumer beyond its quota gets its records and
+//! then waits. A `min_bytes` of 0 counts as 1.
 
 use super::share_request::{LeaderHints, authorize, check_partition_count, submit};
 use crate::request::{Disconnect, Header, Request};
@@ -82,6 +83,7 @@ pub(crate) fn respond<S: Storage>(
         let rack = broker.image.rack(at.id).map(|rack| rack.to_owned().into());
         NodeEndpoint { node_id: at.id, host: at.host.into(), port: at.port.into(), rack }
     }));
+
     let response = ShareFetchResponse {
         throttle_time_ms: broker.connections.throttle_fetch(connection_context!(broker), origin.conn, || total),
         error_code: error.code.code(),
@@ -90,6 +92,7 @@ pub(crate) fn respond<S: Storage>(
         responses,
         node_endpoints,
     };
+
     broker.respond_with(origin, header, &records, |writer| response.encode(writer, header.version));
     total
 }
@@ -111,6 +114,7 @@ fn parse(body: &ShareFetchRequest<'_>, allowed_bytes: usize) -> Result<RequestBo
             (PartitionKey { topic: topic.topic_id, index: partition.partition_index }, acks)
         }));
     }
+
     for topic in &body.forgotten_topics_data {
         forgotten.extend(topic.partitions.iter().map(|&index| PartitionKey { topic: topic.topic_id, index }));
     }
@@ -123,6 +127,7 @@ fn parse(body: &ShareFetchRequest<'_>, allowed_bytes: usize) -> Result<RequestBo
         batch_size: body.batch_size.into(),
         is_record_limit: body.share_acquire_mode == 1,
     });
+
     Ok(RequestBody {
         epoch: body.share_session_epoch,
         partitions,

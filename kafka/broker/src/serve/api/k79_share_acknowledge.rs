@@ -1,7 +1,7 @@
 //! ShareAcknowledge, key 79, versions 1 and 2.
 //!
-//! Behaviour: accepts, releases, rejects or renews acquired records, all or none of a partition's, and responds once that is durable.
-//! Epoch -1 then ends the share session and releases the member's other records.
+//! Behaviour: accepts, releases, rejects or renews acquired records, all or none of a partition's, and responds once
+//! that is durable. Epoch -1 then ends the share session and releases the member's other records.
 //!
 //! | error | when |
 //! |---|---|
@@ -60,6 +60,7 @@ pub(crate) fn respond<S: Storage>(
         let rack = broker.image.rack(at.id).map(|rack| rack.to_owned().into());
         NodeEndpoint { node_id: at.id, host: at.host.into(), port: at.port.into(), rack }
     }));
+
     let response = ShareAcknowledgeResponse {
         throttle_time_ms: 0,
         error_code: error.code.code(),

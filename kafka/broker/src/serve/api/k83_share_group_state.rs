@@ -1,11 +1,12 @@
-//! The share coordinator's APIs, which only brokers send: InitializeShareGroupState (key 83, version 0), ReadShareGroupState (84, 0),
-//! WriteShareGroupState (85, 0 and 1), DeleteShareGroupState (86, 0) and ReadShareGroupStateSummary (87, 0 and 1).
+//! The share coordinator's APIs, which only brokers send: InitializeShareGroupState (key 83, version 0),
+//! ReadShareGroupState (84, 0), WriteShareGroupState (85, 0 and 1), DeleteShareGroupState (86, 0) and
+//! ReadShareGroupStateSummary (87, 0 and 1).
 //!
-//! Behaviour: each partition succeeds or fails on its own, and the response waits for the commit. Reading or writing an uninitialized
-//! share partition is INVALID_REQUEST; an old epoch is FENCED_LEADER_EPOCH or FENCED_STATE_EPOCH.
+//! Behaviour: each partition succeeds or fails on its own, and the response waits for the commit. Reading or writing an
+//! uninitialized share partition is INVALID_REQUEST; an old epoch is FENCED_LEADER_EPOCH or FENCED_STATE_EPOCH.
 //!
-//! KIPs: 932, 1226 (delivery complete count). Deviations from 4.3: a write never lowers the start offset. An empty group id or a malformed
-//! state batch is INVALID_REQUEST.
+//! KIPs: 932, 1226 (delivery complete count). Deviations from 4.3: a write never lowers the start offset. An empty
+//! group id or a malformed state batch is INVALID_REQUEST.
 
 use crate::io::Origin;
 use crate::partition::request::ReplyTo;
@@ -34,11 +35,11 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Takes the result of one partition, and responds after the last.
+/// Stores one partition's result, and responds after the last.
 pub(crate) fn resolve<S: Storage>(broker: &mut Broker<S>, id: u64, slot: usize, result: (PartitionKey, StateResult)) {
     assert!(broker.share_state_requests.contains(id), "a request outlives its operations");
-    let ticket = ReplyTo { shard: broker.shard, request_id: id, slot: slot as u32 };
-    if let Some(((origin, header), results)) = broker.share_state_requests.fill(ticket, result) {
+    let reply_to = ReplyTo { shard: broker.shard, request_id: id, slot: slot as u32 };
+    if let Some(((origin, header), results)) = broker.share_state_requests.fill(reply_to, result) {
         respond(broker, origin, &header, &results);
     }
 }

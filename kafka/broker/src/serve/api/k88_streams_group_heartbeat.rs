@@ -1,11 +1,12 @@
 //! StreamsGroupHeartbeat, key 88, versions 0 and 1.
 //!
-//! Behaviour: joins with epoch 0 and a topology, reports owned tasks, leaves with -1 or, as a static member, with -2. Missing
-//! internal topics are created with the client's ACLs. UNSUPPORTED_VERSION if `streams.version` or
+//! Behaviour: joins with epoch 0 and a topology, reports owned tasks, leaves with -1 or, as a static member, with -2.
+//! Missing internal topics are created with the client's ACLs. UNSUPPORTED_VERSION if `streams.version` or
 //! `group.coordinator.rebalance.protocols` disables the protocol.
 //!
-//! KIPs: 1071, 1263 (assignment interval), 1331 (version 1). Deviations: the size of a topology is bounded (`group::limits`); the
-//! assignment is repeated to a member that may have missed it; the members of one endpoint share an entry.
+//! KIPs: 1071, 1263 (assignment interval), 1331 (version 1). Deviations: the size of a topology is bounded
+//! (`group::limits`); the assignment is repeated to a member that may have missed it; the members of one endpoint share
+//! an entry.
 
 use super::k03_metadata::may_create;
 use crate::access::Access;
@@ -56,6 +57,7 @@ fn serve<S: Storage>(
         client_id: request.header.client_id.clone().unwrap_or_default(),
         client_host: java_host(request.client.peer.ip()).into(),
     };
+
     let heartbeat = StreamsHeartbeat::parse(sender, body)?;
     heartbeat.topology.iter().flat_map(|it| &it.topics).try_for_each(|name| broker.access(request).topic_name(name))?;
 
@@ -103,6 +105,7 @@ fn encode(reply: &StreamsReply, version: i16) -> StreamsGroupHeartbeatResponse<'
         response.task_offset_interval_ms = config.task_offset_interval_ms.try_into().unwrap_or(i32::MAX);
         response.acceptable_recovery_lag = config.acceptable_recovery_lag.try_into().unwrap_or(i64::MAX);
     }
+
     if let Some(tasks) = &reply.tasks {
         [response.active_tasks, response.standby_tasks, response.warmup_tasks] =
             tasks::to_lists(tasks, |id, partitions| TaskIds { subtopology_id: id.into(), partitions }).map(Some);
@@ -122,6 +125,9 @@ fn encode_directory(directory: &Directory) -> Vec<EndpointToPartitions<'_>> {
 fn encode_partitions(topics: &PartitionsByTopic) -> Vec<TopicPartition<'_>> {
     topics
         .iter()
-        .map(|(topic, of)| TopicPartition { topic: (&**topic).into(), partitions: of.iter().copied().collect() })
+        .map(|(topic, indexes)| TopicPartition {
+            topic: (&**topic).into(),
+            partitions: indexes.iter().copied().collect(),
+        })
         .collect()
 }

@@ -3,8 +3,8 @@
 //! Behaviour: each streams group with its epochs, topology and members. A missing group, or one of another type, is
 //! GROUP_ID_NOT_FOUND. A topology with a topic that the client may not describe is TOPIC_AUTHORIZATION_FAILED.
 //!
-//! KIPs: 1071, 1331 (version 1; a topology description is never stored, as in Kafka without a plugin). Deviations: members are
-//! sorted by id; a group that is named twice is described once.
+//! KIPs: 1071, 1331 (version 1; a topology description is never stored, as in Kafka without a plugin). Deviations:
+//! members are sorted by id; a group that is named twice is described once.
 
 use super::dedup::distinct;
 use crate::access::Access;
@@ -45,12 +45,13 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         operations: broker.access(request).operations(body.include_authorized_operations, Resource::Group, group),
         wants_description: body.include_topology_description,
     }));
+
     broker.query_groups(request, queries);
     Ok(())
 }
 
-pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupRequest, results: &[GroupResult]) {
-    let access = broker.access_of(&gather.client, gather.header.key);
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroupRequest, results: &[GroupResult]) {
+    let access = broker.access_of(&pending.client, pending.header.key);
     let groups = results.iter().filter_map(|result| {
         let GroupResult::DescribedStreams { group: id, operations, wants_description, described } = result else {
             return None;
@@ -80,8 +81,9 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, gather: &PendingGroupR
             },
         })
     });
+
     let response = StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+    broker.respond(pending.origin, &pending.header, |writer, version| response.encode(writer, version));
 }
 
 fn has_hidden_topic(access: Access<'_>, group: &DescribedStreamsGroup) -> bool {
@@ -104,6 +106,7 @@ fn encode_topology<'a>(topology: &'a Topology, layout: Option<&Layout>) -> wire:
         replication_factor: topic.replication_factor,
         topic_configs: encode_pairs(&topic.configs),
     };
+
     let subtopologies =
         topology.by_id.values().map(|index| &topology.subtopologies[*index]).map(|it| wire::Subtopology {
             subtopology_id: (&*it.id).into(),

@@ -1,17 +1,18 @@
 //! DescribeShareGroupOffsets, key 90, versions 0 and 1.
 //!
-//! Behaviour: the start offset and lag of the requested partitions, or of all that the group has initialized. Both are -1 for a
-//! partition that is unknown or has not been consumed. The lag is the high watermark, less the start offset and the records after it
-//! that are acknowledged or archived. It is at most the size of the log, since the start offset follows deleted records only at a fetch.
+//! Behaviour: the start offset and lag of the requested partitions, or of all that the group has initialized. Both are
+//! -1 for a partition that is unknown or has not been consumed. The lag is the high watermark, less the start offset
+//! and the records after it that are acknowledged or archived. It is at most the size of the log, since the start
+//! offset follows deleted records only at a fetch.
 //!
 //! ```text
 //! group coordinators: partitions ─┬─► share coordinators: summaries ─┬─► response
 //!                                 └─► leaders: both ends of the logs ┘
 //! ```
 //!
-//! KIPs: 932, 1226 (lag, version 1). Deviations: an unavailable share coordinator is an error of the partition, where Kafka reports
-//! start offset -1. An unavailable leader gives lag -1, where Kafka reports an error.
-//! A group that is named twice is described once. Naming more than 100,000 partitions is INVALID_REQUEST.
+//! KIPs: 932, 1226 (lag, version 1). Deviations: an unavailable share coordinator is an error of the partition, where
+//! Kafka reports start offset -1. An unavailable leader gives lag -1, where Kafka reports an error. A group that is
+//! named twice is described once. Naming more than 100,000 partitions is INVALID_REQUEST.
 
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::ask::{GroupQuery, GroupResult, OffsetsTopic};
@@ -50,7 +51,8 @@ pub(crate) struct Description {
     /// The lookups in partitions that this broker leads, by the slot of their ticket.
     local: Vec<Lookup>,
     offsets: HashMap<Lookup, i64>,
-    open: usize,
+    /// The number of results that have not arrived.
+    missing: usize,
 }
 
 /// A partition, and [`EARLIEST`] or [`LATEST`].
@@ -85,35 +87,38 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         let topics = it.topics.map(|topics| topics.into_iter().map(topic).collect());
         GroupQuery::SharePartitions { group: (&*it.group_id).into(), topics }
     }));
+
     broker.query_groups(request, queries);
     Ok(())
 }
 
-/// The partitions of every group are known.
+/// Once every group's partitions are known, requests their share state summaries and log offsets.
 pub(crate) fn read_offsets<S: Storage>(
     broker: &mut Broker<S>,
-    gather: &PendingGroupRequest,
-    answers: Vec<GroupResult>,
+    pending: &PendingGroupRequest,
+    results: Vec<GroupResult>,
 ) {
     let id = broker.pending_requests.next_id();
-    let (mut groups, mut lagging, mut open) = (Vec::new(), BTreeSet::new(), 0);
-    for (slot, answer) in answers.into_iter().enumerate() {
-        let (group, partitions) = outline(broker, gather, answer);
+    let (mut groups, mut lagging, mut missing) = (Vec::new(), BTreeSet::new(), 0);
+    for (slot, result) in results.into_iter().enumerate() {
+        let (group, partitions) = response_skeleton(broker, pending, result);
         let name: Arc<str> = Arc::from(&*group.group_id);
         for &partition in &partitions {
             let key = ShareKey { partition, group: Arc::clone(&name) };
             broker.persister.submit(broker.now, Caller::Offsets(id, slot), key, Operation::Summarize);
         }
-        open += partitions.len();
-        lagging.extend(partitions.into_iter().filter(|_| gather.header.version >= LAG_SINCE));
+        missing += partitions.len();
+        lagging.extend(partitions.into_iter().filter(|_| pending.header.version >= LAG_SINCE));
         groups.push((group, HashMap::new()));
     }
 
+    // The lag needs each partition's log start offset and high watermark, from its leader.
     let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>> = BTreeMap::new();
     for key in lagging {
         let leader = broker.image.partition(key).map_or(-1, |it| it.leader);
         by_leader.entry(leader).or_default().push((key, LeaderEpoch::NONE));
     }
+
     let local = by_leader.remove(&broker.settings.node_id).unwrap_or_default();
     let local = Vec::from_iter(local.into_iter().flat_map(|(key, _)| [(key, EARLIEST), (key, LATEST)]));
     for (leader, partitions) in by_leader {
@@ -123,41 +128,43 @@ pub(crate) fn read_offsets<S: Storage>(
             request.topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.timestamp = timestamp);
             let (call, purpose) = (Call::of(request), EndsCall(id, timestamp).into());
             broker.cluster.links.call(&to, Lane::ShareLag, call, purpose, broker.now.mono_ms + ENDS_MS);
-            open += 1;
+            missing += 1;
         }
         broker.cluster.wake_ms = 0;
     }
+
     let lookups = InlineVec::from_iter((0..).zip(&local).map(|(slot, &(key, timestamp))| {
-        let ask = ListOffsetsParams { timestamp, current_epoch: -1, replica_id: -1, read_committed: false };
-        (broker.image.owner(key.topic, key.index, broker.shard_count), slot, key, PartitionRequest::ListOffsets(ask))
+        let params = ListOffsetsParams { timestamp, current_epoch: -1, replica_id: -1, read_committed: false };
+        (broker.image.owner(key.topic, key.index, broker.shard_count), slot, key, PartitionRequest::ListOffsets(params))
     }));
 
-    // This function counts as a part too, so that a request without partitions completes.
-    let (origin, header, open) = (gather.origin, gather.header.clone(), open + local.len() + 1);
+    // This call counts as a result too, so that a request without partitions completes.
+    let (origin, header, missing) = (pending.origin, pending.header.clone(), missing + local.len() + 1);
     broker
         .share_offset_requests
-        .insert(id, Description { origin, header, groups, local, offsets: HashMap::new(), open });
+        .insert(id, Description { origin, header, groups, local, offsets: HashMap::new(), missing });
     broker.send_to_owners(id, lookups);
     resolve(broker, id, |_| {});
 }
 
 /// One group's response without offsets, and the partitions that may have some.
-fn outline<S: Storage>(
+fn response_skeleton<S: Storage>(
     broker: &Broker<S>,
-    gather: &PendingGroupRequest,
-    answer: GroupResult,
+    pending: &PendingGroupRequest,
+    result: GroupResult,
 ) -> (Group<'static>, BTreeSet<PartitionKey>) {
-    let GroupResult::SharePartitions { group, is_of_all, mut topics } = answer else { unreachable!("{answer:?}") };
+    let GroupResult::SharePartitions { group, is_of_all, mut topics } = result else { unreachable!("{result:?}") };
     if broker.image.share_version() == 0 {
         topics = Err(ErrorCode::UnsupportedVersion);
     } else if group.as_str().len() > CLASSIC_STRING_BYTES_MAX {
         topics = Err(ErrorCode::InvalidGroupId);
     }
+
     let error_code = topics.as_ref().err().map_or(0, |error| error.code());
     let (mut group, mut keys) =
         (Group { group_id: group.to_string().into(), error_code, ..Group::default() }, BTreeSet::new());
 
-    let access = broker.access_of(&gather.client, gather.header.key);
+    let access = broker.access_of(&pending.client, pending.header.key);
     for OffsetsTopic { name, partitions, .. } in topics.unwrap_or_default() {
         let topic = if is_of_all { access.quietly() } else { access }.topic_ref(&name);
         let summary = match topic {
@@ -187,11 +194,11 @@ pub(crate) fn summary_read<S: Storage>(
 
 pub(crate) fn local_end_read<S: Storage>(
     broker: &mut Broker<S>,
-    ticket: ReplyTo,
+    reply_to: ReplyTo,
     end: Result<TimestampAndOffset, ErrorCode>,
 ) {
-    resolve(broker, ticket.request_id, |it| {
-        it.offsets.extend(end.map(|end| (it.local[ticket.slot as usize], end.offset)))
+    resolve(broker, reply_to.request_id, |it| {
+        it.offsets.extend(end.map(|end| (it.local[reply_to.slot as usize], end.offset)))
     });
 }
 
@@ -205,12 +212,12 @@ pub(crate) fn remote_ends_read<S: Storage>(
     resolve(broker, id, |it| it.offsets.extend(ends.into_iter().map(|(key, offset)| ((key, timestamp), offset))));
 }
 
-/// Stores one part, and responds after the last.
+/// Stores one result, and responds after the last.
 fn resolve<S: Storage>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut Description)) {
     let Some(pending) = broker.share_offset_requests.get_mut(&id) else { unreachable!("a request outlives its parts") };
     store(pending);
-    pending.open -= 1;
-    if pending.open == 0
+    pending.missing -= 1;
+    if pending.missing == 0
         && let Some(complete) = broker.share_offset_requests.remove(&id)
     {
         respond(broker, complete);

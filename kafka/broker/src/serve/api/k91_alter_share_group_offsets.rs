@@ -1,9 +1,11 @@
 //! AlterShareGroupOffsets, key 91, version 0.
 //!
-//! Behaviour: sets start offsets and discards the partitions' delivery state. The group is created if necessary; with members it is
-//! NON_EMPTY_GROUP. Offset -1 applies `share.auto.offset.reset` again. If a partition is named twice, the last offset counts.
+//! Behaviour: sets start offsets and discards the partitions' delivery state. The group is created if necessary; with
+//! members it is NON_EMPTY_GROUP. Offset -1 applies `share.auto.offset.reset` again. If a partition is named twice, the
+//! last offset counts.
 //!
-//! KIPs: 932. Deviations: the group epoch is raised, which fences writes of the old state. An offset below -1 is INVALID_REQUEST.
+//! KIPs: 932. Deviations: the group epoch is raised, which fences writes of the old state. An offset below -1 is
+//! INVALID_REQUEST.
 
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;

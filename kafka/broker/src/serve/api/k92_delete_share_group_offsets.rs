@@ -1,7 +1,7 @@
 //! DeleteShareGroupOffsets, key 92, version 0.
 //!
-//! Behaviour: deletes a group's state for whole topics. A group with members is NON_EMPTY_GROUP, and a topic without state
-//! UNKNOWN_TOPIC_OR_PARTITION. Repeating the request completes a deletion that failed.
+//! Behaviour: deletes a group's state for whole topics. A group with members is NON_EMPTY_GROUP, and a topic without
+//! state UNKNOWN_TOPIC_OR_PARTITION. Repeating the request completes a deletion that failed.
 //!
 //! KIPs: 932. Deviations: none known.
 

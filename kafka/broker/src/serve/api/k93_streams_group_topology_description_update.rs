@@ -1,7 +1,7 @@
 //! StreamsGroupTopologyDescriptionUpdate, key 93, version 0.
 //!
-//! Behaviour: that of Kafka without `group.streams.topology.description.plugin.class`, its default. Heartbeats never solicit a
-//! description, and one that is sent anyway gets UNSUPPORTED_VERSION.
+//! Behaviour: that of Kafka without `group.streams.topology.description.plugin.class`, its default. Heartbeats never
+//! solicit a description, and one that is sent anyway gets UNSUPPORTED_VERSION.
 //!
 //! KIPs: 1331. Deviations: none known.
 
@@ -24,6 +24,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         error_code: error.code(),
         error_message: Some(message.into()),
     };
+
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }

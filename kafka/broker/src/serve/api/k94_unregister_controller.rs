@@ -1,7 +1,7 @@
 //! UnregisterController, key 94, version 0.
 //!
-//! Behaviour: removes a controller's registration, which otherwise limits the feature levels forever. It does not change the voters,
-//! and a controller that still runs registers again. Needs `metadata.version` 4.4-IV2.
+//! Behaviour: removes a controller's registration, which otherwise limits the feature levels forever. It does not
+//! change the voters, and a controller that still runs registers again. Needs `metadata.version` 4.4-IV2.
 //!
 //! KIPs: 1312. Deviations: none known.
 

@@ -1,7 +1,9 @@
-//! The private DescribeConfigs resources of cross-region replication ([`protocol::region`]) and of the balancer ([`balancer::status`]).
+//! The private DescribeConfigs resources of cross-region replication ([`protocol::region`]) and of the balancer
+//! ([`balancer::status`]).
 //!
-//! Any broker serves the catalog. A request for a status or with a report names no other resource, and is forwarded to the active
-//! controller. All need DESCRIBE_CONFIGS on the cluster; a status and the salts also need DESCRIBE, and the others CLUSTER_ACTION.
+//! Any broker serves the catalog. A request for a status or with a report names no other resource, and is forwarded to
+//! the active controller. All need DESCRIBE_CONFIGS on the cluster; a status and the salts also need DESCRIBE, and the
+//! others CLUSTER_ACTION.
 
 use super::config_entries::Entry;
 use crate::controller::plan::Rejection;
@@ -39,7 +41,7 @@ pub(super) fn serve_local<S: Storage>(
     true
 }
 
-/// Responds to such a request, for the resource `name`.
+/// Responds to a request for the private resource `name`. Each line becomes the name of a configuration entry.
 pub(crate) fn respond_private<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,
@@ -90,10 +92,10 @@ pub(super) fn describe<'a, S: Storage>(
 pub(crate) fn refuse<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
-    why: &Rejection,
+    rejection: &Rejection,
 ) -> Result<(), Disconnect> {
     let body = request.body(DescribeConfigsRequest::decode)?;
-    let results = body.resources.iter().map(|resource| result(resource, Err(why))).collect();
+    let results = body.resources.iter().map(|resource| result(resource, Err(rejection))).collect();
     let response = DescribeConfigsResponse { throttle_time_ms: 0, results };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
@@ -104,8 +106,8 @@ fn result<'a>(
     lines: Result<Vec<String>, &Rejection>,
 ) -> DescribeConfigsResult<'a> {
     DescribeConfigsResult {
-        error_code: lines.as_ref().map_or_else(|why| why.code.code(), |_| 0),
-        error_message: lines.as_ref().err().map(|why| why.message.clone().into()),
+        error_code: lines.as_ref().map_or_else(|rejection| rejection.code.code(), |_| 0),
+        error_message: lines.as_ref().err().map(|rejection| rejection.message.clone().into()),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.clone(),
         configs: lines.into_iter().flatten().map(|line| Entry { name: line.into(), ..Default::default() }).collect(),

@@ -55,7 +55,7 @@ pub(super) fn submit<S: Storage>(
     broker.send_share(shard, ShareMessage::Request(Box::new(request)));
 }
 
-/// The leaders that a response names (KIP-951).
+/// The endpoints of the current leaders, for a response (KIP-951).
 #[derive(Default)]
 pub(super) struct LeaderHints(pub(super) Vec<Endpoint>);
 

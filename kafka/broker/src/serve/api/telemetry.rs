@@ -1,7 +1,8 @@
-//! What GetTelemetrySubscriptions (71) and PushTelemetry (72) share: which metrics are wanted of a client (KIP-714).
+//! The common part of GetTelemetrySubscriptions (71) and PushTelemetry (72): which metrics a client should push
+//! (KIP-714).
 //!
-//! Deviations: both keys are served only while there is a subscription, so that clients of other brokers notice nothing. What is known of a
-//! client's pushes belongs to its connection, not to its instance id.
+//! Deviations: both APIs are served only while a subscription exists, so that other brokers' clients notice nothing.
+//! The state of a client's pushes belongs to its connection, not to its instance id.
 
 use crate::config::value::words_of;
 use crate::connections::Conn;
@@ -15,31 +16,31 @@ use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Between two pushes where no subscription says less, in milliseconds.
+/// The push interval of a subscription that sets none.
 const INTERVAL_MS: i32 = 300_000;
-/// Compiled patterns that a shard keeps.
+/// The number of compiled patterns that a shard caches.
 const PATTERNS_MAX: usize = 256;
 
-/// By their text; `None` for one that is too large.
+/// Compiled `match` patterns by their text; `None` for one that does not compile within the size limit.
 pub(crate) type Patterns = HashMap<String, Option<Regex>>;
 
-/// What all subscriptions that mean a client come to.
-pub(super) struct Wanted {
-    /// Beginnings of names.
+/// The union of all subscriptions that match a client.
+pub(super) struct Subscription {
+    /// Metric name prefixes.
     pub(super) metrics: BTreeSet<String>,
     pub(super) interval_ms: i32,
-    /// Changes with the others.
+    /// A hash of the other fields and the instance id.
     pub(super) id: i32,
 }
 
 /// Metrics of a client, for the node's exporter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pushed {
-    /// Whose.
+    /// The client instance id.
     pub instance: Uuid,
     /// Its `client.id`.
     pub client_id: String,
-    /// When the next are due, in milliseconds.
+    /// The push interval, in milliseconds.
     pub interval_ms: i32,
     /// OTLP's `MetricsData`, not compressed.
     pub metrics: Vec<u8>,
@@ -50,7 +51,8 @@ pub(super) fn is_accepted(image: &MetadataImage, settings: &BrokerSettings) -> b
         && settings.statics.get("metrics.listener").is_none_or(|it| !it.trim().is_empty())
 }
 
-/// While the keys are not advertised, a client that sends one anyway gets UNSUPPORTED_VERSION instead of losing its connection.
+/// While the keys are not advertised, a client that sends one anyway gets UNSUPPORTED_VERSION instead of losing its
+/// connection.
 pub(crate) fn refuse<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (key, version) = (request.header.key, request.header.version);
     if !supported(key).is_some_and(|range| range.contains(version)) {
@@ -63,6 +65,7 @@ pub(crate) fn refuse<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     } else {
         request.body(GetTelemetrySubscriptionsRequest::decode)?;
     }
+
     tracing::debug!(api = key.name(), version, peer = %request.client.peer, "not served; refused");
     broker.deny(request, ErrorCode::UnsupportedVersion);
     Ok(())
@@ -77,15 +80,15 @@ pub(super) fn bytes_max(settings: &BrokerSettings) -> i32 {
         .unwrap_or_else(|| crate::config::broker::default(KEY))
 }
 
-pub(super) fn wanted(
+pub(super) fn subscription_for(
     patterns: &mut Patterns,
     image: &MetadataImage,
     conn: &Conn,
     request: &Request<impl Chunk>,
     instance: Uuid,
-) -> Wanted {
+) -> Subscription {
     let software = conn.software.as_deref();
-    let fact = |selector: &str| match selector {
+    let attribute = |selector: &str| match selector {
         "client_id" => request.header.client_id.as_deref().unwrap_or_default().to_owned(),
         "client_instance_id" => instance.to_string(),
         "client_software_name" => software.map_or("unknown", |it| &it.0).to_owned(),
@@ -93,27 +96,29 @@ pub(super) fn wanted(
         "client_source_address" => crate::access::java_address(request.client.peer.ip()),
         _ => request.client.peer.port().to_string(),
     };
+
     if patterns.len() > PATTERNS_MAX {
         patterns.clear();
     }
     let (mut metrics, mut interval_ms) = (BTreeSet::new(), None::<i32>);
     for values in image.client_metrics_names().filter_map(|name| image.client_metrics(name)) {
         let list = |key: &str| words_of(values.get(key).map_or("", String::as_str));
-        let is_meant = list("match").filter_map(|pair| pair.split_once('=')).all(|(selector, pattern)| {
-            let whole = || RegexBuilder::new(&format!("^(?:{})$", pattern.trim())).size_limit(1 << 20).build().ok();
-            let pattern = patterns.entry(pattern.to_owned()).or_insert_with(whole);
-            pattern.as_ref().is_some_and(|it| it.is_match(&fact(selector.trim())))
+        let is_match = list("match").filter_map(|pair| pair.split_once('=')).all(|(selector, pattern)| {
+            let compile = || RegexBuilder::new(&format!("^(?:{})$", pattern.trim())).size_limit(1 << 20).build().ok();
+            let pattern = patterns.entry(pattern.to_owned()).or_insert_with(compile);
+            pattern.as_ref().is_some_and(|it| it.is_match(&attribute(selector.trim())))
         });
-        if is_meant {
+        if is_match {
             metrics.extend(list("metrics").map(str::to_owned));
-            let own = values.get("interval.ms").and_then(|it| it.trim().parse().ok()).unwrap_or(INTERVAL_MS);
-            interval_ms = Some(interval_ms.map_or(own, |least| least.min(own)));
+            let requested_ms = values.get("interval.ms").and_then(|it| it.trim().parse().ok()).unwrap_or(INTERVAL_MS);
+            interval_ms = Some(interval_ms.map_or(requested_ms, |least| least.min(requested_ms)));
         }
     }
+
     if metrics.contains("*") {
         metrics.retain(|it| it == "*");
     }
     let (interval_ms, mut hasher) = (interval_ms.unwrap_or(INTERVAL_MS), DefaultHasher::new());
     (&metrics, interval_ms, instance).hash(&mut hasher);
-    Wanted { metrics, interval_ms, id: hasher.finish() as i32 }
+    Subscription { metrics, interval_ms, id: hasher.finish() as i32 }
 }

@@ -1,4 +1,4 @@
-//! Limits that apply to a whole process, and go to whichever shard has work.
+//! Process-wide limits for background work, which any shard may use up: byte rates, and the cleaner's memory.
 
 use crate::log::sharing::lock;
 use crate::time::Mono;
@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// A rate limit: the time until which earlier work has used it up.
+/// A byte rate limit. It stores the time until which earlier work has used up the rate.
 #[derive(Debug, Default)]
 pub(crate) struct Pacer(AtomicU64);
 
@@ -36,17 +36,17 @@ fn cost_ns(bytes: u64, bytes_per_s: u64) -> u64 {
 
 /// The memory for compaction's key maps. One large pass may take all of it, and small ones run side by side.
 #[derive(Debug, Default)]
-pub(crate) struct KeyMemory(Mutex<Line>);
+pub(crate) struct KeyMemory(Mutex<Queue>);
 
 #[derive(Debug, Default)]
-struct Line {
+struct Queue {
     /// The number and the bytes of each ticket, oldest first. Those at the front that fit the limit are admitted.
     tickets: VecDeque<(u64, usize)>,
     admitted: usize,
     next_number: u64,
 }
 
-/// A pass's place in line for key memory, and then its share. Dropping it gives up either.
+/// A compaction pass's position in the queue for key memory, and then its share. Dropping it releases either.
 #[derive(Debug)]
 pub(crate) struct KeyMemoryTicket {
     memory: Arc<KeyMemory>,
@@ -57,24 +57,24 @@ pub(crate) struct KeyMemoryTicket {
 impl KeyMemory {
     /// Queues for `bytes`, where all passes together may have `limit_bytes`.
     pub(crate) fn request(self: &Arc<Self>, bytes: usize, limit_bytes: usize) -> KeyMemoryTicket {
-        let mut line = lock(&self.0);
-        let number = line.next_number;
-        line.next_number += 1;
-        line.tickets.push_back((number, bytes));
+        let mut queue = lock(&self.0);
+        let number = queue.next_number;
+        queue.next_number += 1;
+        queue.tickets.push_back((number, bytes));
         KeyMemoryTicket { memory: Arc::clone(self), number, limit_bytes }
     }
 }
 
 impl KeyMemoryTicket {
-    /// Whether the pass may allocate its memory. The first in line always may.
+    /// Whether the pass may allocate its memory. The first in the queue always may.
     pub(crate) fn is_admitted(&self) -> bool {
-        let mut line = lock(&self.memory.0);
-        let at = line.tickets.partition_point(|(number, _)| *number < self.number);
-        let bytes: usize = line.tickets.range(..=at).map(|(_, bytes)| bytes).sum();
+        let mut queue = lock(&self.memory.0);
+        let at = queue.tickets.partition_point(|(number, _)| *number < self.number);
+        let bytes: usize = queue.tickets.range(..=at).map(|(_, bytes)| bytes).sum();
         if at == 0 || bytes <= self.limit_bytes {
-            line.admitted = line.admitted.max(at + 1);
+            queue.admitted = queue.admitted.max(at + 1);
         }
-        at < line.admitted
+        at < queue.admitted
     }
 
     /// How many passes run now, and share the cleaner's rate.
@@ -85,10 +85,10 @@ impl KeyMemoryTicket {
 
 impl Drop for KeyMemoryTicket {
     fn drop(&mut self) {
-        let mut line = lock(&self.memory.0);
-        let at = line.tickets.partition_point(|(number, _)| *number < self.number);
-        line.tickets.remove(at);
-        line.admitted -= usize::from(at < line.admitted);
+        let mut queue = lock(&self.memory.0);
+        let at = queue.tickets.partition_point(|(number, _)| *number < self.number);
+        queue.tickets.remove(at);
+        queue.admitted -= usize::from(at < queue.admitted);
     }
 }
 

@@ -1,13 +1,13 @@
-//! What the shards of a process share because they share its disks: the journal, the budget for write-back and background I/O, and free
-//! space. Partition state is never here.
+//! The state that the shards of a process share because they share its disks: the journal, the budgets for write-back
+//! and background I/O, and free space. Partition state is never here.
 //!
 //! ```text
-//!   shard 0 ── Seat ──┐                 ┌─ journal       which batches go into the next block
-//!   shard 1 ── Seat ──┼── Device ── lock ─ write-backs   who may start one
-//!   shard 2 ── Seat ──┘                 └─ release       who has yet to give up preallocated space
+//!   shard 0 ── DeviceHandle ──┐                   ┌─ journal       the records for the next block
+//!   shard 1 ── DeviceHandle ──┼── Device ── lock ─┼─ write_backs   which shard may start a write-back
+//!   shard 2 ── DeviceHandle ──┘                   └─ release       which shard still has to free preallocated space
 //! ```
-//! There is no thread behind a device. A shard takes the lock at most a few times per turn, never across I/O, and does whatever is
-//! due there for all shards. When that concerns another shard, it rings that shard's doorbell.
+//! A device has no thread of its own. A shard takes the lock at most a few times per turn, never across I/O, and does
+//! whatever is due on behalf of all shards. If that affects another shard, it wakes that shard through its doorbell.
 
 mod allowances;
 mod release;
@@ -27,45 +27,46 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// The disks of one process, for [`LogSet::sharing`](super::LogSet::sharing). Clones are the same.
+/// The disks of one process, for [`LogSet::sharing`](super::LogSet::sharing). Clones share their state.
 ///
-/// The sets that share it have one journal per log directory. Their limits for the journal, compaction, scrubbing and moves apply to
-/// all of them together.
+/// The sets that share it have one journal per log directory. Their limits for the journal, compaction, scrubbing and
+/// moves apply to all of them together.
 #[derive(Clone)]
 pub struct Devices(Arc<Shared>);
 
 struct Shared {
     policy: CommitPolicy,
     shards: usize,
-    /// In the names of the journals, which must differ from those of other `Devices` in the same directories.
+    /// The number in the journals' file names, which must differ from that of any other `Devices` in the same
+    /// directories.
     number: u16,
     by_dir: Mutex<BTreeMap<PathBuf, Arc<Device>>>,
     key_memory: Arc<KeyMemory>,
     scrubbing: Arc<Pacer>,
     moving: Arc<Pacer>,
     /// Each [`PendingRename`] holds a clone.
-    vacating: Arc<()>,
+    pending_renames: Arc<()>,
     descriptors: Arc<Descriptors>,
 }
 
-/// Lives while a log's directory is being renamed away, until that is durable.
+/// Exists while a partition directory is being renamed to free its name, until the rename is durable.
 pub(crate) struct PendingRename {
     _count: Arc<()>,
 }
 
 impl Devices {
-    /// For all `shards` sets of a process.
+    /// The devices for all `shards` log sets of a process.
     pub fn new(shards: usize, policy: CommitPolicy) -> Devices {
         Devices::numbered(0, shards, policy)
     }
 
-    /// For a set that shares nothing.
+    /// The devices for a log set that shares nothing with other shards.
     pub(crate) fn private(shard: u16) -> Devices {
         Devices::numbered(shard, 1, CommitPolicy::default())
     }
 
     fn numbered(number: u16, shards: usize, policy: CommitPolicy) -> Devices {
-        let (by_dir, key_memory, scrubbing, moving, vacating) = Default::default();
+        let (by_dir, key_memory, scrubbing, moving, pending_renames) = Default::default();
         Devices(Arc::new(Shared {
             policy,
             shards: shards.max(1),
@@ -74,7 +75,7 @@ impl Devices {
             key_memory,
             scrubbing,
             moving,
-            vacating,
+            pending_renames,
             descriptors: Arc::default(),
         }))
     }
@@ -108,23 +109,23 @@ impl Devices {
     }
 
     pub(crate) fn begin_rename(&self) -> PendingRename {
-        PendingRename { _count: Arc::clone(&self.0.vacating) }
+        PendingRename { _count: Arc::clone(&self.0.pending_renames) }
     }
 
-    /// Whether a name that is free may not be so durably.
+    /// Whether a directory name that appears to be free could be taken again after a crash.
     pub(crate) fn has_pending_rename(&self) -> bool {
-        Arc::strong_count(&self.0.vacating) > 1
+        Arc::strong_count(&self.0.pending_renames) > 1
     }
 
-    /// Adds a shard to the device of the log directory `data`.
-    pub(crate) fn join(&self, data: &Path, limits: &LogLimits, waker: Arc<dyn Waker>) -> DeviceHandle {
+    /// Adds a shard to the device of the log directory `log_dir`.
+    pub(crate) fn join(&self, log_dir: &Path, limits: &LogLimits, waker: Arc<dyn Waker>) -> DeviceHandle {
         let create = || {
             let journal = Journal::new(limits.journal(self.0.shards), limits.journal_flushes_min, self.0.policy);
             let (write_backs, release, doorbells) = Default::default();
             let state = Mutex::new(State { journal, write_backs, release, doorbells });
             Arc::new(Device { state, scheduler: DiskScheduler::default(), overdue_bytes: AtomicU64::new(0) })
         };
-        let device = Arc::clone(lock(&self.0.by_dir).entry(data.to_owned()).or_insert_with(create));
+        let device = Arc::clone(lock(&self.0.by_dir).entry(log_dir.to_owned()).or_insert_with(create));
 
         let doorbell = Arc::new(Doorbell { is_notified: AtomicBool::new(true), waker });
         let mut state = lock(&device.state);
@@ -144,7 +145,7 @@ impl std::fmt::Debug for Devices {
     }
 }
 
-/// One log directory.
+/// The shared state of one log directory.
 struct Device {
     state: Mutex<State>,
     scheduler: DiskScheduler,
@@ -152,15 +153,16 @@ struct Device {
     overdue_bytes: AtomicU64,
 }
 
-/// What a device keeps under its lock. Each part is a pure state machine, and lists the members that have to look at it again.
+/// The state under a device's lock. Each part is a pure state machine that lists the members to notify of a change.
 pub(crate) struct State {
     pub(crate) journal: Journal,
     pub(crate) write_backs: WriteBacks,
     pub(crate) release: SpaceRelease,
-    /// By member.
+    /// Indexed by [`Member`].
     doorbells: Vec<Arc<Doorbell>>,
 }
 
+/// Notifies one shard of a change to the device.
 struct Doorbell {
     /// Set after the state has changed, and cleared before it is read, so that no change is missed.
     is_notified: AtomicBool,
@@ -182,16 +184,16 @@ impl DeviceHandle {
 
         let State { journal, write_backs, release, doorbells } = &mut *guard;
         let notified = journal.notified.drain(..).chain(write_backs.notified.drain(..));
-        let mut sleepers = Vec::new();
+        let mut to_wake = Vec::new();
         for member in notified.chain(release.notified.drain(..)) {
             let doorbell = &doorbells[member.0];
             if !doorbell.is_notified.swap(true, Ordering::AcqRel) && member != self.member {
-                sleepers.push(Arc::clone(doorbell));
+                to_wake.push(Arc::clone(doorbell));
             }
         }
-        // A wake-up is a system call.
+        // A wake-up is a system call, so it is made outside the lock.
         drop(guard);
-        sleepers.iter().for_each(|doorbell| doorbell.waker.wake());
+        to_wake.iter().for_each(|doorbell| doorbell.waker.wake());
         result
     }
 
@@ -219,7 +221,7 @@ impl DeviceHandle {
 }
 
 impl Drop for DeviceHandle {
-    /// Other shards must not wait for one that has ended, however it did.
+    /// Other shards must not wait for one that has stopped, even by a panic.
     fn drop(&mut self) {
         self.with(|state, me| {
             state.journal.abandon(me);

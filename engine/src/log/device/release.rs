@@ -1,60 +1,63 @@
-//! Makes all shards give up the space that they have preallocated on a full device, before a producer is refused.
+//! Makes all shards release the space that they have preallocated on a full device, before a produce request is
+//! rejected.
 //!
-//! A shard that runs out of space begins a round, or joins the one in progress. It tries again once every shard has finished.
+//! A shard that runs out of space begins a round, or joins the one in progress. It tries again once every shard has
+//! finished.
 
 use crate::log::sharing::Member;
 
 #[derive(Default)]
 pub(crate) struct SpaceRelease {
-    /// By member.
-    duties: Vec<Duty>,
-    /// How many of them are due or begun.
+    /// Indexed by [`Member`].
+    members: Vec<Progress>,
+    /// The number of members that are `Due` or `Begun`.
     unfinished: usize,
     pub(super) notified: Vec<Member>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Duty {
+enum Progress {
     Done,
     Due,
     Begun,
-    /// The shard has ended.
-    Exempt,
+    /// The shard has stopped.
+    Left,
 }
 
 impl SpaceRelease {
     pub(super) fn join(&mut self, member: Member) {
-        assert_eq!(member.0, self.duties.len(), "members join in order");
-        self.duties.push(Duty::Done);
+        assert_eq!(member.0, self.members.len(), "members join in order");
+        self.members.push(Progress::Done);
     }
 
     pub(super) fn leave(&mut self, me: Member) {
         self.finish(me);
-        self.duties[me.0] = Duty::Exempt;
+        self.members[me.0] = Progress::Left;
     }
 
+    /// Begins a round, unless one is in progress.
     pub(crate) fn request(&mut self) {
         if self.is_in_progress() {
             return;
         }
-        for duty in self.duties.iter_mut().filter(|duty| **duty == Duty::Done) {
-            *duty = Duty::Due;
+        for progress in self.members.iter_mut().filter(|progress| **progress == Progress::Done) {
+            *progress = Progress::Due;
             self.unfinished += 1;
         }
         self.notify_all();
     }
 
-    /// True once per round: the member has to release its space, and then call [`SpaceRelease::finish`].
+    /// Returns true once per round. The member must then release its space and call [`SpaceRelease::finish`].
     pub(crate) fn begin(&mut self, me: Member) -> bool {
-        let is_due = self.duties[me.0] == Duty::Due;
+        let is_due = self.members[me.0] == Progress::Due;
         if is_due {
-            self.duties[me.0] = Duty::Begun;
+            self.members[me.0] = Progress::Begun;
         }
         is_due
     }
 
     pub(crate) fn finish(&mut self, me: Member) {
-        if !matches!(std::mem::replace(&mut self.duties[me.0], Duty::Done), Duty::Due | Duty::Begun) {
+        if !matches!(std::mem::replace(&mut self.members[me.0], Progress::Done), Progress::Due | Progress::Begun) {
             return;
         }
         self.unfinished -= 1;
@@ -68,7 +71,7 @@ impl SpaceRelease {
     }
 
     fn notify_all(&mut self) {
-        self.notified.extend((0..self.duties.len()).map(Member));
+        self.notified.extend((0..self.members.len()).map(Member));
     }
 }
 

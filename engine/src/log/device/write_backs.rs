@@ -1,6 +1,7 @@
-//! Bounds the write-backs in flight on one device, and serves the shards that wait for one in turn.
+//! Limits the write-backs in flight on one device, and grants them to the waiting shards round-robin.
 //!
-//! Commits queue behind write-backs, so there are two as long as that keeps up. The limit rises with the most urgent backlog.
+//! Commits queue behind write-backs on the disk, so only two run as long as that keeps up. The limit rises with the
+//! most urgent backlog.
 
 use crate::log::limits::WRITE_BACKS;
 use crate::log::sharing::Member;
@@ -8,19 +9,19 @@ use std::collections::VecDeque;
 
 #[derive(Default)]
 pub(crate) struct WriteBacks {
-    /// By member.
+    /// Indexed by [`Member`].
     shares: Vec<Share>,
-    /// Running or granted, over all shares.
+    /// The write-backs that are running or granted, over all members.
     used: usize,
     /// The members that wait for more than they were granted.
-    line: VecDeque<Member>,
+    queue: VecDeque<Member>,
     pub(super) notified: Vec<Member>,
 }
 
 #[derive(Default)]
 struct Share {
     running: usize,
-    /// Reserved for the member, which has not heard of it yet.
+    /// The write-backs that are reserved for the member until its next update.
     granted: usize,
     waiting: usize,
     /// In thousandths.
@@ -37,7 +38,8 @@ impl WriteBacks {
         self.update(me, 0, 0, 0);
     }
 
-    /// A member still has `running` write-backs, and `waiting` logs that need one. Returns how many it may start.
+    /// Records that a member has `running` write-backs, and `waiting` logs that need one. Returns how many it may
+    /// start.
     ///
     /// `urgency` rises from 0 to 1,000 as its backlog approaches the point at which producers have to wait.
     pub(crate) fn update(&mut self, me: Member, running: usize, waiting: usize, urgency: u64) -> usize {
@@ -46,20 +48,21 @@ impl WriteBacks {
         let granted = share.granted.min(waiting);
         self.used -= (share.running - running) + (share.granted - granted);
         *share = Share { running, granted, waiting, urgency };
-        match (waiting > granted, self.line.iter().position(|member| *member == me)) {
-            (true, None) => self.line.push_back(me),
-            (false, Some(at)) => _ = self.line.remove(at),
+        match (waiting > granted, self.queue.iter().position(|member| *member == me)) {
+            (true, None) => self.queue.push_back(me),
+            (false, Some(at)) => _ = self.queue.remove(at),
             _ => {}
         }
 
+        // Free slots go to the waiting members, one at a time.
         let limit = self.limit();
         while self.used < limit
-            && let Some(next) = self.line.pop_front()
+            && let Some(next) = self.queue.pop_front()
         {
             let share = &mut self.shares[next.0];
             share.granted += 1;
             self.used += 1;
-            self.line.extend((share.waiting > share.granted).then_some(next));
+            self.queue.extend((share.waiting > share.granted).then_some(next));
             self.notified.extend((next != me).then_some(next));
         }
 
@@ -71,7 +74,7 @@ impl WriteBacks {
     }
 
     fn limit(&self) -> usize {
-        let urgency = self.line.iter().map(|member| self.shares[member.0].urgency).max().unwrap_or(0);
+        let urgency = self.queue.iter().map(|member| self.shares[member.0].urgency).max().unwrap_or(0);
         WRITE_BACKS.start() + (WRITE_BACKS.end() - WRITE_BACKS.start()) * urgency.min(1000) as usize / 1000
     }
 }
@@ -106,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_leaves_frees_what_it_was_granted() {
+    fn a_shard_that_leaves_frees_its_grants() {
         let mut write_backs = two_shards();
         write_backs.update(A, 0, 2, 0);
         write_backs.update(B, 0, 2, 0);

@@ -1,7 +1,7 @@
-//! Sealed indexes in memory, within a budget of bytes.
+//! A cache of sealed segments' indexes, limited in bytes.
 //!
-//! Over budget, the least recently used index is first thinned out rather than dropped. A read then skips up to 128 KiB of batches,
-//! which is far cheaper than loading up to 4 MiB of index again.
+//! Over the limit, the least recently used index is first thinned out instead of evicted. A read then scans up to 128
+//! KiB of batches, which is far cheaper than loading up to 4 MiB of index again.
 
 use crate::log::config::LogId;
 use crate::log::format::index::{IndexEntry, SegmentIndex};
@@ -74,7 +74,7 @@ impl IndexCache {
 }
 
 fn size_bytes(index: &SegmentIndex) -> usize {
-    // The second half stands for its entries in the two maps.
+    // The size is doubled to account for the index's entries in the two maps.
     2 * size_of::<SegmentIndex>() + index.entries.capacity() * size_of::<IndexEntry>()
 }
 

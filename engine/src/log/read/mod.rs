@@ -1,6 +1,10 @@
-//! The read path for batches that are no longer in tail memory: `reader` serves a fetch from the segment files, with
-//! `read_ahead` for sequential consumers and caches for data and indexes.
+//! The read path for batches that are no longer in the tail cache.
+//!
+//! `reader` serves a fetch from the segment files. It finds the starting position in the `index_cache`, loads extents
+//! through `read_ahead` into the `read_cache`, and validates each batch with a `cursor`. A segment in which a read
+//! fails is added to the `suspects`, for repair.
 
+mod cursor;
 pub(crate) mod index_cache;
 pub(crate) mod read_ahead;
 pub(crate) mod read_cache;

@@ -1,8 +1,8 @@
-//! Brings parts of a segment into the [read cache](super::read_cache): on demand, and ahead of sequential consumers.
+//! Loads extents of a segment into the [read cache](super::read_cache): on demand, and ahead of sequential consumers.
 //!
-//! The first read of a range is direct, which costs no copy and keeps a one-time catch-up from flushing the page cache. A range that is
-//! read again goes through the page cache, so that the machine's free memory serves further replays. Checksums are verified either
-//! way, and a bad one from the page cache is confirmed by a direct read.
+//! The first read of a range is direct, which costs no copy and keeps a one-time catch-up from flushing the page cache.
+//! A range that is read again goes through the page cache, so that the machine's free memory serves further replays.
+//! Checksums are verified either way, and a bad one from the page cache is confirmed by a direct read.
 
 use super::read_cache::{Extent, Location, ReadCache, Use};
 use super::reader::{DiskReader, PlannedSegment};
@@ -20,9 +20,10 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// What to read of a segment.
+/// One read from a segment file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
+    /// The first batch to read.
     pub(crate) batch: Location,
     /// The size of that batch, or a header's if it is not known.
     pub(crate) batch_bytes: usize,
@@ -31,18 +32,19 @@ pub(crate) struct Load {
     pub(crate) end: u64,
 }
 
-/// One bit for each stretch of a segment, of [`READ_HISTORY_BYTES`], that consumers have read to its end.
+/// Which parts of a segment consumers have read to their end: one bit per [`READ_HISTORY_BYTES`].
 #[derive(Debug, Default)]
 pub(crate) struct ReadHistory(Cell<u128>);
 
 impl ReadHistory {
-    /// Whether consumers have read the stretch with `position` before.
+    /// Whether consumers have read the part that contains `position` before.
     fn was_read(&self, position: u64) -> bool {
         self.0.get() & history_bit(position) != 0
     }
 
-    /// The last stretch of an active segment is never complete, which mostly keeps the page cache away from direct writes.
-    fn note_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
+    /// Records a read. The last part of an active segment is never marked, which mostly keeps page cache reads away
+    /// from blocks that are being written directly.
+    fn record_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
         if history_bit(range.start) != history_bit(range.end) || sealed_bytes == Some(range.end) {
             self.0.set(self.0.get() | history_bit(range.start));
         }
@@ -67,7 +69,7 @@ impl Drop for Loading<'_> {
 }
 
 impl DiskReader {
-    /// The cached extent with `batch`, after any read of it that is in flight.
+    /// The cached extent that contains `batch`. Waits for a read of it that is in flight.
     pub(crate) async fn cached(&self, batch: Location) -> Option<Extent> {
         let gate = self.cache.borrow().loading(batch);
         if let Some(gate) = gate {
@@ -76,7 +78,8 @@ impl DiskReader {
         self.cache.borrow().peek(batch).map(|(_, extent)| extent.clone())
     }
 
-    /// Reads `bytes` from `position` on in a task of its own, as far as the cache lacks them and has room. `batch_bytes` is as in [`Load`].
+    /// Spawns a task that reads `bytes` from `position` on, as far as the cache lacks them and has space. `batch_bytes`
+    /// is as in [`Load`].
     pub(crate) fn read_ahead(
         &self,
         log: LogId,
@@ -89,13 +92,13 @@ impl DiskReader {
         let (reader, segment) = (self.clone(), segment.clone());
         self.io.spawn(async move {
             let end = segment.limit.min(position + bytes as u64);
-            while batch.position < end && reader.is_sound(log, &segment) {
+            while batch.position < end && reader.is_healthy(log, &segment) {
                 let cached = reader.cache.borrow().peek(batch).map(|(_, extent)| extent.clone());
                 let wanted_bytes = step_bytes(bytes, reader.cache.borrow().room_ahead());
                 let load = Load { batch, batch_bytes, wanted_bytes, end: segment.limit };
                 let extent = match cached {
                     Some(extent) => Some(extent),
-                    // An error is reported to the fetch that gets there.
+                    // An error is ignored here. The fetch that reaches this position reports it.
                     None if reader.may_read_ahead(load) => reader.load(&segment, load, Use::Ahead).await.ok(),
                     None => None,
                 };
@@ -113,7 +116,7 @@ impl DiskReader {
     }
 
     /// A damaged segment is neither cached nor read ahead: it may have bad sectors.
-    fn is_sound(&self, log: LogId, segment: &PlannedSegment) -> bool {
+    fn is_healthy(&self, log: LogId, segment: &PlannedSegment) -> bool {
         segment.alive.get() && segment.damage.borrow().is_empty() && !self.suspects.contains(log, segment.base)
     }
 
@@ -121,37 +124,43 @@ impl DiskReader {
     pub(crate) async fn load(&self, segment: &PlannedSegment, mut load: Load, usage: Use) -> Result<Extent, ReadError> {
         let batch = load.batch;
         let _loading = self.begin_load(load, usage).await;
+
+        // Stop at the next cached extent, but read at least the first batch.
         if let Some(cached_from) = self.cache.borrow().next_position(batch) {
             load.end = load.end.min(cached_from.max(batch.position + load.batch_bytes as u64) + HEADER_LEN as u64);
         }
 
         let _reading = self.reading.acquire().await;
-        let is_replay = segment.read_history.was_read(batch.position) && self.is_sound(batch.log, segment);
-        // The shard itself copies from the page cache, so that goes in short steps.
+        let is_replay = segment.read_history.was_read(batch.position) && self.is_healthy(batch.log, segment);
+        // The shard's own thread copies from the page cache, so those reads are kept short.
         let len = load.len(if is_replay { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });
         let replayed = if is_replay { self.read_page_cache(segment, batch, len).await } else { None };
         let (extent, is_intact) = match replayed {
             Some(extent) => (extent, true),
             None => {
                 let direct = self.file(batch.log, segment, Route::Direct).await?;
-                // The pause holds the permit, or many readers would keep the disk busy between them.
+                // The permit is held while yielding to commits. Otherwise many readers together would keep the disk
+                // busy.
                 let _turn = self.class.acquire().await;
                 let len = load.len(self.scheduler.admit(&self.io, Background::CatchUp, len).await);
                 let read = self.read_extent(&direct, segment, batch.position, len).await;
-                read.map_err(|error| self.failed(batch.log, segment, &error))?
+                read.map_err(|error| self.io_error(batch.log, segment, &error))?
             }
         };
 
-        segment.read_history.note_read(batch.position..extent.verified_end, segment.sealed_bytes());
-        // A fetch that gets to the segment's end in one read leaves little to share, so the next one looks at the file again.
+        segment.read_history.record_read(batch.position..extent.verified_end, segment.sealed_bytes());
+        // A read that reaches the segment's end leaves little to share, so it is not cached, and the next fetch reads
+        // the file again.
         let is_worth_caching = usage == Use::Ahead || extent.verified_end < segment.limit;
-        if is_worth_caching && is_intact && extent.verified_end > batch.position && self.is_sound(batch.log, segment) {
+        if is_worth_caching && is_intact && extent.verified_end > batch.position && self.is_healthy(batch.log, segment)
+        {
             self.cache.borrow_mut().insert(batch, extent.clone(), usage, self.io.now());
         }
         Ok(extent)
     }
 
-    /// `None` if another task is reading there, which happens when an earlier read left nothing to share.
+    /// Registers a read as in flight. `None` if another task is already reading there, which happens when an earlier
+    /// read cached nothing.
     async fn begin_load(&self, load: Load, usage: Use) -> Option<Loading<'_>> {
         let gate = Class::new(&self.io, 1);
         let permit = gate.acquire().await;
@@ -170,7 +179,8 @@ impl DiskReader {
         is_intact.then_some(extent)
     }
 
-    /// Also returns whether it is free of corrupt batches.
+    /// Reads `len` bytes from the block that contains `position`, and verifies their CRCs. Also returns whether none
+    /// failed.
     async fn read_extent(
         &self,
         file: &OpenFile,
@@ -195,15 +205,16 @@ impl DiskReader {
     }
 }
 
-/// The size of one read of a read-ahead window. Each begins only a turn after the previous one has ended, so a fast consumer needs large
-/// ones. They shrink with the room in the cache, to leave some for other partitions.
+/// The size of one read in a read-ahead window. Each read starts a turn after the previous one has completed, so a fast
+/// consumer needs large ones. They shrink with the free space in the cache, to leave some for other partitions.
 fn step_bytes(window_bytes: usize, room_bytes: usize) -> usize {
     let large = (window_bytes.next_power_of_two().min(room_bytes) / 2).max(READ_BYTES);
     window_bytes.min(1 << large.ilog2())
 }
 
 impl Load {
-    /// The length of a read of about `bytes`. Batches tend to be equally large, and a partial one at the end is read twice.
+    /// The length of a read of about `bytes`. It aims to end at a batch boundary, assuming equally large batches,
+    /// because a partial batch at the end is read twice.
     fn len(self, bytes: usize) -> usize {
         let skip = (self.batch.position % BLOCK_BYTES) as usize;
         let batches = (bytes.saturating_sub(skip + HEADER_LEN) / self.batch_bytes).max(1);
@@ -212,7 +223,7 @@ impl Load {
     }
 }
 
-/// Advances `verified_end` over the whole batches; false if it stops at a corrupt one.
+/// Advances `verified_end` over the whole batches with valid CRCs. Returns false if it stops at a corrupt one.
 fn verify(extent: &mut Extent, limit: u64) -> bool {
     loop {
         let rest = extent.bytes.get((extent.verified_end - extent.at) as usize..).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Recently read, verified parts of segments. It holds what was read ahead, and lets consumers that are close together share one disk
-//! read and one checksum pass. It does no I/O: `read_ahead` fills it.
+//! A cache of recently read and verified extents of segments. It holds what was read ahead, and lets consumers at
+//! nearby offsets share one disk read and one CRC check. It does no I/O: `read_ahead` fills it.
 
 use crate::log::config::LogId;
 use crate::mem::Slice;
@@ -32,9 +32,9 @@ pub(crate) struct Extent {
     pub(crate) verified_end: u64,
     /// The size of the batch at `verified_end`, or a header's if that is not known.
     pub(crate) next_batch_bytes: usize,
-    /// Of the buffer behind `bytes`.
+    /// The size of the buffer that backs `bytes`.
     pub(crate) memory_bytes: usize,
-    /// The segment's flag at the time of the read. Truncation, compaction, repair and deletion clear it.
+    /// The segment's in-service flag. Truncation, compaction, repair and deletion clear it.
     pub(crate) alive: Rc<Cell<bool>>,
 }
 
@@ -47,19 +47,19 @@ pub(crate) enum Use {
     Ahead,
 }
 
-/// The use, when the extent expires, and a tie-breaker.
+/// The eviction order: the use, the expiry time, and a tie-breaker.
 type Rank = (Use, Mono, u64);
 
 pub(crate) struct ReadCache {
     capacity_bytes: usize,
     lifetime_ms: u64,
-    /// By first batch.
+    /// Keyed by the location of each extent's first batch.
     extents: BTreeMap<Location, (Rank, Extent)>,
     /// The keys of `extents`, next victim first.
     ranked: BTreeMap<Rank, Location>,
-    /// Memory by [`Use`].
+    /// The memory of the extents, indexed by [`Use`].
     bytes: [usize; 2],
-    /// Reads in flight, each holding its class's only permit, with the bytes that they read ahead.
+    /// The reads in flight: a semaphore whose only permit the read holds, and the bytes that it reads ahead.
     loading: BTreeMap<Location, (Class, usize)>,
     loading_ahead_bytes: usize,
     serial: u64,
@@ -83,16 +83,17 @@ impl ReadCache {
         self.bytes.iter().sum()
     }
 
-    /// The extent that has verified the batch at `batch`, and its key.
+    /// The extent in which the batch at `batch` is verified, and its key.
     pub(crate) fn peek(&self, batch: Location) -> Option<(Location, &Extent)> {
         let (key, (_, extent)) = self.extents.range(Location { position: 0, ..batch }..=batch).next_back()?;
         (batch.position < extent.verified_end && extent.alive.get()).then_some((*key, extent))
     }
 
-    /// A fetch has gone from `batch` to `position`. An extent counts as served only from its middle on. Any earlier, the next read-ahead
-    /// would evict its predecessor from under consumers that are just behind, and their reads would in turn evict this one.
+    /// Records that a fetch has read from `batch` to `position`. An extent counts as served only once a fetch has
+    /// passed its middle. Any earlier, the next read-ahead would evict its predecessor while slightly slower consumers
+    /// need it, and their reads would in turn evict this one.
     ///
-    /// The lifetime is not extended, or a client that polls would hide damage on disk for ever.
+    /// The lifetime is not extended, or a client that keeps polling would hide corruption on disk forever.
     pub(crate) fn note_fetched(&mut self, batch: Location, position: u64) {
         if let Some((key, extent)) =
             self.peek(batch).filter(|(key, it)| position > key.position.midpoint(it.verified_end))
@@ -113,7 +114,7 @@ impl ReadCache {
         (self.capacity_bytes / 2).saturating_sub(self.bytes[Use::Ahead as usize] + self.loading_ahead_bytes)
     }
 
-    /// What to wait for, if `batch` is being read.
+    /// The semaphore to wait on, if `batch` is being read.
     pub(crate) fn loading(&self, batch: Location) -> Option<Class> {
         self.loading.get(&batch).map(|(gate, _)| gate.clone())
     }
@@ -162,7 +163,7 @@ impl ReadCache {
         self.oldest().map(|(at, _)| at)
     }
 
-    /// Drops what is older than the lifetime; true if there was any.
+    /// Evicts the expired extents. Returns whether there were any.
     pub(crate) fn expire(&mut self, now: Mono) -> bool {
         let before = self.extents.len();
         while let Some((_, key)) = self.oldest().filter(|(at, _)| *at <= now) {

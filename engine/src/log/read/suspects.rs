@@ -4,7 +4,8 @@ use crate::log::config::LogId;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// The segments, by log and base offset, that a read, the scrubber or compaction could not read.
+/// The log and base offset of each segment that a fetch, the scrubber or compaction could not read. Clones share the
+/// list.
 #[derive(Clone, Default)]
 pub(crate) struct SuspectSegments(pub(crate) Rc<RefCell<Vec<(LogId, i64)>>>);
 

@@ -1,7 +1,8 @@
-//! Finds out whether a segment's path still leads to what was written, and restores the file from its open descriptor.
+//! Detects that a segment file was deleted, truncated or replaced while in use, and restores it from the open
+//! descriptor.
 //!
-//! Writes and flushes keep succeeding after `rm`, `truncate` or logrotate, so records would be acknowledged that no restart can
-//! find. When active segments are checked is in `set/file_check.rs`.
+//! Writes and flushes keep succeeding after `rm`, `truncate` or logrotate, so records would be acknowledged that no
+//! restart can find. `LogSet` checks active segments periodically, and every segment when it is sealed.
 
 use super::writer::BatchEnd;
 use crate::log::dirs::stray_segments;
@@ -16,25 +17,27 @@ use records::batch::layout::HEADER_LEN;
 use std::io;
 use std::path::Path;
 
-/// What the file of a segment must show.
+/// What the file at a segment's path must contain.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedFile {
     pub(crate) len_min: u64,
-    /// Where written batches begin. A truncated file that has grown again lacks the first, and a copy lacks the last.
+    /// The starts of some written batches. A file that was truncated and has grown again lacks the first, and an older
+    /// copy lacks the last.
     pub(crate) batches: Vec<BatchEnd>,
 }
 
 impl ExpectedFile {
-    /// Whether the file at `path` is missing or lacks one. Any other error says nothing about the file, and is left to the next write.
+    /// Whether the file at `path` is missing or does not match. Any other error says nothing about the file, and is
+    /// left for the next write to report.
     pub(crate) async fn is_lost_at(&self, io: &Io, path: &Path) -> bool {
-        let is_lost_at = match self.are_in(io, path).await {
-            Ok(are_present) => !are_present,
+        let is_lost = match self.matches(io, path).await {
+            Ok(matches) => !matches,
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
-        is_lost_at && !marks::planted!("node: overlook an unlinked segment")
+        is_lost && !marks::planted!("node: overlook an unlinked segment")
     }
 
-    async fn are_in(&self, io: &Io, path: &Path) -> io::Result<bool> {
+    async fn matches(&self, io: &Io, path: &Path) -> io::Result<bool> {
         let file = OpenFile::open(io, path, read_mode(io)).await?;
         for start in &self.batches {
             let skipped = (start.position % BLOCK_BYTES) as usize;
@@ -49,7 +52,7 @@ impl ExpectedFile {
     }
 }
 
-/// Copies the file behind the writer's descriptor to `path`, if it has all the batches of `index`. Returns whether it had.
+/// Copies the file that `written` has open to `path`, if it contains all batches of `index`. Returns whether it did.
 pub(crate) async fn restore(io: &Io, written: &OpenFile, path: &Path, index: &SegmentIndex) -> io::Result<bool> {
     // A descriptor that was opened for writing knows only its first length, so the copy is what gets verified.
     let temporary = names::temporary(path);
@@ -65,11 +68,12 @@ pub(crate) async fn restore(io: &Io, written: &OpenFile, path: &Path, index: &Se
         file_ops::sync_dir_with_retry(io, names::parent(path)).await.map(|()| true)
     };
     let restored = restored.await;
-    // The next startup removes it otherwise.
+    // If this fails, the next startup removes the temporary file.
     let _ = file_ops::unlink(io, &temporary).await;
     restored
 }
 
+/// The error with which a log that has lost a file goes offline.
 pub(crate) fn error() -> io::Error {
     let message = "the file was deleted, truncated or replaced while in use. To free space, use kafka-delete-records or retention";
     io::Error::new(io::ErrorKind::NotFound, message)

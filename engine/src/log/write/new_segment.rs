@@ -1,6 +1,8 @@
-//! Creates a segment's file in two steps: *allocating* it needs no flush, and *naming* makes it durable under its name.
+//! Creates a segment's file in two steps: preallocating it, which needs no flush, and making it durable under its final
+//! name.
 //!
-//! In between, its space is certain, so the journal can take its first batches. A log's first segment brings its directory along.
+//! Between the two, its space is guaranteed, so the journal can already take its first batches. A log's first segment
+//! is created together with the partition directory.
 
 use crate::io::{Op, OpenMode};
 use crate::log::dirs::partition_dir;
@@ -13,59 +15,60 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// A segment's file that is allocated, and not named yet.
+/// A segment file that is preallocated, but not yet durable under its final name.
 pub(crate) struct NewSegment {
     path: PathBuf,
-    /// Where it is until it has been renamed.
+    /// Its path until it is renamed to `path`.
     temporary: Option<PathBuf>,
     source: Source,
     pub(crate) file: Option<Rc<OpenFile>>,
-    /// Space that writes may use, in bytes.
+    /// The preallocated length of the file.
     pub(crate) reserved: u64,
-    /// It is recycled, and holds stale batches.
+    /// The file belonged to a deleted segment, and still holds its batches.
     pub(crate) is_recycled: bool,
-    /// It has only its length, because its file system cannot preallocate.
+    /// The file system cannot preallocate, so the file is sparse and its space is not guaranteed.
     pub(crate) lacks_fallocate: bool,
-    /// The marker file that is created with its name.
+    /// The [marker file](crate::log::dirs::markers) to create along with the segment.
     pub(crate) marker: Option<PathBuf>,
-    /// Bounds the logs whose directories are being created.
+    /// Limits how many partition directories are created concurrently.
     pub(crate) permit: Option<Permit>,
-    /// `Some` while it waits to be named: whether that is urgent.
+    /// `Some` while it is queued for [`NewSegment::make_durable`], with whether that is urgent.
     pub(crate) queued: Option<bool>,
 }
 
 enum Source {
-    /// It was created with its log's directory and identity files.
-    NewLog { uid: [u8; 16], partition: i32 },
-    /// It was created under its name.
+    /// The file was created with its partition directory and identity files.
+    NewLog { topic_id: [u8; 16], partition: i32 },
+    /// The file was created under its final name.
     NewFile,
-    /// It is a flushed file in this directory.
+    /// The file is a flushed spare file in this directory.
     Spare(PathBuf),
 }
 
 impl NewSegment {
-    /// Creates the directory of a log with its first segment at `path`. Leaves no segment behind when it fails.
+    /// Creates a partition directory with its first segment at `path`. A failure leaves no segment file.
     pub(crate) async fn create_with_dir(
         io: &Io,
         path: PathBuf,
-        (uid, partition): ([u8; 16], i32),
+        (topic_id, partition): ([u8; 16], i32),
         reserved: u64,
     ) -> io::Result<NewSegment> {
         let (dir, temporary) = (names::parent(&path), names::temporary(&path));
-        partition_dir::claim_dir(io, dir, &uid, partition).await?;
+        partition_dir::claim_dir(io, dir, &topic_id, partition).await?;
 
         let allocate = async {
-            partition_dir::write_identity(io, dir, &uid, partition).await?;
+            partition_dir::write_identity(io, dir, &topic_id, partition).await?;
             file_ops::unlink(io, &temporary).await?;
             file_ops::create_allocated(io, &temporary, reserved).await
         };
         match allocate.await {
             Ok((file, lacks_fallocate)) => {
-                let source = Source::NewLog { uid, partition };
+                let source = Source::NewLog { topic_id, partition };
                 Ok(NewSegment { lacks_fallocate, ..NewSegment::new(path, Some(temporary), source, file, reserved) })
             }
             Err(error) => {
-                // No record was ever here. A directory without an identity would outlive its topic.
+                // The directory never had a record, so it is removed. Without identity files, it would outlive its
+                // topic.
                 let _ = file_ops::unlink(io, &partition_dir::temporary_metadata(dir)).await;
                 if matches!(topic_file::read_topic_id(io, dir, partition).await, Ok((None, _))) {
                     let _ = file_ops::unlink(io, &dir.join(names::ORIGIN)).await;
@@ -82,6 +85,7 @@ impl NewSegment {
         Ok(NewSegment { lacks_fallocate, ..NewSegment::new(path, None, Source::NewFile, file, reserved) })
     }
 
+    /// Uses a spare file for the segment at `path`.
     pub(crate) fn from_spare(path: PathBuf, spare: SpareFile) -> NewSegment {
         let source = Source::Spare(names::parent(&spare.path).to_owned());
         let segment = NewSegment::new(path, Some(spare.path), source, spare.file, spare.reserved);
@@ -108,14 +112,16 @@ impl NewSegment {
         matches!(self.source, Source::NewLog { .. })
     }
 
-    /// Makes it durable under its name. After a shortage it may be called again.
+    /// Makes the file durable under its final name. It may be called again after a [shortage](crate::log::Shortage).
     ///
     /// A new log takes two rounds of concurrent flushes, which the file system can merge with those of other logs.
     pub(crate) async fn make_durable(&mut self, io: &Io) -> io::Result<()> {
         let dir = names::parent(&self.path);
+
+        // The contents are flushed before the rename. A spare file was flushed when it was prepared.
         match (&self.source, &self.temporary) {
-            (Source::NewLog { uid, partition }, Some(temporary)) => {
-                partition_dir::flush_identity(io, dir, uid, *partition, Some(self.file_at(io, temporary).await?))
+            (Source::NewLog { topic_id, partition }, Some(temporary)) => {
+                partition_dir::flush_identity(io, dir, topic_id, *partition, Some(self.file_at(io, temporary).await?))
                     .await?;
             }
             (Source::NewFile, _) => file_ops::sync_data(io, &*self.file_at(io, &self.path).await?).await?,
@@ -130,6 +136,7 @@ impl NewSegment {
             file_ops::if_exists(partition_dir::rename_identity(io, dir).await)?;
         }
 
+        // A rename between directories is durable only when both are flushed.
         file_ops::sync_dir(io, dir).await?;
         match &self.source {
             Source::Spare(spares) => file_ops::sync_dir(io, spares).await,
@@ -137,7 +144,7 @@ impl NewSegment {
         }
     }
 
-    /// Removes a file that could not be named, so that it is not in the way of the next attempt. Startup removes what stays.
+    /// Removes the file after a failure, so that it does not block the next attempt. Startup removes any leftovers.
     pub(crate) async fn discard(&mut self, io: &Io) {
         self.file = None;
         let _ = file_ops::unlink(io, self.temporary.as_ref().unwrap_or(&self.path)).await;
@@ -146,7 +153,7 @@ impl NewSegment {
         }
     }
 
-    /// The file to remove if it is given up and is not in its log's directory.
+    /// The path of the spare file, which the caller must remove if it abandons the segment.
     pub(crate) fn into_spare(self) -> Option<PathBuf> {
         self.temporary.filter(|_| matches!(self.source, Source::Spare(_)))
     }
@@ -159,7 +166,7 @@ impl NewSegment {
     }
 }
 
-/// Opens a recycled file, or removes it: nothing would find it again before the next start.
+/// Opens a recycled file. If that fails, the file is removed, because nothing else tracks it until the next startup.
 pub(crate) async fn open_recycled(io: &Io, path: PathBuf) -> io::Result<SpareFile> {
     match OpenFile::open(io, &path, OpenMode::WriteDirect).await {
         Ok(file) => Ok(SpareFile {
@@ -176,7 +183,7 @@ pub(crate) async fn open_recycled(io: &Io, path: PathBuf) -> io::Result<SpareFil
     }
 }
 
-/// Creates a zeroed spare file of `reserved` bytes, durably. Leaves nothing behind when it fails.
+/// Durably creates a zeroed spare file of `reserved` bytes. A failure leaves no file.
 pub(crate) async fn create_spare(io: &Io, path: PathBuf, reserved: u64) -> io::Result<SpareFile> {
     let mut spare = NewSegment::create(io, path, reserved).await?;
     if let Err(error) = spare.make_durable(io).await {
@@ -188,12 +195,12 @@ pub(crate) async fn create_spare(io: &Io, path: PathBuf, reserved: u64) -> io::R
     Ok(SpareFile { path: spare.path, file, reserved, is_recycled: false, lacks_fallocate: spare.lacks_fallocate })
 }
 
-/// An open file under a private name.
+/// An open file in `.ringlog/spare` that is ready to become a log's next segment.
 pub(crate) struct SpareFile {
     pub(crate) path: PathBuf,
     pub(crate) file: Rc<OpenFile>,
     pub(crate) reserved: u64,
     pub(crate) is_recycled: bool,
-    /// The space is not reserved, only the length is there.
+    /// The file system cannot preallocate, so the file is sparse.
     pub(crate) lacks_fallocate: bool,
 }

@@ -1,10 +1,14 @@
-//! The commit policy: how and when a log's waiting batches become durable. It is a pure function of the load.
+//! The commit policy: how and when a log's appended batches become durable. It is a pure function of the load.
 //!
-//! A commit in the journal shares its flush with every log in the directory, but its bytes are written twice. A direct commit writes
-//! them once, and pays for a flush of its own. So small commits go to the journal and large ones to their segment.
+//! A *commit* is the write, and usually the flush, that makes a group of batches durable so that they can be
+//! acknowledged.
 //!
-//! A log gathers batches while the journal's window is full. A saturated disk therefore makes commits larger, which moves them out of
-//! the journal and frees bandwidth.
+//! A commit in the journal shares its flush with every log in the directory, but its bytes are written twice. A direct
+//! commit writes them once, and pays for a flush of its own. So small commits go to the journal and large ones to their
+//! segment.
+//!
+//! A log accumulates batches while the journal's window is full. A saturated disk therefore makes commits larger, which
+//! moves them out of the journal and frees bandwidth.
 
 use crate::log::config::Durability;
 use crate::log::limits::BLOCK_BYTES;
@@ -18,15 +22,16 @@ const LINGER_MAX: Duration = Duration::from_millis(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommitPolicy {
-    /// A commit of this size is written directly. One of twice this size waits for nothing.
+    /// A commit of this size is written directly to its segment. One of twice this size starts without any wait.
     pub direct_bytes: u64,
     /// A log that is appended to this fast is written directly, whatever the size of its commits.
     pub hot_bytes_per_s: u64,
     /// A journal block of this size waits neither for the block in flight nor for its [spacing](Spacing).
     pub overlap_bytes: u64,
-    /// The most bytes that are on their way into the journal. A shard that has none there may always add one commit.
+    /// The most bytes in flight to the journal. A shard that has none in flight may always add one commit.
     pub window_bytes: u64,
-    /// Journaled batches are written to their segment in pieces of this size. Cached ones are flushed in pieces of twice this size.
+    /// Journaled batches are written back to their segment in units of this size. Batches in the page cache are flushed
+    /// in units of twice this size.
     pub write_back_bytes: u64,
     /// The size of a new journal, which grows on demand.
     pub journal_initial_bytes: u64,
@@ -45,34 +50,36 @@ impl Default for CommitPolicy {
     }
 }
 
-/// What the policy knows of one log.
+/// The state of one log, from which the policy plans its next commit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) durability: Durability,
-    /// Appended, and in no commit yet.
+    /// The appended bytes that are not part of a commit yet.
     pub(crate) waiting_bytes: u64,
     /// An earlier commit has not completed.
     pub(crate) is_committing: bool,
     pub(crate) bytes_per_s: u64,
     pub(crate) journal: JournalAccess,
-    /// The page cache holds more of the directory's records than the disk keeps up with.
+    /// The page cache has more dirty data for this log directory than the disk keeps up with.
     pub(crate) is_cache_full: bool,
-    /// Until when the batches that the last acknowledgements have released are still [expected](Linger).
+    /// The time until which the log [lingers](Linger) for more batches.
     pub(crate) lingers_until: Option<Mono>,
 }
 
-/// Whether the waiting batches could go to the journal.
+/// Whether the journal can take the waiting batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JournalAccess {
+    /// It can take them now.
     Open,
-    /// Once their segment has the space for them.
+    /// It can take them once their segment has preallocated space for the write-back.
     AfterAllocation,
-    /// Once its window has room.
+    /// It can take them once fewer bytes are in flight to it.
     AfterBacklog,
+    /// There is no usable journal, or this log may not use it.
     Closed,
 }
 
-/// What happens to a log's waiting batches.
+/// How a log's waiting batches are committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
     /// They join the journal's next block.
@@ -81,28 +88,32 @@ pub(crate) enum Plan {
     Direct,
     /// They are written to the page cache.
     Cache,
+    /// They are not committed yet.
     Wait(Wait),
 }
 
+/// What a postponed commit waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// For the log's commit in flight.
+    /// The log's commit in flight.
     Commit,
-    /// For the producer's next batches, until this time.
+    /// The producer's next batches, until this time.
     Batches(Mono),
-    /// For the segment's space.
+    /// The preallocation of the segment's space.
     Allocation,
-    /// For room in the journal's window.
+    /// Space in the journal's window.
     Journal,
-    /// For the page cache to be written back.
+    /// The write-back of the page cache.
     WriteBack,
 }
 
 impl CommitPolicy {
+    /// Decides how to commit a log's waiting batches.
     pub(crate) fn plan(&self, load: &Load) -> Plan {
         debug_assert!(load.waiting_bytes > 0, "there is nothing to plan");
         let is_large = load.waiting_bytes >= self.direct_bytes.saturating_mul(2);
 
+        // Without durability, batches go to the page cache. Only back pressure or an earlier write delays them.
         if load.durability == Durability::None {
             return match (load.is_cache_full, load.is_committing && !is_large) {
                 (true, _) => Plan::Wait(Wait::WriteBack),
@@ -111,6 +122,7 @@ impl CommitPolicy {
             };
         }
 
+        // A log has one small direct commit in flight at a time, so that later batches share the next flush.
         let is_direct = load.waiting_bytes >= self.direct_bytes
             || load.bytes_per_s >= self.hot_bytes_per_s
             || load.journal == JournalAccess::Closed;
@@ -125,7 +137,8 @@ impl CommitPolicy {
         }
     }
 
-    /// Whether a log with `outstanding_bytes` at the end of a commit should [regroup](Linger): only a direct commit is worth a wait.
+    /// Whether a log that has `outstanding_bytes` at the end of a commit should [linger](Linger). Only a direct commit
+    /// is worth a wait.
     pub(crate) fn should_linger(&self, outstanding_bytes: u64, bytes_per_s: u64) -> bool {
         outstanding_bytes >= self.direct_bytes || bytes_per_s >= self.hot_bytes_per_s
     }
@@ -136,11 +149,11 @@ impl CommitPolicy {
     }
 }
 
-/// The batches that a log expects after a commit; by default, none.
+/// A short wait after a commit for the batches that its acknowledgements will trigger. The default waits for none.
 ///
-/// A producer with five requests in flight sends the first alone, and four arrive during its flush. Left alone, the two groups
-/// alternate for ever and pay two flushes per window. Waiting once merges them. A producer with one request in flight never waits,
-/// and neither does a batch that finds the log idle.
+/// A producer with five requests in flight sends the first alone, and four arrive during its flush. Without a wait, the
+/// two groups alternate forever and cost two flushes per five requests. Waiting once merges them. A producer with one
+/// request in flight never waits, and neither does a batch that finds the log idle.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Linger {
     expected_batches: usize,
@@ -153,21 +166,23 @@ impl Linger {
         Linger { expected_batches: outstanding_batches, deadline: now + (latency / 2).min(LINGER_MAX) }
     }
 
+    /// The deadline, if it has not passed and fewer batches are waiting than expected.
     pub(crate) fn waits_until(self, now: Mono, waiting_batches: impl FnOnce() -> usize) -> Option<Mono> {
         (now < self.deadline && waiting_batches() < self.expected_batches).then_some(self.deadline)
     }
 }
 
-/// The time from one small journal block to the next; none on a disk that does not stall.
+/// The minimum interval between small journal blocks. It is zero on a disk that does not stall.
 ///
-/// A token bucket, as in a hypervisor or a control group, serves requests at full speed and then none until its next period. Blocks
-/// would stay small, and use up the period's operations for few bytes. Spacing them by a multiple of the time that stalls cost each of
-/// them makes them grow until the stalls are a small part of the time. A disk that simply gets slower needs no help.
+/// A token bucket, as in a hypervisor or a control group, serves requests at full speed and then none until its next
+/// period. Blocks would stay small, and use up the period's operations for few bytes. Spacing them by a multiple of the
+/// time that stalls cost each of them makes them grow until the stalls are a small part of the time. A disk that simply
+/// gets slower needs no help.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Spacing {
     /// The lowest recent latency.
     floor: Option<Duration>,
-    /// A moving average of what blocks took beyond a multiple of that.
+    /// A moving average of the latency in excess of 16 times `floor`.
     stall: Duration,
 }
 
@@ -198,7 +213,8 @@ impl Stagger {
         Stagger(topic.wrapping_add(partition as u32).wrapping_mul(GOLDEN))
     }
 
-    /// The log's first turn after `position`, if it has one every `period` bytes. Turns are at block boundaries if `period` is.
+    /// The first position after `position` at which the log's work is due, if it is due every `period` bytes. The
+    /// result is a block boundary if `period` is a multiple of the block size.
     pub(crate) fn next_turn(self, position: u64, period: u64) -> u64 {
         let phase = ((u128::from(self.0) * u128::from(period)) >> u32::BITS) as u64;
         let phase = phase - phase % BLOCK_BYTES;
@@ -252,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_incomplete_group_waits_and_not_for_long() {
+    fn a_log_lingers_briefly_and_only_for_missing_batches() {
         let after = |latency_us, batches| Linger::after_commit(Mono(0), Duration::from_micros(latency_us), batches);
         assert_eq!(after(400, 5).waits_until(Mono(0), || 4), Some(Mono(200_000)));
         assert_eq!(after(90_000, 5).waits_until(Mono(0), || 4), Some(Mono(0) + LINGER_MAX));
@@ -274,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_turns_of_a_topic_s_partitions_are_spread_evenly() {
+    fn the_partitions_of_a_topic_are_staggered_evenly() {
         const PERIOD: u64 = 10 << 20;
         let mut per_tenth = [0; 10];
         for partition in 0..100 {

@@ -1,19 +1,19 @@
-//! How fast a log or a shard is appended to.
+//! Measures the append rate of a log or a shard.
 
 use crate::time::Mono;
 
 const WINDOW_MS: u64 = 250;
 
-/// A younger window counts as this old, so that a few batches are no rate.
+/// A younger window counts as this old, so that a few batches do not look like a high rate.
 const AGE_MIN_MS: u64 = 32;
 
+/// A byte rate, measured in consecutive windows.
 #[derive(Default)]
 pub(crate) struct Rate {
-    since: Mono,
+    window_start: Mono,
     bytes: u64,
-    /// Over the last complete window.
-    settled_bytes_per_s: u64,
-    /// The same, or more if the current window has exceeded it already.
+    last_window_bytes_per_s: u64,
+    /// The rate of the last complete window, or of the current one if its bytes already exceed that.
     pub(crate) bytes_per_s: u64,
 }
 
@@ -22,20 +22,20 @@ impl Rate {
         self.bytes += bytes;
     }
 
-    /// The same as `bytes_per_s`, but it follows a rise within the window.
+    /// As `bytes_per_s`, but extrapolates the current window, so it shows a rise at once.
     pub(crate) fn momentary_bytes_per_s(&self, now: Mono) -> u64 {
-        let age_ms = (now.0.saturating_sub(self.since.0) / 1_000_000).max(AGE_MIN_MS);
+        let age_ms = (now.0.saturating_sub(self.window_start.0) / 1_000_000).max(AGE_MIN_MS);
         self.bytes_per_s.max(self.bytes.saturating_mul(1000) / age_ms)
     }
 
     /// Brings `bytes_per_s` up to date.
     pub(crate) fn update(&mut self, now: Mono) {
-        let elapsed_ms = now.0.saturating_sub(self.since.0) / 1_000_000;
+        let elapsed_ms = now.0.saturating_sub(self.window_start.0) / 1_000_000;
         if elapsed_ms >= WINDOW_MS {
-            self.settled_bytes_per_s = self.bytes.saturating_mul(1000) / elapsed_ms;
-            (self.since, self.bytes) = (now, 0);
+            self.last_window_bytes_per_s = self.bytes.saturating_mul(1000) / elapsed_ms;
+            (self.window_start, self.bytes) = (now, 0);
         }
-        self.bytes_per_s = self.settled_bytes_per_s.max(self.bytes.saturating_mul(1000 / WINDOW_MS));
+        self.bytes_per_s = self.last_window_bytes_per_s.max(self.bytes.saturating_mul(1000 / WINDOW_MS));
     }
 }
 

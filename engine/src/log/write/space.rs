@@ -1,4 +1,4 @@
-//! How far ahead of its end a segment reserves space, and when it is rolled: pure decisions.
+//! Pure decisions about a segment's size: how much space to preallocate, and when to roll it.
 
 use crate::log::config::LogConfig;
 use crate::log::kafka::index_files::KafkaIndexes;
@@ -6,68 +6,70 @@ use crate::log::limits::{
     BLOCK_BYTES, GROW_FREE_SHARE, GROW_MAX, GROW_MIN, GROW_SECONDS, GROW_SLOW_MAX, SEGMENT_BYTES_MAX,
 };
 
-/// What decides how much space a segment preallocates.
+/// The inputs that decide how much space a segment preallocates.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Growth {
+    /// The log's append rate.
     pub(crate) bytes_per_s: u64,
-    /// Of the disk; 0 to preallocate nothing.
+    /// The disk's free space, or 0 to preallocate nothing.
     pub(crate) free_bytes: u64,
 }
 
 impl Growth {
-    /// The length to which a segment with `appended` bytes in `reserved` grows now, if it does. That is within the segment's size,
-    /// unless one batch is larger.
+    /// The new length of a file of `reserved` bytes that holds `appended` bytes, if it should grow now. It is at most
+    /// `segment.bytes`, unless a single batch is larger.
     pub(crate) fn next_length(self, reserved: u64, appended: u64, config: &LogConfig) -> Option<u64> {
-        let whole = config.segment_bytes.min(SEGMENT_BYTES_MAX);
-        let is_whole = config.preallocate && whole.saturating_sub(reserved) <= self.free_bytes / 2;
-        let step = if is_whole { whole } else { self.step(appended) };
+        let segment_bytes = config.segment_bytes.min(SEGMENT_BYTES_MAX);
+        let preallocates_all = config.preallocate && segment_bytes.saturating_sub(reserved) <= self.free_bytes / 2;
+        let step = if preallocates_all { segment_bytes } else { self.step(appended) };
 
         // Growing early keeps the allocation out of the way of commits.
-        let runs_out = is_whole || appended + step / 4 > reserved;
-        let length = (appended + step).min(whole).max(appended).next_multiple_of(BLOCK_BYTES);
-        (runs_out && length > reserved).then_some(length)
+        let is_due = preallocates_all || appended + step / 4 > reserved;
+        let length = (appended + step).min(segment_bytes).max(appended).next_multiple_of(BLOCK_BYTES);
+        (is_due && length > reserved).then_some(length)
     }
 
-    /// Some seconds of writes. A young segment at most doubles, because its rate may be one burst.
+    /// The bytes to preallocate: a few seconds of appends. A young segment at most doubles, because its rate may come
+    /// from a single burst.
     fn step(self, appended: u64) -> u64 {
         let wanted = self.bytes_per_s.saturating_mul(GROW_SECONDS).max(GROW_SLOW_MAX);
         wanted.min(appended).clamp(GROW_MIN, GROW_MAX).min(self.free_bytes / GROW_FREE_SHARE)
     }
 }
 
-/// What Kafka's `LogSegment.shouldRoll` looks at.
+/// The inputs of [`should_roll`], as for Kafka's `LogSegment.shouldRoll`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RollParams {
-    /// Bytes in the segment.
+    /// The size of the active segment.
     pub(crate) bytes: u64,
     /// First offset of the segment.
     pub(crate) base_offset: i64,
-    /// Largest timestamp of its first batch, or the wall clock at its creation where that has none.
+    /// The max timestamp of its first batch, or the segment's creation time if that batch has none.
     pub(crate) first_timestamp: i64,
-    /// Bytes to append.
+    /// The size of the batch to append.
     pub(crate) batch_bytes: u64,
-    /// Last offset to append.
+    /// The last offset of that batch.
     pub(crate) last_offset: i64,
-    /// Largest timestamp to append, or the wall clock where there is none.
+    /// The max timestamp of that batch, or the current time if it has none.
     pub(crate) timestamp: i64,
-    /// Random part taken off `segment_ms`, in milliseconds.
+    /// The random jitter that is subtracted from `segment.ms`.
     pub(crate) jitter_ms: i64,
-    /// What Kafka's index files would hold.
+    /// How full Kafka's index files for the segment would be.
     pub(crate) indexes: KafkaIndexes,
 }
 
-/// True when the batch belongs into a new segment: it would exceed `segment.bytes`, is more than `segment.ms` younger
-/// than the first batch, its offset is too far from the base, or an index is full. An empty segment is never rolled.
-pub(crate) fn should_roll(ask: &RollParams, config: &LogConfig) -> bool {
-    if ask.bytes == 0 {
+/// Whether the batch needs a new segment: it would exceed `segment.bytes`, it is more than `segment.ms` newer than the
+/// first batch, its relative offset would overflow, or an index is full. An empty segment is never rolled.
+pub(crate) fn should_roll(params: &RollParams, config: &LogConfig) -> bool {
+    if params.bytes == 0 {
         return false;
     }
     let limit = config.segment_bytes.min(SEGMENT_BYTES_MAX);
-    let too_large = ask.bytes + ask.batch_bytes > limit;
-    let waited = ask.timestamp.saturating_sub(ask.first_timestamp);
-    let too_old = waited > config.segment_ms.saturating_sub(ask.jitter_ms);
-    let too_far = ask.last_offset.saturating_sub(ask.base_offset) > i64::from(i32::MAX);
-    too_large || too_old || too_far || ask.indexes.are_full(config.segment_index_bytes)
+    let is_too_large = params.bytes + params.batch_bytes > limit;
+    let age_ms = params.timestamp.saturating_sub(params.first_timestamp);
+    let is_too_old = age_ms > config.segment_ms.saturating_sub(params.jitter_ms);
+    let overflows_offset = params.last_offset.saturating_sub(params.base_offset) > i64::from(i32::MAX);
+    is_too_large || is_too_old || overflows_offset || params.indexes.are_full(config.segment_index_bytes)
 }
 
 #[cfg(test)]
@@ -114,7 +116,7 @@ mod tests {
     #[test]
     fn a_segment_is_rolled_by_kafkas_rules() {
         let config = LogConfig { segment_bytes: 1000, segment_ms: 100, ..LogConfig::default() };
-        let ask = RollParams {
+        let params = RollParams {
             bytes: 600,
             base_offset: 0,
             first_timestamp: 50,
@@ -124,13 +126,13 @@ mod tests {
             jitter_ms: 0,
             indexes: KafkaIndexes::EMPTY,
         };
-        assert!(!should_roll(&ask, &config));
-        assert!(should_roll(&RollParams { batch_bytes: 401, ..ask }, &config));
-        assert!(should_roll(&RollParams { timestamp: 151, ..ask }, &config));
-        assert!(should_roll(&RollParams { jitter_ms: 1, ..ask }, &config));
-        assert!(should_roll(&RollParams { last_offset: 1 << 31, ..ask }, &config));
+        assert!(!should_roll(&params, &config));
+        assert!(should_roll(&RollParams { batch_bytes: 401, ..params }, &config));
+        assert!(should_roll(&RollParams { timestamp: 151, ..params }, &config));
+        assert!(should_roll(&RollParams { jitter_ms: 1, ..params }, &config));
+        assert!(should_roll(&RollParams { last_offset: 1 << 31, ..params }, &config));
         let small = LogConfig { segment_index_bytes: 12, ..config.clone() };
-        assert!(should_roll(&ask, &small) && !should_roll(&RollParams { bytes: 0, ..ask }, &small));
-        assert!(!should_roll(&RollParams { bytes: 0, batch_bytes: 5000, timestamp: 999, ..ask }, &config));
+        assert!(should_roll(&params, &small) && !should_roll(&RollParams { bytes: 0, ..params }, &small));
+        assert!(!should_roll(&RollParams { bytes: 0, batch_bytes: 5000, timestamp: 999, ..params }, &config));
     }
 }

@@ -1,10 +1,10 @@
-//! What the write path has decided, and how long its commits took.
+//! Metrics of the write path: the commit policy's decisions, and the latency of commits.
 
 use super::policy::{Plan, Wait};
 use crate::histogram::LatencyHistogram;
 
-/// Counts of one set since it was created. A log is planned again at every append and completion, so it may wait several times for
-/// one commit.
+/// The counters of one `LogSet` since its creation. A log is planned again at every append and completion, so one
+/// commit may count several waits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommitStats {
@@ -28,7 +28,7 @@ pub struct CommitStats {
     pub journal_refusals: u64,
     /// Write-backs from the journal or the page cache.
     pub write_backs: u64,
-    /// Of the writes and flushes that acknowledgements waited for.
+    /// The latency of the writes and flushes that acknowledgements waited for.
     pub latency: LatencyHistogram,
 }
 

@@ -1,14 +1,15 @@
-//! One chunk of a log's tail memory, and the list of them.
+//! The tail cache: a log's most recent batches in memory. Appends go here, segment and journal writes take their bytes
+//! from here, and so do fetches near the log end. It is a list of chunks:
 //!
 //! ```text
 //!   segment position   start                                             start + len
-//!   chunk              | carried block | batch | batch | batch ......... |   room    |
+//!   chunk              | carried bytes | batch | batch | batch ......... |   free    |
 //! ```
-//! A chunk begins at a block boundary of its segment. The bytes of the block that was already begun are carried over
-//! from the chunk before, so that every block of the file can be written from one chunk. A batch never straddles chunks.
+//! A chunk begins at a block boundary of its segment. The bytes of the partial last block are carried over from the
+//! previous chunk, so that every block of the file can be written from one chunk. A batch never straddles chunks.
 //!
-//! The room of the last chunk may be lent to the receive of one batch. Whatever else is appended meanwhile goes into a new
-//! chunk: the lent room is then no room of the log any more, and its batch is copied when it comes.
+//! The free space of the last chunk can be leased to a connection, which receives a produced batch straight into it.
+//! Any other append revokes the lease and starts a new chunk. The leased batch is then copied when it is appended.
 
 use crate::log::event::{BatchBytes, BatchSummary};
 use crate::log::format::batch_header::StoredBatch;
@@ -21,57 +22,60 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 struct Chunk {
-    /// Base offset of the segment it belongs to.
+    /// The base offset of its segment.
     segment: i64,
-    /// Position in the segment's file of its first byte; a multiple of the block.
+    /// The position of its first byte in the segment file, a multiple of the block size.
     start: u64,
     tail: Tail,
-    /// Bytes that belong to batches of earlier chunks; never read from here.
-    carried: usize,
+    /// The length of the prefix that repeats the end of the previous chunk. Fetches skip it.
+    carried_len: usize,
+    /// The bytes in use, including that prefix.
     len: usize,
     base_offset: i64,
     end_offset: i64,
-    /// Base offset and place of some batches, ascending; the first batch is always among them.
-    marks: Vec<(i64, usize)>,
+    /// A sparse index of base offsets and positions in the chunk, ascending. It always has the first batch.
+    index: Vec<(i64, usize)>,
 }
 
-/// Recent batches of one log, oldest first. Consecutive chunks continue each other in offsets.
+/// The recent batches of one log, oldest first. The chunks cover consecutive offsets.
 #[derive(Default)]
 pub(crate) struct TailCache {
     chunks: VecDeque<Chunk>,
-    /// The begun block of the active segment while no chunk holds it.
+    /// The partial last block of the active segment, while no chunk holds it. The next direct write has to rewrite it.
     partial_block: Vec<u8>,
-    /// Appends before the next lease, after one was revoked.
+    /// How many more appends must pass before the next lease, after one was revoked.
     lease_pause: u32,
 }
 
-/// What an append to memory cost.
+/// The memory and copying cost of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
-    /// Bytes of memory held in addition.
+    /// The bytes of newly allocated memory.
     pub(crate) grown: usize,
     /// Bytes of the batch that were copied.
     pub(crate) copied: usize,
 }
 
-/// How large a log's next chunk should be that writes so many bytes a second and whose last chunk had `last` bytes: about
-/// 20 ms worth, so that an idle partition holds kilobytes; never more than an eighth of the shard's budget. Few sizes, and
-/// a log changes between them with some reluctance: memory that one chunk gives back is then what the next one takes.
+/// The size of a log's next chunk, given its append rate and the size of its `last` chunk.
+///
+/// A chunk holds about 20 ms of appends, so that an idle partition needs only kilobytes, and at most an eighth of the
+/// shard's `budget`. There are few sizes, and a log shrinks its own with hysteresis, so that a new chunk can reuse the
+/// buffer of an evicted one.
 pub(crate) fn chunk_len(bytes_per_s: u64, last: usize, budget: usize) -> usize {
     let wanted = usize::try_from(bytes_per_s / 50).unwrap_or(CHUNK_MAX);
-    let step = |len: &usize| *len >= wanted;
-    let fits = CHUNK_SIZES.iter().copied().find(step).unwrap_or(CHUNK_MAX);
-    let kept = if fits < last && last <= fits.saturating_mul(4) { last } else { fits };
-    kept.min((budget / 8).next_power_of_two()).clamp(CHUNK_MIN, CHUNK_MAX)
+    let is_large_enough = |len: &usize| *len >= wanted;
+    let fits = CHUNK_SIZES.iter().copied().find(is_large_enough).unwrap_or(CHUNK_MAX);
+    let len_wanted = if fits < last && last <= fits.saturating_mul(4) { last } else { fits };
+    len_wanted.min((budget / 8).next_power_of_two()).clamp(CHUNK_MIN, CHUNK_MAX)
 }
 
-/// What a read from memory found.
+/// The result of a read from the tail cache.
 pub(crate) enum CacheRead {
-    /// Whole batches from the one that contains the offset on.
+    /// Whole batches, starting with the one that contains the offset.
     Bytes(Vec<Slice>),
-    /// The offset lies below what is in memory.
+    /// The offset is below the cached range, and has to be read from disk.
     Miss,
-    /// No batch at or past the offset ends at or below the limit.
+    /// No batch from the offset on fits the offset and size limits.
     Nothing,
 }
 
@@ -84,10 +88,10 @@ impl Chunk {
         self.tail.slice(0..self.len)
     }
 
-    /// Place of the first batch whose last offset is at or past `offset`.
-    fn place_of(&self, bytes: &[u8], offset: i64) -> Option<usize> {
-        let after = self.marks.partition_point(|&(base, _)| base <= offset);
-        let mut at = self.marks.get(after.saturating_sub(1))?.1;
+    /// The position in the chunk of the first batch whose last offset is at least `offset`.
+    fn position_of(&self, bytes: &[u8], offset: i64) -> Option<usize> {
+        let after = self.index.partition_point(|&(base, _)| base <= offset);
+        let mut at = self.index.get(after.saturating_sub(1))?.1;
         while let Some(batch) = StoredBatch::at(bytes.get(at..)?) {
             if batch.last_offset >= offset {
                 return Some(at);
@@ -99,13 +103,13 @@ impl Chunk {
 }
 
 impl TailCache {
-    /// Memory whose active segment ends inside a block that holds `partial_block`.
+    /// An empty cache for a log whose active segment ends with `partial_block`.
     pub(crate) fn with_partial_block(partial_block: Vec<u8>) -> TailCache {
-        assert!((partial_block.len() as u64) < BLOCK_BYTES, "only a begun block is carried");
+        assert!((partial_block.len() as u64) < BLOCK_BYTES, "a partial block is shorter than a block");
         TailCache { partial_block, ..TailCache::default() }
     }
 
-    /// Bytes of memory held.
+    /// The bytes of memory that the chunks occupy.
     pub(crate) fn held_bytes(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.tail.capacity()).sum()
     }
@@ -114,13 +118,14 @@ impl TailCache {
         self.chunks.is_empty()
     }
 
-    /// First offset that is in memory.
+    /// The first cached offset.
     pub(crate) fn first_offset(&self) -> Option<i64> {
         self.chunks.front().map(|chunk| chunk.base_offset)
     }
 
-    /// Places a batch at `position` of `segment`, which is where the log ends, and patches it there: a copy, unless it was
-    /// received in this very place. A new chunk holds `chunk_len` bytes or the batch.
+    /// Appends a batch at `position` of `segment`, which is the end of the log, and sets its base offset and leader
+    /// epoch. The batch is copied unless it was received into a lease that is still valid. A new chunk has `chunk_len`
+    /// bytes, or more if the batch needs them.
     pub(crate) fn append(
         &mut self,
         segment: i64,
@@ -130,30 +135,37 @@ impl TailCache {
         chunk_len: usize,
     ) -> Appended {
         let last = self.chunks.back().filter(|chunk| chunk.segment == segment && chunk.end() == position);
-        let in_place = matches!((&body, last), (BatchBytes::Leased(lease), Some(chunk)) if chunk.tail.has_lent(lease));
+        let is_in_place =
+            matches!((&body, last), (BatchBytes::Leased(lease), Some(chunk)) if chunk.tail.has_lent(lease));
         let fits = last.is_some_and(|chunk| chunk.tail.room() >= batch.len);
-        let revokes = !in_place && last.is_some_and(|chunk| chunk.tail.is_leased());
-        self.lease_pause = if revokes { LEASE_PAUSE_APPENDS } else { self.lease_pause.saturating_sub(1) };
+        let revokes_lease = !is_in_place && last.is_some_and(|chunk| chunk.tail.is_leased());
+        self.lease_pause = if revokes_lease { LEASE_PAUSE_APPENDS } else { self.lease_pause.saturating_sub(1) };
+
+        // Leased memory may still be written by its connection, so a batch that revokes a lease needs a new chunk.
         let mut grown = 0;
-        if !in_place && (!fits || revokes) {
+        if !is_in_place && (!fits || revokes_lease) {
             grown = self.begin_chunk(segment, position, batch.base_offset, batch.len, chunk_len);
         }
         let Some(chunk) = self.chunks.back_mut() else { unreachable!("there is a chunk that fits now") };
-        let (placed, copied) = match body {
-            BatchBytes::Leased(lease) if in_place => (chunk.tail.accept(lease), 0),
+        let (range, copied) = match body {
+            BatchBytes::Leased(lease) if is_in_place => (chunk.tail.accept(lease), 0),
             body => (chunk.tail.append(body.bytes()), batch.len),
         };
+
+        // Published bytes are immutable, so the header is patched first. Neither field is covered by the batch's CRC.
         records::batch::patch(chunk.tail.unpublished_mut(), batch.base_offset, batch.leader_epoch);
         chunk.tail.publish();
-        if chunk.marks.last().is_none_or(|&(_, at)| placed.start - at >= CHUNK_INDEX_INTERVAL_BYTES) {
-            chunk.marks.push((batch.base_offset, placed.start));
+
+        if chunk.index.last().is_none_or(|&(_, at)| range.start - at >= CHUNK_INDEX_INTERVAL_BYTES) {
+            chunk.index.push((batch.base_offset, range.start));
         }
-        chunk.len = placed.end;
+        chunk.len = range.end;
         chunk.end_offset = batch.last_offset + 1;
         Appended { grown, copied }
     }
 
-    /// The last batch left `gap` before it. A read from there finds that batch here: the disk may not have it yet.
+    /// Records that the last batch follows a `gap` in the offsets. A fetch from inside the gap must find that batch
+    /// here, because it may not be on disk yet.
     pub(crate) fn cover_gap(&mut self, gap: Range<i64>) {
         if let Some(chunk) = self.chunks.back_mut()
             && !marks::planted!("engine: look on the disk for what follows a gap")
@@ -162,8 +174,8 @@ impl TailCache {
         }
     }
 
-    /// Lends `len` bytes at `position` of `segment`, where the log ends at `end_offset`, and says how much more memory is
-    /// held. None while other room is lent, and for a while after a lease was revoked.
+    /// Leases `len` bytes at `position` of `segment`, where the log ends at `end_offset`. Also returns the bytes of
+    /// newly allocated memory. Returns `None` while another lease is out, and for some appends after one was revoked.
     pub(crate) fn lease(
         &mut self,
         segment: i64,
@@ -184,6 +196,7 @@ impl TailCache {
         Some((chunk.tail.lease(len), grown))
     }
 
+    /// Starts a chunk that has space for `batch_len` bytes at `position`. Returns its size.
     fn begin_chunk(
         &mut self,
         segment: i64,
@@ -192,73 +205,81 @@ impl TailCache {
         batch_len: usize,
         chunk_len: usize,
     ) -> usize {
-        let begun = (position % BLOCK_BYTES) as usize;
-        let carried = self.begun_block(segment, position, begun);
-        let len = allocated_bytes((begun + batch_len).max(chunk_len));
+        let partial_len = (position % BLOCK_BYTES) as usize;
+        let carried = self.partial_block_at(segment, position, partial_len);
+        let len = allocated_bytes((partial_len + batch_len).max(chunk_len));
         let mut tail = Tail::new(len);
         tail.append(&carried);
         tail.publish();
         self.chunks.push_back(Chunk {
             segment,
-            start: position - begun as u64,
+            start: position - partial_len as u64,
             tail,
-            carried: begun,
-            len: begun,
+            carried_len: partial_len,
+            len: partial_len,
             base_offset,
             end_offset: base_offset,
-            marks: Vec::new(),
+            index: Vec::new(),
         });
         self.partial_block = Vec::new();
         len
     }
 
-    fn begun_block(&self, segment: i64, position: u64, begun: usize) -> Vec<u8> {
-        if begun == 0 {
+    /// The `partial_len` bytes between the last block boundary and `position`.
+    fn partial_block_at(&self, segment: i64, position: u64, partial_len: usize) -> Vec<u8> {
+        if partial_len == 0 {
             return Vec::new();
         }
         match self.chunks.back().filter(|last| last.segment == segment) {
             Some(last) => {
                 assert!(last.end() == position, "a segment is appended to at its end");
-                last.valid()[last.len - begun..].to_vec()
+                last.valid()[last.len - partial_len..].to_vec()
             }
             None => {
-                assert!(self.partial_block.len() == begun, "{} bytes carried, {begun} begun", self.partial_block.len());
+                assert!(
+                    self.partial_block.len() == partial_len,
+                    "the partial block has {} bytes, expected {partial_len}",
+                    self.partial_block.len()
+                );
                 self.partial_block.clone()
             }
         }
     }
 
-    /// Whole batches from the one that contains `from`, up to `max_bytes`, none that ends past `upto`.
+    /// Reads whole batches, starting with the one that contains `from` and ending at or below the offset `upto`. They
+    /// total at most `max_bytes`, except that `at_least_one` admits a larger first batch.
     pub(crate) fn read(&self, from: i64, upto: i64, max_bytes: usize, at_least_one: bool) -> CacheRead {
         let Some(first) = self.first_offset() else { return CacheRead::Miss };
         if from < first {
             return CacheRead::Miss;
         }
+
         let begin = self.chunks.partition_point(|chunk| chunk.end_offset <= from);
         let mut found = Vec::new();
-        let mut room = max_bytes;
+        let mut bytes_left = max_bytes;
         for chunk in self.chunks.iter().skip(begin) {
             let bytes = chunk.valid();
-            let start = if found.is_empty() { chunk.place_of(&bytes, from) } else { Some(chunk.carried) };
+            let start = if found.is_empty() { chunk.position_of(&bytes, from) } else { Some(chunk.carried_len) };
             let Some(start) = start else { continue };
-            let whole = whole_batches(chunk, &bytes, start, upto, room, at_least_one && found.is_empty());
+            let whole = whole_batches(chunk, &bytes, start, upto, bytes_left, at_least_one && found.is_empty());
             let complete = whole.end == chunk.len;
             if whole.start < whole.end {
-                room = room.saturating_sub(whole.len());
+                bytes_left = bytes_left.saturating_sub(whole.len());
                 found.push(bytes.slice(whole));
             }
-            if !complete || room == 0 {
+            if !complete || bytes_left == 0 {
                 break;
             }
         }
         if found.is_empty() { CacheRead::Nothing } else { CacheRead::Bytes(found) }
     }
 
-    /// The first batch in memory that has records, reaches `from` and whose largest timestamp is at or past `timestamp`.
+    /// The first cached batch that has records, ends at or after `from`, and whose max timestamp is at least
+    /// `timestamp`.
     pub(crate) fn first_at_or_after(&self, from: i64, timestamp: i64) -> Option<(StoredBatch, Slice)> {
         self.chunks.iter().find_map(|chunk| {
             let bytes = chunk.valid();
-            let mut at = chunk.carried;
+            let mut at = chunk.carried_len;
             while let Some(batch) = StoredBatch::at(&bytes[at..]) {
                 if batch.last_offset >= from && batch.max_timestamp >= timestamp && batch.len > HEADER_LEN {
                     return Some((batch, bytes.slice(at..at + batch.len)));
@@ -269,15 +290,16 @@ impl TailCache {
         })
     }
 
-    /// The bytes `range` of `segment` as slices for a write. `range.start` is a block boundary. With `pad`, a begun
-    /// block at the end is copied and filled up with zeros.
+    /// The slices that write `range` of `segment`, and the position at which they end. With `pad`, for direct I/O,
+    /// `range` starts at a block boundary, and a partial last block is copied and padded with zeros.
     pub(crate) fn write_slices(&self, segment: i64, range: Range<u64>, pad: bool) -> (Vec<Slice>, u64) {
         let mut slices = Vec::new();
         let end = self.push_slices(segment, range, pad, &mut slices);
         (slices, end)
     }
 
-    /// As [`TailCache::write_slices`], appending to `slices`. Returns where they end: one write takes only so many.
+    /// As [`TailCache::write_slices`], but appends to `slices`. They end before `range` does if it needs more slices
+    /// than one write takes.
     pub(crate) fn push_slices(&self, segment: i64, range: Range<u64>, pad: bool, slices: &mut Vec<Slice>) -> u64 {
         let (mut at, len_max) = (range.start, slices.len() + WRITE_SLICES_MAX - 1);
         let Some(mut index) = self.chunks.iter().rposition(|chunk| chunk.segment == segment && chunk.start <= at)
@@ -285,7 +307,7 @@ impl TailCache {
             panic!("bytes {at}.. of segment {segment} left memory before they were written")
         };
         while at < range.end && slices.len() < len_max {
-            // Where two chunks have a block, the later one has more of it.
+            // If two chunks hold the same block, the later one has more of it.
             let chunk = &self.chunks[index];
             let next = self.chunks.get(index + 1).filter(|next| next.segment == segment);
             let end = range.end.min(next.map_or(chunk.end(), |next| next.start));
@@ -296,14 +318,15 @@ impl TailCache {
         at
     }
 
-    /// Replaces everything by a begun block; returns what was freed.
+    /// Empties the cache after a truncation, where the segment ends with `partial_block`. Returns the bytes freed.
     pub(crate) fn reset(&mut self, partial_block: Vec<u8>) -> usize {
         let held = self.held_bytes();
         *self = TailCache::with_partial_block(partial_block);
         held
     }
 
-    /// Gives back the oldest chunk if it is not the last and `is_written` agrees; returns its size.
+    /// Evicts the oldest chunk, unless it is the only one or `is_written` denies its segment and end position. Returns
+    /// the bytes freed.
     pub(crate) fn evict_oldest(&mut self, is_written: impl Fn(i64, u64) -> bool) -> Option<usize> {
         let oldest = self.chunks.front()?;
         if self.chunks.len() < 2 || !is_written(oldest.segment, oldest.end()) {
@@ -312,7 +335,8 @@ impl TailCache {
         self.chunks.pop_front().map(|chunk| chunk.tail.capacity())
     }
 
-    /// Gives back the chunks of the segments below `offset`, a border of segments, which are written; returns what was freed.
+    /// Evicts the chunks of the segments below `offset`, which is a segment boundary. They must be written. Returns the
+    /// bytes freed.
     pub(crate) fn evict_below(&mut self, offset: i64) -> usize {
         let mut freed = 0;
         while let Some(oldest) = self.chunks.front().filter(|chunk| chunk.segment < offset) {
@@ -322,11 +346,11 @@ impl TailCache {
         freed
     }
 
-    /// Gives back everything; the caller knows that all of it is written. The begun block stays. Returns what was freed.
+    /// Evicts all chunks, which must be written, and keeps only the partial last block. Returns the bytes freed.
     pub(crate) fn evict_all(&mut self) -> usize {
         let Some(last) = self.chunks.back() else { return 0 };
-        let begun = last.len % BLOCK_BYTES as usize;
-        let partial_block = last.valid()[last.len - begun..].to_vec();
+        let partial_len = last.len % BLOCK_BYTES as usize;
+        let partial_block = last.valid()[last.len - partial_len..].to_vec();
         let held = self.held_bytes();
         self.chunks.clear();
         self.partial_block = partial_block;
@@ -340,16 +364,16 @@ fn whole_batches(
     bytes: &[u8],
     start: usize,
     upto: i64,
-    room: usize,
+    bytes_left: usize,
     at_least_one: bool,
 ) -> Range<usize> {
-    if chunk.end_offset <= upto && chunk.len - start <= room {
+    if chunk.end_offset <= upto && chunk.len - start <= bytes_left {
         return start..chunk.len;
     }
     let mut end = start;
     while let Some(batch) = StoredBatch::at(&bytes[end..chunk.len]) {
         let first = end == start && at_least_one;
-        if batch.last_offset >= upto || (!first && end + batch.len - start > room) {
+        if batch.last_offset >= upto || (!first && end + batch.len - start > bytes_left) {
             break;
         }
         end += batch.len;
@@ -357,6 +381,7 @@ fn whole_batches(
     start..end
 }
 
+/// Adds the chunk's bytes at the segment positions `at..end` to `slices`.
 fn push_for_write(slices: &mut Vec<Slice>, chunk: &Chunk, at: u64, end: u64, pad: bool) {
     let from = (at - chunk.start) as usize;
     let to = (end - chunk.start) as usize;
@@ -365,6 +390,7 @@ fn push_for_write(slices: &mut Vec<Slice>, chunk: &Chunk, at: u64, end: u64, pad
         slices.push(chunk.tail.slice(from..whole));
     }
     if whole < to {
+        // Later appends fill the rest of this block in the chunk, so the padding goes into a copy.
         let mut bounce = Buf::with_capacity(BLOCK_BYTES as usize);
         bounce.extend_from_slice(&chunk.tail.slice(whole..to));
         bounce.fill_zero(BLOCK_BYTES as usize - (to - whole));
@@ -377,7 +403,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_keeps_its_size_of_chunks_while_its_rate_wavers() {
+    fn the_chunk_size_is_stable_while_the_rate_fluctuates() {
         let budget = 256 << 20;
         for (bytes_per_s, last, expected) in [
             (0, 0, CHUNK_MIN),

@@ -1,6 +1,6 @@
-//! Random scripts over a log's tail memory, held against the plain bytes of each segment: appends that are copied and
-//! appends received in place, leases that are revoked, rolls, reads, searches by time, writes with and without padding,
-//! evictions. What readers got earlier must not change while the writer goes on behind it.
+//! A model test: random operations on a tail cache are compared with the plain bytes of each segment. They cover copied
+//! and in-place appends, revoked leases, rolls, reads, timestamp lookups, writes with and without padding, and
+//! evictions. The results of earlier reads must not change during later appends.
 
 use super::tail_cache::{CacheRead, TailCache};
 use crate::io::sim::Rng;
@@ -14,41 +14,41 @@ use std::collections::BTreeMap;
 const SCRIPTS: u64 = if cfg!(miri) { 3 } else { 150 };
 const STEPS: usize = if cfg!(miri) { 60 } else { 250 };
 
-/// The log as it should be.
-struct World {
+/// The cache under test, and the expected contents of the log.
+struct Model {
     rng: Rng,
-    memory: TailCache,
+    cache: TailCache,
     /// Bytes of each segment by base offset, and how many of them are on the disk.
     segments: BTreeMap<i64, (Vec<u8>, u64)>,
     active: i64,
     /// Every batch so far.
-    batches: Vec<Placed>,
+    batches: Vec<ModelBatch>,
     end_offset: i64,
     lease: Option<Buf>,
     held: usize,
     reached: BTreeMap<&'static str, u32>,
-    /// Answers of earlier reads.
+    /// The results of earlier reads, each with a copy of its bytes.
     kept: Vec<(Slice, Vec<u8>)>,
 }
 
 #[derive(Clone)]
-struct Placed {
+struct ModelBatch {
     base: i64,
     last: i64,
     timestamp: i64,
     bytes: Vec<u8>,
 }
 
-impl World {
+impl Model {
     /// A log that begins in the middle of a segment, inside a block.
-    fn new(seed: u64) -> World {
+    fn new(seed: u64) -> Model {
         let mut rng = Rng::new(seed);
         let before: Vec<u8> = (0..BLOCK_BYTES + rng.below(BLOCK_BYTES)).map(|at| at as u8).collect();
         let partial_block = before[BLOCK_BYTES as usize..].to_vec();
         let on_disk = before.len() as u64;
-        World {
+        Model {
             rng,
-            memory: TailCache::with_partial_block(partial_block),
+            cache: TailCache::with_partial_block(partial_block),
             segments: BTreeMap::from([(0, (before, on_disk))]),
             active: 0,
             batches: Vec::new(),
@@ -67,7 +67,7 @@ impl World {
     fn step(&mut self) {
         match self.below(10) {
             0..3 => self.append(),
-            3 => self.lend(),
+            3 => self.take_lease(),
             4 => self.read(),
             5 => self.find_time(),
             6 => self.write(),
@@ -77,7 +77,7 @@ impl World {
             _ if self.below(4) == 0 => self.evict_all(),
             _ => self.write(),
         }
-        assert_eq!(self.memory.held_bytes(), self.held);
+        assert_eq!(self.cache.held_bytes(), self.held);
         assert!(self.kept.iter().all(|(slice, bytes)| **slice == **bytes), "what was read has changed");
     }
 
@@ -94,7 +94,7 @@ impl World {
     }
 
     /// A batch as a producer sends it: offsets from zero.
-    fn batch(&mut self) -> Placed {
+    fn batch(&mut self) -> ModelBatch {
         let size = if self.below(8) == 0 { 20_000 } else { 1_500 };
         let len = layout::HEADER_LEN + self.below(size) as usize;
         let mut bytes: Vec<u8> = (0..len).map(|_| self.rng.next_u64() as u8).collect();
@@ -103,7 +103,7 @@ impl World {
         bytes[layout::BATCH_LENGTH..][..4].copy_from_slice(&rest.to_be_bytes());
         bytes[layout::LAST_OFFSET_DELTA..][..4].copy_from_slice(&delta.to_be_bytes());
         bytes[layout::MAX_TIMESTAMP..][..8].copy_from_slice(&timestamp.to_be_bytes());
-        Placed { base: self.end_offset, last: self.end_offset + i64::from(delta), timestamp, bytes }
+        ModelBatch { base: self.end_offset, last: self.end_offset + i64::from(delta), timestamp, bytes }
     }
 
     fn append(&mut self) {
@@ -120,7 +120,7 @@ impl World {
             offset_of_max_timestamp: batch.last,
         };
         let (position, chunk_len) = (self.position(), self.chunk_len());
-        let appended = self.memory.append(self.active, position, &summary, body, chunk_len);
+        let appended = self.cache.append(self.active, position, &summary, body, chunk_len);
         match (was_received, appended.copied) {
             (true, 0) => self.reach("appended in place"),
             (true, copied) if copied == summary.len => self.reach("copied out of a revoked lease"),
@@ -136,7 +136,7 @@ impl World {
         self.batches.push(batch);
     }
 
-    /// The batch in memory that the log lent, with something behind it that is not for the log.
+    /// Receives the batch into the leased memory, followed by bytes that do not belong to it.
     fn receive(&mut self, bytes: &[u8]) -> Option<Lease> {
         let mut buf = self.lease.take_if(|buf| buf.capacity() >= bytes.len())?;
         buf.extend_from_slice(bytes);
@@ -146,10 +146,10 @@ impl World {
         Some(lease)
     }
 
-    fn lend(&mut self) {
+    fn take_lease(&mut self) {
         let len = layout::HEADER_LEN + self.below(3_000) as usize;
         let (position, chunk_len) = (self.position(), self.chunk_len());
-        if let Some((lease, grown)) = self.memory.lease(self.active, position, self.end_offset, len, chunk_len) {
+        if let Some((lease, grown)) = self.cache.lease(self.active, position, self.end_offset, len, chunk_len) {
             self.held += grown;
             self.lease = Some(lease.into_buf());
         }
@@ -162,8 +162,8 @@ impl World {
     fn read(&mut self) {
         let (from, upto, max_bytes, at_least_one) =
             (self.offset(), self.offset(), self.below(30_000) as usize, self.rng.coin());
-        let found = self.memory.read(from, upto, max_bytes, at_least_one);
-        let Some(first) = self.memory.first_offset().filter(|first| from >= *first) else {
+        let found = self.cache.read(from, upto, max_bytes, at_least_one);
+        let Some(first) = self.cache.first_offset().filter(|first| from >= *first) else {
             return assert!(matches!(found, CacheRead::Miss), "{from} is not in memory");
         };
         let mut expected: Vec<u8> = Vec::new();
@@ -190,24 +190,26 @@ impl World {
 
     fn find_time(&mut self) {
         let (from, timestamp) = (self.offset(), self.below(1000) as i64);
-        let first = self.memory.first_offset().unwrap_or(i64::MAX);
-        let is_hit = |batch: &&Placed| batch.base >= first && batch.last >= from && batch.timestamp >= timestamp;
-        let found = self.memory.first_at_or_after(from, timestamp);
+        let first = self.cache.first_offset().unwrap_or(i64::MAX);
+        let is_hit = |batch: &&ModelBatch| batch.base >= first && batch.last >= from && batch.timestamp >= timestamp;
+        let found = self.cache.first_at_or_after(from, timestamp);
         let expected = self.batches.iter().filter(|batch| batch.bytes.len() > layout::HEADER_LEN).find(is_hit);
         assert_eq!(found.is_some(), expected.is_some());
-        if let (Some((peek, slice)), Some(batch)) = (found, expected) {
-            assert!(*slice == *batch.bytes && StoredBatch::at(&slice) == Some(peek) && peek.base_offset == batch.base);
+        if let (Some((stored, slice)), Some(batch)) = (found, expected) {
+            assert!(
+                *slice == *batch.bytes && StoredBatch::at(&slice) == Some(stored) && stored.base_offset == batch.base
+            );
         }
     }
 
-    /// Writes what is not on the disk yet of the oldest such segment.
+    /// Writes some unwritten bytes of the oldest segment that has any.
     fn write(&mut self) {
         let behind = self.segments.iter().find(|(_, (bytes, on_disk))| *on_disk < bytes.len() as u64);
         let Some((&segment, (bytes, on_disk))) = behind else { return };
         let (start, len, on_disk) = (on_disk - on_disk % BLOCK_BYTES, bytes.len() as u64, *on_disk);
         let end = on_disk + 1 + self.rng.below(len - on_disk);
         let pad = self.rng.coin();
-        let (slices, upto) = self.memory.write_slices(segment, start..end, pad);
+        let (slices, upto) = self.cache.write_slices(segment, start..end, pad);
         assert_eq!(upto, end, "nothing is left out below the limit of slices");
         let written = joined(&slices);
         let (wanted, padding) = written.split_at((end - start) as usize);
@@ -224,10 +226,10 @@ impl World {
 
     fn evict(&mut self) {
         let segments = &self.segments;
-        let freed = self.memory.evict_oldest(|segment, end| segments[&segment].1 >= end);
+        let freed = self.cache.evict_oldest(|segment, end| segments[&segment].1 >= end);
         if let Some(freed) = freed {
             self.held -= freed;
-            self.reach("gave up the oldest chunk");
+            self.reach("evicted the oldest chunk");
         }
     }
 
@@ -239,16 +241,16 @@ impl World {
         while !self.is_all_written() {
             self.write();
         }
-        let begun = self.position() % BLOCK_BYTES;
+        let partial_len = self.position() % BLOCK_BYTES;
         let bytes = &self.segments[&self.active].0;
         let freed = if self.rng.coin() {
-            self.memory.reset(bytes[bytes.len() - begun as usize..].to_vec())
+            self.cache.reset(bytes[bytes.len() - partial_len as usize..].to_vec())
         } else {
-            self.memory.evict_all()
+            self.cache.evict_all()
         };
         self.held -= freed;
-        assert!(self.memory.is_empty());
-        self.reach("gave up everything");
+        assert!(self.cache.is_empty());
+        self.reach("evicted all chunks");
     }
 
     fn roll(&mut self) {
@@ -260,14 +262,14 @@ impl World {
 }
 
 #[test]
-fn every_script_does_what_plain_bytes_do() {
+fn the_cache_matches_a_plain_byte_model() {
     let mut reached: BTreeMap<_, u32> = BTreeMap::new();
     for seed in 0..SCRIPTS {
-        let mut world = World::new(seed);
-        (0..STEPS).for_each(|_| world.step());
-        world.reached.into_iter().for_each(|(state, count)| *reached.entry(state).or_default() += count);
+        let mut model = Model::new(seed);
+        (0..STEPS).for_each(|_| model.step());
+        model.reached.into_iter().for_each(|(state, count)| *reached.entry(state).or_default() += count);
     }
-    // Scripts that never come here prove little.
+    // The test is only meaningful if the scripts reach each of these cases often.
     assert!(cfg!(miri) || reached.len() == 6 && reached.values().all(|count| *count > 20), "{reached:?}");
 }
 

@@ -1,131 +1,100 @@
-//! The write side of one segment as a pure machine: which bytes may be written next, what is contiguous, what is
-//! flushed, and which offset that makes durable. It does no I/O.
+//! The write state of one segment: which bytes to write next, which are written and flushed, and which offset is
+//! therefore durable. It does no I/O; `LogSet` submits the writes and reports their completions.
+//!
+//! All positions are byte positions in the segment file. "Synced" and "flushed" both mean durable in that file.
 //!
 //! ```text
-//!   0        synced      written       submitted        appended      reserved
-//!   | flushed   | on the device |  in flight  |  in memory   |   space     |
+//!   0         synced        written      submitted       appended        reserved
+//!   | flushed   | not flushed |  in flight  | tail cache only | preallocated |
 //! ```
 
+mod file_state;
+mod journaled;
+
+pub(crate) use file_state::{CreationState, Resizing, WriterFile};
+
 use super::lost_file::ExpectedFile;
-use crate::log::disk::open_file::OpenFile;
 use crate::log::limits::{BLOCK_BYTES, ZERO_TERMINATOR_BYTES};
+use journaled::JournalRange;
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::rc::Rc;
 
-/// The newest marks, which are searched first: the durable position is usually among them.
-const RECENT_MARKS: usize = 16;
+/// How many of the newest batch ends are searched linearly: the durable position is usually among them.
+const RECENT_BATCH_ENDS: usize = 16;
 
-/// Full blocks are written beside a write in flight only in pieces of at least this many bytes: less is better shared
-/// with the next write.
-const PARALLEL_MIN: u64 = 64 << 10;
+/// The smallest write that is issued while another is in flight. Fewer bytes are cheaper as part of the next write.
+const PARALLEL_WRITE_BYTES_MIN: u64 = 64 << 10;
 
+/// Tracks a segment from its first append until it is sealed.
+///
+/// For each commit, the caller routes the appended bytes with [`Self::commit_directly`] or
+/// [`Self::submitted_to_journal`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] ask for, reports
+/// the completions, and reads the result from [`Self::advance_durable`].
 pub(crate) struct SegmentWriter {
     /// Base offset of the segment.
     pub(crate) base: i64,
     pub(crate) file: WriterFile,
     pub(crate) creation: CreationState,
-    /// Space that writes may use, in bytes.
+    /// The preallocated length of the file. Writes stay below it.
     pub(crate) reserved: u64,
     pub(crate) resizing: Resizing,
-    /// True once reserving ahead failed for want of space: only what is needed is asked for.
+    /// Preallocation has failed on a full disk, so the file grows only by what its batches need.
     pub(crate) skips_preallocation: bool,
-    /// Every shard has released its preallocated space since this writer last got any.
+    /// Since this file last grew, all shards have released their preallocated space, so waiting for that again is
+    /// futile.
     pub(crate) has_awaited_release: bool,
-    /// The file is known to have no space to spare.
+    /// The file is known to have no unused preallocated space.
     pub(crate) is_trimmed: bool,
-    /// The file was trimmed since its last check began, which may therefore find it too short.
+    /// The file was trimmed while a check for a lost file was running, so that check may wrongly find it too short.
     pub(crate) is_check_outdated: bool,
-    /// The file is open for writes to the page cache.
+    /// The file is open for buffered writes instead of direct I/O.
     pub(crate) is_cached: bool,
-    /// True for a recycled file: behind the end lie old batches instead of zeros.
+    /// The file belonged to a deleted segment, so old batches follow its end instead of zeros.
     pub(crate) is_recycled: bool,
-    /// True while nobody has seen to what lies in the file's last block behind its end: a crash that took a length back may have
-    /// left bytes there, which growing would show. It is cut before it is written.
+    /// The last block may hold leftover bytes after the segment's end: a crash can roll back a file's length and keep
+    /// its data, which growing the file would expose. The file is truncated before the next write.
     pub(crate) has_unverified_tail: bool,
-    /// True from a first batch that leaves a gap until the file is open: it has to hold zeros, and `ringlog.gaps` comes first.
+    /// The first batch starts above the base offset, and the file is not open yet. It must not be a recycled file, and
+    /// `ringlog.gaps` must be durable before it is written.
     pub(crate) needs_gaps_file: bool,
+    /// The end of the last appended batch.
     pub(crate) appended: u64,
     submitted: u64,
     written: u64,
     synced: u64,
-    syncing: bool,
-    flights: VecDeque<Flight>,
-    /// Ends of batches that are not yet durable, or not yet written.
-    marks: VecDeque<BatchEnd>,
-    /// The last batch end that is both.
-    settled: BatchEnd,
-    /// Where that batch begins, if this writer wrote it.
-    settled_from: Option<BatchEnd>,
-    /// It has written batches since its file was last checked for them.
+    is_syncing: bool,
+    /// The writes between `written` and `submitted`, in file order.
+    in_flight: VecDeque<InFlightWrite>,
+    /// The ends of the batches that are not yet both durable and written to this file.
+    batch_ends: VecDeque<BatchEnd>,
+    /// The end of the last batch that is both durable and written to this file.
+    last_complete: BatchEnd,
+    /// The start of that batch, if this writer wrote it.
+    last_complete_start: Option<BatchEnd>,
+    /// Batches were written since the last check that the file at the segment's path has them.
     pub(crate) is_unchecked: bool,
-    /// A check has found its [file lost](super::lost_file).
+    /// A check has found that the [file was deleted or replaced](super::lost_file).
     pub(crate) has_lost_file: bool,
-    /// The last batch end that is durable.
+    /// The end of the last durable batch.
     durable: BatchEnd,
-    /// Everything below has to be written and flushed here; what lies above becomes durable in the journal first.
+    /// Bytes below this position are committed by writing and flushing this file. Those above go to the journal, or are
+    /// not planned yet.
     direct_upto: u64,
-    /// Journaled bytes below are being written back, without a flush.
+    /// Journaled bytes below this position are being written back to this file, without a flush.
     write_back_upto: u64,
-    /// Everything below is to be flushed, whatever the log's durability.
+    /// Bytes below this position must be flushed, whatever the log's durability setting.
     flush_upto: u64,
-    /// The end of the last bytes that became durable in the journal.
+    /// The end of the last bytes that became durable in the journal. The journal must keep them until this file is
+    /// flushed that far.
     pinned_upto: u64,
-    /// What the journal has of the segment.
-    cover: Cover,
-    /// True once the segment takes no more batches.
+    journal: JournalRange,
+    /// The segment was rolled, and takes no more batches.
     pub(crate) is_rolled: bool,
-    /// Bytes of memory accounted as unwritten and not yet given back.
+    /// Bytes from this position on still count against the shard's limit on unwritten bytes.
     unwritten_from: u64,
 }
 
-/// Bytes of a segment in the journal: `from..durable` is durable there, `durable..submitted` on its way.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Cover {
-    from: u64,
-    durable: u64,
-    submitted: u64,
-}
-
-/// How far a segment's file has been created. `set/create.rs` takes the steps.
-///
-/// ```text
-///   Absent ─▶ Allocated ──────────────────────────▶ Done
-///                 └─▶ Journaled ─▶ Unconfirmed ─────┘
-/// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CreationState {
-    Absent,
-    /// It has its space, and its name is not durable. It is not written yet.
-    Allocated,
-    /// The same, and the journal was given its creation record with its first batches.
-    Journaled,
-    /// Its name is durable, so it is written. Only the journal acknowledges its batches while that record is in force.
-    Unconfirmed,
-    Done,
-    /// Its log went out of service on the way.
-    Abandoned,
-}
-
-/// What is happening to the file's length.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resizing {
-    No,
-    Growing,
-    /// The disk is full, and the shards are releasing their preallocated space.
-    AwaitsRelease,
-    /// Its own preallocated space goes once its writes have completed.
-    AwaitsTrim,
-    Trimming,
-}
-
-pub(crate) enum WriterFile {
-    Closed,
-    Opening,
-    Open(Rc<OpenFile>),
-}
-
-/// The end of a batch, as bytes and as offset, and the chained checksum of the headers up to there.
+/// The end of a batch: its byte position, the next offset, and the chained checksum of all batch headers up to there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchEnd {
     pub(crate) position: u64,
@@ -133,20 +102,20 @@ pub(crate) struct BatchEnd {
     pub(crate) header_crc: u32,
 }
 
-struct Flight {
+struct InFlightWrite {
     range: Range<u64>,
-    /// A zero block was written behind the range.
+    /// The write includes a block of zeros after the range.
     zero_terminator: bool,
-    /// It completes once it is durable.
+    /// The write includes a flush, so it is durable when it completes.
     synced: bool,
-    state: FlightState,
+    state: WriteState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum FlightState {
-    UnderWay,
+enum WriteState {
+    Pending,
     Done,
-    /// It stays where it is: nothing behind it counts as written, whatever became of that.
+    /// The write stays in the queue, so that no later write counts as written even if it succeeds.
     Failed,
 }
 
@@ -154,24 +123,25 @@ enum FlightState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WritePlan {
     pub(crate) range: Range<u64>,
-    /// Write one more block of zeros behind the range: old bytes must not follow the end.
+    /// Write a block of zeros after the range, so that recovery cannot mistake a recycled file's old bytes for a batch.
     pub(crate) zero_terminator: bool,
-    /// Somebody waits for it to be durable.
+    /// Flush as part of the write, because a commit is waiting for it.
     pub(crate) synced: bool,
 }
 
-/// The shape of writes here.
+/// How a segment's writes are issued.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteOptions {
+    /// Use direct I/O, which writes whole blocks.
     pub(crate) direct: bool,
     pub(crate) bytes_max: u64,
     pub(crate) in_flight_max: usize,
-    /// What somebody waits for is flushed as part of its write.
+    /// Combine a commit's write and flush into one operation.
     pub(crate) synced: bool,
 }
 
 impl SegmentWriter {
-    /// The write side of a segment whose first `end.position` bytes are on the device, flushed.
+    /// A writer for an existing segment that is written and flushed up to `end`.
     pub(crate) fn new(base: i64, end: BatchEnd) -> SegmentWriter {
         let at = end.position;
         SegmentWriter {
@@ -192,11 +162,11 @@ impl SegmentWriter {
             submitted: at,
             written: at,
             synced: at,
-            syncing: false,
-            flights: VecDeque::new(),
-            marks: VecDeque::new(),
-            settled: end,
-            settled_from: None,
+            is_syncing: false,
+            in_flight: VecDeque::new(),
+            batch_ends: VecDeque::new(),
+            last_complete: end,
+            last_complete_start: None,
             is_unchecked: false,
             has_lost_file: false,
             durable: end,
@@ -204,13 +174,13 @@ impl SegmentWriter {
             write_back_upto: at,
             flush_upto: at,
             pinned_upto: at,
-            cover: Cover { from: at, durable: at, submitted: at },
+            journal: JournalRange { from: at, durable: at, submitted: at },
             is_rolled: false,
             unwritten_from: at,
         }
     }
 
-    /// The write side of an empty segment without a file.
+    /// A writer for a new segment, whose file is yet to be created.
     pub(crate) fn without_file(base: i64) -> SegmentWriter {
         SegmentWriter {
             creation: CreationState::Absent,
@@ -222,14 +192,15 @@ impl SegmentWriter {
         self.creation == CreationState::Done
     }
 
-    /// A batch was appended that ends at `offset`, and its header joined the chained checksum.
+    /// Records an appended batch of `len` bytes. `offset` is the log end offset after it, and `header_crc` includes its
+    /// header.
     pub(crate) fn appended(&mut self, len: u64, offset: i64, header_crc: u32) {
         assert!(!self.is_rolled, "a rolled segment takes no batches");
         self.appended += len;
-        self.marks.push_back(BatchEnd { position: self.appended, offset, header_crc });
+        self.batch_ends.push_back(BatchEnd { position: self.appended, offset, header_crc });
     }
 
-    /// The last batch end that is durable.
+    /// The end of the last durable batch, as of the last [`Self::advance_durable`].
     pub(crate) fn durable(&self) -> BatchEnd {
         self.durable
     }
@@ -238,11 +209,11 @@ impl SegmentWriter {
         self.written
     }
 
-    /// What its file must show by now.
+    /// What the file at the segment's path must contain, unless it was deleted or replaced.
     pub(crate) fn expected_file(&self) -> ExpectedFile {
         let first = BatchEnd { position: 0, offset: self.base, header_crc: 0 };
         let batches = self
-            .settled_from
+            .last_complete_start
             .filter(|_| self.is_unchecked || self.is_rolled)
             .map_or_else(Vec::new, |last| vec![first, last]);
         // A move to another log directory closes the file, and does not copy its reserved space.
@@ -250,12 +221,17 @@ impl SegmentWriter {
         ExpectedFile { len_min: self.written.max(reserved), batches }
     }
 
+    /// Whether no operation on the file is in flight: no write, flush, resize, open or creation.
     pub(crate) fn is_quiet(&self) -> bool {
-        let is_over = self.flights.iter().all(|flight| flight.state != FlightState::UnderWay);
+        let are_writes_finished = self.in_flight.iter().all(|write| write.state != WriteState::Pending);
         let is_resizing = !matches!(self.resizing, Resizing::No | Resizing::AwaitsTrim);
-        let is_naming =
+        let is_being_created =
             !matches!(self.creation, CreationState::Absent | CreationState::Done | CreationState::Abandoned);
-        is_over && !self.syncing && !is_resizing && !is_naming && !matches!(self.file, WriterFile::Opening)
+        are_writes_finished
+            && !self.is_syncing
+            && !is_resizing
+            && !is_being_created
+            && !matches!(self.file, WriterFile::Opening)
     }
 
     pub(crate) fn has_unsubmitted(&self) -> bool {
@@ -270,35 +246,37 @@ impl SegmentWriter {
         self.synced == self.appended && self.is_created()
     }
 
+    /// Whether written bytes of a direct commit await a flush that can start now.
     pub(crate) fn needs_sync(&self) -> bool {
         // A flush now would make nothing durable, and the write in flight needs another anyway.
-        let is_early = !self.flights.is_empty() && self.written < self.direct_upto && self.written <= self.flushed();
-        let is_blocked = self.syncing || self.resizing == Resizing::Trimming;
+        let is_early =
+            !self.in_flight.is_empty() && self.written < self.direct_upto && self.written <= self.flushed_end();
+        let is_blocked = self.is_syncing || self.resizing == Resizing::Trimming;
         self.synced < self.written.min(self.direct_upto) && !is_blocked && !is_early
     }
 
-    /// Everything below is flushed.
+    /// The position up to which the file is flushed.
     pub(crate) fn synced(&self) -> u64 {
         self.synced
     }
 
-    /// Bytes at the end of which nobody has decided yet how they become durable.
+    /// The appended bytes for which the commit policy has not yet chosen the journal or a direct write.
     pub(crate) fn unplanned_bytes(&self) -> u64 {
-        self.appended - self.direct_upto.max(self.cover.submitted)
+        self.appended - self.direct_upto.max(self.journal.submitted)
     }
 
-    /// Bytes at the end that are in no write and no journal block yet.
+    /// The appended bytes that were submitted neither to this file nor to the journal.
     pub(crate) fn waiting_bytes(&self) -> u64 {
-        self.appended - self.submitted.max(self.cover.submitted)
+        self.appended - self.submitted.max(self.journal.submitted)
     }
 
     pub(crate) fn waiting_batches(&self) -> usize {
         self.batches_above(self.appended - self.waiting_bytes())
     }
 
-    /// Bytes that are not durable yet, waiting or not.
+    /// The appended bytes that are not durable yet, whether submitted or not.
     pub(crate) fn outstanding_bytes(&self, needs_flush: bool) -> u64 {
-        self.appended - self.reached(needs_flush)
+        self.appended - self.durable_position(needs_flush)
     }
 
     /// Bytes that were not durable at the last [`SegmentWriter::advance_durable`], or were appended since.
@@ -311,27 +289,21 @@ impl SegmentWriter {
     }
 
     fn batches_above(&self, position: u64) -> usize {
-        self.marks.len() - self.marks.partition_point(|mark| mark.position <= position)
+        self.batch_ends.len() - self.batch_ends.partition_point(|batch_end| batch_end.position <= position)
     }
 
-    /// Gives back the room of lists that are empty while nothing is appended.
+    /// Frees the queues' spare capacity, for an idle log.
     pub(crate) fn shrink(&mut self) {
-        self.flights.shrink_to_fit();
-        self.marks.shrink_to_fit();
+        self.in_flight.shrink_to_fit();
+        self.batch_ends.shrink_to_fit();
     }
 
-    /// Everything appended so far is written and flushed here.
+    /// Commits everything that was appended so far by writing and flushing this file.
     pub(crate) fn commit_directly(&mut self) {
         self.direct_upto = self.appended;
     }
 
-    /// What the journal has of the segment is written and flushed here, too.
-    pub(crate) fn flush_journaled(&mut self) {
-        let end = self.journaled_end();
-        (self.direct_upto, self.flush_upto) = (self.direct_upto.max(end), self.flush_upto.max(end));
-    }
-
-    /// What is written is flushed, whatever the log's durability.
+    /// Requests a flush of the written bytes, whatever the log's durability setting.
     pub(crate) fn request_flush(&mut self) {
         self.flush_upto = self.flush_upto.max(self.written.min(self.direct_upto));
     }
@@ -340,27 +312,12 @@ impl SegmentWriter {
         self.synced < self.flush_upto
     }
 
-    /// Everything below will be written and flushed here without further ado.
+    /// The position up to which this file will be written and flushed without a further request.
     pub(crate) fn flushing_upto(&self, needs_flush: bool) -> u64 {
         if needs_flush { self.direct_upto } else { self.flush_upto }
     }
 
-    /// The bytes that only the journal and memory have, and that are not on their way to the file.
-    pub(crate) fn journal_only_range(&self) -> Range<u64> {
-        let from = self.submitted.max(self.direct_upto).max(self.write_back_upto);
-        from..from.max(self.pinned_upto)
-    }
-
-    /// The whole blocks among the [deferred](SegmentWriter::journal_only_range) bytes are written.
-    pub(crate) fn write_back(&mut self) {
-        self.write_back_upto = self.write_back_upto.max(self.pinned_upto - self.pinned_upto % BLOCK_BYTES);
-    }
-
-    pub(crate) fn is_writing_back(&self) -> bool {
-        self.written < self.write_back_upto || self.is_flush_requested()
-    }
-
-    /// Whether what was appended has no certain place in a file yet.
+    /// Whether the appended bytes exceed the preallocated space.
     pub(crate) fn needs_allocation(&self) -> bool {
         self.appended > self.reserved
     }
@@ -369,203 +326,199 @@ impl SegmentWriter {
         matches!(self.resizing, Resizing::AwaitsTrim | Resizing::Trimming)
     }
 
-    /// `range` is on its way into the journal.
-    pub(crate) fn submitted_to_journal(&mut self, range: Range<u64>) {
-        if self.cover.submitted != range.start {
-            self.cover = Cover { from: range.start, durable: range.start, submitted: range.start };
-        }
-        self.cover.submitted = range.end;
-    }
-
-    /// The journal has everything below `upto` that it was given.
-    pub(crate) fn handle_journal_commit(&mut self, upto: u64) {
-        self.cover.durable = self.cover.durable.max(upto.min(self.cover.submitted));
-        self.pinned_upto = self.pinned_upto.max(upto);
-    }
-
-    /// The journal has refused or lost something. All that is not durable there yet is written here instead.
-    pub(crate) fn handle_journal_failure(&mut self) {
-        self.cover.submitted = self.cover.durable;
-        self.commit_directly();
-    }
-
-    /// The journal made something durable that is not flushed here.
-    pub(crate) fn has_unflushed_journal_data(&self) -> bool {
-        self.synced < self.journaled_end()
-    }
-
-    fn journaled_end(&self) -> u64 {
-        self.pinned_upto.max(if self.cover.from < self.cover.submitted { self.cover.submitted } else { 0 })
-    }
-
-    /// True while there is something to write that should not wait.
+    /// Whether a commit or a write-back has bytes that are not submitted yet.
     pub(crate) fn wants_write(&self) -> bool {
         self.submitted < self.direct_upto.max(self.write_back_upto)
     }
 
-    /// Whether it has batches, and no file is being allocated for them.
+    /// Whether the segment has batches, and the creation of its file has not begun.
     pub(crate) fn wants_file(&self) -> bool {
-        self.creation == CreationState::Absent && self.appended > 0 && self.is_closed()
+        self.creation == CreationState::Absent && self.appended > 0 && self.is_file_closed()
     }
 
     /// Whether its file is closed, and is needed for a write, a flush or an allocation.
     pub(crate) fn wants_open(&self) -> bool {
         let is_needed =
             || self.wants_write() || (self.unplanned_bytes() > 0 && self.needs_allocation()) || self.needs_sync();
-        self.is_closed() && matches!(self.creation, CreationState::Unconfirmed | CreationState::Done) && is_needed()
+        self.is_file_closed()
+            && matches!(self.creation, CreationState::Unconfirmed | CreationState::Done)
+            && is_needed()
     }
 
-    fn is_closed(&self) -> bool {
+    fn is_file_closed(&self) -> bool {
         matches!(self.file, WriterFile::Closed) && self.resizing == Resizing::No
     }
 
-    /// An acknowledgement waits for this file, not only for the journal.
+    /// Whether an acknowledgement waits for I/O on this file, and not only for the journal.
     pub(crate) fn blocks_acknowledgement(&self) -> bool {
-        self.synced < self.direct_upto && (self.direct_upto > self.cover.submitted || self.cover.from > self.synced)
+        self.synced < self.direct_upto && (self.direct_upto > self.journal.submitted || self.journal.from > self.synced)
     }
 
-    /// The durable end: flushed here, or flushed here and from there on in the journal.
-    fn flushed(&self) -> u64 {
-        if self.cover.from <= self.synced { self.synced.max(self.cover.durable) } else { self.synced }
+    /// The end of the bytes that survive a power failure: those flushed to this file, and the journaled ones that
+    /// follow them without a gap.
+    fn flushed_end(&self) -> u64 {
+        if self.journal.from <= self.synced { self.synced.max(self.journal.durable) } else { self.synced }
     }
 
-    /// The durable end for a log that needs a flush, or only a write.
-    fn reached(&self, needs_flush: bool) -> u64 {
+    /// The end of the bytes that may be acknowledged. Without `needs_flush`, being written is enough.
+    fn durable_position(&self, needs_flush: bool) -> u64 {
         match needs_flush {
-            true => self.flushed(),
-            false if self.cover.from <= self.written => self.written.max(self.cover.durable),
+            true => self.flushed_end(),
+            false if self.journal.from <= self.written => self.written.max(self.journal.durable),
             false => self.written,
         }
     }
 
-    /// The next write, if one may start now. At most one write is in flight a block.
-    pub(crate) fn next_write(&self, shape: &WriteOptions) -> Option<WritePlan> {
+    /// The next write, if one may start now. Writes in flight never overlap in a block.
+    pub(crate) fn next_write(&self, options: &WriteOptions) -> Option<WritePlan> {
         let end = self.writable_end().min(self.direct_upto.max(self.write_back_upto));
-        if end <= self.submitted || self.flights.len() >= shape.in_flight_max || self.is_trimming() {
+        if end <= self.submitted || self.in_flight.len() >= options.in_flight_max || self.is_trimming() {
             return None;
         }
-        // Behind unflushed bytes a flush of the whole file has to follow anyway.
-        let synced = shape.synced && self.submitted < self.direct_upto && (self.synced >= self.written || self.syncing);
-        if !shape.direct {
-            let range = self.submitted..end.min(self.submitted + shape.bytes_max);
+        // After unflushed bytes, a flush of the whole file has to follow anyway, so a synced write would gain nothing.
+        let synced =
+            options.synced && self.submitted < self.direct_upto && (self.synced >= self.written || self.is_syncing);
+        if !options.direct {
+            let range = self.submitted..end.min(self.submitted + options.bytes_max);
             return Some(WritePlan { range, zero_terminator: false, synced });
         }
+
+        // A direct write starts at a block boundary, so it rewrites the partial last block of the previous write.
         let start = self.submitted - self.submitted % BLOCK_BYTES;
-        let most = start + shape.bytes_max;
-        if self.flights.is_empty() {
-            let range = start..end.min(most);
+        let end_max = start + options.bytes_max;
+        if self.in_flight.is_empty() {
+            let range = start..end.min(end_max);
             let zero_terminator = self.needs_zero_terminator(&range);
             return Some(WritePlan { range, zero_terminator, synced });
         }
-        let begun_block_in_flight = start != self.submitted || self.flights.iter().any(|flight| flight.zero_terminator);
-        let whole = end - end % BLOCK_BYTES;
-        if begun_block_in_flight || whole < start + PARALLEL_MIN {
+
+        // A concurrent write must not share a block with an earlier one, and leaves its own partial block to a later
+        // one.
+        let is_last_block_in_flight =
+            start != self.submitted || self.in_flight.iter().any(|write| write.zero_terminator);
+        let whole_blocks_end = end - end % BLOCK_BYTES;
+        if is_last_block_in_flight || whole_blocks_end < start + PARALLEL_WRITE_BYTES_MIN {
             return None;
         }
-        Some(WritePlan { range: start..whole.min(most), zero_terminator: false, synced })
+        Some(WritePlan { range: start..whole_blocks_end.min(end_max), zero_terminator: false, synced })
     }
 
-    /// The write was submitted, up to `end` (a driver takes only so many slices at once).
+    /// Records that `plan` was submitted up to `end`, which is short of its range if it had too many slices for one
+    /// write.
     pub(crate) fn submitted(&mut self, plan: &WritePlan, end: u64) {
+        debug_assert!(end <= plan.range.end, "a write stays within its plan");
         let range = plan.range.start..end;
-        self.flights.push_back(Flight {
+        self.in_flight.push_back(InFlightWrite {
             range,
             zero_terminator: plan.zero_terminator,
             synced: plan.synced,
-            state: FlightState::UnderWay,
+            state: WriteState::Pending,
         });
         self.submitted = end;
     }
 
-    /// The write that began at `start` and ended at `end` completed.
+    /// Records that the write of `range` has completed. Only a contiguous prefix of the file counts as written.
     pub(crate) fn completed(&mut self, range: &Range<u64>) {
-        self.end_flight(range, FlightState::Done);
-        while let Some(flight) = self.flights.pop_front_if(|flight| flight.state == FlightState::Done) {
-            self.written = self.written.max(flight.range.end);
-            // What lies before it may have been written without a flush.
-            if flight.synced && flight.range.start <= self.synced {
-                self.synced = self.synced.max(flight.range.end);
+        self.finish_write(range, WriteState::Done);
+        while let Some(write) = self.in_flight.pop_front_if(|write| write.state == WriteState::Done) {
+            self.written = self.written.max(write.range.end);
+            // A synced write says nothing about earlier bytes that were written without a flush.
+            if write.synced && write.range.start <= self.synced {
+                self.synced = self.synced.max(write.range.end);
             }
         }
     }
 
-    /// The write failed and is not repeated.
+    /// Records that the write of `range` has failed. It is not retried.
     pub(crate) fn failed(&mut self, range: &Range<u64>) {
-        self.end_flight(range, FlightState::Failed);
+        self.finish_write(range, WriteState::Failed);
     }
 
-    fn end_flight(&mut self, range: &Range<u64>, state: FlightState) {
-        let is_it = |flight: &&mut Flight| flight.state == FlightState::UnderWay && flight.range == *range;
-        let Some(flight) = self.flights.iter_mut().find(is_it) else {
+    fn finish_write(&mut self, range: &Range<u64>, state: WriteState) {
+        let is_this_write = |write: &&mut InFlightWrite| write.state == WriteState::Pending && write.range == *range;
+        let Some(write) = self.in_flight.iter_mut().find(is_this_write) else {
             panic!("write {range:?} of segment {} was not in flight", self.base)
         };
-        flight.state = state;
+        write.state = state;
     }
 
-    /// A flush starts; it covers what is returned.
+    /// Records the start of a flush, and returns the position up to which it covers the file.
     pub(crate) fn begin_sync(&mut self) -> u64 {
-        self.syncing = true;
+        self.is_syncing = true;
         self.written
     }
 
+    /// Records the end of a flush. `upto` is the result of [`Self::begin_sync`], or `None` if the flush failed.
     pub(crate) fn end_sync(&mut self, upto: Option<u64>) {
-        self.syncing = false;
+        self.is_syncing = false;
         self.synced = self.synced.max(upto.unwrap_or(0));
     }
 
-    /// Where durability stands now; the offset moved if it differs from the last answer.
+    /// Advances the durable position past the completed writes and flushes, and returns the durable offset.
     pub(crate) fn advance_durable(&mut self, needs_flush: bool) -> i64 {
         let upto = match self.creation {
             CreationState::Done if marks::planted!("engine: acknowledge before the write") => self.appended,
-            CreationState::Done => self.reached(needs_flush),
-            _ if self.cover.from == 0 => self.cover.durable,
+            CreationState::Done => self.durable_position(needs_flush),
+            // Until the file exists durably, only a journal that has the segment from its first byte can restore it.
+            _ if self.journal.from == 0 => self.journal.durable,
             _ => 0,
         };
-        self.durable =
-            self.last_mark(upto).filter(|mark| mark.position > self.durable.position).unwrap_or(self.durable);
+        self.durable = self
+            .last_batch_end(upto)
+            .filter(|batch_end| batch_end.position > self.durable.position)
+            .unwrap_or(self.durable);
 
-        let settled = self.durable.position.min(self.written);
-        while let Some(mark) = self.marks.pop_front_if(|mark| mark.position <= settled) {
-            (self.settled_from, self.settled, self.is_unchecked) = (Some(self.settled), mark, true);
+        // A batch end is needed until its batch is both durable and written, which happens in either order.
+        let complete_end = self.durable.position.min(self.written);
+        while let Some(batch_end) = self.batch_ends.pop_front_if(|batch_end| batch_end.position <= complete_end) {
+            (self.last_complete_start, self.last_complete, self.is_unchecked) =
+                (Some(self.last_complete), batch_end, true);
         }
         self.durable.offset
     }
 
-    /// Bytes that became written since the last call.
+    /// The bytes that were written since the last call. They no longer count as unwritten.
     pub(crate) fn take_newly_written(&mut self) -> u64 {
-        let newly = self.written.saturating_sub(self.unwritten_from);
+        let newly_written = self.written.saturating_sub(self.unwritten_from);
         self.unwritten_from = self.unwritten_from.max(self.written);
-        newly
+        newly_written
     }
 
-    /// The last batch end that is on the device.
+    /// The end of the last batch that is completely written to this file.
     pub(crate) fn last_written_batch_end(&self) -> BatchEnd {
-        self.last_mark(self.written).unwrap_or(self.settled)
+        self.last_batch_end(self.written).unwrap_or(self.last_complete)
     }
 
-    /// Bytes that never became written and are not counted any more: the log is given up.
+    /// Stops counting the bytes that will never be written, because the log is truncated or deleted. Returns how many.
     pub(crate) fn discard_unwritten(&mut self) -> u64 {
         let unwritten = self.appended - self.unwritten_from;
         self.unwritten_from = self.appended;
         unwritten
     }
 
-    /// Whole batches that fit the reserved space.
+    /// The end of the last batch that fits the preallocated space.
     fn writable_end(&self) -> u64 {
         if self.appended <= self.reserved {
             return self.appended;
         }
-        self.last_mark(self.reserved).map_or(self.submitted, |mark| mark.position)
+        self.last_batch_end(self.reserved).map_or(self.submitted, |batch_end| batch_end.position)
     }
 
-    /// The last of the marks at or below `position`.
-    fn last_mark(&self, position: u64) -> Option<BatchEnd> {
-        // A journaled log keeps thousands of marks until its segment is written, and a binary search of them misses the CPU cache.
-        let recent = self.marks.iter().rev().take(RECENT_MARKS).find(|mark| mark.position <= position);
-        let older = || self.marks.get(self.marks.partition_point(|mark| mark.position <= position).checked_sub(1)?);
+    /// The last tracked batch end at or below `position`.
+    fn last_batch_end(&self, position: u64) -> Option<BatchEnd> {
+        // A journaled log keeps thousands of batch ends until its segment is written, and a binary search of them
+        // misses the CPU cache.
+        let recent =
+            self.batch_ends.iter().rev().take(RECENT_BATCH_ENDS).find(|batch_end| batch_end.position <= position);
+        let older = || {
+            self.batch_ends
+                .get(self.batch_ends.partition_point(|batch_end| batch_end.position <= position).checked_sub(1)?)
+        };
         recent.or_else(older).copied()
     }
 
+    /// Whether the zero padding of the write's last block is shorter than a batch header, so that a recycled file's old
+    /// bytes could complete one.
     fn needs_zero_terminator(&self, range: &Range<u64>) -> bool {
         let padded = range.end.next_multiple_of(BLOCK_BYTES);
         self.is_recycled && padded - range.end < ZERO_TERMINATOR_BYTES && padded + BLOCK_BYTES <= self.reserved

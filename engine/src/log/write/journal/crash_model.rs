@@ -1,5 +1,5 @@
-//! Ring and reader against each other: whatever was durable and is not in its segment yet is found in the file after a
-//! crash at any moment, and a crash is never taken for damage.
+//! A model test of the ring and the journal parser: after a crash at any moment, every durable batch that is not
+//! flushed to its segment is found in the file, and the crash is never mistaken for corruption.
 
 use super::ring::{Ring, Room};
 use crate::io::sim::Rng;
@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 const BYTES: u64 = JOURNAL_REGIONS as u64 * 4 * BLOCK_BYTES;
 
 /// A log, and the end of its bytes in a block.
-type Stretch = (usize, u64);
+type LogEnd = (usize, u64);
 
-struct Walk {
+struct Model {
     rng: Rng,
-    ring: Ring<Vec<Stretch>>,
+    ring: Ring<Vec<LogEnd>>,
     file: Vec<u8>,
-    /// Blocks under way: sequence, position, bytes.
+    /// The blocks in flight: sequence number, file offset and bytes.
     flights: Vec<(u64, u64, Slice)>,
     /// Bytes of each log that were given to the journal, are durable there, and are flushed in the segment.
     logs: [(u64, u64, u64); 3],
@@ -26,10 +26,10 @@ struct Walk {
     pins: [Option<u64>; 3],
 }
 
-impl Walk {
-    fn new(seed: u64) -> Walk {
+impl Model {
+    fn new(seed: u64) -> Model {
         let (ring, file) = (Ring::new(2 * BYTES, BYTES), vec![0; 2 * BYTES as usize]);
-        Walk { rng: Rng::new(seed), ring, file, flights: Vec::new(), logs: [(0, 0, 0); 3], pins: [None; 3] }
+        Model { rng: Rng::new(seed), ring, file, flights: Vec::new(), logs: [(0, 0, 0); 3], pins: [None; 3] }
     }
 
     fn step(&mut self) {
@@ -38,7 +38,7 @@ impl Walk {
         }
         match self.rng.below(4) {
             0 | 1 => self.begin(),
-            2 if !self.flights.is_empty() => self.land(),
+            2 if !self.flights.is_empty() => self.complete_write(),
             _ => self.flush(),
         }
     }
@@ -48,20 +48,20 @@ impl Walk {
             return;
         }
         let mut records = Vec::new();
-        let mut stretches = Vec::new();
+        let mut log_ends = Vec::new();
         for (n, log) in self.logs.iter_mut().enumerate() {
             let len = self.rng.below(3000);
             if self.rng.coin() && len > 0 {
-                let place = RecordHeader {
+                let header = RecordHeader {
                     kind: RecordKind::Batches,
                     topic_id: [n as u8; 16],
                     partition: 0,
                     base: 0,
                     position: log.0,
                 };
-                records.push((place, vec![Slice::from(vec![n as u8; len as usize])]));
+                records.push((header, vec![Slice::from(vec![n as u8; len as usize])]));
                 log.0 += len;
-                stretches.push((n, log.0));
+                log_ends.push((n, log.0));
             }
         }
         let payload: usize = records.iter().map(|(_, slices)| RECORD_HEADER_LEN + slices[0].len()).sum();
@@ -72,31 +72,31 @@ impl Walk {
                 at
             }
             Room::Marker(at) => {
-                self.undo(&stretches, &records);
-                (records, stretches) = (Vec::new(), Vec::new());
+                self.undo(&log_ends, &records);
+                (records, log_ends) = (Vec::new(), Vec::new());
                 at
             }
-            Room::Full => return self.undo(&stretches, &records),
+            Room::Full => return self.undo(&log_ends, &records),
         };
         let sequence = self.ring.next_sequence();
         let block = Block { sequence, nonce: 77, needed: self.ring.needed(), durable: self.ring.durable() };
-        let bytes = block.seal(records.iter().map(|(place, slices)| (*place, &slices[..])));
-        self.ring.begin(at, bytes.len() as u64, stretches);
+        let bytes = block.seal(records.iter().map(|(header, slices)| (*header, &slices[..])));
+        self.ring.begin(at, bytes.len() as u64, log_ends);
         self.flights.push((sequence, at, bytes));
     }
 
-    fn undo(&mut self, stretches: &[Stretch], records: &[(RecordHeader, Vec<Slice>)]) {
-        for (stretch, (place, _)) in stretches.iter().zip(records) {
-            self.logs[stretch.0].0 = place.position;
+    fn undo(&mut self, log_ends: &[LogEnd], records: &[(RecordHeader, Vec<Slice>)]) {
+        for (log_end, (header, _)) in log_ends.iter().zip(records) {
+            self.logs[log_end.0].0 = header.position;
         }
     }
 
-    fn land(&mut self) {
+    fn complete_write(&mut self) {
         let n = self.rng.below(self.flights.len() as u64) as usize;
         let (sequence, at, bytes) = self.flights.remove(n);
         self.file[at as usize..at as usize + bytes.len()].copy_from_slice(&bytes);
-        for (position, stretches) in self.ring.completed(sequence) {
-            for (n, upto) in stretches {
+        for (position, log_ends) in self.ring.completed(sequence) {
+            for (n, upto) in log_ends {
                 self.logs[n].1 = upto;
                 self.pins[n].get_or_insert(position);
             }
@@ -110,7 +110,7 @@ impl Walk {
         self.ring.release_below(self.pins.into_iter().flatten().min().unwrap_or(u64::MAX));
     }
 
-    /// What a power cut leaves: of what was under way each sector is there or not.
+    /// Simulates a power failure, in which each sector of a write in flight is either written or not.
     fn check(&mut self) {
         let mut left = self.file.clone();
         for (_, at, bytes) in &self.flights {
@@ -124,9 +124,9 @@ impl Walk {
         }
         let live = records_of(&left).unwrap_or_else(|damage| panic!("{damage:?} after a crash"));
         let mut found: BTreeMap<u8, u64> = BTreeMap::new();
-        for (place, bytes) in live {
-            let upto = place.position + bytes.len() as u64;
-            let known = found.entry(place.topic_id[0]).or_default();
+        for (header, bytes) in live {
+            let upto = header.position + bytes.len() as u64;
+            let known = found.entry(header.topic_id[0]).or_default();
             *known = upto.max(*known);
         }
         for (n, &(_, durable, flushed)) in self.logs.iter().enumerate() {
@@ -140,12 +140,12 @@ impl Walk {
 }
 
 #[test]
-fn what_is_durable_is_found_after_a_crash_at_any_moment() {
+fn durable_batches_survive_a_crash_at_any_moment() {
     for seed in 0..60 {
-        let mut walk = Walk::new(seed);
+        let mut model = Model::new(seed);
         for _ in 0..400 {
-            walk.step();
-            walk.check();
+            model.step();
+            model.check();
         }
     }
 }

@@ -14,35 +14,40 @@ use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A journal takes at most this part of the free space: room for records comes first.
+/// A journal takes at most the free space divided by this number, to leave the rest to segments.
 const SPACE_SHARE: u64 = 16;
 
-/// Where a journal is.
+/// The paths of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Location {
-    /// In the log directory: the journal, or the link to it.
+    /// The file in the log directory: the journal itself, or a link to it.
     entry: PathBuf,
-    /// The journal on another device.
+    /// The journal's path, if it is on another device.
     external: Option<PathBuf>,
 }
 
-/// A new journal.
+/// The result of [`create`].
 pub(crate) struct Created {
     pub(crate) location: Location,
     pub(crate) nonce: u64,
     pub(crate) takes_creations: bool,
+    /// The size to which the ring can grow.
     pub(crate) file_bytes: u64,
+    /// The initial size of the ring.
     pub(crate) bytes: u64,
 }
 
-/// What [`create`] is to create.
+/// The parameters of [`create`].
 pub(crate) struct CreateOptions {
-    /// Its name in the log directory.
+    /// The journal's path in the log directory.
     pub(crate) entry: PathBuf,
-    /// The start of its path on another device. Files whose paths start the same are earlier journals of this log directory.
+    /// The prefix of its path, if it is on another device. Files with the same prefix are earlier journals of this log
+    /// directory.
     pub(crate) external_prefix: Option<PathBuf>,
     pub(crate) takes_creations: bool,
+    /// The size to which the ring can grow, if the disk has enough space.
     pub(crate) file_bytes: u64,
+    /// The initial size of the ring.
     pub(crate) bytes: u64,
 }
 
@@ -51,7 +56,7 @@ impl Location {
         self.external.as_ref().unwrap_or(&self.entry)
     }
 
-    /// Fails unless its disk can spare `bytes` more.
+    /// Fails unless the journal's disk can spare `bytes` more.
     pub(crate) async fn check_free_space(&self, io: &Io, bytes: u64) -> io::Result<()> {
         let free = file_ops::free_bytes(io, names::parent(self.file())).await?;
         if free / SPACE_SHARE >= bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
@@ -62,66 +67,67 @@ impl Location {
         file_ops::unlink(io, &self.entry).await?;
         file_ops::sync_dir(io, names::parent(&self.entry)).await?;
         if let Some(external) = &self.external {
-            // The next journal's creation removes one that stays.
+            // If this fails, the creation of the next journal removes the file.
             let _ = file_ops::unlink(io, external).await;
         }
         Ok(())
     }
 }
 
-/// Creates an empty journal durably, a smaller one where there is little room. A shutdown does not wait for it.
+/// Durably creates an empty journal, which is smaller than requested if the disk is nearly full. It is interrupted once
+/// `closing` is set, so that a shutdown does not wait for it.
 pub(crate) async fn create(
     io: &Io,
     scheduler: &DiskScheduler,
-    order: CreateOptions,
+    options: CreateOptions,
     closing: &Cell<bool>,
 ) -> io::Result<Created> {
     let nonce = io.random();
-    // On the disk that needs a journal most, each flush takes a second.
-    let private = names::parent(&order.entry);
+    // Skip the directory flushes if possible: on the slow disks that need a journal most, each takes a second.
+    let private = names::parent(&options.entry);
     if file_ops::if_exists(file_ops::list(io, private).await)?.is_none() {
         file_ops::create_private_dirs(io, names::parent(private)).await?;
     }
-    let external = match &order.external_prefix {
+    let external = match &options.external_prefix {
         Some(prefix) => {
             // An earlier attempt may have left its link, which must not outlive its journal.
-            file_ops::unlink(io, &order.entry).await?;
+            file_ops::unlink(io, &options.entry).await?;
             file_ops::sync_dir(io, private).await?;
             Some(replace_external(io, prefix, nonce).await?)
         }
         None => None,
     };
-    let location = Location { entry: order.entry, external };
+    let location = Location { entry: options.entry, external };
 
     let free = file_ops::free_bytes(io, names::parent(location.file())).await?;
-    let file_bytes = fitting(order.file_bytes, free).ok_or(io::ErrorKind::StorageFull)?;
-    let bytes = (order.bytes / JOURNAL_UNIT * JOURNAL_UNIT).clamp(JOURNAL_BYTES_MIN, file_bytes);
+    let file_bytes = size_that_fits(options.file_bytes, free).ok_or(io::ErrorKind::StorageFull)?;
+    let bytes = (options.bytes / JOURNAL_UNIT * JOURNAL_UNIT).clamp(JOURNAL_BYTES_MIN, file_bytes);
 
     let temporary = names::temporary(location.file());
     let prepare = async {
         file_ops::unlink(io, &temporary).await?;
         let file = OpenFile::open(io, &temporary, write_mode(io)).await?;
-        file_ops::set_len(io, &file, file_bytes + if order.takes_creations { JOURNAL_TRAILER_BYTES } else { 0 })
+        file_ops::set_len(io, &file, file_bytes + if options.takes_creations { JOURNAL_TRAILER_BYTES } else { 0 })
             .await?;
         grow(io, scheduler, &file, file_bytes, 0..bytes, closing).await?;
         file_ops::rename(io, &temporary, location.file()).await
     };
     if let Err(error) = prepare.await {
-        // It is the first error that counts; a start removes what stays.
+        // The first error is the one to report. Startup removes any leftover.
         let _ = file_ops::unlink(io, &temporary).await;
         return Err(error);
     }
 
-    // From here on a failure leaves an empty journal, which a start removes.
+    // From here on, a failure leaves an empty journal, which startup removes.
     file_ops::sync_dir(io, names::parent(location.file())).await?;
     if let Some(external) = &location.external {
         file_ops::replace(io, &location.entry, Link { target: external.clone() }.encode()).await?;
     }
-    Ok(Created { location, nonce, takes_creations: order.takes_creations, file_bytes, bytes })
+    Ok(Created { location, nonce, takes_creations: options.takes_creations, file_bytes, bytes })
 }
 
-/// Zeroes the part of each region that a ring of `sizes.end` bytes has beyond one of `sizes.start`, durably. Commits then overwrite
-/// existing blocks, which needs no flush of the file system's metadata.
+/// Grows the ring from `sizes.start` to `sizes.end` bytes, by durably zeroing the added part of each region. Commits
+/// then overwrite existing blocks, which needs no flush of the file system's metadata.
 pub(crate) async fn grow(
     io: &Io,
     scheduler: &DiskScheduler,
@@ -150,7 +156,7 @@ pub(crate) async fn grow(
             return Err(io::ErrorKind::Interrupted.into());
         }
 
-        // All regions advance together: on the disk that needs a journal most, each round waits behind a flush of every log.
+        // All regions advance together, because on a slow disk each round of writes waits behind a flush of every log.
         let wanted = ZERO_BYTES.min((to - at) as usize) * JOURNAL_REGIONS;
         let admitted = scheduler.admit(io, Background::Maintenance, wanted).await;
         let len = (admitted / JOURNAL_REGIONS).next_multiple_of(BLOCK_BYTES as usize);
@@ -185,8 +191,8 @@ pub(crate) async fn open(io: &Io, path: &Path) -> io::Result<std::rc::Rc<OpenFil
     Ok(file)
 }
 
-/// The size of a journal that is to have `wanted` bytes where `free` are: halved until it fits, down to what is worth having.
-fn fitting(wanted: u64, free: u64) -> Option<u64> {
+/// Halves the `wanted` size until it fits the `free` space. `None` if it would become too small to be useful.
+fn size_that_fits(wanted: u64, free: u64) -> Option<u64> {
     let sizes = std::iter::successors(Some(wanted), |bytes| Some(bytes / 2 / JOURNAL_UNIT * JOURNAL_UNIT));
     sizes.take_while(|bytes| *bytes >= JOURNAL_BYTES_MIN).find(|bytes| free / SPACE_SHARE >= *bytes)
 }
@@ -196,13 +202,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn little_room_makes_a_smaller_journal() {
+    fn the_journal_is_smaller_on_a_nearly_full_disk() {
         const MIB: u64 = 1 << 20;
         for (free, bytes) in
             [(4096 * MIB, Some(64 * MIB)), (1023 * MIB, Some(32 * MIB)), (100 * MIB, Some(4 * MIB)), (MIB, None)]
         {
-            assert_eq!(fitting(64 * MIB, free), bytes, "{free} bytes free");
+            assert_eq!(size_that_fits(64 * MIB, free), bytes, "{free} bytes free");
         }
-        assert_eq!(fitting(96 << 10, 4096 * MIB), None, "it would hold next to nothing");
+        assert_eq!(size_that_fits(96 << 10, 4096 * MIB), None, "it would hold next to nothing");
     }
 }

@@ -1,9 +1,9 @@
-//! The journal of a log directory: small batches of all its logs, on all shards, become durable in one write. They are written back to
-//! their segments later. `FORMAT.md` specifies the file.
+//! The write-ahead journal of a log directory. Small commits of all its logs, on all shards, become durable in one
+//! write, and are written back to their segments later.
 //!
-//! `block` is the layout, and `ring` places blocks in the file. `queue` holds records until their block, `shared` is the state machine that all shards drive, and `pins` is what
-//! one shard still needs of the journal. `file` creates, grows and removes it. `outline` and `read` parse it for
-//! recovery.
+//! `shared` is the state machine that all shards drive, and `status` is what it exchanges with them. `queue` holds the
+//! records for the next block, `ring` decides where in the file a block goes, and `pins` tracks which blocks a shard's
+//! logs still need. `file` creates, grows and removes the file. Its format is in `format::journal`.
 
 #[cfg(test)]
 mod crash_model;
@@ -12,7 +12,9 @@ mod pins;
 mod queue;
 mod ring;
 mod shared;
+mod status;
 
 pub(crate) use pins::{LogPins, Pin, Pins};
 pub(crate) use queue::{RecordGroup, RecordTag};
-pub(crate) use shared::{Completion, Journal, Phase, PinSummary, Status, Step};
+pub(crate) use shared::Journal;
+pub(crate) use status::{Completion, Phase, PinSummary, Status, Step};

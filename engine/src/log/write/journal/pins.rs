@@ -1,8 +1,10 @@
-//! What one shard still needs of a journal: the batches that are durable there and not yet flushed to their segments.
+//! One shard's pins. A pin keeps a part of the journal from being overwritten, because it holds batches that are not
+//! yet flushed to their segment.
 //!
-//! Each log is flushed once per *lap* of the journal, at its own [turn](Stagger), so that the flushes are spread evenly.
+//! Each log is flushed once per flush period of the journal. The logs are [staggered](Stagger), so that their flushes
+//! are spread evenly.
 
-use super::shared::PinSummary;
+use super::status::PinSummary;
 use crate::log::config::LogId;
 use crate::log::write::policy::Stagger;
 use std::collections::BTreeSet;
@@ -10,9 +12,9 @@ use std::collections::BTreeSet;
 /// The logs that pin the journal.
 #[derive(Default)]
 pub(crate) struct Pins {
-    /// By the position of their oldest pin.
+    /// Ordered by the ring position of each log's oldest pin.
     by_age: BTreeSet<(u64, LogId)>,
-    /// By the position at which their flush is due. A log is not here while it is being flushed.
+    /// Ordered by the ring position at which each log's flush is due. A log is absent while it is being flushed.
     by_due: BTreeSet<(u64, LogId)>,
 }
 
@@ -20,10 +22,12 @@ pub(crate) struct Pins {
 #[derive(Default)]
 pub(crate) struct LogPins {
     pins: Vec<Pin>,
+    /// The ring position at which the log's next flush is due.
     due: u64,
 }
 
-/// The journal is needed from `position` on until the segment `base` is flushed to `upto`.
+/// Keeps the journal from the ring `position` on, until the segment with the base offset `base` is flushed up to the
+/// byte position `upto`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pin {
     pub(crate) position: u64,
@@ -38,13 +42,14 @@ impl LogPins {
 }
 
 impl Pins {
-    /// Adds a pin. Its segment is already bound to be flushed to `flushing_upto`.
+    /// Adds a pin, or extends the log's last one. A pin up to `flushing_upto` is not extended, because a requested
+    /// flush is about to release it.
     pub(crate) fn add(
         &mut self,
         (id, log): (LogId, &mut LogPins),
         pin: Pin,
         flushing_upto: u64,
-        (stagger, lap): (Stagger, u64),
+        (stagger, period): (Stagger, u64),
     ) {
         let is_first = log.is_empty();
         match log.pins.last_mut() {
@@ -52,7 +57,7 @@ impl Pins {
             _ => log.pins.push(pin),
         }
         if is_first {
-            self.index(id, log, stagger, lap);
+            self.index(id, log, stagger, period);
         }
     }
 
@@ -61,7 +66,7 @@ impl Pins {
         &mut self,
         (id, log): (LogId, &mut LogPins),
         is_released: impl Fn(&Pin) -> bool,
-        (stagger, lap): (Stagger, u64),
+        (stagger, period): (Stagger, u64),
     ) -> bool {
         let oldest = log.pins.first().filter(|oldest| is_released(oldest)).map(|oldest| oldest.position);
         log.pins.retain(|pin| !is_released(pin));
@@ -70,20 +75,20 @@ impl Pins {
         assert!(self.by_age.remove(&(position, id)), "a log with pins is indexed");
         self.by_due.remove(&(log.due, id));
         log.pins.shrink_to_fit();
-        self.index(id, log, stagger, lap);
+        self.index(id, log, stagger, period);
         true
     }
 
-    fn index(&mut self, id: LogId, log: &mut LogPins, stagger: Stagger, lap: u64) {
+    fn index(&mut self, id: LogId, log: &mut LogPins, stagger: Stagger, period: u64) {
         let Some(oldest) = log.pins.first() else { return };
-        log.due = stagger.next_turn(oldest.position, lap);
+        log.due = stagger.next_turn(oldest.position, period);
         self.by_age.insert((oldest.position, id));
         self.by_due.insert((log.due, id));
     }
 
-    /// How many logs are due at `position`, counting no further than `most`.
-    pub(crate) fn count_due(&self, position: u64, most: usize) -> usize {
-        self.by_due.iter().take_while(|(due, _)| *due <= position).take(most).count()
+    /// How many logs are due for a flush at `position`, up to `count_max`.
+    pub(crate) fn count_due(&self, position: u64, count_max: usize) -> usize {
+        self.by_due.iter().take_while(|(due, _)| *due <= position).take(count_max).count()
     }
 
     /// Takes the log whose flush is due next.
@@ -106,22 +111,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flush_releases_only_what_it_covers() {
+    fn a_flush_releases_only_the_pins_that_it_covers() {
         let (mut pins, mut log, id) = (Pins::default(), LogPins::default(), LogId(3));
-        let turns = (Stagger::of(&[0; 16], 0), 1 << 20);
+        let schedule = (Stagger::of(&[0; 16], 0), 1 << 20);
         let pin = |position, upto| Pin { position, base: 0, upto };
-        pins.add((id, &mut log), pin(10, 100), 0, turns);
-        pins.add((id, &mut log), pin(20, 200), 0, turns);
+        pins.add((id, &mut log), pin(10, 100), 0, schedule);
+        pins.add((id, &mut log), pin(20, 200), 0, schedule);
         assert_eq!([pins.count_due((1 << 20) - 1, 9), pins.count_due(1 << 20, 9)], [0, 1]);
         assert_eq!([pins.pop_next_due(), pins.pop_next_due()], [Some(id), None]);
 
         // This batch arrives during the flush.
-        pins.add((id, &mut log), pin(1 << 20, 300), 200, turns);
-        assert!(!pins.release((id, &mut log), |pin| pin.upto <= 100, turns));
-        assert!(pins.release((id, &mut log), |pin| pin.upto <= 200, turns));
+        pins.add((id, &mut log), pin(1 << 20, 300), 200, schedule);
+        assert!(!pins.release((id, &mut log), |pin| pin.upto <= 100, schedule));
+        assert!(pins.release((id, &mut log), |pin| pin.upto <= 200, schedule));
         assert_eq!((pins.needs().oldest, pins.needs().next_due), (Some(1 << 20), Some(2 << 20)));
 
-        pins.release((id, &mut log), |_| true, turns);
+        pins.release((id, &mut log), |_| true, schedule);
         assert_eq!((pins.needs(), log.is_empty()), (PinSummary::default(), true));
     }
 }

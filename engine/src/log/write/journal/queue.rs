@@ -1,4 +1,4 @@
-//! Records on their way from the shards into a journal's blocks.
+//! The records that shards have submitted to a journal, until they are part of a block.
 
 use crate::log::config::LogId;
 use crate::log::format::journal::block::{Block, RECORD_HEADER_LEN, RecordHeader, RecordKind};
@@ -6,17 +6,17 @@ use crate::log::sharing::Member;
 use crate::mem::Slice;
 use std::collections::VecDeque;
 
-/// The records of all shards that are in no block yet.
+/// The submitted records of all shards, oldest first.
 #[derive(Default)]
 pub(super) struct Queue {
     records: VecDeque<(Member, Record)>,
-    /// Their bytes, in the same order.
+    /// The records' contents, in the same order. They share their memory with the tail caches.
     slices: VecDeque<Slice>,
-    /// What they take in a block.
+    /// The space that the records need in a block, including their headers.
     bytes: usize,
 }
 
-/// Records on their way from a shard into the queue, or from there into a block.
+/// The records that a shard submits at once, or that one block holds.
 #[derive(Default)]
 pub(crate) struct RecordGroup {
     records: Vec<Record>,
@@ -25,21 +25,22 @@ pub(crate) struct RecordGroup {
 
 struct Record {
     id: LogId,
-    place: RecordHeader,
-    /// With the prefix.
+    header: RecordHeader,
+    /// The length of the contents, including the prefix.
     len: usize,
+    /// The length of the creation data that precedes the batches of a creation record.
     prefix_len: usize,
     slice_count: usize,
 }
 
-/// What a record is to its log.
+/// Identifies a record in its completion, so that the log knows what has become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordTag {
-    /// A record of `len` bytes, with the batches below the position `upto` of the segment `base`.
+    /// A record of `len` bytes, whose batches end at the position `upto` of the segment with the base offset `base`.
     Batches { id: LogId, base: i64, upto: u64, len: u64 },
-    /// It invalidates the log's earlier records.
+    /// A record that invalidates the log's earlier records, as before a truncation.
     Invalidation(LogId),
-    /// It cancels the log's creation record.
+    /// A record that cancels the log's creation record.
     Confirmation(LogId),
 }
 
@@ -48,7 +49,7 @@ impl RecordGroup {
     pub(crate) fn push(
         &mut self,
         id: LogId,
-        place: RecordHeader,
+        header: RecordHeader,
         prefix: Option<Slice>,
         collect: impl FnOnce(&mut Vec<Slice>),
     ) {
@@ -59,21 +60,21 @@ impl RecordGroup {
         let len = self.slices[first..].iter().map(|slice| slice.len()).sum();
         assert_eq!(
             len > prefix_len,
-            matches!(place.kind, RecordKind::Batches | RecordKind::Creation),
-            "{place:?} has {len} bytes"
+            matches!(header.kind, RecordKind::Batches | RecordKind::Creation),
+            "{header:?} has {len} bytes"
         );
-        self.records.push(Record { id, place, len, prefix_len, slice_count: self.slices.len() - first });
+        self.records.push(Record { id, header, len, prefix_len, slice_count: self.slices.len() - first });
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    /// The block as it is written.
+    /// Encodes the records as `block`.
     pub(crate) fn seal(&self, block: Block) -> Slice {
         let records = self.records.iter().scan(0, |next, record| {
             *next += record.slice_count;
-            Some((record.place, &self.slices[*next - record.slice_count..*next]))
+            Some((record.header, &self.slices[*next - record.slice_count..*next]))
         });
         block.seal(records)
     }
@@ -81,7 +82,7 @@ impl RecordGroup {
 
 impl Record {
     fn tag(&self) -> RecordTag {
-        let (id, RecordHeader { kind, base, position, .. }) = (self.id, self.place);
+        let (id, RecordHeader { kind, base, position, .. }) = (self.id, self.header);
         match kind {
             RecordKind::Batches | RecordKind::Creation => RecordTag::Batches {
                 id,
@@ -114,34 +115,34 @@ impl Queue {
         self.records.front().map(|(_, first)| Block::len_with(RECORD_HEADER_LEN + first.len))
     }
 
-    /// Moves the records of `batch` here, and returns their bytes without headers.
-    pub(super) fn append(&mut self, owner: Member, batch: &mut RecordGroup) -> u64 {
-        let bytes: usize = batch.records.iter().map(|record| record.len).sum();
-        self.bytes += bytes + RECORD_HEADER_LEN * batch.records.len();
-        self.records.extend(batch.records.drain(..).map(|record| (owner, record)));
-        self.slices.extend(batch.slices.drain(..));
+    /// Moves the records of `group` to the queue, and returns their size without headers.
+    pub(super) fn append(&mut self, owner: Member, group: &mut RecordGroup) -> u64 {
+        let bytes: usize = group.records.iter().map(|record| record.len).sum();
+        self.bytes += bytes + RECORD_HEADER_LEN * group.records.len();
+        self.records.extend(group.records.drain(..).map(|record| (owner, record)));
+        self.slices.extend(group.slices.drain(..));
         bytes as u64
     }
 
     /// Takes the records that fit a block of `len_max` bytes, and returns them with the block's length.
     pub(super) fn take(&mut self, len_max: u64) -> (RecordGroup, Vec<(Member, RecordTag)>, u64) {
-        let (mut batch, mut tags, mut bytes) = (RecordGroup::default(), Vec::new(), 0);
+        let (mut group, mut tags, mut bytes) = (RecordGroup::default(), Vec::new(), 0);
         let fits = |bytes: usize, record: &Record| Block::len_with(bytes + RECORD_HEADER_LEN + record.len) <= len_max;
         while let Some((owner, record)) = self.records.pop_front_if(|(_, record)| fits(bytes, record)) {
             bytes += RECORD_HEADER_LEN + record.len;
             tags.push((owner, record.tag()));
-            batch.slices.extend(self.slices.drain(..record.slice_count));
-            batch.records.push(record);
+            group.slices.extend(self.slices.drain(..record.slice_count));
+            group.records.push(record);
         }
         self.bytes -= bytes;
-        (batch, tags, Block::len_with(bytes))
+        (group, tags, Block::len_with(bytes))
     }
 
-    /// Removes all records, or with `keeps_empty` only those that have batches.
-    pub(super) fn refuse(&mut self, keeps_empty: bool) -> Vec<(Member, RecordTag)> {
-        let (kept, refused): (VecDeque<_>, _) =
-            std::mem::take(self).records.into_iter().partition(|(_, record)| keeps_empty && record.len == 0);
+    /// Removes and returns the queued records. With `keeps_control_records`, those without batches stay.
+    pub(super) fn reject(&mut self, keeps_control_records: bool) -> Vec<(Member, RecordTag)> {
+        let (kept, rejected): (VecDeque<_>, _) =
+            std::mem::take(self).records.into_iter().partition(|(_, record)| keeps_control_records && record.len == 0);
         (self.bytes, self.records) = (RECORD_HEADER_LEN * kept.len(), kept);
-        refused.into_iter().map(|(owner, record)| (owner, record.tag())).collect()
+        rejected.into_iter().map(|(owner, record)| (owner, record.tag())).collect()
     }
 }

@@ -5,9 +5,9 @@
 //!   | block | block |     | block |             |                     | block | block |     |
 //!     still needed  hole    ^ written now         free                  needed, older  hole
 //! ```
-//! Blocks follow each other within a region, and regions follow each other round the file. A region is reused once its records are
-//! flushed to their segments, and a durable block says so: otherwise a torn write there would look like the loss of what was needed.
-//! Each region keeps room for one empty block that can say it.
+//! Blocks are consecutive within a region, and regions are used circularly. A region is reused once its records are
+//! flushed to their segments and a durable block records that fact. Otherwise a torn overwrite would look like the loss
+//! of a needed block. Each region reserves space for one empty block that can record it.
 //!
 //! Only the front of each region is in use at first. The rest is a hole in the file, into which the journal grows.
 //!
@@ -18,36 +18,37 @@ use std::collections::VecDeque;
 
 /// Each block in flight carries a `T`, which comes back when the block is durable.
 pub(super) struct Ring<T> {
-    /// From the start of one region to that of the next.
+    /// The distance between the starts of two regions in the file.
     stride: u64,
     /// The part of each region that is in use.
     region_bytes: u64,
     regions: [Region; JOURNAL_REGIONS],
     /// The region that is being written.
     current: usize,
-    /// The next free byte in it.
+    /// The offset of the next free byte within that region.
     at: u64,
+    /// The position of the next block.
     position: u64,
     /// Blocks that end at or below this position are flushed to their segments.
     released: u64,
     next_sequence: u64,
-    /// Every block below is durable.
+    /// All blocks with a lower sequence number are durable.
     durable_below: u64,
-    /// The oldest block that is needed, according to durable blocks.
+    /// The sequence number of the oldest needed block, as the durable blocks record it.
     durable_needed: u64,
-    flights: VecDeque<Flight<T>>,
+    flights: VecDeque<InFlightBlock<T>>,
 }
 
 #[derive(Default)]
 struct Region {
-    /// The sequence of its first block, 0 while it has none.
+    /// The sequence numbers of its first and last block, or 0 while it has none.
     first: u64,
     last: u64,
     /// The position after its last block.
     end: u64,
 }
 
-struct Flight<T> {
+struct InFlightBlock<T> {
     sequence: u64,
     needed: u64,
     position: u64,
@@ -60,7 +61,7 @@ struct Flight<T> {
 pub(super) enum Room {
     /// At this offset in the file, with at most this length.
     At(u64, u64),
-    /// Nowhere yet: an empty block at this offset has to say first that the next region is free.
+    /// Not yet: an empty block at this offset must first record that the next region is free.
     Marker(u64),
     /// Nowhere: the next region is still needed, or its marker is in flight.
     Full,
@@ -112,12 +113,12 @@ impl<T: Default> Ring<T> {
         self.next_sequence
     }
 
-    /// The last block that is durable with all before it; 0 before the first.
+    /// The sequence number of the last block that is durable along with all earlier ones, or 0 if there is none.
     pub(super) fn durable(&self) -> u64 {
         self.durable_below - 1
     }
 
-    /// Of the blocks that are durable, none before the position `oldest` is needed any more.
+    /// Releases the durable blocks before the position `oldest`, which no log pins any more.
     pub(super) fn release_below(&mut self, oldest: u64) {
         let in_flight = self.flights.front().map_or(self.position, |flight| flight.position);
         let released = oldest.min(in_flight);
@@ -125,7 +126,7 @@ impl<T: Default> Ring<T> {
         self.released = released;
     }
 
-    /// The oldest block that may hold something that its segment lacks.
+    /// The sequence number of the oldest block that may hold batches that are not flushed to their segments.
     pub(super) fn needed(&self) -> u64 {
         let pinned = self.regions.iter().filter(|region| region.end > self.released).map(|region| region.first);
         pinned.chain([self.regions[self.current].first]).filter(|&first| first > 0).min().unwrap_or(self.next_sequence)
@@ -144,24 +145,25 @@ impl<T: Default> Ring<T> {
     /// Where a block of `len` bytes may go now.
     pub(super) fn room(&self, len: u64) -> Room {
         assert!(len <= self.block_max(), "a block of {len} bytes fits no region");
-        let here = self.current as u64 * self.stride + self.at;
+        let offset = self.current as u64 * self.stride + self.at;
         if self.at + len <= self.block_max() {
-            return Room::At(here, self.block_max() - self.at);
+            return Room::At(offset, self.block_max() - self.at);
         }
 
+        // The block does not fit the current region, so it needs the next one.
         let next = (self.current + 1) % JOURNAL_REGIONS;
         let Region { last, end, .. } = self.regions[next];
         let is_free = end <= self.released || marks::planted!("engine: write the journal over what is needed");
         match (is_free, last < self.durable_needed) {
             (true, true) => Room::At(next as u64 * self.stride, self.block_max()),
             (true, false) if self.at < self.region_bytes && self.flights.iter().all(|it| it.needed <= last) => {
-                Room::Marker(here)
+                Room::Marker(offset)
             }
             _ => Room::Full,
         }
     }
 
-    /// A block of `len` bytes goes to `offset`, which [`Ring::room`] has returned.
+    /// Records that a block of `len` bytes is being written at `offset`, which [`Ring::room`] has returned.
     pub(super) fn begin(&mut self, offset: u64, len: u64, payload: T) {
         let (sequence, needed) = (self.next_sequence, self.needed());
         if offset / self.stride != self.current as u64 {
@@ -184,11 +186,11 @@ impl<T: Default> Ring<T> {
         self.position += len;
         (region.last, region.end) = (sequence, self.position);
         self.next_sequence += 1;
-        self.flights.push_back(Flight { sequence, needed, position, is_done: false, payload });
+        self.flights.push_back(InFlightBlock { sequence, needed, position, is_done: false, payload });
     }
 
-    /// The write of block `sequence` has completed. Returns the blocks that are durable now, with their positions. A block is durable
-    /// only with all before it, because replay ends at the first that is missing.
+    /// The write of block `sequence` has completed. Returns the blocks that are durable now, with their positions. A
+    /// block is durable only with all before it, because replay ends at the first that is missing.
     pub(super) fn completed(&mut self, sequence: u64) -> Vec<(u64, T)> {
         let flight = self.flights.iter_mut().find(|flight| flight.sequence == sequence);
         let Some(flight) = flight else { panic!("block {sequence} of the journal was not in flight") };
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_is_reused_only_when_a_durable_block_says_that_it_is_not_needed() {
+    fn a_region_is_reused_only_after_a_durable_block_releases_it() {
         let mut ring = Ring::new(BYTES, BYTES);
         for n in 0..JOURNAL_REGIONS as u64 {
             assert_eq!(begin(&mut ring, LEN, 1), Room::At(n * REGION, LEN));
@@ -253,14 +255,18 @@ mod tests {
 
         ring.release_below(LEN);
         assert_eq!(ring.needed(), 2, "the second region's block is the oldest now");
-        assert_eq!(begin(&mut ring, LEN, 9), Room::Marker(BYTES - BLOCK_BYTES), "nothing durable says so yet");
+        assert_eq!(
+            begin(&mut ring, LEN, 9),
+            Room::Marker(BYTES - BLOCK_BYTES),
+            "no durable block has released the region yet"
+        );
         assert_eq!(ring.room(LEN), Room::Full, "one marker is enough");
         ring.completed(JOURNAL_REGIONS as u64 + 1);
         assert_eq!(begin(&mut ring, LEN, 9), Room::At(0, LEN));
     }
 
     #[test]
-    fn what_is_durable_has_no_gap() {
+    fn a_block_is_durable_only_with_all_earlier_blocks() {
         let mut ring = Ring::new(BYTES, BYTES);
         (1..=3).for_each(|tag| _ = begin(&mut ring, BLOCK_BYTES, tag));
         assert_eq!((ring.completed(2), ring.durable()), (Vec::new(), 0));

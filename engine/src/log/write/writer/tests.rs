@@ -1,8 +1,8 @@
-//! What a writer takes for written and durable, in each order of completions.
+//! Which bytes a writer counts as written and durable, for each order of completions.
 
 use super::*;
 
-const SHAPE: WriteOptions = WriteOptions { direct: true, bytes_max: 1 << 20, in_flight_max: 3, synced: false };
+const OPTIONS: WriteOptions = WriteOptions { direct: true, bytes_max: 1 << 20, in_flight_max: 3, synced: false };
 
 fn writer(appends: &[u64]) -> SegmentWriter {
     let mut writer = SegmentWriter::new(0, BatchEnd { position: 0, offset: 0, header_crc: 0 });
@@ -14,40 +14,40 @@ fn writer(appends: &[u64]) -> SegmentWriter {
 }
 
 fn start(writer: &mut SegmentWriter) -> Option<Range<u64>> {
-    start_with(writer, &SHAPE)
+    start_with(writer, &OPTIONS)
 }
 
-fn start_with(writer: &mut SegmentWriter, shape: &WriteOptions) -> Option<Range<u64>> {
+fn start_with(writer: &mut SegmentWriter, options: &WriteOptions) -> Option<Range<u64>> {
     writer.commit_directly();
-    let plan = writer.next_write(shape)?;
+    let plan = writer.next_write(options)?;
     writer.submitted(&plan, plan.range.end);
     Some(plan.range)
 }
 
 #[test]
-fn a_begun_block_is_rewritten_only_after_its_write() {
+fn a_partial_block_is_rewritten_only_after_its_write_completes() {
     let mut writer = writer(&[5000]);
     assert_eq!(start(&mut writer), Some(0..5000));
     writer.appended(3_000_000, 2, 0);
     assert_eq!(start(&mut writer), None);
     writer.completed(&(0..5000));
     assert_eq!(start(&mut writer), Some(4096..4096 + (1 << 20)));
-    assert_eq!(start(&mut writer), Some(4096 + (1 << 20)..4096 + (2 << 20)), "whole blocks go side by side");
+    assert_eq!(start(&mut writer), Some(4096 + (1 << 20)..4096 + (2 << 20)), "whole blocks are written concurrently");
 }
 
 #[test]
-fn only_what_is_contiguous_counts_as_written() {
+fn only_a_contiguous_prefix_counts_as_written() {
     let mut writer = writer(&[1 << 20, 1 << 20, 100]);
     let (a, b) = (start(&mut writer).unwrap(), start(&mut writer).unwrap());
     writer.completed(&b);
     assert_eq!((writer.written(), writer.advance_durable(false)), (0, 0));
     writer.completed(&a);
     assert_eq!((writer.written(), writer.advance_durable(false)), (2 << 20, 2));
-    assert_eq!(writer.advance_durable(true), 2, "durability does not go back");
+    assert_eq!(writer.advance_durable(true), 2, "the durable offset never decreases");
 }
 
 #[test]
-fn nothing_behind_a_failed_write_counts() {
+fn writes_after_a_failed_write_do_not_count() {
     for fails_first in [true, false] {
         let mut writer = writer(&[1 << 20, 1 << 20]);
         let (a, b) = (start(&mut writer).unwrap(), start(&mut writer).unwrap());
@@ -98,15 +98,15 @@ fn old_bytes_never_follow_the_end_of_a_recycled_file() {
         let mut writer = writer(&[len]);
         writer.is_recycled = true;
         writer.commit_directly();
-        assert_eq!(writer.next_write(&SHAPE).unwrap().zero_terminator, zero_terminator, "{len} bytes");
+        assert_eq!(writer.next_write(&OPTIONS).unwrap().zero_terminator, zero_terminator, "{len} bytes");
         writer.reserved = 4096;
-        assert!(!writer.next_write(&SHAPE).unwrap().zero_terminator, "nothing follows the end of the file");
+        assert!(!writer.next_write(&OPTIONS).unwrap().zero_terminator, "nothing follows the end of the file");
     }
 }
 
 #[test]
-fn a_synced_write_needs_no_flush_unless_something_before_it_has_none() {
-    let synced = WriteOptions { synced: true, ..SHAPE };
+fn a_synced_write_needs_a_flush_only_after_unflushed_bytes() {
+    let synced = WriteOptions { synced: true, ..OPTIONS };
     let mut writer = writer(&[5000]);
     let range = start_with(&mut writer, &synced).unwrap();
     writer.completed(&range);
@@ -116,7 +116,7 @@ fn a_synced_write_needs_no_flush_unless_something_before_it_has_none() {
     writer.handle_journal_commit(305_000);
     writer.write_back();
     let plan = writer.next_write(&synced).unwrap();
-    assert!(!plan.synced, "nobody waits for what the journal has");
+    assert!(!plan.synced, "no commit waits for a write-back");
     writer.submitted(&plan, plan.range.end);
     writer.completed(&plan.range);
     assert!(!writer.needs_sync());
@@ -127,7 +127,7 @@ fn a_synced_write_needs_no_flush_unless_something_before_it_has_none() {
 }
 
 #[test]
-fn the_journal_makes_durable_what_continues_what_is_flushed() {
+fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
     let mut writer = writer(&[100, 100, 100]);
     writer.submitted_to_journal(0..100);
     assert_eq!(writer.unplanned_bytes(), 200);
@@ -137,19 +137,19 @@ fn the_journal_makes_durable_what_continues_what_is_flushed() {
     assert_eq!(writer.unplanned_bytes(), 100);
     writer.submitted_to_journal(200..300);
     writer.handle_journal_commit(300);
-    assert_eq!(writer.advance_durable(true), 1, "the second batch is on neither side");
+    assert_eq!(writer.advance_durable(true), 1, "the second batch is neither flushed nor journaled");
     writer.flush_journaled();
-    let range = writer.next_write(&SHAPE).unwrap().range;
+    let range = writer.next_write(&OPTIONS).unwrap().range;
     writer.submitted(&WritePlan { range: range.clone(), zero_terminator: false, synced: false }, range.end);
     writer.completed(&range);
-    assert_eq!(writer.last_written_batch_end().offset, 3, "what is written is told from what is durable");
+    assert_eq!(writer.last_written_batch_end().offset, 3, "written and durable are tracked separately");
     let upto = writer.begin_sync();
     writer.end_sync(Some(upto));
     assert_eq!(writer.advance_durable(true), 3);
 }
 
 #[test]
-fn what_the_journal_refuses_is_written_directly_even_if_it_takes_what_follows() {
+fn a_rejected_journal_record_is_written_directly_even_if_later_ones_succeed() {
     let mut writer = writer(&[100, 100, 100]);
     [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.submitted_to_journal(range));
     writer.handle_journal_commit(100);
@@ -166,7 +166,7 @@ fn the_journal_also_serves_a_log_that_needs_no_flush() {
     writer.appended(100, 3, 0);
     writer.submitted_to_journal(200..300);
     writer.handle_journal_commit(300);
-    assert_eq!(writer.advance_durable(false), 0, "what comes before it is not written yet");
+    assert_eq!(writer.advance_durable(false), 0, "the earlier batches are not written yet");
     writer.completed(&range);
     assert_eq!((writer.advance_durable(false), writer.journal_only_range()), (3, 200..300));
 }

@@ -1,0 +1,87 @@
+//! The values that a journal and the shards that use it exchange.
+
+use super::file::Location;
+use super::queue::{RecordGroup, RecordTag};
+use crate::log::format::journal::block::Block;
+use crate::time::Mono;
+
+/// The result of submitting a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Completion {
+    pub(crate) tag: RecordTag,
+    /// The ring position of the block in which it is durable. `None` if it was rejected, or the write failed.
+    pub(crate) position: Option<u64>,
+}
+
+/// A summary of one shard's [pins](super::pins): the part of the journal that must not be overwritten yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PinSummary {
+    /// The ring position of its oldest pin.
+    pub(crate) oldest: Option<u64>,
+    /// The ring position at which its next flush is due. It is notified then.
+    pub(crate) next_due: Option<u64>,
+    /// The number of its logs that have pins.
+    pub(crate) logs: usize,
+    /// One of these logs is fenced and never releases its pins, so the ring cannot wrap. The remaining space is kept
+    /// for invalidations.
+    pub(crate) is_stuck: bool,
+}
+
+/// A shard's snapshot of the journal's state. Acting on an outdated one is safe: a record that the journal cannot take
+/// is rejected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Status {
+    pub(crate) phase: Phase,
+    /// The size of the largest record that the journal takes, or 0 if it takes none.
+    pub(crate) record_bytes_max: u64,
+    pub(crate) takes_creations: bool,
+    /// How much more of the [window](crate::log::write::policy::CommitPolicy::window_bytes) the shard may take.
+    pub(crate) room_bytes: u64,
+    /// The ring position of the next block.
+    pub(crate) position: u64,
+    /// The size of the ring.
+    pub(crate) bytes: u64,
+    /// If the ring is full, the position below which pins must be released. Otherwise 0.
+    pub(crate) blocked_below: u64,
+}
+
+impl Status {
+    /// Each log is flushed once per this many bytes of journal writes. The rest of the ring is for the region that is
+    /// being written, and slack for slow flushes.
+    pub(crate) fn flush_period(&self) -> u64 {
+        (self.bytes / 8 * 5).max(1)
+    }
+
+    /// How much of the slack a pin at `oldest` has used up, in thousandths.
+    pub(crate) fn urgency(&self, oldest: u64) -> u64 {
+        self.position.saturating_sub(oldest + self.flush_period()) * 1000 / (self.bytes / 4).max(1)
+    }
+}
+
+/// The life cycle of the journal, as far as it matters to a shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    #[default]
+    Absent,
+    Open,
+    /// The journal has failed, and is about to be removed.
+    Failing,
+    /// The journal has failed, and cannot be removed.
+    Failed,
+    Off,
+}
+
+/// An action that a shard performs on behalf of the journal.
+pub(crate) enum Step {
+    /// Write this block at this offset, and call [`Journal::block_written`](super::Journal::block_written) or
+    /// [`Journal::fail`](super::Journal::fail).
+    Write(u64, Block, RecordGroup),
+    /// Extend the ring in a file of this size, and call [`Journal::grown`](super::Journal::grown).
+    Grow { location: Location, file_bytes: u64, from: u64, to: u64 },
+    /// Remove the file, and call [`Journal::removed`](super::Journal::removed).
+    Remove(Location),
+    /// Call [`Journal::advance`](super::Journal::advance) again at this time.
+    RetryAt(Mono),
+    /// Call [`Journal::fail`](super::Journal::fail): an invalidation or a confirmation would wait forever.
+    GiveUp,
+}

@@ -1,0 +1,68 @@
+//! A segment writer's record of the bytes that were committed to the journal, and of their write-back.
+
+use super::SegmentWriter;
+use crate::log::limits::BLOCK_BYTES;
+use std::ops::Range;
+
+/// The latest contiguous range of the segment that was sent to the journal: `from..durable` is durable there, and
+/// `durable..submitted` is in flight.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct JournalRange {
+    pub(super) from: u64,
+    pub(super) durable: u64,
+    pub(super) submitted: u64,
+}
+
+impl SegmentWriter {
+    /// Records that `range` was sent to the journal.
+    pub(crate) fn submitted_to_journal(&mut self, range: Range<u64>) {
+        if self.journal.submitted != range.start {
+            self.journal = JournalRange { from: range.start, durable: range.start, submitted: range.start };
+        }
+        debug_assert!(range.end <= self.appended, "only appended bytes are journaled");
+        self.journal.submitted = range.end;
+    }
+
+    /// Records that the bytes that were sent to the journal are durable there up to `upto`.
+    pub(crate) fn handle_journal_commit(&mut self, upto: u64) {
+        self.journal.durable = self.journal.durable.max(upto.min(self.journal.submitted));
+        self.pinned_upto = self.pinned_upto.max(upto);
+    }
+
+    /// The journal has rejected a record or failed to write it. All bytes that are not durable there are committed
+    /// directly instead.
+    pub(crate) fn handle_journal_failure(&mut self) {
+        self.journal.submitted = self.journal.durable;
+        self.commit_directly();
+    }
+
+    /// The bytes that are durable in the journal, and whose write-back to this file has not been requested.
+    pub(crate) fn journal_only_range(&self) -> Range<u64> {
+        let from = self.submitted.max(self.direct_upto).max(self.write_back_upto);
+        from..from.max(self.pinned_upto)
+    }
+
+    /// Requests the write-back of the whole blocks in [`Self::journal_only_range`].
+    pub(crate) fn write_back(&mut self) {
+        self.write_back_upto = self.write_back_upto.max(self.pinned_upto - self.pinned_upto % BLOCK_BYTES);
+    }
+
+    /// Requests that all journaled bytes are written to this file and flushed, so that the journal can release them.
+    pub(crate) fn flush_journaled(&mut self) {
+        let end = self.journaled_end();
+        (self.direct_upto, self.flush_upto) = (self.direct_upto.max(end), self.flush_upto.max(end));
+    }
+
+    pub(crate) fn is_writing_back(&self) -> bool {
+        self.written < self.write_back_upto || self.is_flush_requested()
+    }
+
+    /// Whether bytes were sent to the journal that are not yet flushed to this file.
+    pub(crate) fn has_unflushed_journal_data(&self) -> bool {
+        self.synced < self.journaled_end()
+    }
+
+    fn journaled_end(&self) -> u64 {
+        self.pinned_upto.max(if self.journal.from < self.journal.submitted { self.journal.submitted } else { 0 })
+    }
+}

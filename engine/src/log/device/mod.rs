@@ -22,10 +22,12 @@ use crate::log::disk::scheduler::DiskScheduler;
 use crate::log::sharing::{Member, lock};
 use crate::log::write::journal::Journal;
 use crate::log::write::policy::CommitPolicy;
+use release::SpaceRelease;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use write_backs::WriteBacks;
 
 /// The disks of one process, for [`LogSet::sharing`](super::LogSet::sharing). Clones share their state.
 ///

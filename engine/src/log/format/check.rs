@@ -1,6 +1,6 @@
-//! Holds the bytes of a segment against what is known of it, batch by batch, to the end: every checksum, every offset, and
-//! the header bytes that no batch's checksum covers. Unlike a scan it does not look for the end, it knows where that is;
-//! so what it finds on the way is damage, and it goes on behind it. Pure: whoever drives it reads.
+//! Holds the bytes of a segment against what is known of it, batch by batch, to the end: every checksum, every offset,
+//! and the header bytes that no batch's checksum covers. Unlike a scan it does not look for the end, it knows where
+//! that is; so what it finds on the way is damage, and it goes on behind it. Pure: whoever drives it reads.
 
 use super::index::{HeaderRule, IndexEntry, ScanStart, SegmentIndex, chain_header_crc};
 use super::scan::{Parsed, parse_batch, read_at};
@@ -70,7 +70,7 @@ impl SegmentCheck {
 
     /// From the last batch that `index` has an entry for.
     pub(crate) fn tail(index: &SegmentIndex) -> SegmentCheck {
-        let known = ExpectedSegment { chain: None, ..Known::of(index) };
+        let known = ExpectedSegment { chain: None, ..ExpectedSegment::of(index) };
         SegmentCheck::new(known, index.base_offset, index.start_of_last())
     }
 

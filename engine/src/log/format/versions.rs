@@ -1,16 +1,19 @@
-//! Refuses files that a newer release wrote. Taking one for corrupt would replace or remove it, with all that only it records.
+//! Refuses files that a newer release wrote. Taking one for corrupt would replace or remove it, with all that only it
+//! records.
 //!
 //! Indexes, snapshots and identity files are not checked: they are rebuilt from the log.
 
 use super::envelope;
 use super::journal::block::Link;
 use super::journal::block_index::BlockIndex;
+use super::journal::live_records;
 use crate::log::disk::names;
 use crate::log::limits::BLOCK_BYTES;
 use std::io;
 use std::path::Path;
 
-/// Fails if `file`, the content of `path`, has a format version that this release does not know. Corruption is not an error here.
+/// Fails if `file`, the content of `path`, has a format version that this release does not know. Corruption is not an
+/// error here.
 ///
 /// The first block of a journal is enough to recognize one that a newer release has created.
 pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
@@ -27,7 +30,7 @@ pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
 pub(crate) fn check_journal_version(path: &Path, file: &BlockIndex) -> io::Result<()> {
     let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
                   If no newer release has run here, the file is corrupt";
-    refuse(path, unknown_version(file), remedy)
+    refuse(path, live_records::unknown_version(file), remedy)
 }
 
 fn refuse(path: &Path, unknown_version: Option<u16>, remedy: &str) -> io::Result<()> {

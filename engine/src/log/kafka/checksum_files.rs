@@ -1,9 +1,9 @@
-//! What we keep beside Kafka's small files, which have no checksum of their own: for `partition.metadata` what it says, for
-//! others a copy. A flipped bit in either is found, and which of the two is right is known. Only bytes here; who reads and
-//! mends them is recovery, the node, and verification.
+//! What we keep beside Kafka's small files, which have no checksum of their own: for `partition.metadata` what it says,
+//! for others a copy. A flipped bit in either is found, and which of the two is right is known. Only bytes here; who
+//! reads and mends them is recovery, the node, and verification.
 
 use super::text_files;
-use crate::log::format::envelope::{self, EnvelopeError, Kind, first_difference};
+use crate::log::format::envelope::{self, EnvelopeError, Kind};
 use records::crc::crc32c;
 
 /// Bytes of a seal's payload: topic id, partition, checksum.
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn differences_have_a_place() {
         for (a, b, at) in [("", "", None), ("abc", "abd", Some(2)), ("ab", "abc", Some(2)), ("x", "", Some(0))] {
-            assert_eq!(first_difference(a.as_bytes(), b.as_bytes()), at);
+            assert_eq!(envelope::first_difference(a.as_bytes(), b.as_bytes()), at);
         }
         assert_eq!(open_copy(&seal_copy(b"text")), Ok(&b"text"[..]));
     }

@@ -184,6 +184,6 @@ fn parse_or_skip<'a>(bytes: &'a [u8], remaining: u64, from: i64, rule: &HeaderRu
     }
     match parse_batch(bytes, remaining, i64::MIN, true) {
         Parsed::Bad(Stop::EndOfFile) => Parsed::Bad(Stop::Short),
-        judged => judged,
+        parsed => parsed,
     }
 }

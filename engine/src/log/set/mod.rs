@@ -67,6 +67,7 @@ use crate::mem::Gauge;
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
 use dirs::{DirState, Dirs};
+use outcome::Outcome;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};

@@ -184,7 +184,7 @@ impl SegmentWriter {
     pub(crate) fn without_file(base: i64) -> SegmentWriter {
         SegmentWriter {
             creation: CreationState::Absent,
-            ..Writer::new(base, BatchEnd { position: 0, offset: base, header_crc: 0 })
+            ..SegmentWriter::new(base, BatchEnd { position: 0, offset: base, header_crc: 0 })
         }
     }
 
@@ -289,7 +289,7 @@ impl SegmentWriter {
     }
 
     fn batches_above(&self, position: u64) -> usize {
-        self.batch_ends.len() - self.batch_ends.partition_point(|batch_end| batch_end.position <= position)
+        self.batch_ends.len() - self.batch_ends.partition_point(|end| end.position <= position)
     }
 
     /// Frees the queues' spare capacity, for an idle log.
@@ -375,6 +375,7 @@ impl SegmentWriter {
         if end <= self.submitted || self.in_flight.len() >= options.in_flight_max || self.is_trimming() {
             return None;
         }
+
         // After unflushed bytes, a flush of the whole file has to follow anyway, so a synced write would gain nothing.
         let synced =
             options.synced && self.submitted < self.direct_upto && (self.synced >= self.written || self.is_syncing);
@@ -463,14 +464,12 @@ impl SegmentWriter {
             _ if self.journal.from == 0 => self.journal.durable,
             _ => 0,
         };
-        self.durable = self
-            .last_batch_end(upto)
-            .filter(|batch_end| batch_end.position > self.durable.position)
-            .unwrap_or(self.durable);
+        self.durable =
+            self.last_batch_end(upto).filter(|end| end.position > self.durable.position).unwrap_or(self.durable);
 
         // A batch end is needed until its batch is both durable and written, which happens in either order.
         let complete_end = self.durable.position.min(self.written);
-        while let Some(batch_end) = self.batch_ends.pop_front_if(|batch_end| batch_end.position <= complete_end) {
+        while let Some(batch_end) = self.batch_ends.pop_front_if(|end| end.position <= complete_end) {
             (self.last_complete_start, self.last_complete, self.is_unchecked) =
                 (Some(self.last_complete), batch_end, true);
         }
@@ -501,19 +500,16 @@ impl SegmentWriter {
         if self.appended <= self.reserved {
             return self.appended;
         }
-        self.last_batch_end(self.reserved).map_or(self.submitted, |batch_end| batch_end.position)
+        self.last_batch_end(self.reserved).map_or(self.submitted, |end| end.position)
     }
 
     /// The last tracked batch end at or below `position`.
     fn last_batch_end(&self, position: u64) -> Option<BatchEnd> {
         // A journaled log keeps thousands of batch ends until its segment is written, and a binary search of them
         // misses the CPU cache.
-        let recent =
-            self.batch_ends.iter().rev().take(RECENT_BATCH_ENDS).find(|batch_end| batch_end.position <= position);
-        let older = || {
-            self.batch_ends
-                .get(self.batch_ends.partition_point(|batch_end| batch_end.position <= position).checked_sub(1)?)
-        };
+        let recent = self.batch_ends.iter().rev().take(RECENT_BATCH_ENDS).find(|end| end.position <= position);
+        let older =
+            || self.batch_ends.get(self.batch_ends.partition_point(|end| end.position <= position).checked_sub(1)?);
         recent.or_else(older).copied()
     }
 

@@ -253,9 +253,9 @@ impl Journal {
     /// [report](Journal::report).
     pub(crate) fn collect(&mut self, me: Member, completions: &mut Vec<Completion>) {
         assert!(completions.is_empty(), "completions are handled before more are collected");
-        let member_state = &mut self.members[me.0];
-        member_state.pins.oldest = member_state.oldest();
-        std::mem::swap(&mut member_state.completions, completions);
+        let shard = &mut self.members[me.0];
+        shard.pins.oldest = shard.oldest();
+        std::mem::swap(&mut shard.completions, completions);
     }
 
     /// Appends the actions that are due to `steps`. A member that cannot write the file leaves the next block to a
@@ -308,10 +308,9 @@ impl Journal {
 
     /// The member has closed its logs cleanly. The last one to do so gets the file to remove.
     pub(crate) fn leave(&mut self, me: Member) -> Option<Location> {
-        let member_state = &mut self.members[me.0];
-        (member_state.has_left, member_state.pins) = (true, PinSummary::default());
-        let location =
-            self.location().filter(|_| self.members.iter().all(|member_state| member_state.has_left))?.clone();
+        let shard = &mut self.members[me.0];
+        (shard.has_left, shard.pins) = (true, PinSummary::default());
+        let location = self.location().filter(|_| self.members.iter().all(|shard| shard.has_left))?.clone();
         self.state = State::Off;
         Some(location)
     }
@@ -324,8 +323,8 @@ impl Journal {
         if is_waiting || matches!(&self.state, State::Open(open) if is_writing(open)) {
             self.fail();
         }
-        let member_state = &self.members[me.0];
-        self.report(me, PinSummary { is_stuck: member_state.oldest().is_some(), ..member_state.pins });
+        let shard = &self.members[me.0];
+        self.report(me, PinSummary { is_stuck: shard.oldest().is_some(), ..shard.pins });
         self.hand_over(me);
     }
 
@@ -338,7 +337,7 @@ impl Journal {
     }
 
     fn is_stuck(&self) -> bool {
-        self.members.iter().any(|member_state| member_state.pins.is_stuck)
+        self.members.iter().any(|shard| shard.pins.is_stuck)
     }
 
     /// Builds the next block from the queue, if one is due and the ring has space for it.
@@ -376,8 +375,8 @@ impl Journal {
 
         // Wake the shards whose next flush is due now, and all of them if the journal accepts records again.
         let position = ring.position();
-        for (member, member_state) in self.members.iter_mut().enumerate() {
-            if member_state.pins.next_due.take_if(|due| *due <= position).is_some() || was_bypassed {
+        for (member, shard) in self.members.iter_mut().enumerate() {
+            if shard.pins.next_due.take_if(|due| *due <= position).is_some() || was_bypassed {
                 self.notified.push(Member(member));
             }
         }
@@ -421,7 +420,7 @@ impl Journal {
         }
 
         open.is_write_back_late |= oldest.is_some_and(|oldest| status.urgency(oldest) > 500);
-        let logs: usize = self.members.iter().map(|member_state| member_state.pins.logs).sum();
+        let logs: usize = self.members.iter().map(|shard| shard.pins.logs).sum();
         let wanted_period = logs as u64 * self.policy.write_back_period();
         let (is_small, factor) =
             (status.flush_period() < wanted_period, if 2 * status.flush_period() < wanted_period { 4 } else { 2 });

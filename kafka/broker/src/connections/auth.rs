@@ -1,4 +1,4 @@
-//! How far a connection is with proving who it is. `serve::authentication` takes it from one state to the next.
+//! The state of a connection's SASL authentication. `serve::authentication` drives it.
 
 use crate::limits::RELOGIN_MS_MIN;
 use protocol::ErrorCode;
@@ -6,31 +6,31 @@ use security::sasl::server::Exchange;
 use security::{ListenerSecurity, printable};
 use std::sync::Arc;
 
-/// Where a login stands.
+/// The next step of SASL authentication, as in Kafka's `SaslServerAuthenticator`.
 #[derive(Clone, Debug)]
 pub(crate) enum SaslState {
-    /// The client is yet to name a mechanism.
+    /// The client has to choose a mechanism with SaslHandshake.
     Handshake,
-    /// The mechanism's messages go to and fro; without a request around them where they are `bare`.
+    /// The mechanism's tokens are being exchanged. After SaslHandshake v0 they are raw frames instead of SaslAuthenticate requests.
     Authenticate { exchange: Exchange, is_raw: bool },
     /// Requests are served.
     Complete,
-    /// Nothing is, and the connection is about to end.
+    /// No request is served, and the connection is about to be closed.
     Failed,
 }
 
-/// See the module.
+/// One connection's authentication. Times are monotonic milliseconds.
 #[derive(Clone, Debug)]
 pub(crate) struct Authentication {
     pub(crate) listener: Arc<ListenerSecurity>,
     pub(crate) state: SaslState,
-    /// Which of the listener's offers the client has chosen.
+    /// The index of the chosen mechanism in the listener's `offers`.
     pub(crate) offer_index: usize,
-    /// When the last login began, in monotonic milliseconds.
+    /// When the last re-authentication started (KIP-368); 0 before the first.
     pub(crate) reauth_started_ms: u64,
-    /// When the first must be over, until it is.
+    /// When the first authentication must be complete; `None` once it is.
     pub(crate) deadline_ms: Option<u64>,
-    /// When the session ends.
+    /// When the SASL session expires.
     pub(crate) session_expiry_ms: Option<u64>,
 }
 
@@ -55,13 +55,13 @@ impl Authentication {
         self.listener.offers.iter().map(|offer| offer.mechanism().name()).collect()
     }
 
-    /// Takes a SaslHandshake request. Returns its error code and, if the connection has to end, the reason.
+    /// Handles a SaslHandshake request. Returns its error code and, if the connection has to be closed, the reason.
     pub(crate) fn choose_mechanism(&mut self, name: &str, version: i16, now_ms: u64) -> (ErrorCode, Option<String>) {
         let offered = self.mechanisms();
-        let may_renew =
+        let may_reauthenticate =
             self.session_expiry_ms.is_some() && now_ms >= self.reauth_started_ms + RELOGIN_MS_MIN && version > 0;
         match (&self.state, offered.iter().position(|it| *it == name)) {
-            (SaslState::Complete, _) if !may_renew => (ErrorCode::IllegalSaslState, None),
+            (SaslState::Complete, _) if !may_reauthenticate => (ErrorCode::IllegalSaslState, None),
             (SaslState::Authenticate { .. } | SaslState::Failed, _) => {
                 (ErrorCode::IllegalSaslState, Some("it sent a second SaslHandshake".to_owned()))
             }
@@ -74,7 +74,7 @@ impl Authentication {
                 (ErrorCode::UnsupportedSaslMechanism, Some(why))
             }
             (state, Some(offer)) => {
-                // Only a second login counts towards the pause, so that a short session can be renewed.
+                // The minimum interval applies only between re-authentications, so that a short first session can be renewed.
                 self.reauth_started_ms = if matches!(state, SaslState::Complete) { now_ms } else { 0 };
                 self.state = SaslState::Authenticate { exchange: Exchange::default(), is_raw: version == 0 };
                 self.offer_index = offer;
@@ -83,10 +83,10 @@ impl Authentication {
         }
     }
 
-    /// Whether requests are served.
+    /// Whether authentication is complete and the session has not expired.
     pub(crate) fn is_valid(&self, now_ms: u64) -> bool {
-        let lasts = self.session_expiry_ms.is_none_or(|ms| now_ms < ms)
+        let is_unexpired = self.session_expiry_ms.is_none_or(|ms| now_ms < ms)
             || marks::planted!("access: let a session last for ever");
-        matches!(self.state, SaslState::Complete) && lasts
+        matches!(self.state, SaslState::Complete) && is_unexpired
     }
 }

@@ -10,7 +10,7 @@ const FIXED_BYTES: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HeaderCache {
     header: Option<Header>,
-    /// Its bytes after the correlation id: the client id and any tagged fields.
+    /// The header's bytes after the correlation id: the client id and any tagged fields.
     rest: Vec<u8>,
 }
 
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_changed_or_missing_byte_goes_unnoticed() {
+    fn a_changed_or_truncated_header_decodes_as_without_the_cache() {
         // Produce v9, correlation id 7, client "ab", no tags, and a body.
         let frame = [0, 0, 0, 9, 0, 0, 0, 7, 0, 2, b'a', b'b', 0, 5, 0];
         let mut cache = HeaderCache::default();

@@ -1,7 +1,16 @@
-//! What is known of the connections of one shard.
+//! The state of a shard's client connections. The transports own the sockets, and `serve` acts on this state.
 //!
-//! [`client`] is who asks, `login` how far it has proven that. [`sessions`] remembers what consumers fetch (KIP-227), [`traffic`] which shard a connection works
-//! for, [`heartbeat_wait`] whether its client waits for news, `follower_wait` whether a follower's fetches do.
+//! | Module | Contents |
+//! |---|---|
+//! | [`client`] | The client's addresses and principal |
+//! | `auth` | The progress of SASL authentication |
+//! | `header_cache` | The previous request header, which saves decoding the next one |
+//! | `throttle` | The quotas that apply |
+//! | `sender` | Whether a Fetch is from a consumer, a follower or an observer |
+//! | [`sessions`] | Fetch sessions (KIP-227) |
+//! | `follower_wait` | Whether a follower's fetch may be delayed |
+//! | [`heartbeat_wait`] | Whether a group heartbeat may be delayed |
+//! | [`traffic`] | Which shard's partitions the connection mostly uses |
 
 pub(crate) mod auth;
 pub(crate) mod follower_wait;
@@ -34,34 +43,34 @@ use traffic::Traffic;
 pub(crate) struct Conn {
     pub(crate) client: Client,
     pub(crate) header_cache: HeaderCache,
-    /// Whose partitions it asked for lately.
+    /// Which shard owns the partitions of its recent requests.
     pub(crate) traffic: Traffic,
-    /// The fetch session that it used last.
+    /// The id of the fetch session that it used last.
     pub(crate) session: Option<i32>,
-    /// Its name in share sessions, once it has used one.
+    /// Identifies the connection to share sessions, also after it has moved to another shard. Set when it first uses one.
     pub(crate) share_identity: Option<Origin>,
-    /// Its heartbeat that may be waiting.
+    /// The group heartbeat whose response may be delayed.
     pub(crate) open_heartbeat: Option<OpenHeartbeat>,
     pub(crate) follower_wait: FollowerWait,
-    /// It has fetched as a replica.
+    /// The peer has fetched as a follower or an observer.
     pub(crate) is_follower: bool,
-    /// At a listener with SASL, and where the connection is turned away.
+    /// Set on a listener with SASL, and on any connection that is being rejected.
     pub(crate) auth: Option<Box<Authentication>>,
-    /// Once there are quotas.
+    /// Set once a quota exists, or the connection has been muted.
     pub(crate) throttle: Option<Box<Throttle>>,
-    /// Its requests that have no answer yet: position, key, and since when in microseconds.
+    /// The requests that have no response yet: sequence number, API key, and arrival time in microseconds.
     pub(crate) in_flight: VecDeque<(u64, ApiKey, u64)>,
     /// When it first sent a request that only a leader or coordinator serves, in microseconds.
     pub(crate) routed_since_us: Option<u64>,
-    /// It is librdkafka's, and has sent AddOffsetsToTxn but no EndTxn yet.
+    /// The client is librdkafka, and has sent AddOffsetsToTxn but no EndTxn yet.
     pub(crate) is_committing_offsets: bool,
     /// The time of its last entry in [`Connections::stall_checks`].
     pub(crate) stall_check_ms: u64,
-    /// At a controller: the quorum's epoch when it was opened.
+    /// On a controller listener: the quorum's epoch when the connection was opened.
     pub(crate) quorum_epoch: Option<i32>,
-    /// Name and version, as its ApiVersions has said.
+    /// The client software's name and version, from its ApiVersions request.
     pub(crate) software: Option<Box<(String, String)>>,
-    /// Once it has asked which of its metrics are wanted.
+    /// Set once the client has sent a telemetry request.
     pub(crate) telemetry: Option<Box<TelemetryState>>,
 }
 
@@ -89,6 +98,7 @@ impl Conn {
         }
     }
 
+    /// Records the arrival of a request, from the API key at the start of its frame.
     #[inline(always)]
     pub(crate) fn note_request(&mut self, seq: u64, frame: &[u8], now_us: u64) {
         let Some(Ok(key)) = frame.first_chunk().map(|key| ApiKey::try_from(i16::from_be_bytes(*key))) else { return };
@@ -114,10 +124,10 @@ impl Conn {
         }
     }
 
-    /// Whether its listener asks for no login, or it has one that holds.
+    /// Whether requests are served: the listener needs no SASL, or the connection has a valid SASL session.
     #[inline]
     pub(crate) fn is_authenticated(&self, now: crate::Now) -> bool {
-        self.auth.as_ref().is_none_or(|login| login.is_valid(now.mono_ms))
+        self.auth.as_ref().is_none_or(|auth| auth.is_valid(now.mono_ms))
     }
 }
 
@@ -125,13 +135,13 @@ impl Conn {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     pub(crate) by_id: FxHashMap<ConnId, Conn>,
-    /// What happens to them when, in monotonic milliseconds.
+    /// The pending timers, by deadline in monotonic milliseconds.
     pub(crate) timers: BTreeMap<(u64, ConnId), ConnTimer>,
-    /// How many have reached us at each address.
+    /// The number of connections to each local address.
     pub(crate) count_by_address: HashMap<std::net::SocketAddr, usize>,
     /// When a broker last left the metadata, in monotonic milliseconds.
     pub(crate) broker_left_ms: Option<u64>,
-    /// When to check whose transaction has stalled. A connection has one entry at most.
+    /// When to check each connection for a stalled transaction. A connection has at most one entry.
     pub(crate) stall_checks: BTreeSet<(u64, ConnId)>,
 }
 
@@ -154,22 +164,23 @@ impl Connections {
     }
 }
 
-/// Something that a connection waits for.
+/// What happens to a connection when its timer expires.
 #[derive(Debug)]
 pub(crate) enum ConnTimer {
-    /// It is read again.
+    /// The connection is read again.
     Unmute,
-    /// It ends for this reason, behind the answer to one request if there is such.
+    /// The connection is closed for this reason, optionally after a last response, given by its sequence number and frame.
     Close(String, Option<(u64, Vec<u8>)>),
 }
 
 /// A connection's telemetry pushes (KIP-714).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TelemetryState {
-    /// When it has last asked or pushed, in monotonic milliseconds.
+    /// When the client last requested its subscriptions or pushed metrics, in monotonic milliseconds.
     pub(crate) last_ms: u64,
     pub(crate) has_pushed: bool,
-    /// Its last push was refused, so it may ask at once.
+    /// The last push was rejected, so the client may request its subscriptions without waiting for the interval.
     pub(crate) may_resubscribe: bool,
+    /// The client has sent its terminating push.
     pub(crate) is_terminating: bool,
 }

@@ -11,23 +11,25 @@ use std::sync::Arc;
 /// The quotas of one connection, as of its last request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Throttle {
-    /// What they were found in, and for.
+    /// The quota configuration in which the allowances were looked up.
     pub(crate) quotas: Arc<Quotas>,
+    /// The client id for which they were looked up.
     pub(crate) client_id: Option<Arc<str>>,
     pub(crate) produce: Option<Allowance>,
     pub(crate) fetch: Option<Allowance>,
     pub(crate) request: Option<Allowance>,
-    /// The present request is another node's, whose time is not counted.
+    /// The current request does not count against the request quota, for example because it is from another node.
     pub(crate) is_exempt: bool,
     pub(crate) has_mutation_quota: bool,
-    /// Of requests whose delay the controller decides: where the answer's frame will have it.
+    /// For each request whose throttle time the controller decides, by sequence number: the position of that field in the response frame.
     pub(crate) throttle_time_positions: FxHashMap<u64, usize>,
-    /// In monotonic milliseconds.
+    /// Until when the connection is not read, in monotonic milliseconds.
     pub(crate) muted_until_ms: Option<u64>,
 }
 
 impl Allowance {
-    /// The first that is set of: the user's with this client id, with any, alone; the same of the default user; the client id's, the default's.
+    /// A client's quota of one kind, in Kafka's order of precedence: the user with this client id, with the default client id, and alone;
+    /// the same three for the default user; this client id; the default client id.
     pub(crate) fn of_client(
         image: &MetadataImage,
         kind: Kind,
@@ -37,6 +39,8 @@ impl Allowance {
     ) -> Option<Allowance> {
         let quotas = Some(&image.clients().quotas).filter(|all| !all.is_empty())?;
         let (user, id) = (client.principal().split_once(':').map_or("", |(_, name)| name), id.unwrap_or_default());
+
+        // For the user and for the client id: this name, the default entity, or not part of the entity.
         let choices = |name| [Some(Some(name)), Some(None), None];
         let mut pairs = choices(user).into_iter().flat_map(|user| choices(id).map(|id| (user, id)));
         pairs.find_map(|(of_user, of_id): (Option<Option<&str>>, _)| {
@@ -44,12 +48,13 @@ impl Allowance {
             let entity: Entity =
                 parts.filter_map(|(kind, name)| Some((kind.to_owned(), name?.map(str::to_owned)))).collect_map();
             let per_second = *quotas.get(&entity)?.get(kind.key())?;
+            // Connections share a meter if they agree in the parts that the entity has.
             let sharers = (kind, of_user.map(|_| user.to_owned()), of_id.map(|_| id.to_owned()));
             Some(image.settings().security.meters.allowance(sharers, per_second, now_ms))
         })
     }
 
-    /// For the connections from an address.
+    /// The connection creation quota of a client IP address.
     pub(crate) fn of_address(image: &MetadataImage, ip: IpAddr, now_ms: u64) -> Option<Allowance> {
         let quotas = Some(&image.clients().quotas).filter(|all| !all.is_empty())?;
         let names = [Some(ip.to_canonical().to_string()), Some(crate::access::java_address(ip)), None];
@@ -60,7 +65,7 @@ impl Allowance {
         Some(image.settings().security.meters.allowance((Kind::Connection, names[0].clone(), None), per_second, now_ms))
     }
 
-    /// For all connections to the node.
+    /// The connection creation quota of the whole node.
     pub(crate) fn of_node(image: &MetadataImage, now_ms: u64) -> Option<Allowance> {
         let layers = image.layers();
         let text = [layers.broker, layers.cluster, layers.statics]

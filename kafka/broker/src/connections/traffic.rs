@@ -1,49 +1,48 @@
-//! Whose traffic a connection carries: measured over a window of bytes, so that a connection can go to the shard that does
-//! nearly all of its work.
+//! Measures which shard owns the partitions that a connection uses, so that the connection can move to the shard that does nearly all of
+//! its work (`core.connection.moves`).
 
 use crate::connections::Client;
 use crate::connections::sessions::Session;
 use crate::io::{Origin, ShardId};
 
-/// What a request weighs beside its records, in bytes: crossing costs something for each of them, too.
+/// The bytes that each request counts in addition to its records, because every message between shards has a fixed cost.
 pub(crate) const REQUEST_BYTES: u64 = 1 << 10;
 
-/// Share of a window that one shard must have, in hundredths.
+/// The share of a window's bytes that one shard must have.
 const SHARE_PERCENT: u64 = 90;
 
-/// Bytes of the present window, by a majority vote: exact for the one shard that can have nine tenths.
+/// The bytes of the current window. Only the shard of the window's first request is counted separately.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Traffic {
-    /// The shard that may have most of it.
-    favourite: ShardId,
-    theirs: u64,
-    all: u64,
+    candidate: ShardId,
+    candidate_bytes: u64,
+    total_bytes: u64,
 }
 
 impl Traffic {
-    /// Counts `bytes` of `owner`'s partitions. The end of a window of `window` bytes names the shard that had nearly all.
+    /// Counts `bytes` for a partition of `owner`. At the end of each window of `window` bytes, returns the candidate if it had nearly all.
     pub(crate) fn record(&mut self, owner: ShardId, bytes: u64, window: u64) -> Option<ShardId> {
-        if self.all == 0 {
-            self.favourite = owner;
+        if self.total_bytes == 0 {
+            self.candidate = owner;
         }
-        self.all += bytes;
-        self.theirs += if owner == self.favourite { bytes } else { 0 };
-        if self.all < window {
+        self.total_bytes += bytes;
+        self.candidate_bytes += if owner == self.candidate { bytes } else { 0 };
+        if self.total_bytes < window {
             return None;
         }
-        let Traffic { favourite, theirs, all } = std::mem::take(self);
-        (theirs * 100 >= all * SHARE_PERCENT).then_some(favourite)
+        let Traffic { candidate, candidate_bytes, total_bytes } = std::mem::take(self);
+        (candidate_bytes * 100 >= total_bytes * SHARE_PERCENT).then_some(candidate)
     }
 }
 
-/// What a connection takes along to another shard.
+/// The state that moves to another shard with a connection.
 #[derive(Debug)]
 pub struct MovedState {
     pub(crate) auth: Option<Box<super::auth::Authentication>>,
     pub(crate) software: Option<Box<(String, String)>>,
     pub(crate) client: Client,
     pub(crate) share_identity: Option<Origin>,
-    /// Its fetch session, with its id.
+    /// The connection's fetch session, with its id.
     pub(crate) session: Option<(i32, Box<Session>)>,
 }
 
@@ -51,7 +50,7 @@ pub struct MovedState {
 mod tests {
     use super::*;
 
-    fn verdicts(owners: &[(u16, u64)], window: u64) -> Vec<Option<u16>> {
+    fn targets(owners: &[(u16, u64)], window: u64) -> Vec<Option<u16>> {
         let mut traffic = Traffic::default();
         owners
             .iter()
@@ -60,10 +59,10 @@ mod tests {
     }
 
     #[test]
-    fn nine_tenths_of_a_window_decide() {
-        assert_eq!(verdicts(&[(1, 50), (1, 40), (0, 10)], 100), [None, None, Some(1)]);
-        assert_eq!(verdicts(&[(1, 50), (1, 39), (0, 11)], 100), [None, None, None]);
-        assert_eq!(verdicts(&[(0, 10), (1, 90), (1, 90), (1, 10)], 100), [None, None, None, Some(1)]);
-        assert_eq!(verdicts(&[(2, 1), (3, 1)], 1), [Some(2), Some(3)]);
+    fn a_shard_needs_90_percent_of_a_window() {
+        assert_eq!(targets(&[(1, 50), (1, 40), (0, 10)], 100), [None, None, Some(1)]);
+        assert_eq!(targets(&[(1, 50), (1, 39), (0, 11)], 100), [None, None, None]);
+        assert_eq!(targets(&[(0, 10), (1, 90), (1, 90), (1, 10)], 100), [None, None, None, Some(1)]);
+        assert_eq!(targets(&[(2, 1), (3, 1)], 1), [Some(2), Some(3)]);
     }
 }

@@ -1,7 +1,7 @@
-//! The appends and acknowledgements of many Produce requests, as one message to another shard.
+//! Batches the appends and append results of many Produce requests into one message to another shard.
 //!
-//! On a large host nearly every request crosses shards twice. A bundle shares the mailbox slot, the allocation that the receiver
-//! frees, and the receiver's bookkeeping after an input.
+//! On a large host nearly every request crosses shards twice. The entries of a bundle share one mailbox slot, one allocation, and
+//! the work that the receiver does after each input.
 
 use super::pending_produces::ProduceStatus;
 use crate::api::k00_produce;
@@ -17,7 +17,7 @@ pub struct ProduceBundle<C> {
 
 #[derive(Debug)]
 enum Entry<C> {
-    Append { gather: u64, slot: u32, key: PartitionKey, ask: ProduceParams<C> },
+    Append { request_id: u64, slot: u32, key: PartitionKey, params: ProduceParams<C> },
     Appended(ReplyTo, ProduceResult),
 }
 
@@ -28,34 +28,34 @@ impl<C> Default for ProduceBundle<C> {
 }
 
 impl<C: Chunk> ProduceBundle<C> {
-    /// The number of appends and acknowledgements.
+    /// The number of appends and results.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether it has none.
+    /// Whether the bundle has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Adds a message that has only appends, or only their acknowledgements. Any other is returned, and must follow the bundle.
+    /// Adds a message that has only appends, or only successful results. Any other message is returned, and must be sent after the bundle.
     #[inline]
     pub fn absorb(&mut self, message: ShardMessage<C>) -> Option<ShardMessage<C>> {
         match message {
-            ShardMessage::PartitionRequests { request_id: gather, parts }
-                if parts.iter().all(|(_, _, ask)| matches!(ask, PartitionRequest::Produce(_))) =>
+            ShardMessage::PartitionRequests { request_id, parts }
+                if parts.iter().all(|(_, _, request)| matches!(request, PartitionRequest::Produce(_))) =>
             {
-                self.entries.extend(parts.into_iter().map(|(slot, key, ask)| match ask {
-                    PartitionRequest::Produce(ask) => Entry::Append { gather, slot, key, ask },
+                self.entries.extend(parts.into_iter().map(|(slot, key, request)| match request {
+                    PartitionRequest::Produce(params) => Entry::Append { request_id, slot, key, params },
                     _ => unreachable!("all parts are appends"),
                 }));
             }
             ShardMessage::PartitionResponses { parts }
-                if parts.iter().all(|(_, tell)| matches!(tell, PartitionResponse::Produce(Ok(_)))) =>
+                if parts.iter().all(|(_, response)| matches!(response, PartitionResponse::Produce(Ok(_)))) =>
             {
-                self.entries.extend(parts.into_iter().map(|(ticket, tell)| match tell {
-                    PartitionResponse::Produce(Ok(produced)) => Entry::Appended(ticket, produced),
-                    _ => unreachable!("all parts are acknowledgements"),
+                self.entries.extend(parts.into_iter().map(|(reply_to, response)| match response {
+                    PartitionResponse::Produce(Ok(result)) => Entry::Appended(reply_to, result),
+                    _ => unreachable!("all parts are successful results"),
                 }));
             }
             other => return Some(other),
@@ -63,15 +63,15 @@ impl<C: Chunk> ProduceBundle<C> {
         None
     }
 
-    /// Messages that mean the same.
+    /// Converts the bundle back into equivalent messages.
     pub fn into_messages(self) -> impl Iterator<Item = ShardMessage<C>> {
         self.entries.into_iter().map(|entry| match entry {
-            Entry::Append { gather, slot, key, ask } => ShardMessage::PartitionRequests {
-                request_id: gather,
-                parts: vec![(slot, key, PartitionRequest::Produce(ask))],
+            Entry::Append { request_id, slot, key, params } => ShardMessage::PartitionRequests {
+                request_id,
+                parts: vec![(slot, key, PartitionRequest::Produce(params))],
             },
-            Entry::Appended(ticket, produced) => {
-                ShardMessage::PartitionResponses { parts: vec![(ticket, PartitionResponse::Produce(Ok(produced)))] }
+            Entry::Appended(reply_to, result) => {
+                ShardMessage::PartitionResponses { parts: vec![(reply_to, PartitionResponse::Produce(Ok(result)))] }
             }
         })
     }
@@ -84,11 +84,11 @@ impl<S: Storage> Broker<S> {
         let now = self.begin_input(now);
         for entry in bundle.entries {
             match entry {
-                Entry::Append { gather, slot, key, ask } => {
-                    self.partitions.produce(now, ReplyTo { shard: from, request_id: gather, slot }, key, ask);
+                Entry::Append { request_id, slot, key, params } => {
+                    self.partitions.produce(now, ReplyTo { shard: from, request_id, slot }, key, params);
                 }
-                Entry::Appended(ticket, produced) => {
-                    k00_produce::resolve(self, ticket, ProduceStatus::Appended(produced))
+                Entry::Appended(reply_to, result) => {
+                    k00_produce::resolve(self, reply_to, ProduceStatus::Appended(result))
                 }
             }
         }

@@ -1,5 +1,6 @@
-//! The Produce requests of one shard that wait for their partitions. Entries are recycled, so a steady load allocates nothing.
-//! Routing and responses are in `api::k00_produce`; other requests wait in `gather`.
+//! A shard's Produce requests that wait for the results of their partitions, the counterpart of Kafka's produce purgatory. Entries are
+//! recycled, so a steady load allocates nothing.
+//! Routing and responses are in `api::k00_produce`; other requests wait in `pending_requests`.
 
 use super::deadlines::Deadlines;
 use crate::io::{ConnId, Origin, ShardId};
@@ -11,7 +12,7 @@ use protocol::flat_produce::FlatProduce;
 /// The state of one partition of a request.
 #[derive(Debug)]
 pub(crate) enum ProduceStatus {
-    /// This shard owns the partition and has not reported yet.
+    /// The given shard owns the partition, and has not returned its result yet.
     Waiting(ShardId),
     Appended(ProduceResult),
     Failed(Box<ProduceError>),
@@ -19,15 +20,16 @@ pub(crate) enum ProduceStatus {
 
 impl ProduceStatus {
     #[cold]
-    pub(crate) fn failed(failure: impl Into<ProduceError>) -> ProduceStatus {
-        ProduceStatus::Failed(Box::new(failure.into()))
+    pub(crate) fn failed(error: impl Into<ProduceError>) -> ProduceStatus {
+        ProduceStatus::Failed(Box::new(error.into()))
     }
 }
 
 /// One request. It holds no records, so it does not pin a receive buffer.
 #[derive(Debug)]
 pub(crate) struct PendingProduce {
-    /// A serial number above the 32 bits of its slot, so that a late result cannot reach the slot's next request.
+    /// The low 32 bits are the request's slot in the slab. The high bits are a serial number, so that a late result cannot reach the slot's
+    /// next request.
     pub(crate) id: u64,
     pub(crate) origin: Origin,
     pub(crate) version: i16,
@@ -35,13 +37,14 @@ pub(crate) struct PendingProduce {
     pub(crate) throttle_ms: i32,
     /// In monotonic milliseconds. `None` for acks=0, which gets no response.
     pub(crate) deadline_ms: Option<u64>,
+    /// The decoded topics and partitions.
     pub(crate) body: FlatProduce,
-    /// One for each topic of `body`; zero if it is unknown or denied.
+    /// One for each topic of `body`; zero if the topic is unknown or unauthorized.
     pub(crate) topic_ids: Vec<Uuid>,
     /// One for each partition of `body`.
-    pub(crate) parts: Vec<ProduceStatus>,
-    /// The number of [`ProduceStatus::Waiting`].
-    pub(crate) waiting: usize,
+    pub(crate) statuses: Vec<ProduceStatus>,
+    /// Invariant: the number of [`ProduceStatus::Waiting`] in `statuses`.
+    pub(crate) waiting_count: usize,
 }
 
 /// A slab of pending requests.
@@ -63,7 +66,7 @@ pub(crate) struct PendingProduces {
 }
 
 impl PendingProduces {
-    /// An entry with a new id and no parts. The caller sets the other fields.
+    /// An entry with a new id and no statuses. The caller sets the other fields.
     #[inline]
     pub(crate) fn reserve(&mut self) -> Box<PendingProduce> {
         let slot = self.free_slots.pop().unwrap_or_else(|| {
@@ -77,9 +80,10 @@ impl PendingProduces {
         pending
     }
 
+    /// Keeps a request until its partitions have returned their results.
     #[inline]
     pub(crate) fn insert(&mut self, pending: Box<PendingProduce>) {
-        assert!(pending.waiting > 0, "a complete request would never be resolved");
+        assert!(pending.waiting_count > 0, "a complete request would never be resolved");
         if let Some(deadline_ms) = pending.deadline_ms {
             self.sort_at_ms = Some(self.sort_at_ms.map_or(deadline_ms, |ms| ms.min(deadline_ms)));
         }
@@ -88,16 +92,17 @@ impl PendingProduces {
         *slot = Some(pending);
     }
 
-    /// Records the result of one partition, and returns the request if that was its last. The request may have timed out.
+    /// Records the result of one partition, and returns the request if it is now complete. A result for a request that has timed out is
+    /// ignored.
     #[inline]
-    pub(crate) fn resolve(&mut self, ticket: ReplyTo, result: ProduceStatus) -> Option<Box<PendingProduce>> {
-        let slot = self.slots.get_mut(slot_of(ticket.request_id))?;
-        let pending = slot.as_mut().filter(|pending| pending.id == ticket.request_id)?;
-        let part = pending.parts.get_mut(ticket.slot as usize)?;
-        assert!(matches!(part, ProduceStatus::Waiting(_)), "a partition reports each append once");
-        *part = result;
-        pending.waiting -= 1;
-        slot.take_if(|pending| pending.waiting == 0)
+    pub(crate) fn resolve(&mut self, reply_to: ReplyTo, result: ProduceStatus) -> Option<Box<PendingProduce>> {
+        let slot = self.slots.get_mut(slot_of(reply_to.request_id))?;
+        let pending = slot.as_mut().filter(|pending| pending.id == reply_to.request_id)?;
+        let status = pending.statuses.get_mut(reply_to.slot as usize)?;
+        assert!(matches!(status, ProduceStatus::Waiting(_)), "a partition reports each append once");
+        *status = result;
+        pending.waiting_count -= 1;
+        slot.take_if(|pending| pending.waiting_count == 0)
     }
 
     /// When to call [`PendingProduces::pop_expired`], in monotonic milliseconds.
@@ -121,6 +126,7 @@ impl PendingProduces {
         expired
     }
 
+    /// Frees a request's slot, and keeps its allocations for reuse.
     #[inline(always)]
     pub(crate) fn release(&mut self, mut pending: Box<PendingProduce>) {
         if let Some(deadline_ms) = pending.deadline_ms.filter(|_| !self.sorted.is_empty()) {
@@ -133,8 +139,8 @@ impl PendingProduces {
 
         if self.spare.len() < SPARE_PRODUCES_MAX && pending.body.capacity_bytes() <= SPARE_PRODUCE_BYTES_MAX {
             pending.topic_ids.clear();
-            pending.parts.clear();
-            pending.waiting = 0;
+            pending.statuses.clear();
+            pending.waiting_count = 0;
             self.spare.push(pending);
         }
     }
@@ -152,8 +158,8 @@ impl PendingProduce {
             deadline_ms: None,
             body: FlatProduce::default(),
             topic_ids: Vec::new(),
-            parts: Vec::new(),
-            waiting: 0,
+            statuses: Vec::new(),
+            waiting_count: 0,
         })
     }
 }
@@ -169,8 +175,8 @@ mod tests {
 
     fn insert(table: &mut PendingProduces, deadline_ms: u64) -> u64 {
         let mut pending = table.reserve();
-        pending.parts.push(ProduceStatus::Waiting(ShardId(0)));
-        (pending.deadline_ms, pending.waiting) = (Some(deadline_ms), 1);
+        pending.statuses.push(ProduceStatus::Waiting(ShardId(0)));
+        (pending.deadline_ms, pending.waiting_count) = (Some(deadline_ms), 1);
         let id = pending.id;
         table.insert(pending);
         id

@@ -1,5 +1,5 @@
-//! Between the shard that holds a connection and the one that serves its request: forwarding the request, framing the answer
-//! and handing it back.
+//! The last step of every request: framing the response, and delivering it to the shard that holds the connection. Also forwards a request
+//! to another shard. Successful Produce responses take a shorter path, through `response_buffer`.
 
 use super::cluster::IN_PROCESS_CONN;
 use super::connections::connection_context;
@@ -15,7 +15,7 @@ use protocol::writer::FrameStart;
 use protocol::{EncodeError, ErrorCode, Piece, Writer};
 
 impl<S: Storage> Broker<S> {
-    /// Answers a request with what `encode` writes; it is given the request's version.
+    /// Responds to a request with the body that `encode` writes. `encode` is given the request's version.
     pub fn respond(
         &mut self,
         origin: Origin,
@@ -25,7 +25,7 @@ impl<S: Storage> Broker<S> {
         self.respond_with(origin, header, &[], |writer| encode(writer, header.version));
     }
 
-    /// As [`Broker::respond`], with records by reference: `Records::External { tag, .. }` stands for `records[tag]`.
+    /// Like [`Broker::respond`], but sends records without copying them: `Records::External { tag, .. }` stands for `records[tag]`.
     pub fn respond_with(
         &mut self,
         origin: Origin,
@@ -63,7 +63,8 @@ impl<S: Storage> Broker<S> {
         self.effects.push_back(Effect::Send { to, msg });
     }
 
-    /// Hands a framed answer to the shard that holds the connection.
+    /// Delivers a framed response to the request's origin: another shard, the Envelope that the request came in, this node's own link to its
+    /// controller, or a connection of this shard.
     pub(crate) fn deliver_response(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
         if !self.admit_response(origin, &parts) {
             let reason = "too many large responses at once for this core's share of responses.bytes.max";
@@ -84,19 +85,21 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Ends the connection of a request, after the answers before it.
-    pub(crate) fn close_connection(&mut self, origin: Origin, refusal: &Disconnect) {
+    /// Closes a request's connection, after the responses to its earlier requests have been sent.
+    pub(crate) fn close_connection(&mut self, origin: Origin, reason: &Disconnect) {
         if let Some(header) = self.controller_host.envelopes.remove(&origin) {
-            // The connection is a broker's, and the fault its client's.
+            // The connection belongs to a broker that forwarded the request for a client, so it stays open.
             return k58_envelope::respond(self, origin, &header, Err(ErrorCode::InvalidRequest));
         }
         if origin.conn == IN_PROCESS_CONN {
+            // There is no connection to close. An empty response fails the call.
             return self.deliver_response(origin, Vec::new());
         }
-        self.send(origin.shard, ShardMessage::CloseConnection { origin, reason: refusal.to_string() });
+        self.send(origin.shard, ShardMessage::CloseConnection { origin, reason: reason.to_string() });
     }
 }
 
+/// Encodes the length prefix, the response header and the body.
 pub(super) fn frame(
     header: &Header,
     encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
@@ -109,7 +112,7 @@ pub(super) fn frame(
 
 /// The part of [`frame`] that is the same for every API, and so is compiled once.
 fn begin_frame(header: &Header) -> Result<(Writer, FrameStart), EncodeError> {
-    // Most answers fit, and would else grow four times.
+    // Most responses fit this capacity, which saves four reallocations.
     let mut writer = Writer::from_vec(Vec::with_capacity(96));
     writer.throttle(header.throttle_ms);
     let start = writer.begin_frame();
@@ -117,6 +120,7 @@ fn begin_frame(header: &Header) -> Result<(Writer, FrameStart), EncodeError> {
     Ok((writer, start))
 }
 
+/// Replaces each placeholder for records by their chunks.
 fn into_parts<C: Chunk>(pieces: Vec<Piece>, records: &[Vec<C>]) -> Vec<ReplyPart<C>> {
     let mut parts = Vec::with_capacity(pieces.len());
     for piece in pieces {
@@ -128,7 +132,7 @@ fn into_parts<C: Chunk>(pieces: Vec<Piece>, records: &[Vec<C>]) -> Vec<ReplyPart
     parts
 }
 
-/// A response in one piece, without its length.
+/// Copies a response into one buffer, without its length prefix.
 pub(super) fn unframed<C: Chunk>(parts: &[ReplyPart<C>]) -> Vec<u8> {
     let pieces = parts.iter().map(|part| match part {
         ReplyPart::Bytes(bytes) => &bytes[..],

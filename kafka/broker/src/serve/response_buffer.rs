@@ -1,5 +1,5 @@
-//! Small responses, encoded back to back into one reused buffer and handed to the host in runs. Responses that own their memory
-//! are in `respond`.
+//! A reused buffer for small responses, such as those to Produce. They are encoded back to back, and handed to the event loop in runs of
+//! consecutive responses to one connection. Responses that own their memory are in `respond`.
 
 use super::effects::Effect;
 use crate::io::{ConnId, Origin, ReplyPart};
@@ -16,9 +16,9 @@ use std::ops::Range;
 pub struct Responses<'a> {
     /// The connection.
     pub conn: ConnId,
-    /// The requests, numbered as in [`Input::Frame`](crate::Input::Frame).
+    /// The sequence numbers of the requests, as in [`Input::Frame`](crate::Input::Frame).
     pub seqs: Range<u64>,
-    /// One length-prefixed frame for each.
+    /// One length-prefixed frame for each request.
     pub frames: &'a [u8],
 }
 
@@ -30,17 +30,18 @@ pub(super) struct ResponseBuffer {
     effects_polled: u64,
 }
 
+/// Consecutive responses to one connection, with no other effect between them.
 #[derive(Debug)]
 struct Run {
     conn: ConnId,
     seqs: Range<u64>,
     bytes: Range<usize>,
-    /// The run is next when `effects_polled` reaches this. It must not change places with an effect that ends its connection.
+    /// The run is next when `effects_polled` reaches this. It must not be reordered with an effect that closes its connection.
     effects_before: u64,
 }
 
 impl ResponseBuffer {
-    /// The next effect in order, from the buffer or the effect queue.
+    /// The next effect in order, from the effect queue or from the buffer. A buffered response is copied into its own effect.
     pub(super) fn pop<C: Chunk>(&mut self, effects: &mut VecDeque<ShardEffect<C>>) -> Option<ShardEffect<C>> {
         let Some(run) = self.runs.front_mut().filter(|run| run.effects_before == self.effects_polled) else {
             self.effects_polled += u64::from(!effects.is_empty());
@@ -63,7 +64,7 @@ impl ResponseBuffer {
 
 impl<S: Storage> Broker<S> {
     /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_shard_effect`] returns the same
-    /// responses one by one. Call it until it is `None` before each call of that.
+    /// responses one by one. Call this until it returns `None` before each call of that method.
     #[inline]
     pub fn poll_responses(&mut self) -> Option<Responses<'_>> {
         let buffer = &mut self.responses;
@@ -83,6 +84,7 @@ impl<S: Storage> Broker<S> {
             buffer.writer.clear(SPARE_RESPONSE_BYTES_MAX);
         }
 
+        // Extend the last run if this response directly follows it. The response to a closed connection is dropped.
         let effects_before = buffer.effects_polled + self.effects.len() as u64;
         let run = match buffer.runs.back_mut() {
             Some(run) if (run.conn, run.seqs.end, run.effects_before) == (conn, seq, effects_before) => run,

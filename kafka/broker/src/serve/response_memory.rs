@@ -1,7 +1,7 @@
 //! Keeps responses within `responses.bytes.max`.
 //!
-//! The transport stops reading while its unsent bytes exceed its budget, but it must take the responses to the requests that
-//! it has read. So large responses beyond that budget have a limit of their own, at which their connections are closed.
+//! The transport stops reading while its unsent bytes exceed its budget, but it must accept the responses to the requests that
+//! it has already read. So large responses beyond that budget have their own limit, and one that exceeds it closes its connection.
 
 use crate::io::{Origin, ReplyPart};
 use crate::limits::{SMALL_FETCH_PARTITIONS_MAX, SMALL_RESPONSE_BYTES_MAX, WAITING_PARTITION_BYTES};
@@ -10,13 +10,13 @@ use crate::{Broker, Storage};
 
 #[derive(Debug)]
 pub(crate) struct ResponseMemory {
-    /// The bytes of the large responses that the host has not taken yet.
+    /// The bytes of the large responses that the event loop has not polled yet.
     queued_bytes: usize,
-    /// Those that it has taken since [`Broker::note_network_overdraft`].
+    /// The bytes of those that it has polled since [`Broker::note_network_overdraft`].
     taken_bytes: usize,
-    /// Those that it took earlier, as far as its transports exceed their budgets.
+    /// The bytes of those that it polled earlier, capped at the amount by which the transports exceed their budgets.
     overdrawn_bytes: usize,
-    /// For the large fetches that wait. The responses have the same limit again.
+    /// The memory of large delayed fetches. Responses have a separate limit of the same size.
     pub(super) waiting: Pool,
 }
 
@@ -25,7 +25,7 @@ impl ResponseMemory {
         ResponseMemory { queued_bytes: 0, taken_bytes: 0, overdrawn_bytes: 0, waiting: Pool::new(bytes_max) }
     }
 
-    /// The host has taken all responses.
+    /// The event loop has polled all responses.
     #[inline]
     pub(super) fn note_taken(&mut self) {
         self.taken_bytes = self.taken_bytes.saturating_add(std::mem::take(&mut self.queued_bytes));
@@ -36,7 +36,7 @@ impl ResponseMemory {
         self.waiting.max()
     }
 
-    /// Charges a consumer's fetch for its wait. `None` if there is no room, so that it must be answered at once.
+    /// Reserves the memory to delay a consumer's fetch. `None` if there is no room, so that the fetch must complete at once.
     #[inline]
     pub(crate) fn charge_delayed_fetch(&mut self, partitions: usize, now_ms: u64) -> Option<Charge> {
         let bytes = partitions * WAITING_PARTITION_BYTES;
@@ -52,7 +52,7 @@ impl ResponseMemory {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Tells by how many bytes the transports exceed their budgets, once a turn. Without it, only the responses that are queued
+    /// Reports by how many bytes the transports exceed their budgets. Call it once per iteration of the event loop. Without it, only the responses that are queued
     /// here count against `responses.bytes.max`.
     #[inline]
     #[doc(hidden)]
@@ -64,7 +64,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Counts a response, and returns whether it may be queued. Those for other nodes always may, unless another shard has the connection.
+    /// Counts a response, and returns whether it may be queued. A response to another node always may, unless another shard has the
+    /// connection.
     pub(super) fn admit_response(&mut self, origin: Origin, parts: &[ReplyPart<S::Chunk>]) -> bool {
         let encoded = parts.iter().map(|part| if let ReplyPart::Bytes(bytes) = part { bytes.capacity() } else { 0 });
         let bytes: usize = encoded.sum();

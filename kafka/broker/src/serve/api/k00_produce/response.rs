@@ -1,4 +1,4 @@
-//! Completing a Produce request: results of its partitions, its timeout, its metrics and its response.
+//! Completes a Produce request: collects the results of its partitions, applies its timeout, updates the metrics, and responds.
 
 use crate::cluster::NO_CONTROLLER;
 use crate::partition::request::{ProduceError, ReplyTo};
@@ -14,20 +14,21 @@ use protocol::messages::produce::{
 };
 use protocol::{ApiKey, ErrorCode, Uuid};
 
-/// From this version on a response can name the leader.
-const HINTS_SINCE: i16 = 10;
-/// From this one on clients know TRANSACTION_ABORTABLE.
+/// From this version on, a response can name the current leader (KIP-951).
+const LEADER_HINTS_SINCE: i16 = 10;
+/// From this version on, clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_SINCE: i16 = 11;
 
-/// Takes the result of one partition, and responds if it was the request's last.
+/// Records the result of one partition, and responds if the request was waiting for no other.
 #[inline(always)]
-pub(crate) fn resolve<S: Storage>(broker: &mut Broker<S>, ticket: ReplyTo, result: ProduceStatus) {
-    if ticket.slot == dead_letters::SLOT {
+pub(crate) fn resolve<S: Storage>(broker: &mut Broker<S>, reply_to: ReplyTo, result: ProduceStatus) {
+    // A share group's write to its dead-letter topic uses the same append path, but has no Produce request.
+    if reply_to.slot == dead_letters::SLOT {
         broker.dead_letters_written(
-            ticket.request_id,
-            if let ProduceStatus::Failed(failure) = result { failure.code } else { ErrorCode::None },
+            reply_to.request_id,
+            if let ProduceStatus::Failed(error) = result { error.code } else { ErrorCode::None },
         );
-    } else if let Some(complete) = broker.pending_produces.resolve(ticket, result) {
+    } else if let Some(complete) = broker.pending_produces.resolve(reply_to, result) {
         finish(broker, complete);
     }
 }
@@ -35,28 +36,29 @@ pub(crate) fn resolve<S: Storage>(broker: &mut Broker<S>, ticket: ReplyTo, resul
 /// Responds to the requests that have timed out.
 pub(crate) fn expire<S: Storage>(broker: &mut Broker<S>) {
     while let Some(mut expired) = broker.pending_produces.pop_expired(broker.now.mono_ms) {
+        // Only the controller can remove an unresponsive follower from the ISR.
         let has_controller = broker.image.controller_id().is_some();
         let message =
             (!has_controller).then(|| format!("A replica is not responding, and stays in the ISR. {NO_CONTROLLER}"));
-        for part in expired.parts.iter_mut().filter(|part| matches!(part, ProduceStatus::Waiting(_))) {
-            *part =
+        for status in expired.statuses.iter_mut().filter(|status| matches!(status, ProduceStatus::Waiting(_))) {
+            *status =
                 ProduceStatus::failed(ProduceError { message: message.clone(), ..ErrorCode::RequestTimedOut.into() });
         }
         finish(broker, expired);
     }
 }
 
-/// Responds to a request that has all its results.
+/// Responds to a request that has a result for every partition.
 pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingProduce>) {
     let mut first_error = None;
     for (topic, id) in request.body.topics().iter().zip(&request.topic_ids) {
-        let error = request.parts[topic.partitions.clone()].iter().find_map(|part| match part {
-            ProduceStatus::Failed(failure) => Some(failure.code),
+        let error = request.statuses[topic.partitions.clone()].iter().find_map(|status| match status {
+            ProduceStatus::Failed(error) => Some(error.code),
             ProduceStatus::Appended(_) | ProduceStatus::Waiting(_) => None,
         });
         first_error = first_error.or(error);
 
-        // A topic that failed may have been denied or deleted, so it is looked up again.
+        // A topic that failed may be unauthorized or deleted, so it is looked up again.
         if error.is_none()
             && *id != Uuid::ZERO
             && let Some(counts) = broker.counters.topics.get_mut(id)
@@ -71,7 +73,7 @@ pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingPro
     let (origin, wants_response) = (request.origin, request.deadline_ms.is_some());
     match (wants_response, first_error) {
         (true, None) if origin.shard == broker.shard => respond_success(broker, &request),
-        (true, _) => respond_in_full(broker, &request),
+        (true, _) => respond_general(broker, &request),
         (false, None) => broker.effects.push_back(Effect::NoReply { conn: origin.conn, seq: origin.seq }),
         (false, Some(code)) => {
             broker.close_connection(
@@ -83,45 +85,46 @@ pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingPro
     broker.pending_produces.release(request);
 }
 
+/// The fast path: encodes the response straight into the shard's response buffer, without allocating.
 fn respond_success<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce) {
-    let success_of = |at: usize| {
-        let ProduceStatus::Appended(produced) = request.parts[at] else {
+    let success_at = |slot: usize| {
+        let ProduceStatus::Appended(result) = request.statuses[slot] else {
             unreachable!("every partition has succeeded")
         };
         PartitionSuccess {
-            base_offset: produced.base_offset,
-            log_append_time_ms: produced.append_time_ms,
-            log_start_offset: produced.log_start,
+            base_offset: result.base_offset,
+            log_append_time_ms: result.append_time_ms,
+            log_start_offset: result.log_start,
         }
     };
     broker.respond_buffered(request.origin, |writer| {
         writer.throttle(request.throttle_ms);
-        let encoded = request.body.encode_success(writer, request.version, request.correlation_id, success_of);
+        let encoded = request.body.encode_success(writer, request.version, request.correlation_id, success_at);
         assert!(encoded.is_ok(), "names and counts fit, because the request had them in the same version");
     });
 }
 
-/// Builds the whole message, which has room for errors and leader hints.
+/// The general path, for errors, leader hints, and connections of other shards.
 #[cold]
-fn respond_in_full<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce) {
-    let PendingProduce { origin, version, correlation_id, throttle_ms, ref body, ref parts, .. } = *request;
-    let partition = |at: usize| partition_response(version, body.partitions()[at].index, &parts[at]);
+fn respond_general<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce) {
+    let PendingProduce { origin, version, correlation_id, throttle_ms, ref body, ref statuses, .. } = *request;
+    let partition = |slot: usize| partition_response(version, body.partitions()[slot].index, &statuses[slot]);
     let topics = body.topics().iter().map(|topic| TopicProduceResponse {
         name: body.name(topic).into(),
         topic_id: topic.id,
         partition_responses: topic.partitions.clone().map(partition).collect(),
     });
     let mut response = ProduceResponse { responses: topics.collect(), ..ProduceResponse::default() };
-    if version >= HINTS_SINCE {
-        name_leaders(broker, origin.conn, &mut response);
+    if version >= LEADER_HINTS_SINCE {
+        add_leader_hints(broker, origin.conn, &mut response);
     }
 
     let header = Header { key: ApiKey::Produce, version, correlation_id, client_id: None, throttle_ms };
     broker.respond(origin, &header, |writer, version| response.encode(writer, version));
 }
 
-/// Tells a producer that has asked the wrong broker which is the right one, which spares it a pause and a Metadata request.
-fn name_leaders<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
+/// Adds the current leader to each NOT_LEADER_OR_FOLLOWER error, which saves the producer a backoff and a Metadata request.
+fn add_leader_hints<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
     let leader_of = |name: &str, id: Uuid, index| {
         let topic = if id == Uuid::ZERO { broker.image.topic(name)?.id } else { id };
         broker.leader_hint(conn, crate::PartitionKey { topic, index })
@@ -130,14 +133,16 @@ fn name_leaders<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut Pro
         for partition in
             topic.partition_responses.iter_mut().filter(|it| it.error_code == ErrorCode::NotLeaderOrFollower.code())
         {
-            let Some((at, leader_epoch)) = leader_of(&topic.name, topic.topic_id, partition.index) else { continue };
-            partition.current_leader = LeaderIdAndEpoch { leader_id: at.id, leader_epoch };
-            if response.node_endpoints.iter().all(|known| known.node_id != at.id) {
-                let rack = broker.image.rack(at.id).map(|rack| rack.to_owned().into());
+            let Some((leader, leader_epoch)) = leader_of(&topic.name, topic.topic_id, partition.index) else {
+                continue;
+            };
+            partition.current_leader = LeaderIdAndEpoch { leader_id: leader.id, leader_epoch };
+            if response.node_endpoints.iter().all(|known| known.node_id != leader.id) {
+                let rack = broker.image.rack(leader.id).map(|rack| rack.to_owned().into());
                 response.node_endpoints.push(NodeEndpoint {
-                    node_id: at.id,
-                    host: at.host.into(),
-                    port: at.port.into(),
+                    node_id: leader.id,
+                    host: leader.host.into(),
+                    port: leader.port.into(),
                     rack,
                 });
             }
@@ -145,30 +150,30 @@ fn name_leaders<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut Pro
     }
 }
 
-fn partition_response(version: i16, index: i32, part: &ProduceStatus) -> PartitionProduceResponse<'_> {
-    match part {
+fn partition_response(version: i16, index: i32, status: &ProduceStatus) -> PartitionProduceResponse<'_> {
+    match status {
         ProduceStatus::Waiting(_) => unreachable!("every partition has a result"),
-        ProduceStatus::Appended(produced) => PartitionProduceResponse {
+        ProduceStatus::Appended(result) => PartitionProduceResponse {
             index,
-            base_offset: produced.base_offset,
-            log_append_time_ms: produced.append_time_ms,
-            log_start_offset: produced.log_start,
+            base_offset: result.base_offset,
+            log_append_time_ms: result.append_time_ms,
+            log_start_offset: result.log_start,
             ..PartitionProduceResponse::default()
         },
-        ProduceStatus::Failed(failure) => {
-            let record_errors = failure.records.iter().map(|(batch_index, message)| BatchIndexAndErrorMessage {
+        ProduceStatus::Failed(error) => {
+            let record_errors = error.records.iter().map(|(batch_index, message)| BatchIndexAndErrorMessage {
                 batch_index: *batch_index,
                 batch_index_error_message: Some(message.into()),
             });
             PartitionProduceResponse {
                 index,
-                error_code: match failure.code {
+                error_code: match error.code {
                     ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState.code(),
                     code => code.code(),
                 },
                 base_offset: -1,
                 record_errors: record_errors.collect(),
-                error_message: failure.message.as_deref().map(Into::into),
+                error_message: error.message.as_deref().map(Into::into),
                 ..PartitionProduceResponse::default()
             }
         }

@@ -8,7 +8,7 @@ mod cpu_time;
 
 use cpu_time::CpuTime;
 use criterion::{BenchmarkGroup, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use engine::io::{Caps, Done, Driver, FileId, ListenerId, Op, Owner, ShardId, Token, Waker};
+use engine::io::{Caps, Driver, FileId, ListenerId, Op, OpCompletion, Owner, ShardId, Token, Waker};
 use engine::log::testing::positions;
 use engine::log::{
     Append, AppendError, Durability, IndexEntry, LogConfig, LogId, LogLimits, LogName, LogSet, SegmentIndex, ShardDir,
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 /// Every op succeeds at the next reap and leaves nothing behind: what is timed is the log, not a disk.
 struct Instantly {
-    done: Vec<Done>,
+    done: Vec<OpCompletion>,
     files: u32,
     begin: Instant,
     caps: Caps,
@@ -63,10 +63,10 @@ impl Instantly {
 impl Driver for Instantly {
     fn submit(&mut self, token: Token, mut op: Op) {
         let result = self.perform(&mut op);
-        self.done.push(Done { token, result, op });
+        self.done.push(OpCompletion { token, result, op });
     }
 
-    fn reap(&mut self, out: &mut Vec<Done>) -> usize {
+    fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize {
         let count = self.done.len();
         out.append(&mut self.done);
         count
@@ -105,7 +105,7 @@ struct Log {
     io: Io,
     set: LogSet,
     id: LogId,
-    dones: Vec<Done>,
+    dones: Vec<OpCompletion>,
 }
 
 impl Log {

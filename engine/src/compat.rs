@@ -14,6 +14,10 @@ impl AppendError {
 
 mod log_set;
 
+pub(crate) mod in_io {
+    pub use crate::io::{DetachedConn as Loose, OpCompletion as Done};
+}
+
 pub(crate) mod in_log {
     pub use crate::log::{CheckpointEntry as FloorEntry, CheckpointFile as FloorFile};
 

@@ -6,7 +6,7 @@
 use crate::store::EngineChunk;
 use broker::internal::{ProduceBundle, ShardMessage};
 use broker::{MovedState, ShardId};
-use engine::io::{Loose, Op, ShardId as EngineShard};
+use engine::io::{DetachedConn, Op, ShardId as EngineShard};
 use engine::mailbox::{self, Endpoint, Parking};
 use engine::shard::Io;
 use std::collections::VecDeque;
@@ -33,7 +33,7 @@ pub(crate) enum MailboxItem {
 /// A client connection on its way to another shard. It has no request in flight.
 pub struct MigratedConnection {
     /// Its socket, released by the sender's driver.
-    pub socket: Loose,
+    pub socket: DetachedConn,
     /// The transport's state of the connection.
     pub moving: Moving,
     /// The broker's state of the connection; `None` if it was just accepted.

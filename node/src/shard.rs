@@ -43,7 +43,7 @@ use broker::api::telemetry::Pushed;
 use broker::store::LogId;
 use broker::{Broker, Input, Now};
 use engine::internal::LatencyHistogram;
-use engine::io::{Done, Owner};
+use engine::io::{OpCompletion, Owner};
 use engine::log::ShutdownError;
 use engine::mailbox::Parking;
 use engine::shard::Io;
@@ -120,7 +120,7 @@ pub struct Shard {
     log_throttle: LogThrottle,
 
     /// Empty between turns; kept for its capacity.
-    completions: Vec<Done>,
+    completions: Vec<OpCompletion>,
     /// Empty between turns; kept for its capacity.
     events: VecDeque<Event>,
 }
@@ -293,7 +293,7 @@ impl Shard {
     }
 
     /// While the logs are closing, they belong to the shutdown and no longer to the broker's store.
-    fn complete_log_op(&mut self, done: Done) {
+    fn complete_log_op(&mut self, done: OpCompletion) {
         match &mut self.phase {
             Phase::Closing(closing) => closing.logs.handle(done),
             _ => self.broker.store_mut().logs.handle(done),

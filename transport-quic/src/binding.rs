@@ -2,7 +2,7 @@
 
 use crate::congestion::Congestion;
 use crate::refusals::Refusals;
-use crate::{Greeting, QuicDialer, QuicLinks, QuicTransport, STEERING_BYTE, Server};
+use crate::{ClientCrypto, QuicDialer, QuicLinks, QuicTransport, STEERING_BYTE, Server};
 use engine::io::SharedDatagrams;
 use engine::shard::Io;
 use std::io;
@@ -62,7 +62,7 @@ impl Binding for QuicBinding {
 #[derive(Clone)]
 pub struct Linking {
     /// The client TLS configurations: for brokers (`None` on a controller-only node), and for controllers.
-    pub greetings: (Option<Greeting>, Greeting),
+    pub greetings: (Option<ClientCrypto>, ClientCrypto),
     /// The server of the controller listener.
     pub controller: Server,
     /// The congestion controller of outgoing connections.

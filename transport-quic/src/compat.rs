@@ -1,11 +1,17 @@
-//! The frame codec of release 0.1, as a wrapper around [`transport::inbound`]. The binary does not use it.
+//! The type names of release 0.3 that have been replaced, and the frame codec of release 0.1 as a wrapper around
+//! [`transport::inbound`]. The binary uses none of them.
+
+pub use crate::{DialEvent as Dialed, DialTarget as Callee};
+
+#[deprecated(note = "use `ClientCrypto`")]
+pub type Greeting = crate::ClientCrypto;
 
 #[deprecated(note = "use `transport::inbound`")]
 pub mod frame {
     use crate::CloseCode;
     use std::fmt;
     use transport::CloseReason;
-    use transport::inbound::{Inbound, Whole};
+    use transport::inbound::{Inbound, ReceivedFrame};
 
     /// Bytes of the length prefix.
     pub const PREFIX_LEN: usize = 4;
@@ -65,7 +71,7 @@ pub mod frame {
             });
 
             for frame in frames {
-                let Whole::Frame(body) = frame else { unreachable!("no frame was placed") };
+                let ReceivedFrame::Frame(body) = frame else { unreachable!("no frame was placed") };
                 on_frame(body.to_vec());
             }
             self.status

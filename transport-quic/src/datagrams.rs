@@ -8,7 +8,7 @@ use crate::limits::{SHARED_BYTES, SLOT_BITS, STRAYS_MAX};
 use crate::sockets::{self, Batch, Outcome};
 use crate::steering::Steering;
 use bytes::BytesMut;
-use engine::io::{Datagrams, Done};
+use engine::io::{Datagrams, OpCompletion};
 use engine::time::Mono;
 use quinn_proto::{DatagramEvent, Incoming, Transmit};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use transport::{Event, Stray};
 
 impl QuicTransport {
     /// Takes the completion of an op.
-    pub(crate) fn handle_completion(&mut self, done: Done, now: Mono) {
+    pub(crate) fn handle_completion(&mut self, done: OpCompletion, now: Mono) {
         self.shared.now = now;
         let mut batches = Vec::new();
         let (steering, strays, shared) = (self.steering, &mut self.strays, &mut self.shared);

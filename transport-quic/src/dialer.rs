@@ -10,7 +10,7 @@ use crate::steering::{ShardIdGenerator, Steering};
 use crate::tuning;
 use aws_lc_rs::hmac;
 use bytes::{Bytes, BytesMut};
-use engine::io::{Datagrams, Done, Op, Token, UdpId};
+use engine::io::{Datagrams, Op, OpCompletion, Token, UdpId};
 use engine::mem::Slice;
 use engine::time::Mono;
 use quinn_proto::{
@@ -22,27 +22,27 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
-use transport::inbound::{Inbound, Whole};
+use transport::inbound::{Inbound, ReceivedFrame};
 
 /// A client's TLS configuration, as from [`NodeTls::client`](crate::tls::NodeTls::client).
-pub type Greeting = Arc<dyn crypto::ClientConfig>;
+pub type ClientCrypto = Arc<dyn crypto::ClientConfig>;
 
 /// The server to connect to, and how.
 #[derive(Clone)]
-pub struct Callee {
+pub struct DialTarget {
     /// Its address.
     pub address: SocketAddr,
     /// The host that its certificate must name.
     pub host: String,
     /// The client certificate and the trusted CAs.
-    pub greeting: Greeting,
+    pub greeting: ClientCrypto,
     /// The keep-alive interval, in milliseconds. A dead peer process is noticed only by the ICMP reply to a packet.
     pub ping_ms: u64,
 }
 
 /// An event of a [`QuicDialer`].
 #[derive(Debug)]
-pub enum Dialed {
+pub enum DialEvent {
     /// This connection is established, and can carry wires.
     Connected(u64),
     /// This connection has closed, with all its wires.
@@ -87,7 +87,7 @@ pub struct QuicDialer {
     clock: Clock,
     now: Mono,
     connections: BTreeMap<u64, ClientConnection>,
-    events: VecDeque<Dialed>,
+    events: VecDeque<DialEvent>,
     packets: Vec<u8>,
 }
 
@@ -124,7 +124,7 @@ impl QuicDialer {
     }
 
     /// Starts a connection with the id `connection`.
-    pub fn connect(&mut self, connection: u64, target: Callee) -> io::Result<()> {
+    pub fn connect(&mut self, connection: u64, target: DialTarget) -> io::Result<()> {
         let socket = self.sockets.socket_for(target.address).ok_or(io::ErrorKind::NetworkUnreachable)?;
         let mut config = ClientConfig::new(target.greeting);
         config.transport_config(Arc::new(tuning::link(target.address.ip(), self.congestion, target.ping_ms)));
@@ -187,12 +187,12 @@ impl QuicDialer {
             self.connections.extract_if(.., |_, connection| connection.quic.remote_address() == peer)
         {
             self.endpoint.handle_event(connection.handle, EndpointEvent::drained());
-            self.events.push_back(Dialed::Lost(id, io::ErrorKind::ConnectionRefused.into()));
+            self.events.push_back(DialEvent::Lost(id, io::ErrorKind::ConnectionRefused.into()));
         }
     }
 
     /// Takes the completion of an op from [`QuicDialer::poll_op`].
-    pub fn handle(&mut self, done: Done, now: Mono) {
+    pub fn handle(&mut self, done: OpCompletion, now: Mono) {
         self.now = now;
         let mut arrived = None;
         self.sockets.handle(done, now, |outcome| {
@@ -250,13 +250,13 @@ impl QuicDialer {
             if !connection.quic.is_drained() {
                 self.endpoint.handle_event(connection.handle, EndpointEvent::drained());
             }
-            self.events.push_back(Dialed::Lost(*id, describe_error(&error)));
+            self.events.push_back(DialEvent::Lost(*id, describe_error(&error)));
             false
         });
     }
 
     /// The next event.
-    pub fn poll_event(&mut self) -> Option<Dialed> {
+    pub fn poll_event(&mut self) -> Option<DialEvent> {
         self.events.pop_front()
     }
 
@@ -280,7 +280,7 @@ impl ClientConnection {
         &mut self,
         connection_id: u64,
         endpoint: &mut Endpoint,
-        events: &mut VecDeque<Dialed>,
+        events: &mut VecDeque<DialEvent>,
     ) -> Result<(), ConnectionError> {
         loop {
             while let Some(event) = self.quic.poll_endpoint_events() {
@@ -288,17 +288,17 @@ impl ClientConnection {
             }
             match self.quic.poll() {
                 None => return Ok(()),
-                Some(Event::Connected) => events.push_back(Dialed::Connected(connection_id)),
+                Some(Event::Connected) => events.push_back(DialEvent::Connected(connection_id)),
                 Some(Event::ConnectionLost { reason }) => return Err(reason),
                 Some(Event::Stream(StreamEvent::Readable { id })) => {
                     let Some((&wire_id, wire)) = self.wires.iter_mut().find(|(_, wire)| wire.stream == Some(id)) else {
                         continue;
                     };
                     if let Err(error) =
-                        wire.read(&mut self.quic, id, |frame| events.push_back(Dialed::Frame(wire_id, frame)))
+                        wire.read(&mut self.quic, id, |frame| events.push_back(DialEvent::Frame(wire_id, frame)))
                     {
                         self.end(wire_id);
-                        events.push_back(Dialed::Ended(wire_id, error));
+                        events.push_back(DialEvent::Ended(wire_id, error));
                     }
                 }
                 // A peer that sends STOP_SENDING also closes its own direction, which is reported above.
@@ -361,7 +361,7 @@ impl Wire {
         // The connection transmits in this turn anyway.
         let _ = chunks.finalize();
         for frame in frames {
-            let Whole::Frame(frame) = frame else { unreachable!("no answer is placed") };
+            let ReceivedFrame::Frame(frame) = frame else { unreachable!("no answer is placed") };
             on_frame(frame);
         }
         outcome

@@ -10,7 +10,7 @@ use crate::shared::Shared;
 use crate::sockets::{self, Sockets};
 use crate::steering::Steering;
 use crate::wire_id::slot_from_id;
-use engine::io::{Done, Op, Token, UdpId};
+use engine::io::{Op, OpCompletion, Token, UdpId};
 use engine::mem::Buf;
 use engine::time::Mono;
 use quinn_proto::Endpoint;
@@ -132,7 +132,7 @@ impl Transport for QuicTransport {
         NAMESPACE
     }
 
-    fn handle(&mut self, done: Done, now: Mono) {
+    fn handle(&mut self, done: OpCompletion, now: Mono) {
         let Some(refusals) = &self.refusals else { return self.handle_completion(done, now) };
 
         let mut peers = Vec::new();

@@ -37,7 +37,7 @@ mod wire_id;
 
 pub use binding::{Linking, QuicBinding, bind};
 pub use close::CloseCode;
-pub use dialer::{Callee, Dialed, Greeting, QuicDialer};
+pub use dialer::{ClientCrypto, DialEvent, DialTarget, QuicDialer};
 pub use endpoint::QuicTransport;
 pub use limits::{CONTROLLER_PING_MS, SHARDS_MAX};
 pub use links::{QUIC_FEATURE, QuicLinks};

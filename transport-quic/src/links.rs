@@ -5,8 +5,8 @@
 //! downgraded: a blocked port or a wrong certificate is an error.
 
 use crate::refusals::Refusals;
-use crate::{CONTROLLER_PING_MS, Callee, Dialed, Greeting, QuicDialer};
-use engine::io::Done;
+use crate::{CONTROLLER_PING_MS, ClientCrypto, DialEvent, DialTarget, QuicDialer};
+use engine::io::OpCompletion;
 use engine::mem::Slice;
 use engine::shard::Io;
 use engine::time::Mono;
@@ -97,7 +97,7 @@ pub struct QuicLinks {
     dialer: QuicDialer,
     refusals: Refusals,
     /// For brokers, unless this node is only a controller, and for controllers.
-    greetings: (Option<Greeting>, Greeting),
+    greetings: (Option<ClientCrypto>, ClientCrypto),
     connections: BTreeMap<u64, PeerConnection>,
     connection_count: u64,
     connection_of: BTreeMap<LinkId, u64>,
@@ -113,7 +113,12 @@ pub struct QuicLinks {
 
 impl QuicLinks {
     /// Creates the links of a shard. `dialer` already has its sockets.
-    pub fn new(io: Io, dialer: QuicDialer, refusals: Refusals, greetings: (Option<Greeting>, Greeting)) -> QuicLinks {
+    pub fn new(
+        io: Io,
+        dialer: QuicDialer,
+        refusals: Refusals,
+        greetings: (Option<ClientCrypto>, ClientCrypto),
+    ) -> QuicLinks {
         QuicLinks {
             io: io.clone(),
             dialer,
@@ -131,7 +136,7 @@ impl QuicLinks {
     }
 
     /// Takes the completion of one of [its ops](QuicDialer::is_mine).
-    pub fn handle(&mut self, done: Done, now: Mono) {
+    pub fn handle(&mut self, done: OpCompletion, now: Mono) {
         if let Some(done) = self.refusals.sift(&self.io, done, |peer| self.dialer.refused(peer)) {
             self.dialer.handle(done, now);
         }
@@ -203,7 +208,7 @@ impl Dialer for QuicLinks {
         self.dialer.close(number, id.0);
     }
 
-    fn handle(&mut self, done: Done, now: Mono) {
+    fn handle(&mut self, done: OpCompletion, now: Mono) {
         QuicLinks::handle(self, done, now);
     }
 
@@ -235,15 +240,15 @@ impl QuicLinks {
         self.dialer.tick(now);
         while let Some(event) = self.dialer.poll_event() {
             match event {
-                Dialed::Connected(number) => self.connected(number),
-                Dialed::Lost(number, error) => {
+                DialEvent::Connected(number) => self.connected(number),
+                DialEvent::Lost(number, error) => {
                     match self.connections.get_mut(&number).and_then(|connection| connection.attempt.as_mut()) {
                         Some(attempt) => attempt.failed(error),
                         None => self.fail(number, &error),
                     }
                 }
-                Dialed::Frame(id, frame) => self.deliver(LinkId(id), Ok(frame)),
-                Dialed::Ended(id, error) => self.deliver(LinkId(id), Err(error)),
+                DialEvent::Frame(id, frame) => self.deliver(LinkId(id), Ok(frame)),
+                DialEvent::Ended(id, error) => self.deliver(LinkId(id), Err(error)),
             }
         }
 
@@ -338,7 +343,7 @@ impl QuicLinks {
             let (address, host) = (SocketAddr::new(ip, to.port), to.host.clone());
             match self
                 .dialer
-                .connect(number, Callee { address, host, greeting: greeting.clone(), ping_ms: ping_ms(to) })
+                .connect(number, DialTarget { address, host, greeting: greeting.clone(), ping_ms: ping_ms(to) })
             {
                 Ok(()) => attempt.until = Some(now.plus_millis(CONNECT_MS)),
                 Err(error) => attempt.failed(error),

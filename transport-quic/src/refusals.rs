@@ -2,7 +2,7 @@
 //! connections. Its host does reply to the next datagram with "port unreachable", which the kernel puts in the socket's
 //! error queue.
 
-use engine::io::{Done, Op, Token};
+use engine::io::{Op, OpCompletion, Token};
 use engine::shard::Io;
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
@@ -27,16 +27,16 @@ impl Refusals {
     ///
     /// A queued error fails whichever op comes next, so such a send is resubmitted, and such a receive counts as
     /// interrupted.
-    pub fn sift(&self, io: &Io, done: Done, refused: impl FnMut(SocketAddr)) -> Option<Done> {
+    pub fn sift(&self, io: &Io, done: OpCompletion, refused: impl FnMut(SocketAddr)) -> Option<OpCompletion> {
         self.sift_with(done, refused, |token, op| io.submit(token, op))
     }
 
     pub(crate) fn sift_with(
         &self,
-        mut done: Done,
+        mut done: OpCompletion,
         mut refused: impl FnMut(SocketAddr),
         resubmit: impl FnOnce(Token, Op),
-    ) -> Option<Done> {
+    ) -> Option<OpCompletion> {
         let Err(error) = &done.result else { return Some(done) };
 
         let is_refusal = error.kind() == io::ErrorKind::ConnectionRefused;

@@ -5,7 +5,7 @@ use engine::time::Mono;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use transport::inbound::Whole;
+use transport::inbound::ReceivedFrame;
 use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Tally};
 
 /// Passed to the methods of connections and streams.
@@ -30,7 +30,7 @@ pub(crate) struct Shared {
     /// The number of placed frames that are not dispatched yet.
     pub(crate) placed: usize,
     /// Scratch space for decoding.
-    pub(crate) frames: Vec<Whole>,
+    pub(crate) frames: Vec<ReceivedFrame>,
 }
 
 impl Shared {

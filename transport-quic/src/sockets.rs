@@ -136,7 +136,7 @@ impl Sockets {
     }
 
     /// Takes a completion and passes its outcome to `on_outcome`. A receive's buffer is then resubmitted.
-    pub(crate) fn handle(&mut self, done: engine::io::Done, now: Mono, on_outcome: impl FnOnce(Outcome<'_>)) {
+    pub(crate) fn handle(&mut self, done: engine::io::OpCompletion, now: Mono, on_outcome: impl FnOnce(Outcome<'_>)) {
         let payload = Namespace::payload(done.token);
         let (kind, index, number) =
             (OP_KINDS[(payload >> 48) as usize], (payload >> 32) as usize & 0xFFFF, payload as u32);
@@ -279,7 +279,7 @@ mod tests {
                 let (token, op) = sockets.ops.pop_front().unwrap();
                 assert!(matches!(&op, Op::UdpSend { bufs, .. } if bufs[0].len() == *bytes));
                 let result = Err(io::ErrorKind::InvalidInput.into());
-                sockets.handle(engine::io::Done { token, result, op }, Mono(0), |_| {});
+                sockets.handle(engine::io::OpCompletion { token, result, op }, Mono(0), |_| {});
             }
             assert!(sockets.ops.is_empty() && sockets.sockets[0].sending_bytes == 0);
         }

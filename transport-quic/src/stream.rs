@@ -8,7 +8,7 @@ use crate::shared::Shared;
 use bytes::Bytes;
 use engine::time::Mono;
 use quinn_proto::{Connection, ReadError, StreamId, WriteError};
-use transport::inbound::{Inbound, Whole};
+use transport::inbound::{Inbound, ReceivedFrame};
 use transport::limits::SPARSE_MAX;
 use transport::pace::Pace;
 use transport::replies::Answer;
@@ -154,7 +154,7 @@ impl Stream {
         shared.tally.received_bytes += bytes.len() as u64;
         shared.tally.moved_bytes += bytes.len() as u64;
 
-        let decode_chunk = |inbound: &mut Inbound, frames: &mut Vec<Whole>| inbound.push(bytes, frames);
+        let decode_chunk = |inbound: &mut Inbound, frames: &mut Vec<ReceivedFrame>| inbound.push(bytes, frames);
         let (frames, tally, is_sparse) = (&mut shared.frames, &mut shared.tally, bytes.len() <= SPARSE_MAX);
         let (count, outcome) = self.wire.receive(decode_chunk, frames, is_sparse, &shared.limits, tally, shared.now);
 
@@ -183,8 +183,8 @@ impl Stream {
             marks::reached!("quic: a request came");
             shared.budget.on_dispatched();
             shared.events.push_back(match complete {
-                Whole::Frame(frame) => Event::Frame { conn, seq, frame },
-                Whole::Placed { head, rest } => {
+                ReceivedFrame::Frame(frame) => Event::Frame { conn, seq, frame },
+                ReceivedFrame::Placed { head, rest } => {
                     marks::reached!("quic: a large batch was received in place");
                     shared.placed -= 1;
                     Event::Placed { conn, seq, head, rest }

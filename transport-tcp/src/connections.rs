@@ -11,7 +11,7 @@ use crate::NAMESPACE;
 use crate::conn::{Conn, Phase};
 use crate::limits::{ACCEPT_RETRY_MS, SEND_BYTES_SOFT, SEND_PIECES_MAX, SLOT_BITS};
 use crate::moving::Detached;
-use engine::io::{ConnId as Socket, Done, ListenerId, Op, Token};
+use engine::io::{ConnId as Socket, ListenerId, Op, OpCompletion, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
 use security::tls::config::Acceptor;
@@ -21,7 +21,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
-use transport::inbound::Whole;
+use transport::inbound::ReceivedFrame;
 use transport::limits::PLACED_MAX;
 use transport::replies::Answer;
 use transport::wire::Wire;
@@ -93,7 +93,7 @@ pub struct TcpTransport {
     events: VecDeque<Event>,
     ops: VecDeque<(Token, Op)>,
     /// Scratch space for decoding.
-    frames: Vec<Whole>,
+    frames: Vec<ReceivedFrame>,
     /// Connections with a large frame to offer for placement in this turn.
     large_frames: VecDeque<ConnId>,
     /// The number of placed frames that are not dispatched yet.
@@ -147,7 +147,7 @@ impl Transport for TcpTransport {
         NAMESPACE
     }
 
-    fn handle(&mut self, done: Done, now: Mono) {
+    fn handle(&mut self, done: OpCompletion, now: Mono) {
         self.now = now;
         let (kind, index) = kind_and_index(done.token);
         match (kind, done.op) {

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
-use transport::inbound::{Inbound, Whole};
+use transport::inbound::{Inbound, ReceivedFrame};
 use transport::limits::{CONNECT_MS, RESPONSE_BYTES_MAX};
 use transport::resolver::Resolver;
 use transport::{Destination, Dial, Dialer, LinkId};
@@ -123,7 +123,7 @@ impl Link {
                     decoded = inbound.push(plain, &mut completed);
                 }
                 for complete in completed.drain(..) {
-                    let Whole::Frame(frame) = complete else { unreachable!("no response is placed") };
+                    let ReceivedFrame::Frame(frame) = complete else { unreachable!("no response is placed") };
                     on_frame(frame);
                 }
             };

@@ -1,10 +1,14 @@
 //! The names of release 0.3 that have been replaced. The binary uses none of them.
 
-use crate::inbound::{Inbound, Whole};
+use crate::inbound::{Inbound, ReceivedFrame};
 use crate::pace::Pace;
 use crate::wire::Wire;
 use crate::{Admission, Budget, CloseReason, ConnId, Limits, Tally};
 use engine::time::Mono;
+
+pub(crate) mod in_inbound {
+    pub use crate::inbound::ReceivedFrame as Whole;
+}
 
 pub(crate) mod in_limits {
     #[doc(hidden)]
@@ -88,7 +92,7 @@ impl Budget {
     }
 }
 
-impl Whole {
+impl ReceivedFrame {
     #[doc(hidden)]
     #[deprecated(note = "use `detach`")]
     pub fn keep(&mut self, is_brief: fn(&[u8]) -> bool) -> usize {
@@ -135,8 +139,8 @@ impl Wire {
     #[deprecated(note = "use `receive`")]
     pub fn arrive(
         &mut self,
-        decode: impl FnOnce(&mut Inbound, &mut Vec<Whole>) -> Result<(), CloseReason>,
-        frames: &mut Vec<Whole>,
+        decode: impl FnOnce(&mut Inbound, &mut Vec<ReceivedFrame>) -> Result<(), CloseReason>,
+        frames: &mut Vec<ReceivedFrame>,
         is_sparse: bool,
         limits: &Limits,
         tally: &mut Tally,
@@ -147,7 +151,7 @@ impl Wire {
 
     #[doc(hidden)]
     #[deprecated(note = "use `enqueue`")]
-    pub fn hold(&mut self, frame: Whole) {
+    pub fn hold(&mut self, frame: ReceivedFrame) {
         self.enqueue(frame);
     }
 

@@ -2,7 +2,7 @@
 //! broker's.
 
 use crate::resolver::Resolver;
-use engine::io::Done;
+use engine::io::OpCompletion;
 use engine::mem::Slice;
 use engine::time::Mono;
 use security::tls::config::Connector;
@@ -62,7 +62,7 @@ pub trait Dialer {
     fn close(&mut self, link: LinkId);
 
     /// Takes the completion of an op in [`Namespace::DIALER`](crate::Namespace::DIALER).
-    fn handle(&mut self, done: Done, _now: Mono) {
+    fn handle(&mut self, done: OpCompletion, _now: Mono) {
         unreachable!("this dialer submits no ops, but got {done:?}");
     }
 

@@ -5,7 +5,7 @@ use crate::handoff::{Leaving, Moving, Stray};
 use crate::namespace::Namespace;
 use crate::replies::Answer;
 use crate::tally::Tally;
-use engine::io::{ConnId as Socket, Done, Op, Token};
+use engine::io::{ConnId as Socket, Op, OpCompletion, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
 use std::collections::VecDeque;
@@ -39,7 +39,7 @@ pub trait Transport {
     }
 
     /// Takes the completion of an op from [`poll_op`](Self::poll_op).
-    fn handle(&mut self, done: Done, now: Mono);
+    fn handle(&mut self, done: OpCompletion, now: Mono);
 
     /// When [`tick`](Self::tick) or [`poll_event`](Self::poll_event) next has work.
     fn next_deadline(&self) -> Option<Mono>;

@@ -6,7 +6,7 @@
 //! It performs no I/O; the transport that owns it does.
 
 use crate::event::CloseReason;
-use crate::inbound::{Inbound, Whole};
+use crate::inbound::{Inbound, ReceivedFrame};
 use crate::limits::{COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, STALLED_MS};
 use crate::pace::Pace;
 use crate::replies::{Answer, Replies};
@@ -37,7 +37,7 @@ pub struct Wire {
     pub pace: Pace,
     replies: Replies,
     /// Requests that are not dispatched yet, with their sequence numbers.
-    queued: VecDeque<(u64, Whole)>,
+    queued: VecDeque<(u64, ReceivedFrame)>,
     large: LargeRequest,
     /// Responses that are ready to send, in order.
     outbox: VecDeque<Slice>,
@@ -101,8 +101,8 @@ impl Wire {
     /// buffer.
     pub fn receive(
         &mut self,
-        decode: impl FnOnce(&mut Inbound, &mut Vec<Whole>) -> Result<(), CloseReason>,
-        frames: &mut Vec<Whole>,
+        decode: impl FnOnce(&mut Inbound, &mut Vec<ReceivedFrame>) -> Result<(), CloseReason>,
+        frames: &mut Vec<ReceivedFrame>,
         is_sparse: bool,
         limits: &Limits,
         tally: &mut Tally,
@@ -131,19 +131,20 @@ impl Wire {
 
     /// Queues a request for [`Wire::next_frame`].
     #[inline]
-    pub fn enqueue(&mut self, frame: Whole) {
+    pub fn enqueue(&mut self, frame: ReceivedFrame) {
         let seq = self.replies.expect(frame.len());
         self.queued.push_back((seq, frame));
     }
 
     /// The next request to dispatch, with its sequence number.
     #[inline]
-    pub fn next_frame(&mut self, limits: &Limits) -> Option<(u64, Whole)> {
+    pub fn next_frame(&mut self, limits: &Limits) -> Option<(u64, ReceivedFrame)> {
         let (seq, frame) = self.queued.front().filter(|_| !self.is_muted)?;
-        if matches!(frame, Whole::Frame(frame) if (limits.is_large_ask)(frame)) {
+        if matches!(frame, ReceivedFrame::Frame(frame) if (limits.is_large_ask)(frame)) {
             if self.large != LargeRequest::Idle {
                 // This request waits for the previous large response. Only the newest request may pass it.
-                let may_overtake = |it: &Whole| matches!(it, Whole::Frame(frame) if (limits.may_overtake)(frame));
+                let may_overtake =
+                    |it: &ReceivedFrame| matches!(it, ReceivedFrame::Frame(frame) if (limits.may_overtake)(frame));
                 return self.queued.pop_back_if(|(_, last)| may_overtake(last));
             }
             self.large = LargeRequest::Dispatched(*seq);
@@ -157,7 +158,7 @@ impl Wire {
         let first = self.queued.len().saturating_sub(count);
         let mut bytes = 0;
         for (_, frame) in self.queued.range_mut(first..) {
-            if let Whole::Frame(frame) = frame
+            if let ReceivedFrame::Frame(frame) = frame
                 && frame.len() < LARGE_FRAME_BYTES_MIN
             {
                 bytes += frame.len();
@@ -184,7 +185,7 @@ impl Wire {
 
     /// The number of placed frames that it holds, partial or queued.
     pub fn placed(&self) -> usize {
-        let waiting = self.queued.iter().filter(|(_, frame)| matches!(frame, Whole::Placed { .. })).count();
+        let waiting = self.queued.iter().filter(|(_, frame)| matches!(frame, ReceivedFrame::Placed { .. })).count();
         waiting + usize::from(self.inbound.is_placed())
     }
 
@@ -360,7 +361,7 @@ mod tests {
         let limits = Limits { is_large_ask: |frame| frame.starts_with(b"large"), ..Limits::default() };
         let mut wire = Wire::new(Inbound::new(100), Pace::default());
         for frame in ["large", "small", "large", "small"] {
-            wire.enqueue(Whole::Frame(Slice::from_static(frame.as_bytes())));
+            wire.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
         }
         assert_eq!((dispatched(&mut wire, &limits), wire.dispatched_count(), wire.cost_bytes()), (vec![0, 1], 2, 20));
         wire.answer(1, send("one"));
@@ -384,7 +385,7 @@ mod tests {
             Limits { is_large_ask: |it| it == b"large", may_overtake: |it| it == b"hurry", ..Limits::default() };
         let mut wire = Wire::new(Inbound::new(100), Pace::default());
         for frame in ["large", "large", "hurry"] {
-            wire.enqueue(Whole::Frame(Slice::from_static(frame.as_bytes())));
+            wire.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
         }
         assert_eq!(dispatched(&mut wire, &limits), [0, 2]);
         wire.answer(2, send("2"));
@@ -399,7 +400,7 @@ mod tests {
     #[test]
     fn a_send_respects_the_buffer_and_byte_limits() {
         let mut wire = Wire::new(Inbound::new(100), Pace::default());
-        wire.enqueue(Whole::Frame(Slice::from_static(b"?")));
+        wire.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
         wire.answer(
             0,
             Answer::Send(["a", "", "bc", "def", "g"].map(|part| Slice::from_static(part.as_bytes())).into()),
@@ -411,7 +412,7 @@ mod tests {
     #[test]
     fn unread_responses_count_as_stalled_after_the_timeout() {
         let mut wire = Wire::new(Inbound::new(100), Pace::default());
-        wire.enqueue(Whole::Frame(Slice::from_static(b"?")));
+        wire.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
         let at = |ms| Mono(0).plus_millis(ms);
         assert_eq!(wire.stalled_bytes(at(0)), None);
         wire.answer(0, send("answer"));

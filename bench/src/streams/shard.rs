@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use transport::{Admission, Event, Limits, Transport};
 use transport_quic::congestion::Congestion;
-use transport_quic::{Callee, Dialed, QuicDialer, QuicTransport, Server};
+use transport_quic::{DialEvent, DialTarget, QuicDialer, QuicTransport, Server};
 
 /// Responds to every request. A large one is placed in a buffer, as in a log's tail.
 pub(super) fn serve(setup: &Setup, mut bound: SharedDatagrams, driver: &str) -> Result<Meter, Error> {
@@ -50,7 +50,10 @@ pub(super) fn dial(setup: &Setup, address: SocketAddr, driver: &str) -> Result<M
     let mut quic = QuicDialer::new(0, Congestion::default(), FRAME, None);
     quic.send_from(io.with_driver(|driver| driver.adopt_datagrams(bound.sockets.remove(0)))?, bound.address);
     quic.tick(io.now());
-    quic.connect(0, Callee { address, host: "localhost".to_owned(), greeting: setup.tls.client()?, ping_ms: 1_000 })?;
+    quic.connect(
+        0,
+        DialTarget { address, host: "localhost".to_owned(), greeting: setup.tls.client()?, ping_ms: 1_000 },
+    )?;
 
     let (mut meter, mut dones) = (Meter::default(), Vec::new());
     let end = io.now() + (setup.window.end - Instant::now());
@@ -61,15 +64,15 @@ pub(super) fn dial(setup: &Setup, address: SocketAddr, driver: &str) -> Result<M
         quic.tick(now);
         while let Some(event) = quic.poll_event() {
             match event {
-                Dialed::Connected(line) => {
+                DialEvent::Connected(line) => {
                     quic.open(line, 0);
                     (0..DEPTH).for_each(|_| quic.send(line, 0, setup.request.clone()));
                 }
-                Dialed::Frame(wire, _) => {
+                DialEvent::Frame(wire, _) => {
                     meter.count_frame(&setup.window);
                     quic.send(0, wire, setup.request.clone());
                 }
-                Dialed::Lost(_, error) | Dialed::Ended(_, error) => return Err(error.into()),
+                DialEvent::Lost(_, error) | DialEvent::Ended(_, error) => return Err(error.into()),
             }
         }
         while let Some((token, op)) = quic.poll_op() {

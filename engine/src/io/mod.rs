@@ -1,5 +1,5 @@
 //! The only interface between a shard and the operating system. Every effect is an [`Op`], which is submitted to a
-//! [`Driver`] and returns in a completion, a [`Done`]. The op owns its buffers, so the kernel uses them only until it
+//! [`Driver`] and returns in an [`OpCompletion`]. The op owns its buffers, so the kernel uses them only until it
 //! returns. Nothing else on a shard makes system calls.
 //!
 //! A driver reports its limitations in [`Caps`]. The engine decides by capability, never by driver name.
@@ -18,6 +18,8 @@ pub mod sim;
 pub mod tokio_uring;
 pub mod uring;
 
+#[doc(hidden)]
+pub use crate::compat::in_io::*;
 pub use host::is_fuse;
 pub use kernel::shared_datagrams::{SharedDatagrams, SteeringByte};
 
@@ -252,7 +254,7 @@ pub enum Op {
 
 /// The completion of an op, which returns the op and its buffers.
 #[derive(Debug)]
-pub struct Done {
+pub struct OpCompletion {
     /// As given to [`Driver::submit`].
     pub token: Token,
     /// The result that the [`Op`] documents, or the kernel's error.
@@ -274,11 +276,11 @@ pub(crate) fn flush_failed(error: io::Error) -> io::Error {
 
 /// A connected socket in transit between shards: released by one driver, to be adopted by another of the same kind.
 #[derive(Debug)]
-pub struct Loose(pub(in crate::io) LooseSocket);
+pub struct DetachedConn(pub(in crate::io) DetachedSocket);
 
-/// The socket inside a [`Loose`].
+/// The socket inside a [`DetachedConn`].
 #[derive(Debug)]
-pub(in crate::io) enum LooseSocket {
+pub(in crate::io) enum DetachedSocket {
     /// A real socket, which closes when dropped.
     Kernel(OwnedFd),
     /// A simulated socket.
@@ -307,10 +309,10 @@ pub trait Waker: Send + Sync {
 
 /// Performs the I/O of one shard. A driver belongs to one thread.
 pub trait Driver {
-    /// Starts `op`. Never blocks and never fails: errors come back in the [`Done`].
+    /// Starts `op`. Never blocks and never fails: errors come back in the [`OpCompletion`].
     fn submit(&mut self, token: Token, op: Op);
     /// Submits pending ops to the kernel, moves all completions to `out`, and returns their number. Does not block.
-    fn reap(&mut self, out: &mut Vec<Done>) -> usize;
+    fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize;
     /// Waits until something completes, a waker fires, or `until` passes (`None`: no limit).
     fn park(&mut self, until: Option<Mono>);
     /// Has no effect, and is never called.
@@ -346,12 +348,12 @@ pub trait Driver {
     }
     /// Detaches a connection without pending ops, and frees its id. A driver that does not support migration keeps it,
     /// and returns `None`.
-    fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {
+    fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn> {
         let _ = conn;
         None
     }
     /// Takes over a connection that another driver of this kind released.
-    fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId> {
+    fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId> {
         drop(socket);
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -4,7 +4,7 @@
 
 use super::kernel::fs::perform;
 use super::posix::PosixDriver;
-use super::{Caps, DirEntry, Done, Driver, FileId, ListenerId, Op, OpenMode, Token, Waker};
+use super::{Caps, DirEntry, Driver, FileId, ListenerId, Op, OpCompletion, OpenMode, Token, Waker};
 use crate::time::{Mono, Wall};
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
@@ -45,7 +45,7 @@ pub(crate) struct OverlayDriver {
     caps: Caps,
     files: HashMap<FileId, OpenFile>,
     next_file: u32,
-    completed: Vec<Done>,
+    completed: Vec<OpCompletion>,
 }
 
 impl OverlayDriver {
@@ -105,10 +105,10 @@ impl Driver for OverlayDriver {
             return self.posix.submit(token, op);
         }
         let result = self.perform(&mut op);
-        self.completed.push(Done { token, result, op });
+        self.completed.push(OpCompletion { token, result, op });
     }
 
-    fn reap(&mut self, out: &mut Vec<Done>) -> usize {
+    fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize {
         let count = self.completed.len();
         out.append(&mut self.completed);
         count + self.posix.reap(out)

@@ -2,7 +2,7 @@
 
 use super::executor::Executor;
 use super::op_future::{OpFuture, PendingOps, YieldNow};
-use crate::io::{Caps, Done, Driver, Op, Owner, Token};
+use crate::io::{Caps, Driver, Op, OpCompletion, Owner, Token};
 use crate::time::{Mono, Wall};
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -19,7 +19,7 @@ struct Inner {
     caps: Caps,
     pending: RefCell<PendingOps>,
     executor: Executor,
-    reaped: RefCell<Vec<Done>>,
+    reaped: RefCell<Vec<OpCompletion>>,
     abandoning: Cell<bool>,
     last_flush: Cell<Mono>,
 }
@@ -84,7 +84,7 @@ impl Io {
 
     /// Reaps completions, gives tasks theirs, runs ready tasks until none is left, and appends everybody else's
     /// completions to `out`.
-    pub fn turn(&self, out: &mut Vec<Done>) {
+    pub fn turn(&self, out: &mut Vec<OpCompletion>) {
         self.0.executor.begin_turn();
         let mut reaped = self.0.reaped.take();
         self.0.driver.borrow_mut().reap(&mut reaped);
@@ -110,7 +110,11 @@ impl Io {
 
     /// Turns and parks until `task` has ended, and returns its value. For boot and tests: completions of machines are
     /// handed to `other`.
-    pub fn block_on<T: 'static>(&self, task: impl Future<Output = T> + 'static, mut other: impl FnMut(Done)) -> T {
+    pub fn block_on<T: 'static>(
+        &self,
+        task: impl Future<Output = T> + 'static,
+        mut other: impl FnMut(OpCompletion),
+    ) -> T {
         let result = self.spawn_for_result(task);
         let mut dones = Vec::new();
         loop {
@@ -171,7 +175,7 @@ impl Io {
         slot
     }
 
-    fn complete(&self, done: Done) {
+    fn complete(&self, done: OpCompletion) {
         let waiter = self.0.pending.borrow_mut().complete(done);
         if let Some(task) = waiter {
             self.0.executor.wake(task);

@@ -2,7 +2,7 @@
 
 use super::executor::TaskId;
 use super::io::Io;
-use crate::io::Done;
+use crate::io::OpCompletion;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -34,7 +34,7 @@ enum Slot {
     Free,
     /// Submitted; `Some` once a task has asked for it.
     Pending(Option<TaskId>),
-    Done(Box<Done>),
+    OpCompletion(Box<OpCompletion>),
     /// Nobody waits any more, but the op still holds its slot.
     Forgotten,
 }
@@ -51,7 +51,7 @@ impl PendingOps {
     }
 
     /// Stores a completion and says which task waits for it.
-    pub(super) fn complete(&mut self, done: Done) -> Option<TaskId> {
+    pub(super) fn complete(&mut self, done: OpCompletion) -> Option<TaskId> {
         let at = u32::try_from(done.token.payload()).unwrap_or_else(|_| unreachable!("begin() gave a u32"));
         match std::mem::replace(&mut self.slots[at as usize], Slot::Free) {
             Slot::Pending(waiter) => {
@@ -66,7 +66,7 @@ impl PendingOps {
         }
     }
 
-    fn take(&mut self, at: u32, waiter: TaskId) -> Option<Done> {
+    fn take(&mut self, at: u32, waiter: TaskId) -> Option<OpCompletion> {
         match std::mem::replace(&mut self.slots[at as usize], Slot::Free) {
             Slot::Done(done) => {
                 self.free.push(at);
@@ -105,9 +105,9 @@ impl OpFuture {
 }
 
 impl Future for OpFuture {
-    type Output = Done;
+    type Output = OpCompletion;
 
-    fn poll(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Done> {
+    fn poll(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<OpCompletion> {
         let waiter = self.io.executor().current();
         match self.io.with_pending(|pending| pending.take(self.slot, waiter)) {
             Some(done) => {

@@ -2,7 +2,7 @@
 
 use crate::plan::{SLOTS, Step};
 use engine::io::sim::{Seen, SimWorld};
-use engine::io::{Done, Driver, FileId, Op, Owner, Token};
+use engine::io::{Driver, FileId, Op, OpCompletion, Owner, Token};
 use engine::mem::{Buf, Slice};
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ impl Hands {
         Hands { driver, root: root.into(), slots: [None; SLOTS], next: 0 }
     }
 
-    fn run(&mut self, op: Op) -> Done {
+    fn run(&mut self, op: Op) -> OpCompletion {
         self.next += 1;
         let token = Token::new(Owner::Node, self.next);
         self.driver.submit(token, op);
@@ -41,7 +41,7 @@ impl Hands {
     /// What came of a step, for comparison: `ok` with its answer, or the errno.
     pub(crate) fn perform(&mut self, step: &Step) -> String {
         let Some(op) = self.op(step) else { return "ok: nothing is open there".to_owned() };
-        let Done { result, op, .. } = self.run(op);
+        let OpCompletion { result, op, .. } = self.run(op);
         let count = match result {
             Ok(count) => count,
             // POSIX allows either for a folder that is not empty: ext4 says this, xfs says that.

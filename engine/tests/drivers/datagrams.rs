@@ -1,7 +1,7 @@
 //! Datagrams: whole, with who sent them, to which address, and what the network said of congestion; several an op.
 
 use crate::rig::Rig;
-use engine::io::{DATAGRAM_ROOM, Datagrams, Done, Ecn, Op, SharedDatagrams, SteeringByte, Token, UdpId};
+use engine::io::{DATAGRAM_ROOM, Datagrams, Ecn, Op, OpCompletion, SharedDatagrams, SteeringByte, Token, UdpId};
 use engine::mem::{Buf, Slice};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -67,7 +67,7 @@ fn recv_all(rig: &mut Rig, socket: UdpId, count: usize) -> Vec<Vec<u8>> {
 }
 
 /// Waits for any of `tokens` and takes it out.
-fn first_of(rig: &mut Rig, tokens: &mut Vec<Token>) -> (Token, Done) {
+fn first_of(rig: &mut Rig, tokens: &mut Vec<Token>) -> (Token, OpCompletion) {
     for _ in 0..20_000 {
         for (index, token) in tokens.iter().enumerate() {
             if let Some(done) = rig.poll(*token) {

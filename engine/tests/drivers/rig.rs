@@ -5,7 +5,7 @@ use engine::io::posix::PosixDriver;
 use engine::io::sim::{SimPeer, SimWorld};
 use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::{Kernel, UringDriver, UringRefused};
-use engine::io::{ConnId, Done, Driver, FileId, ListenerId, Op, OpenMode, Owner, Token};
+use engine::io::{ConnId, Driver, FileId, ListenerId, Op, OpCompletion, OpenMode, Owner, Token};
 use engine::mem::{Buf, Slice};
 use socket2::{Domain, SockRef, Socket, Type};
 use std::io::{ErrorKind, Read, Write};
@@ -25,7 +25,7 @@ pub(crate) struct Rig {
     /// `None` with a real driver.
     world: Option<SimWorld>,
     next: u64,
-    held: Vec<Done>,
+    held: Vec<OpCompletion>,
     _folder: Option<tempfile::TempDir>,
 }
 
@@ -123,12 +123,12 @@ impl Rig {
     }
 
     /// The completion of `token`, if it is there.
-    pub(crate) fn poll(&mut self, token: Token) -> Option<Done> {
+    pub(crate) fn poll(&mut self, token: Token) -> Option<OpCompletion> {
         let index = self.held.iter().position(|done| done.token == token)?;
         Some(self.held.remove(index))
     }
 
-    pub(crate) fn wait(&mut self, token: Token) -> Done {
+    pub(crate) fn wait(&mut self, token: Token) -> OpCompletion {
         for _ in 0..TURNS_MAX {
             if let Some(done) = self.poll(token) {
                 return done;
@@ -142,7 +142,7 @@ impl Rig {
         panic!("{token:?} never completed");
     }
 
-    pub(crate) fn run(&mut self, op: Op) -> Done {
+    pub(crate) fn run(&mut self, op: Op) -> OpCompletion {
         let token = self.submit(op);
         self.wait(token)
     }

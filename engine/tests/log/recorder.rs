@@ -2,7 +2,7 @@
 
 use crate::rig::Rig;
 use engine::io::sim::{SimDriver, SimWorld};
-use engine::io::{Caps, Done, Driver, FileId, ListenerId, Op, OpenMode, Token, Waker};
+use engine::io::{Caps, Driver, FileId, ListenerId, Op, OpCompletion, OpenMode, Token, Waker};
 use engine::log::{LogConfig, LogLimits};
 use engine::time::{Mono, Wall};
 use std::cell::RefCell;
@@ -66,7 +66,7 @@ impl Driver for Recorder {
         self.inner.submit(token, op);
     }
 
-    fn reap(&mut self, out: &mut Vec<Done>) -> usize {
+    fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize {
         let count = self.inner.reap(out);
         let mut recording = self.recording.borrow_mut();
         for done in &out[out.len() - count..] {

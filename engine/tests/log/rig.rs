@@ -6,7 +6,7 @@ use engine::io::glommio::GlommioDriver;
 use engine::io::sim::SimWorld;
 use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::UringDriver;
-use engine::io::{Done, Driver, Owner};
+use engine::io::{Driver, OpCompletion, Owner};
 use engine::log::{
     Append, AppendError, AppendInfo, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet, Read,
     ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
@@ -218,7 +218,7 @@ impl Rig {
 
     /// One turn of the loop.
     pub(crate) fn turn(&mut self) {
-        let mut dones: Vec<Done> = Vec::new();
+        let mut dones: Vec<OpCompletion> = Vec::new();
         self.io.turn(&mut dones);
         for done in dones {
             assert_eq!(done.token.owner(), Owner::Log);

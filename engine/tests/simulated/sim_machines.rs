@@ -2,7 +2,9 @@
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use engine::io::sim::{SimDriver, SimWorld};
-use engine::io::{ConnId, DATAGRAM_ROOM, Datagrams, Done, Driver, Ecn, ListenerId, Op, Owner, RecvInto, Token, UdpId};
+use engine::io::{
+    ConnId, DATAGRAM_ROOM, Datagrams, Driver, Ecn, ListenerId, Op, OpCompletion, Owner, RecvInto, Token, UdpId,
+};
 use engine::mem::{Buf, Slice};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -17,7 +19,7 @@ struct Node {
     driver: SimDriver,
     listener: ListenerId,
     next: u64,
-    held: Vec<Done>,
+    held: Vec<OpCompletion>,
 }
 
 impl Node {
@@ -60,7 +62,7 @@ impl Node {
         UdpId(self.take(token).and_then(|done| done.result.ok()).expect("it is done at once"))
     }
 
-    fn take(&mut self, token: Token) -> Option<Done> {
+    fn take(&mut self, token: Token) -> Option<OpCompletion> {
         self.driver.reap(&mut self.held);
         let index = self.held.iter().position(|done| done.token == token)?;
         Some(self.held.remove(index))
@@ -74,7 +76,7 @@ fn two(seed: u64) -> [Node; 2] {
 }
 
 /// Lets the machines work until the one of this number has done `token`.
-fn wait(nodes: &mut [Node], at: usize, token: Token) -> Done {
+fn wait(nodes: &mut [Node], at: usize, token: Token) -> OpCompletion {
     for _ in 0..1_000_000 {
         if let Some(done) = nodes[at].take(token) {
             return done;

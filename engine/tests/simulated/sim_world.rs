@@ -3,13 +3,13 @@
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use engine::io::sim::{OpKind, SimDriver, SimPeer, SimWorld};
-use engine::io::{ConnId, Done, Driver, FileId, Op, OpenMode, Owner, RecvInto, Token};
+use engine::io::{ConnId, Driver, FileId, Op, OpCompletion, OpenMode, Owner, RecvInto, Token};
 use engine::mem::{BLOCK, Slice};
 use libc::{EIO, ENOSPC};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-fn run(driver: &mut SimDriver, op: Op) -> Done {
+fn run(driver: &mut SimDriver, op: Op) -> OpCompletion {
     let mut out = Vec::new();
     driver.submit(Token::new(Owner::Node, 1), op);
     for _ in 0..1000 {

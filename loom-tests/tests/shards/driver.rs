@@ -1,7 +1,7 @@
 //! A driver in shuttle's world: every op goes to a helper thread, as disk ops of the posix driver do, and a bell ends its
 //! sleep. Time does not pass: a timer completes when the helper gets to it.
 
-use engine::io::{Caps, Done, Driver, ListenerId, Op, Token, Waker};
+use engine::io::{Caps, Driver, ListenerId, Op, OpCompletion, Token, Waker};
 use engine::time::{Mono, Wall};
 use loom_tests::Bell;
 use shuttle::sync::mpsc::{Receiver, Sender, channel};
@@ -26,7 +26,7 @@ pub(super) struct HelperDriver {
     replies: Receiver<(Token, Op)>,
     helper: Option<JoinHandle<()>>,
     /// Completions of ops that need no helper.
-    ready: Vec<Done>,
+    ready: Vec<OpCompletion>,
     order: ReapOrder,
     caps: Caps,
 }
@@ -51,7 +51,7 @@ impl HelperDriver {
 
     fn take_replies(&mut self) {
         while let Ok((token, op)) = self.replies.try_recv() {
-            self.ready.push(Done { token, result: Ok(0), op });
+            self.ready.push(OpCompletion { token, result: Ok(0), op });
         }
     }
 }
@@ -60,7 +60,7 @@ impl Driver for HelperDriver {
     fn submit(&mut self, token: Token, op: Op) {
         if let Op::Wake(shard) = op {
             self.peers[usize::from(shard.0)].wake();
-            return self.ready.push(Done { token, result: Ok(0), op });
+            return self.ready.push(OpCompletion { token, result: Ok(0), op });
         }
         assert!(
             self.jobs.as_ref().is_some_and(|jobs| jobs.send((token, op)).is_ok()),
@@ -68,7 +68,7 @@ impl Driver for HelperDriver {
         );
     }
 
-    fn reap(&mut self, out: &mut Vec<Done>) -> usize {
+    fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize {
         if self.order == ReapOrder::BellFirst {
             self.bell.drain();
             self.take_replies();

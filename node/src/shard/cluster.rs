@@ -10,7 +10,7 @@ use crate::cluster::files::Work;
 use crate::cluster::quorum_log::Membership;
 use broker::cluster::ClusterEffect;
 use broker::{Client, Input, Now};
-use engine::io::{Done, Op, Owner, Token};
+use engine::io::{Op, OpCompletion, Owner, Token};
 use engine::time::Mono;
 use security::tls::config::Connector;
 use std::collections::HashMap;
@@ -130,9 +130,9 @@ impl Shard {
     }
 
     /// Restores the token that `submit_cluster_ops` has replaced, and passes the completion to its transport.
-    pub(super) fn complete_controller_op(&mut self, done: Done, now: Mono) {
+    pub(super) fn complete_controller_op(&mut self, done: OpCompletion, now: Mono) {
         let token = Token::new(Owner::Net, done.token.payload());
-        self.controller.owner(Namespace::of_op(token)).handle(Done { token, ..done }, now);
+        self.controller.owner(Namespace::of_op(token)).handle(OpCompletion { token, ..done }, now);
     }
 
     /// The earliest deadline of the controller listener and the links.

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use transport_quic::congestion::Congestion;
 use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Renewed, Stores, TlsError};
-use transport_quic::{Greeting, Handshake, Server};
+use transport_quic::{ClientCrypto, Handshake, Server};
 
 /// The self-signed key and certificate of a broker without a keystore, relative to a log directory.
 const SELF_SIGNED_FILE: &str = ".ringlog/quic.pem";
@@ -194,7 +194,7 @@ impl Quic {
         listener: &str,
         tls: &NodeTls,
         serves_clients: bool,
-    ) -> Result<(Handshake, Greeting), TlsError> {
+    ) -> Result<(Handshake, ClientCrypto), TlsError> {
         let checks_names = tls.checks_names;
         let with = move |stores: &Stores| {
             let (identity, trusted) =

@@ -3,7 +3,7 @@
 
 use crate::written::File;
 use engine::io::sim::SimWorld;
-use engine::io::{Done, Owner};
+use engine::io::{OpCompletion, Owner};
 use engine::log::{
     Finding, LogConfig, LogEvent, LogId, LogLimits, LogSet, Read, ReadError, ShardDir, Verified, recover, scan_data_dir,
 };
@@ -125,7 +125,7 @@ impl Shard {
     }
 
     fn turn(&mut self) {
-        let mut dones: Vec<Done> = Vec::new();
+        let mut dones: Vec<OpCompletion> = Vec::new();
         self.io.turn(&mut dones);
         for done in dones {
             assert_eq!(done.token.owner(), Owner::Log);

@@ -1,11 +1,11 @@
 //! Bytes off a socket to frames: the transport's answer against the few lines that say what a frame is.
 
-use engine::io::{ConnId, Done, ListenerId, Op, RecvInto};
+use engine::io::{ConnId, ListenerId, Op, OpCompletion, RecvInto};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use transport::inbound::{Inbound, Whole};
+use transport::inbound::{Inbound, ReceivedFrame};
 use transport::{Admission, CloseReason, Event, Limits, Transport};
 use transport_tcp::TcpTransport;
 
@@ -48,8 +48,8 @@ pub fn quic(data: &[u8]) {
     }
     let (expect, bad_len) = cut(stream);
     let frames = frames.iter().map(|frame| match frame {
-        Whole::Frame(frame) => &frame[..],
-        Whole::Placed { .. } => panic!("nothing was placed"),
+        ReceivedFrame::Frame(frame) => &frame[..],
+        ReceivedFrame::Placed { .. } => panic!("nothing was placed"),
     });
     assert_eq!(frames.collect::<Vec<_>>(), expect);
     match (failed, bad_len) {
@@ -97,7 +97,7 @@ fn through_transport(mut stream: &[u8], piece: usize) -> (Vec<Slice>, CloseReaso
             }
             other => panic!("{other:?} before the connection ended"),
         };
-        transport.handle(Done { token, result: Ok(result), op }, Mono(0));
+        transport.handle(OpCompletion { token, result: Ok(result), op }, Mono(0));
         while let Some(event) = transport.poll_event() {
             match event {
                 Event::Opened { .. } => {}

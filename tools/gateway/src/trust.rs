@@ -8,7 +8,7 @@ use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
-use transport_quic::Greeting;
+use transport_quic::ClientCrypto;
 use transport_quic::tls::{self, Identity, Policy, Rejected, Stores};
 
 /// Why nobody can be trusted as it was asked for.
@@ -43,7 +43,7 @@ pub(crate) struct Trust {
 /// How one broker is known.
 pub(crate) struct Proof {
     /// What its connections are made with.
-    pub(crate) tls: Greeting,
+    pub(crate) tls: ClientCrypto,
     /// Anybody is believed, so it must be on this machine.
     pub(crate) is_only_local: bool,
 }

@@ -1,7 +1,7 @@
 //! Mutual TLS between nodes. Each side's certificate must be in the other's truststore, or signed by a CA in it.
 
 use super::{Identity, Policy, TlsError, Trusted};
-use crate::{ALPN_CLIENT, ALPN_NODE, Greeting, Handshake};
+use crate::{ALPN_CLIENT, ALPN_NODE, ClientCrypto, Handshake};
 use quinn_proto::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::pki_types::ServerName;
 use rustls::version::TLS13;
@@ -22,12 +22,12 @@ pub struct NodeTls {
 
 impl NodeTls {
     /// The client configuration.
-    pub fn client(&self) -> Result<Greeting, TlsError> {
+    pub fn client(&self) -> Result<ClientCrypto, TlsError> {
         self.client_with(&Policy::default())
     }
 
     /// [`NodeTls::client`] under a policy.
-    pub fn client_with(&self, policy: &Policy) -> Result<Greeting, TlsError> {
+    pub fn client_with(&self, policy: &Policy) -> Result<ClientCrypto, TlsError> {
         let (chain, key) = self.identity.clone().into_parts();
         let builder =
             rustls::ClientConfig::builder_with_provider(policy.provider()).with_protocol_versions(&[&TLS13])?;

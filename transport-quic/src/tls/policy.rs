@@ -6,7 +6,7 @@
 
 use super::provider;
 use super::server_hello::WithoutAes128;
-use crate::Greeting;
+use crate::ClientCrypto;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -63,7 +63,7 @@ impl Policy {
     }
 
     /// Rejects a server that selects the suite which [`Policy::provider`] has only for initial packets.
-    pub fn restrict_client(&self, config: Greeting) -> Greeting {
+    pub fn restrict_client(&self, config: ClientCrypto) -> ClientCrypto {
         if self.excludes_aes_128() { Arc::new(WithoutAes128(config)) } else { config }
     }
 

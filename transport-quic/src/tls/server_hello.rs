@@ -2,7 +2,7 @@
 //! the negotiated suite, so it is read from the ServerHello. A HelloRetryRequest has the same layout, and fixes the
 //! suite (RFC 8446, section 4.1.4).
 
-use crate::Greeting;
+use crate::ClientCrypto;
 use quinn_proto::crypto::{ClientConfig, ExportKeyingMaterialError, HeaderKey, KeyPair, Keys, PacketKey, Session};
 use quinn_proto::transport_parameters::TransportParameters;
 use quinn_proto::{ConnectError, ConnectionId, Side, TransportError, TransportErrorCode};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The session id's length follows the message's type, length, version and random. The suite follows the session id.
 const SESSION_ID_AT: usize = 1 + 3 + 2 + 32;
 
-pub(super) struct WithoutAes128(pub(super) Greeting);
+pub(super) struct WithoutAes128(pub(super) ClientCrypto);
 
 impl ClientConfig for WithoutAes128 {
     fn start_session(

@@ -2,7 +2,7 @@
 
 use crate::net::{CLIENT, FRAME_BYTES_MAX, SERVER};
 use bytes::BytesMut;
-use engine::io::{Datagrams, Done, Ecn, Op, Token, UdpId};
+use engine::io::{Datagrams, Ecn, Op, OpCompletion, Token, UdpId};
 use engine::mem::Slice;
 use engine::time::Mono;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl Server {
             let each = batch[0].len();
             let datagrams = Datagrams { peer: CLIENT.into(), local: None, ecn: Ecn::NotCapable, each };
             let op = Op::UdpRecv { socket, buf, datagrams: Some(Box::new(datagrams)) };
-            self.transport.handle(Done { token, result: Ok((each * batch.len()) as u32), op }, now);
+            self.transport.handle(OpCompletion { token, result: Ok((each * batch.len()) as u32), op }, now);
         }
         while self.transport.next_deadline().is_some_and(|at| at <= now) {
             self.transport.tick(now);
@@ -61,7 +61,7 @@ impl Server {
         while let Some((token, op)) = self.transport.poll_op() {
             if let Op::UdpSend { datagrams, bufs, .. } = &op {
                 bufs.iter().flat_map(|buf| buf.chunks(datagrams.each)).for_each(&mut *send);
-                self.transport.handle(Done { token, result: Ok(0), op }, now);
+                self.transport.handle(OpCompletion { token, result: Ok(0), op }, now);
             } else {
                 self.receives.push((token, op));
             }

@@ -8,7 +8,7 @@ use engine::mem::Buf;
 use engine::time::Mono;
 use std::cmp::Reverse;
 use std::io;
-use transport::inbound::{Inbound, Whole};
+use transport::inbound::{Inbound, ReceivedFrame};
 use transport::limits::SPARSE_MAX;
 use transport::{CloseReason, Event};
 
@@ -67,12 +67,13 @@ impl TcpTransport {
         slot: usize,
         is_sparse: bool,
         now: Mono,
-        decode: impl FnOnce(Option<&mut Tls>, &mut Inbound, &mut Vec<Whole>) -> Result<(), CloseReason>,
+        decode: impl FnOnce(Option<&mut Tls>, &mut Inbound, &mut Vec<ReceivedFrame>) -> Result<(), CloseReason>,
     ) -> Result<(), CloseReason> {
         let Some(conn) = self.conns[slot].as_mut() else { return Ok(()) };
         let before = conn.wire.cost_bytes();
         conn.last_active_at = now;
-        let decode = |inbound: &mut Inbound, frames: &mut Vec<Whole>| decode(conn.tls.as_deref_mut(), inbound, frames);
+        let decode =
+            |inbound: &mut Inbound, frames: &mut Vec<ReceivedFrame>| decode(conn.tls.as_deref_mut(), inbound, frames);
         let (frames, tally) = (&mut self.frames, &mut self.tally);
         let (count, outcome) = conn.wire.receive(decode, frames, is_sparse, &self.limits, tally, now);
 
@@ -111,8 +112,8 @@ impl TcpTransport {
         while let Some((seq, complete)) = conn.wire.next_frame(&self.limits) {
             self.budget.on_dispatched();
             self.events.push_back(match complete {
-                Whole::Frame(frame) => Event::Frame { conn: conn.id, seq, frame },
-                Whole::Placed { head, rest } => {
+                ReceivedFrame::Frame(frame) => Event::Frame { conn: conn.id, seq, frame },
+                ReceivedFrame::Placed { head, rest } => {
                     self.placed_count -= 1;
                     Event::Placed { conn: conn.id, seq, head, rest }
                 }

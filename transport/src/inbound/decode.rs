@@ -1,7 +1,7 @@
 //! Splits received bytes into frames, and validates their length prefixes.
 
 use super::buffers::capacity_for;
-use super::{IDLE, Inbound, PREFIX_BYTES, State, Whole};
+use super::{IDLE, Inbound, PREFIX_BYTES, ReceivedFrame, State};
 use crate::event::CloseReason;
 use crate::limits::{GROWTH_FACTOR, HEAD_MAX, LARGE_FRAME_BYTES_MIN, STAGED_BYTES_MAX};
 use crate::sniff::Sniffed;
@@ -10,16 +10,16 @@ use engine::mem::{Buf, Slice};
 
 impl Inbound {
     /// Takes the buffer of a completed receive, and appends the complete frames to `frames`.
-    pub fn received(&mut self, buf: Buf, frames: &mut Vec<Whole>) -> Result<(), CloseReason> {
+    pub fn received(&mut self, buf: Buf, frames: &mut Vec<ReceivedFrame>) -> Result<(), CloseReason> {
         match std::mem::replace(&mut self.state, IDLE) {
             State::Receiving { len, .. } if buf.len() == len => {
                 let complete = match self.head.take() {
-                    Some(head) => Whole::Placed { head, rest: buf },
-                    None => Whole::Frame(buf.freeze()),
+                    Some(head) => ReceivedFrame::Placed { head, rest: buf },
+                    None => ReceivedFrame::Frame(buf.freeze()),
                 };
 
                 // A large frame was not placed, perhaps because too little of its head was received. Try a longer one.
-                if matches!(complete, Whole::Frame(_)) && len >= LARGE_FRAME_BYTES_MIN {
+                if matches!(complete, ReceivedFrame::Frame(_)) && len >= LARGE_FRAME_BYTES_MIN {
                     self.head_len = (2 * self.head_len).min(HEAD_MAX);
                 }
                 self.finish_frame(complete.len());
@@ -37,7 +37,7 @@ impl Inbound {
 
     /// Copies in bytes that were received elsewhere, such as decrypted TLS records or QUIC stream data, and appends the
     /// complete frames to `frames`.
-    pub fn push(&mut self, mut bytes: &[u8], frames: &mut Vec<Whole>) -> Result<(), CloseReason> {
+    pub fn push(&mut self, mut bytes: &[u8], frames: &mut Vec<ReceivedFrame>) -> Result<(), CloseReason> {
         while !bytes.is_empty() {
             // If these bytes start a frame and justify its full buffer, copy them there directly instead of twice.
             if let Some((prefix, data)) = bytes
@@ -70,14 +70,14 @@ impl Inbound {
         len: usize,
         mut data: Vec<u8>,
         chunk: &Slice,
-        frames: &mut Vec<Whole>,
+        frames: &mut Vec<ReceivedFrame>,
     ) -> Result<(), CloseReason> {
         let missing = len - data.len();
         if chunk.len() >= missing {
             data.extend_from_slice(&chunk[..missing]);
             self.moved_bytes += missing as u64;
             self.finish_frame(len);
-            frames.push(Whole::Frame(Slice::from(data)));
+            frames.push(ReceivedFrame::Frame(Slice::from(data)));
             return self.split_frames(chunk, missing, [0; PREFIX_BYTES], 0, frames);
         }
 
@@ -105,7 +105,7 @@ impl Inbound {
         mut at: usize,
         mut prefix: [u8; PREFIX_BYTES],
         mut prefix_len: usize,
-        frames: &mut Vec<Whole>,
+        frames: &mut Vec<ReceivedFrame>,
     ) -> Result<(), CloseReason> {
         loop {
             // A fixed-size copy compiles to one load; the general case calls `memcpy`.
@@ -127,7 +127,7 @@ impl Inbound {
                 return Ok(());
             }
 
-            frames.push(Whole::Frame(chunk.slice(at..at + len)));
+            frames.push(ReceivedFrame::Frame(chunk.slice(at..at + len)));
             self.finish_frame(len);
             (prefix_len, at) = (0, at + len);
         }

@@ -4,7 +4,7 @@ use engine::mem::{Buf, Slice};
 
 /// A completely received frame.
 #[derive(Debug)]
-pub enum Whole {
+pub enum ReceivedFrame {
     /// A contiguous frame, in its own buffer or in a slice of the receive buffer.
     Frame(Slice),
     /// A frame that was received in place.
@@ -16,14 +16,14 @@ pub enum Whole {
     },
 }
 
-impl Whole {
+impl ReceivedFrame {
     /// Its length in bytes, without the prefix.
     #[expect(clippy::len_without_is_empty, reason = "a frame has at least one byte")]
     #[inline]
     pub fn len(&self) -> usize {
         match self {
-            Whole::Frame(frame) => frame.len(),
-            Whole::Placed { head, rest } => head.len() + rest.len(),
+            ReceivedFrame::Frame(frame) => frame.len(),
+            ReceivedFrame::Placed { head, rest } => head.len() + rest.len(),
         }
     }
 
@@ -31,11 +31,11 @@ impl Whole {
     /// buffer. Returns the bytes copied.
     pub fn detach(&mut self, is_brief: fn(&[u8]) -> bool) -> usize {
         match self {
-            Whole::Frame(frame) if !is_brief(frame) => {
+            ReceivedFrame::Frame(frame) if !is_brief(frame) => {
                 *frame = Slice::from(frame.to_vec());
                 frame.len()
             }
-            Whole::Frame(_) | Whole::Placed { .. } => 0,
+            ReceivedFrame::Frame(_) | ReceivedFrame::Placed { .. } => 0,
         }
     }
 }

@@ -26,7 +26,9 @@ mod placement;
 #[cfg(test)]
 mod tests;
 
-pub use frame::Whole;
+#[doc(hidden)]
+pub use crate::compat::in_inbound::*;
+pub use frame::ReceivedFrame;
 
 use crate::event::CloseReason;
 use crate::limits::HEAD_MAX;

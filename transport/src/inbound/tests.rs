@@ -15,14 +15,14 @@ fn frame(len: usize) -> Vec<u8> {
 fn feed(bytes: &[u8], chunk_bytes: usize) -> (Vec<Slice>, usize) {
     let (completed, held) = feed_placing(bytes, chunk_bytes, |_| None);
     let frame = |complete| match complete {
-        Whole::Frame(frame) => frame,
-        Whole::Placed { .. } => panic!("nothing was placed"),
+        ReceivedFrame::Frame(frame) => frame,
+        ReceivedFrame::Placed { .. } => panic!("nothing was placed"),
     };
     (completed.into_iter().map(frame).collect(), held)
 }
 
 /// As `feed`, and places each large frame at the position that `at` returns for its length.
-fn feed_placing(bytes: &[u8], chunk_bytes: usize, at: impl Fn(usize) -> Option<usize>) -> (Vec<Whole>, usize) {
+fn feed_placing(bytes: &[u8], chunk_bytes: usize, at: impl Fn(usize) -> Option<usize>) -> (Vec<ReceivedFrame>, usize) {
     feed_with(bytes, chunk_bytes, false, at)
 }
 
@@ -31,7 +31,7 @@ fn feed_with(
     chunk_bytes: usize,
     confined: bool,
     at: impl Fn(usize) -> Option<usize>,
-) -> (Vec<Whole>, usize) {
+) -> (Vec<ReceivedFrame>, usize) {
     let (mut inbound, mut frames, mut held) = (Inbound::new(MAX), Vec::new(), 0);
     let mut rest = bytes;
     while !rest.is_empty() {
@@ -65,7 +65,11 @@ fn frames_are_decoded_at_any_chunk_size() {
         assert_eq!(frames.iter().map(|frame| frame.len()).collect::<Vec<_>>(), lens, "pieces of {chunk_bytes}");
         assert!(frames.iter().zip(lens).all(|(got, len)| **got == frame(len)[4..]), "pieces of {chunk_bytes}");
         let (confined, _) = feed_with(&bytes, chunk_bytes, true, |_| None);
-        assert_eq!(confined.iter().map(Whole::len).collect::<Vec<_>>(), lens, "confined pieces of {chunk_bytes}");
+        assert_eq!(
+            confined.iter().map(ReceivedFrame::len).collect::<Vec<_>>(),
+            lens,
+            "confined pieces of {chunk_bytes}"
+        );
     }
 }
 
@@ -76,7 +80,7 @@ fn pushed_bytes_decode_like_received_ones() {
     for chunk_bytes in [1, 3, 4, 1200, 16 << 10, bytes.len()] {
         let (mut inbound, mut frames) = (Inbound::new(MAX), Vec::new());
         bytes.chunks(chunk_bytes).for_each(|bytes| inbound.push(bytes, &mut frames).expect("lengths are good"));
-        assert_eq!(frames.iter().map(Whole::len).collect::<Vec<_>>(), lens, "pieces of {chunk_bytes}");
+        assert_eq!(frames.iter().map(ReceivedFrame::len).collect::<Vec<_>>(), lens, "pieces of {chunk_bytes}");
         assert!(matches!(inbound.eof_reason(), CloseReason::PeerClosed));
     }
 }
@@ -92,8 +96,8 @@ fn placed_frames_are_intact_at_any_chunk_size() {
             for (complete, len) in completed.iter().zip(lens) {
                 got.extend((len as i32).to_be_bytes());
                 match complete {
-                    Whole::Frame(frame) => got.extend_from_slice(frame),
-                    Whole::Placed { head, rest } => {
+                    ReceivedFrame::Frame(frame) => got.extend_from_slice(frame),
+                    ReceivedFrame::Placed { head, rest } => {
                         assert_eq!(head.len(), at);
                         got.extend_from_slice(head);
                         got.extend_from_slice(rest.as_slice());
@@ -102,7 +106,7 @@ fn placed_frames_are_intact_at_any_chunk_size() {
             }
             assert!(got == bytes, "in pieces of {chunk_bytes}, placed from {at} on");
             assert_eq!(completed.len(), lens.len());
-            let placed = completed.iter().filter(|complete| matches!(complete, Whole::Placed { .. })).count();
+            let placed = completed.iter().filter(|complete| matches!(complete, ReceivedFrame::Placed { .. })).count();
             assert!(chunk_bytes == bytes.len() || placed >= 3, "{placed} placed in pieces of {chunk_bytes}");
         }
     }

@@ -10,7 +10,7 @@ use crate::embedded::limits::{CLOSE_TIMEOUT, RECOVERIES_AT_ONCE};
 use crate::embedded::recovery::{LogSpec, OpenedLog};
 use crate::embedded::reply::Reply;
 use crate::embedded::{Error, Finding, FindingKind, Result};
-use crate::io::Done;
+use crate::io::OpCompletion;
 use crate::log::{Append, AppendError, LogEvent, LogId, LogSet, RecoveredLog, ShutdownError};
 use crate::shard::{Class, Io};
 use crate::time::Mono;
@@ -61,7 +61,7 @@ impl Partitions {
         }
     }
 
-    pub(super) fn handle_completion(&mut self, done: Done) {
+    pub(super) fn handle_completion(&mut self, done: OpCompletion) {
         self.logs.handle(done);
     }
 

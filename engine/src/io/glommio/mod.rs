@@ -35,7 +35,7 @@ use super::kernel::driver::{Common, KernelDriver};
 use super::kernel::{clock, rings, socket};
 use super::limits::{DROP_TIMEOUT_MS, RING_ENTRIES};
 use super::uring::{UringRefused, setup};
-use super::{Caps, ConnId, ListenerId, Loose, Op, Token, UdpId};
+use super::{Caps, ConnId, DetachedConn, ListenerId, Op, Token, UdpId};
 use crate::mem::BLOCK;
 use glommio::timer::Timer;
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement};
@@ -314,11 +314,11 @@ impl KernelDriver for GlommioDriver {
         false
     }
 
-    fn release_conn(&mut self, _: ConnId) -> Option<Loose> {
+    fn release_conn(&mut self, _: ConnId) -> Option<DetachedConn> {
         None
     }
 
-    fn adopt_conn(&mut self, _: Loose) -> io::Result<ConnId> {
+    fn adopt_conn(&mut self, _: DetachedConn) -> io::Result<ConnId> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -4,7 +4,7 @@ use super::files::{Devices, File};
 use super::sockets::{self, Conn, Scratch, Udp};
 use crate::io::kernel::slots::Slots;
 use crate::io::kernel::socket;
-use crate::io::{ConnId, Done, FileId, ListenerId, Op, OpenMode, Token, UdpId};
+use crate::io::{ConnId, FileId, ListenerId, Op, OpCompletion, OpenMode, Token, UdpId};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -65,7 +65,7 @@ pub(super) struct Shared {
     scratch: RefCell<Scratch>,
     /// The number of running tasks.
     pub(super) running: Cell<usize>,
-    pub(super) ready: RefCell<Vec<Done>>,
+    pub(super) ready: RefCell<Vec<OpCompletion>>,
     pub(super) devices: Devices,
     /// The task that waits for completions.
     pub(super) root: RefCell<Option<Waker>>,
@@ -107,7 +107,7 @@ impl Shared {
     }
 
     pub(super) fn complete(&self, token: Token, result: io::Result<u32>, op: Op) {
-        self.ready.borrow_mut().push(Done { token, result, op });
+        self.ready.borrow_mut().push(OpCompletion { token, result, op });
         let root = self.root.take();
         if let Some(root) = root {
             root.wake();

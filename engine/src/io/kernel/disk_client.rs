@@ -10,7 +10,7 @@
 use super::files::Files;
 use super::fs::{self, Outcome};
 use super::pool::{PoolId, Pools, Priority, lock};
-use crate::io::{Done, Op, OpenMode, Token, Waker};
+use crate::io::{Op, OpCompletion, OpenMode, Token, Waker};
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -154,7 +154,7 @@ impl DiskClient {
     }
 
     /// Moves the operations that are done to `out`; `direct` turns false when a file fell back to buffered I/O.
-    pub(in crate::io) fn reap(&mut self, files: &mut Files, direct: &mut bool, out: &mut Vec<Done>) {
+    pub(in crate::io) fn reap(&mut self, files: &mut Files, direct: &mut bool, out: &mut Vec<OpCompletion>) {
         self.dispatch();
         while let Some(Reply { token, op, outcome, pool_id }) = self.next() {
             *direct &= !outcome.lost_direct;
@@ -165,7 +165,7 @@ impl DiskClient {
                 }
                 None => outcome.result,
             };
-            out.push(Done { token, result, op });
+            out.push(OpCompletion { token, result, op });
         }
     }
 }

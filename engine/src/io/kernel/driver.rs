@@ -3,7 +3,7 @@
 
 use super::clock;
 use super::timers::Timers;
-use crate::io::{Caps, ConnId, Done, Driver, FileId, ListenerId, Loose, Op, Token, UdpId, Waker};
+use crate::io::{Caps, ConnId, DetachedConn, Driver, FileId, ListenerId, Op, OpCompletion, Token, UdpId, Waker};
 use crate::time::{Mono, Wall};
 use std::fs::File;
 use std::io;
@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(in crate::io) struct Common {
     pub(in crate::io) caps: Caps,
     /// Completions for the next reap.
-    pub(in crate::io) ready: Vec<Done>,
+    pub(in crate::io) ready: Vec<OpCompletion>,
     timers: Timers,
     /// Connect timeouts.
     deadlines: Timers,
@@ -39,7 +39,7 @@ impl Common {
     }
 
     pub(in crate::io) fn complete(&mut self, token: Token, result: io::Result<u32>, op: Op) {
-        self.ready.push(Done { token, result, op });
+        self.ready.push(OpCompletion { token, result, op });
     }
 
     /// When a timer or a deadline is due.
@@ -105,9 +105,9 @@ pub(in crate::io) trait KernelDriver {
         true
     }
     /// As [`Driver::release_conn`].
-    fn release_conn(&mut self, conn: ConnId) -> Option<Loose>;
+    fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn>;
     /// As [`Driver::adopt_conn`].
-    fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId>;
+    fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId>;
     /// As [`Driver::copied_bytes`].
     fn copied_bytes(&self) -> u64 {
         0
@@ -143,7 +143,7 @@ impl<D: KernelDriver> Driver for D {
         }
     }
 
-    fn reap(&mut self, out: &mut Vec<Done>) -> usize {
+    fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize {
         let before = out.len();
         self.collect();
         if self.common().next_due().is_some() {
@@ -203,11 +203,11 @@ impl<D: KernelDriver> Driver for D {
         KernelDriver::hands_over(self)
     }
 
-    fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {
+    fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn> {
         KernelDriver::release_conn(self, conn)
     }
 
-    fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId> {
+    fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId> {
         KernelDriver::adopt_conn(self, socket)
     }
 

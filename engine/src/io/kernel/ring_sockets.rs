@@ -4,7 +4,7 @@ use super::ring_op::RingOp;
 use super::slots::Slots;
 use super::{datagrams, socket};
 use crate::io::limits::ZERO_COPY_LINGER_MS;
-use crate::io::{ConnId, ListenerId, Loose, LooseSocket, Op, UdpId};
+use crate::io::{ConnId, DetachedConn, DetachedSocket, ListenerId, Op, UdpId};
 use std::io;
 use std::net::TcpListener;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -170,8 +170,8 @@ impl RingSockets {
         state.socket
     }
 
-    pub(in crate::io) fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId> {
-        let LooseSocket::Kernel(socket) = socket.0 else { return Err(io::ErrorKind::Unsupported.into()) };
+    pub(in crate::io) fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId> {
+        let DetachedSocket::Kernel(socket) = socket.0 else { return Err(io::ErrorKind::Unsupported.into()) };
         Ok(ConnId(self.insert(socket)))
     }
 

@@ -4,7 +4,7 @@ use super::epoll::{Epoll, Source};
 use crate::io::kernel::datagrams::{self, MessageHeader};
 use crate::io::kernel::slots::Slots;
 use crate::io::kernel::{count, retry_on_eintr, unless_blocked, vectors};
-use crate::io::{Done, Op, Token, UdpId};
+use crate::io::{Op, OpCompletion, Token, UdpId};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -54,7 +54,7 @@ impl DatagramSockets {
 
     /// Starts a receive or a send.
     #[expect(clippy::expect_used, reason = "a UdpId is made by bind only and dies in close")]
-    pub(super) fn start(&mut self, socket: UdpId, token: Token, op: Op, out: &mut Vec<Done>) {
+    pub(super) fn start(&mut self, socket: UdpId, token: Token, op: Op, out: &mut Vec<OpCompletion>) {
         let udp = self.sockets.get_mut(socket.0).expect("the socket is open");
         match op {
             Op::UdpRecv { .. } => udp.receives.push_back((token, op)),
@@ -64,7 +64,7 @@ impl DatagramSockets {
     }
 
     /// Retries the ops that wait on `socket`.
-    pub(super) fn resume(&mut self, socket: UdpId, out: &mut Vec<Done>) {
+    pub(super) fn resume(&mut self, socket: UdpId, out: &mut Vec<OpCompletion>) {
         // An event may refer to a socket that was closed in the same turn.
         let Some(udp) = self.sockets.get_mut(socket.0) else { return };
         let fd = udp.socket.as_raw_fd();
@@ -72,13 +72,13 @@ impl DatagramSockets {
             && let Some(result) = unless_blocked(recv(fd, op, &mut self.message_header))
             && let Some((token, op)) = udp.receives.pop_front()
         {
-            out.push(Done { token, result, op });
+            out.push(OpCompletion { token, result, op });
         }
         while let Some((_, op, sent)) = udp.sends.front_mut()
             && let Some(result) = unless_blocked(send(fd, op, sent, &mut udp.uses_gso, &mut self.message_header))
             && let Some((token, op, _)) = udp.sends.pop_front()
         {
-            out.push(Done { token, result, op });
+            out.push(OpCompletion { token, result, op });
         }
     }
 

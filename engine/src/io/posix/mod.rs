@@ -12,7 +12,7 @@ use super::kernel::driver::{Common, KernelDriver};
 use super::kernel::files::Files;
 use super::kernel::socket;
 use super::kernel::wake::EventWaker;
-use super::{Caps, ConnId, ListenerId, Loose, LooseSocket, Op, Token, UdpId};
+use super::{Caps, ConnId, DetachedConn, DetachedSocket, ListenerId, Op, Token, UdpId};
 use crate::mem::BLOCK;
 use datagrams::DatagramSockets;
 use epoll::{Epoll, Source};
@@ -137,14 +137,14 @@ impl KernelDriver for PosixDriver {
         self.sockets.copied_bytes()
     }
 
-    fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {
+    fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn> {
         let socket = self.sockets.take(conn);
         self.epoll.unwatch(socket.as_raw_fd());
-        Some(Loose(LooseSocket::Kernel(socket)))
+        Some(DetachedConn(DetachedSocket::Kernel(socket)))
     }
 
-    fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId> {
-        let LooseSocket::Kernel(socket) = socket.0 else { return Err(io::ErrorKind::Unsupported.into()) };
+    fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId> {
+        let DetachedSocket::Kernel(socket) = socket.0 else { return Err(io::ErrorKind::Unsupported.into()) };
         self.sockets.adopt_conn(socket, &self.epoll)
     }
 

@@ -4,7 +4,7 @@ use super::epoll::{Epoll, Source};
 use crate::io::kernel::slots::Slots;
 use crate::io::kernel::{count, retry_on_eintr, socket, unless_blocked, vectors};
 use crate::io::limits::{BURST_COMPLETIONS_MIN, BURST_COPY_BYTES_MAX, RECV_BUFFER_BYTES};
-use crate::io::{ConnId, Done, ListenerId, Op, RecvInto, Token};
+use crate::io::{ConnId, ListenerId, Op, OpCompletion, RecvInto, Token};
 use crate::mem::{Buf, Slice};
 use std::collections::VecDeque;
 use std::io;
@@ -67,7 +67,7 @@ impl Sockets {
     }
 
     /// Completes waiting accepts until the backlog is empty.
-    pub(super) fn try_accept(&mut self, listener: ListenerId, epoll: &Epoll, out: &mut Vec<Done>) {
+    pub(super) fn try_accept(&mut self, listener: ListenerId, epoll: &Epoll, out: &mut Vec<OpCompletion>) {
         let Some(state) = self.listeners.get_mut(listener.0) else { return };
         while let Some((token, mut op)) = state.waiting.pop_front() {
             let result = match socket::accept(state.socket.as_raw_fd()) {
@@ -81,24 +81,24 @@ impl Sockets {
                 }
                 // That client disconnected while in the backlog; try the next.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => state.waiting.push_front((token, op)),
-                result => out.push(Done { token, result, op }),
+                result => out.push(OpCompletion { token, result, op }),
             }
         }
     }
 
     /// Starts a connect.
-    pub(super) fn connect(&mut self, token: Token, op: Op, to: SocketAddr, epoll: &Epoll, out: &mut Vec<Done>) {
+    pub(super) fn connect(&mut self, token: Token, op: Op, to: SocketAddr, epoll: &Epoll, out: &mut Vec<OpCompletion>) {
         match socket::connect(to).and_then(|socket| register(&mut self.conns, socket, epoll)) {
             Ok(conn) => {
                 self.conn(ConnId(conn)).connect = Some((token, op));
                 self.try_connect(ConnId(conn), out);
             }
-            Err(error) => out.push(Done { token, result: Err(error), op }),
+            Err(error) => out.push(OpCompletion { token, result: Err(error), op }),
         }
     }
 
     /// Finishes the connect of `conn` if its outcome is known.
-    fn try_connect(&mut self, conn: ConnId, out: &mut Vec<Done>) {
+    fn try_connect(&mut self, conn: ConnId, out: &mut Vec<OpCompletion>) {
         let state = self.conn(conn);
         let Some(outcome) = socket::connected(&state.socket) else { return };
         let Some((token, mut op)) = state.connect.take() else { return };
@@ -114,7 +114,7 @@ impl Sockets {
                 Err(error)
             }
         };
-        out.push(Done { token, result, op });
+        out.push(OpCompletion { token, result, op });
     }
 
     #[expect(clippy::expect_used, reason = "a ConnId is made by accept or connect and dies in close")]
@@ -139,7 +139,7 @@ impl Sockets {
     }
 
     /// Retries the ops that wait on `conn`.
-    pub(super) fn try_conn(&mut self, conn: ConnId, out: &mut Vec<Done>) {
+    pub(super) fn try_conn(&mut self, conn: ConnId, out: &mut Vec<OpCompletion>) {
         // An event may refer to a connection that was closed in the same turn.
         let Some(state) = self.conns.get_mut(conn.0) else { return };
         if state.connect.is_some() {
@@ -154,14 +154,14 @@ impl Sockets {
             if out.len() >= BURST_COMPLETIONS_MIN {
                 self.copied += copy_small_receive(&mut into, &mut self.spare) as u64;
             }
-            out.push(Done { token, result, op: Op::Recv { conn, into } });
+            out.push(OpCompletion { token, result, op: Op::Recv { conn, into } });
         }
 
         if let Some(sending) = &mut state.send
             && let Some(result) = unless_blocked(try_send(fd, sending, &mut self.iovecs))
             && let Some(Sending { token, bufs, .. }) = state.send.take()
         {
-            out.push(Done { token, result, op: Op::Send { conn, bufs } });
+            out.push(OpCompletion { token, result, op: Op::Send { conn, bufs } });
         }
     }
 

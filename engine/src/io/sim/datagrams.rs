@@ -1,6 +1,6 @@
 //! The UDP sockets of the simulated network. Each datagram is delivered independently.
 
-use super::super::{DATAGRAM_ROOM, Datagrams, Done, Ecn, Op, Token, UdpId};
+use super::super::{DATAGRAM_ROOM, Datagrams, Ecn, Op, OpCompletion, Token, UdpId};
 use super::machine::concat_bufs;
 use super::net::Waiting;
 use super::rng::Rng;
@@ -85,7 +85,7 @@ impl DatagramSockets {
         if bytes.is_empty() { (vec![packet(&[])], 0) } else { (bytes.chunks(each).map(packet).collect(), bytes.len()) }
     }
 
-    pub(super) fn recv(&mut self, socket: UdpId, waiting: Waiting, rng: &mut Rng) -> Option<(usize, Done)> {
+    pub(super) fn recv(&mut self, socket: UdpId, waiting: Waiting, rng: &mut Rng) -> Option<(usize, OpCompletion)> {
         let Op::UdpRecv { buf, .. } = &waiting.op else { unreachable!("only receives come here") };
         assert!(buf.spare_len() >= DATAGRAM_ROOM, "a receive of datagrams has room for {} bytes", buf.spare_len());
         let socket = self.socket(socket);
@@ -95,7 +95,7 @@ impl DatagramSockets {
     }
 
     /// Delivers a datagram on `machine`. It is dropped if no socket is bound to its port.
-    pub(super) fn arrive(&mut self, machine: usize, packet: Packet, rng: &mut Rng) -> Option<(usize, Done)> {
+    pub(super) fn arrive(&mut self, machine: usize, packet: Packet, rng: &mut Rng) -> Option<(usize, OpCompletion)> {
         let matches_address = |address: SocketAddr| {
             address.port() == packet.to.port() && (address.ip() == packet.to.ip() || address.ip().is_unspecified())
         };
@@ -132,7 +132,7 @@ impl DatagramSockets {
 
 impl Socket {
     /// Completes the oldest receive if a datagram is queued. Similar datagrams may be coalesced, as by GRO.
-    fn complete_receive(&mut self, rng: &mut Rng) -> Option<(usize, Done)> {
+    fn complete_receive(&mut self, rng: &mut Rng) -> Option<(usize, OpCompletion)> {
         let first = self.inbox.front()?;
         let mut waiting = self.receives.pop_front()?;
         let (from, to, ecn, each) = (first.from, first.to, first.ecn, first.bytes.len());

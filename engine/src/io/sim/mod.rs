@@ -23,7 +23,7 @@ pub use faults::{Chance, OpKind, SimFaults};
 pub use links::SimLink;
 pub use rng::Rng;
 
-use super::{Caps, ConnId, Done, Driver, ListenerId, Loose, LooseSocket, Op, Token, Waker};
+use super::{Caps, ConnId, DetachedConn, DetachedSocket, Driver, ListenerId, Op, OpCompletion, Token, Waker};
 use crate::mem::BLOCK;
 use crate::time::{Mono, Wall};
 use std::cell::{Ref, RefCell, RefMut};
@@ -417,7 +417,7 @@ impl Driver for SimDriver {
         self.world.world.borrow_mut().submit(self.index, token, op);
     }
 
-    fn reap(&mut self, out: &mut Vec<Done>) -> usize {
+    fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize {
         let mut world = self.world.world.borrow_mut();
         let ready = &mut world.running(self.index).ready;
         let count = ready.len();
@@ -458,17 +458,17 @@ impl Driver for SimDriver {
         true
     }
 
-    fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {
+    fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn> {
         // A process that has ended in this turn has no connections any more.
         if self.world.is_alive(self.index) {
             self.world.world.borrow_mut().net.assert_idle(conn);
         }
-        Some(Loose(LooseSocket::Sim(conn)))
+        Some(DetachedConn(DetachedSocket::Sim(conn)))
     }
 
     /// The world owns all sockets. A socket's driver is the one whose op waits on it.
-    fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId> {
-        let LooseSocket::Sim(conn) = socket.0 else { return Err(io::ErrorKind::Unsupported.into()) };
+    fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId> {
+        let DetachedSocket::Sim(conn) = socket.0 else { return Err(io::ErrorKind::Unsupported.into()) };
         self.world.world.borrow_mut().running(self.index);
         Ok(conn)
     }

@@ -5,7 +5,7 @@
 //! ```
 //! Connections between two nodes have no `SimPeer`: see `remote.rs`.
 
-use super::super::{ConnId, Done, ListenerId, Op, RecvInto, Token};
+use super::super::{ConnId, ListenerId, Op, OpCompletion, RecvInto, Token};
 use super::datagrams::DatagramSockets;
 use super::errno;
 use super::remote::RemoteEnd;
@@ -31,8 +31,8 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    pub(super) fn done(self, result: io::Result<u32>) -> (usize, Done) {
-        (self.driver, Done { token: self.token, result, op: self.op })
+    pub(super) fn done(self, result: io::Result<u32>) -> (usize, OpCompletion) {
+        (self.driver, OpCompletion { token: self.token, result, op: self.op })
     }
 }
 
@@ -121,7 +121,7 @@ impl Conn {
         self.inbox.extend(arrived);
     }
 
-    fn try_recv(&mut self) -> Option<(usize, Done)> {
+    fn try_recv(&mut self) -> Option<(usize, OpCompletion)> {
         let waiting = self.recv.as_mut()?;
         let Op::Recv { into, .. } = &mut waiting.op else { unreachable!("only receives wait here") };
         if self.reset {
@@ -142,7 +142,7 @@ impl Conn {
         if full || self.eof() { self.recv.take().map(|waiting| waiting.done(Ok(count as u32))) } else { None }
     }
 
-    fn try_send(&mut self, rng: &mut Rng) -> Option<(usize, Done)> {
+    fn try_send(&mut self, rng: &mut Rng) -> Option<(usize, OpCompletion)> {
         let waiting = self.send.as_mut()?;
         let Op::Send { bufs, .. } = &waiting.op else { unreachable!("only sends wait here") };
         if self.reset || self.node_closed || self.peer_closed && self.outbox.len() >= OUTBOX_BYTES_MAX {
@@ -235,7 +235,7 @@ impl Net {
     }
 
     /// Completes the accepts for which a connection is waiting.
-    pub(super) fn match_accepts(&mut self) -> Vec<(usize, Done)> {
+    pub(super) fn match_accepts(&mut self) -> Vec<(usize, OpCompletion)> {
         let mut done = Vec::new();
         for listener in self.listeners.values_mut() {
             while !listener.backlog.is_empty()
@@ -279,7 +279,7 @@ impl Net {
     }
 
     /// Moves some data on `conn`. Returns the completions, and whether more work remains.
-    pub(super) fn step(&mut self, conn: ConnId, now: Mono, rng: &mut Rng) -> (Vec<(usize, Done)>, bool) {
+    pub(super) fn step(&mut self, conn: ConnId, now: Mono, rng: &mut Rng) -> (Vec<(usize, OpCompletion)>, bool) {
         let id = conn;
         let Some(conn) = self.conns.get_mut(&id.0) else { return (Vec::new(), false) };
         conn.planned = false;

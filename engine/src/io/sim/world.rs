@@ -1,6 +1,6 @@
 //! The state of a simulated world: its clock, machines, network and event queue.
 
-use super::super::{ConnId, Done, Op, Token, Waker};
+use super::super::{ConnId, Op, OpCompletion, Token, Waker};
 use super::datagrams::Packet;
 use super::faults::Chance;
 use super::links::Links;
@@ -46,7 +46,7 @@ impl Waker for SimWaker {
 pub(super) struct DriverState {
     pub(super) machine: usize,
     pub(super) alive: bool,
-    pub(super) ready: Vec<Done>,
+    pub(super) ready: Vec<OpCompletion>,
     pub(super) waker: Arc<SimWaker>,
     pub(super) peers: Vec<Arc<dyn Waker>>,
     /// Set while it is parked, with its deadline if it has one.
@@ -147,7 +147,7 @@ impl World {
         self.now + Duration::from_nanos(range.start + self.rng.below(width))
     }
 
-    fn complete(&mut self, driver: usize, done: Done) {
+    fn complete(&mut self, driver: usize, done: OpCompletion) {
         let result = match &done.result {
             Ok(count) => u64::from(*count),
             Err(error) => 1 << 32 | error.raw_os_error().unwrap_or(0) as u64,
@@ -194,17 +194,17 @@ impl World {
                 }
                 self.schedule_step(conn);
                 self.transmit(conn);
-                self.complete(driver, Done { token, result: Ok(0), op });
+                self.complete(driver, OpCompletion { token, result: Ok(0), op });
             }
             Op::CloseConn { conn } => {
                 self.net.close(conn);
                 self.transmit(conn);
                 self.net.remove_if_closed(conn);
-                self.complete(driver, Done { token, result: Ok(0), op });
+                self.complete(driver, OpCompletion { token, result: Ok(0), op });
             }
             Op::UdpBind { mut address } => {
                 let id = self.net.datagrams.bind(machine, driver, &mut address);
-                self.complete(driver, Done { token, result: Ok(id), op: Op::UdpBind { address } });
+                self.complete(driver, OpCompletion { token, result: Ok(id), op: Op::UdpBind { address } });
             }
             Op::UdpRecv { socket, .. } if fails.is_none() => {
                 let done = self.net.datagrams.recv(socket, Waiting { driver, token, op }, &mut self.rng);
@@ -213,21 +213,21 @@ impl World {
             Op::UdpSend { .. } if fails.is_none() => {
                 let (packets, bytes) = self.net.datagrams.packets(&op, self.machines[machine].address);
                 packets.into_iter().for_each(|packet| self.dispatch(machine, packet));
-                self.complete(driver, Done { token, result: Ok(bytes as u32), op });
+                self.complete(driver, OpCompletion { token, result: Ok(bytes as u32), op });
             }
             Op::UdpClose { socket } => {
                 self.net.datagrams.close(socket);
-                self.complete(driver, Done { token, result: Ok(0), op });
+                self.complete(driver, OpCompletion { token, result: Ok(0), op });
             }
             Op::Wake(shard) => {
                 if let Some(peer) = self.drivers[driver].peers.get(usize::from(shard.0)) {
                     peer.wake();
                 }
-                self.complete(driver, Done { token, result: Ok(0), op });
+                self.complete(driver, OpCompletion { token, result: Ok(0), op });
             }
             Op::Cancel(other) => {
                 self.cancel(driver, other);
-                self.complete(driver, Done { token, result: Ok(0), op });
+                self.complete(driver, OpCompletion { token, result: Ok(0), op });
             }
             op => self.submit_disk(driver, token, op, fails),
         }
@@ -407,7 +407,7 @@ impl World {
             _ => None,
         });
         if let Some(Event::Op(waits)) = waits.and_then(|key| self.events.remove(&key)) {
-            self.complete(driver, Done { token, result: interrupted(), op: waits.op });
+            self.complete(driver, OpCompletion { token, result: interrupted(), op: waits.op });
         }
     }
 
@@ -477,12 +477,12 @@ impl World {
                 }
             }
             Event::Op(Pending { driver, token, op: op @ Op::Timer { .. }, .. }) => {
-                self.complete(driver, Done { token, result: Ok(0), op });
+                self.complete(driver, OpCompletion { token, result: Ok(0), op });
             }
             Event::Op(mut pending @ Pending { op: Op::Connect { .. }, fails: None, .. }) => {
                 let Some(result) = self.connect(&mut pending) else { return self.retry_connect(pending) };
                 let Pending { driver, token, op, .. } = pending;
-                self.complete(driver, Done { token, result, op });
+                self.complete(driver, OpCompletion { token, result, op });
                 self.match_accepts();
             }
             Event::Op(Pending { driver, token, mut op, covered, fails }) => {
@@ -491,7 +491,7 @@ impl World {
                     Some(code) => machine.fail(&op, &covered, code, &mut self.rng),
                     None => machine.perform(driver, &mut op, covered, &mut self.rng),
                 };
-                self.complete(driver, Done { token, result, op });
+                self.complete(driver, OpCompletion { token, result, op });
             }
         }
     }

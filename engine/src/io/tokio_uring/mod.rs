@@ -32,7 +32,7 @@ use super::kernel::wake::EventWaker;
 use super::kernel::{clock, rings, socket};
 use super::limits::{DROP_TIMEOUT_MS, RING_ENTRIES};
 use super::uring::{UringRefused, setup};
-use super::{Caps, ConnId, ListenerId, Loose, LooseSocket, Op, Token, UdpId};
+use super::{Caps, ConnId, DetachedConn, DetachedSocket, ListenerId, Op, Token, UdpId};
 use crate::mem::BLOCK;
 use in_flight::{Finished, InFlight, Until};
 use std::future::poll_fn;
@@ -242,11 +242,11 @@ impl KernelDriver for TokioUringDriver {
         self.ring.map_or(Ok(()), |ring| rings::hold(ring, files))
     }
 
-    fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {
-        Some(Loose(LooseSocket::Kernel(self.sockets.take(conn))))
+    fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn> {
+        Some(DetachedConn(DetachedSocket::Kernel(self.sockets.take(conn))))
     }
 
-    fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId> {
+    fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId> {
         self.sockets.adopt_conn(socket)
     }
 

@@ -29,7 +29,7 @@ use super::kernel::slots::Slots;
 use super::kernel::wake::EventWaker;
 use super::kernel::{fs, rings, socket, vectors};
 use super::limits::{BURST_COMPLETIONS_MIN, RECV_BUFFER_BYTES};
-use super::{Caps, ConnId, FileId, ListenerId, Loose, LooseSocket, Op, RecvInto, Token, UdpId};
+use super::{Caps, ConnId, DetachedConn, DetachedSocket, FileId, ListenerId, Op, RecvInto, Token, UdpId};
 use crate::mem::{BLOCK, Buf};
 use bufring::BufRing;
 use io_uring::{cqueue, opcode, types};
@@ -364,11 +364,11 @@ impl KernelDriver for UringDriver {
         self.bufring.as_ref().map_or(0, BufRing::copied_bytes)
     }
 
-    fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {
-        Some(Loose(LooseSocket::Kernel(self.sockets.take(conn))))
+    fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn> {
+        Some(DetachedConn(DetachedSocket::Kernel(self.sockets.take(conn))))
     }
 
-    fn adopt_conn(&mut self, socket: Loose) -> io::Result<ConnId> {
+    fn adopt_conn(&mut self, socket: DetachedConn) -> io::Result<ConnId> {
         self.sockets.adopt_conn(socket)
     }
 

@@ -44,7 +44,7 @@ pub(crate) use repair::RepairPass;
 pub use shutdown::{Shutdown, ShutdownError};
 pub(crate) use write_back::LogWriteBack;
 
-use crate::io::{Done, Op, Owner, Token};
+use crate::io::{Op, OpCompletion, Owner, Token};
 use crate::log::config::{LogConfig, LogId, LogLimits, LogName};
 use crate::log::device::Devices;
 use crate::log::disk::open_file::{OpenFile, ReadFileCache};
@@ -521,7 +521,7 @@ impl LogSet {
     }
 
     /// Takes a completion of `Owner::Log`.
-    pub fn handle(&mut self, done: Done) {
+    pub fn handle(&mut self, done: OpCompletion) {
         let (what, in_flight) = self.ops.end(done.token);
         let bytes = done.result.as_ref().map_or(0, |bytes| *bytes as usize);
         let latency = in_flight.map(|in_flight| in_flight.end(self.io.now(), bytes));

@@ -2,7 +2,7 @@
 
 use super::LogSet;
 use super::seal::{SealedFile, complete};
-use crate::io::{Done, Owner};
+use crate::io::{OpCompletion, Owner};
 use crate::log::config::LogId;
 use crate::log::device::DeviceHandle;
 use crate::log::disk::checkpoint_writer::CheckpointJob;
@@ -59,7 +59,7 @@ type Closed = Result<(), ShutdownError>;
 
 impl Shutdown {
     /// Takes a completion of `Owner::Log`.
-    pub fn handle(&mut self, done: Done) {
+    pub fn handle(&mut self, done: OpCompletion) {
         self.set.handle(done);
         self.steps.set(self.steps.get() + 1);
     }
@@ -142,7 +142,7 @@ impl LogSet {
     }
 
     /// Ends the set: turns the shard's loop until it has ended. The completions of other owners go to `other`.
-    pub fn shutdown(self, deadline: Mono, mut other: impl FnMut(Done)) -> Result<(), ShutdownError> {
+    pub fn shutdown(self, deadline: Mono, mut other: impl FnMut(OpCompletion)) -> Result<(), ShutdownError> {
         let io = self.io.clone();
         let mut ending = self.begin_shutdown(deadline);
         let mut dones = Vec::new();

@@ -1,7 +1,7 @@
 //! The transports under test, with a few lines in the place of their drivers and of the broker. A frame's first byte says how it is
 //! answered.
 
-use engine::io::{Datagrams, Done, Ecn, Op, Token, UdpId};
+use engine::io::{Datagrams, Ecn, Op, OpCompletion, Token, UdpId};
 use engine::mem::Slice;
 use engine::time::Mono;
 use sim::quic::plain::Plain;
@@ -85,7 +85,7 @@ impl Host {
         buf.extend_from_slice(datagram);
         let datagrams = Datagrams { peer, local: Some(ADDRESS.ip()), ecn: Ecn::NotCapable, each: datagram.len() };
         let op = Op::UdpRecv { socket, buf, datagrams: Some(Box::new(datagrams)) };
-        shard.transport.handle(Done { token, result: Ok(datagram.len() as u32), op }, now);
+        shard.transport.handle(OpCompletion { token, result: Ok(datagram.len() as u32), op }, now);
         while let Some((owner, stray)) = self.shards[at].transport.poll_stray() {
             self.shards[owner].transport.take_stray(stray, now);
         }
@@ -125,7 +125,7 @@ impl Shard {
                 };
                 let bytes = bufs.iter().map(|buf| &buf[..]).collect::<Vec<_>>().concat();
                 sent.extend(bytes.chunks(datagrams.each).map(|datagram| (datagrams.peer, datagram.to_vec())));
-                self.transport.handle(Done { token, result: Ok(bytes.len() as u32), op }, now);
+                self.transport.handle(OpCompletion { token, result: Ok(bytes.len() as u32), op }, now);
             }
             if self.transport.next_deadline().is_none_or(|at| now < at) {
                 return;

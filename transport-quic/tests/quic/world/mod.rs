@@ -5,7 +5,7 @@
 pub mod client;
 
 use client::Client;
-use engine::io::{Datagrams, Done, Ecn, Op, Token, UdpId};
+use engine::io::{Datagrams, Ecn, Op, OpCompletion, Token, UdpId};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
 use quinn_proto::{ClientConfig, StreamId};
@@ -232,7 +232,7 @@ impl World {
         let local = Some(packet.to.ip());
         let datagrams = Datagrams { peer: packet.from, local, ecn: Ecn::NotCapable, each: packet.bytes.len() };
         let op = Op::UdpRecv { socket, buf, datagrams: Some(Box::new(datagrams)) };
-        shard.transport.handle(Done { token, result: Ok(packet.bytes.len() as u32), op }, self.now);
+        shard.transport.handle(OpCompletion { token, result: Ok(packet.bytes.len() as u32), op }, self.now);
     }
 
     fn turn(&mut self, number: usize) {
@@ -265,7 +265,7 @@ impl World {
             let packets = bytes.chunks(datagrams.each).map(<[u8]>::to_vec);
             let (from, to) = (SERVER.into(), datagrams.peer);
             packets.for_each(|bytes| self.send(Packet { from, to, bytes }));
-            self.shards[number].transport.handle(Done { token, result: Ok(0), op }, now);
+            self.shards[number].transport.handle(OpCompletion { token, result: Ok(0), op }, now);
         }
     }
 }

@@ -2,7 +2,7 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part of the world")]
 #![allow(clippy::expect_used, reason = "a broken script should fail its test")]
 
-use engine::io::{ConnId as Socket, Done, ListenerId, Op, RecvInto, Token};
+use engine::io::{ConnId as Socket, ListenerId, Op, OpCompletion, RecvInto, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -187,19 +187,19 @@ impl World {
             let peer = SocketAddr::from(([10, 0, 0, (socket % 3) as u8], socket as u16));
             let local = SocketAddr::from(([10, 0, 0, 9], 9092));
             let op = Op::Accept { listener: ListenerId(0), peer: Some(peer), local: Some(local) };
-            self.transport.handle(Done { token, result: Ok(socket), op }, self.now);
+            self.transport.handle(OpCompletion { token, result: Ok(socket), op }, self.now);
             moved = true;
         }
         for (token, op) in std::mem::take(&mut self.pending) {
             if let Op::Cancel(other) = op {
                 self.cancel(other);
-                self.transport.handle(Done { token, result: Ok(0), op }, self.now);
+                self.transport.handle(OpCompletion { token, result: Ok(0), op }, self.now);
                 moved = true;
                 continue;
             }
             match self.perform(op) {
                 Ok((result, op)) => {
-                    self.transport.handle(Done { token, result, op }, self.now);
+                    self.transport.handle(OpCompletion { token, result, op }, self.now);
                     moved = true;
                 }
                 Err(op) => self.pending.push((token, op)),
@@ -213,7 +213,7 @@ impl World {
         let is_it = |(of, op): &(Token, Op)| *of == token && matches!(op, Op::Recv { .. });
         if let Some(at) = self.pending.iter().position(is_it) {
             let (token, op) = self.pending.remove(at);
-            self.transport.handle(Done { token, result: Err(io::ErrorKind::Interrupted.into()), op }, self.now);
+            self.transport.handle(OpCompletion { token, result: Err(io::ErrorKind::Interrupted.into()), op }, self.now);
         }
     }
 

@@ -4,12 +4,12 @@
 //! To stay short, it visits every connection in each turn, has no idle timeout, and checks its budget only between
 //! frames.
 
-use engine::io::{ConnId as Socket, Done, ListenerId, Op, RecvInto, Token};
+use engine::io::{ConnId as Socket, ListenerId, Op, OpCompletion, RecvInto, Token};
 use engine::time::Mono;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use transport::inbound::{Inbound, Whole};
+use transport::inbound::{Inbound, ReceivedFrame};
 use transport::pace::Pace;
 use transport::replies::Answer;
 use transport::wire::Wire;
@@ -148,7 +148,7 @@ impl UnixTransport {
         });
     }
 
-    fn handle_conn(&mut self, id: ConnId, Done { op, result, .. }: Done, now: Mono) {
+    fn handle_conn(&mut self, id: ConnId, OpCompletion { op, result, .. }: OpCompletion, now: Mono) {
         let Some(conn) = self.conns.get_mut(&id) else { unreachable!("a connection outlives its ops") };
         match op {
             Op::Recv { .. } => conn.is_receiving = false,
@@ -182,7 +182,7 @@ impl Conn {
         while self.phase == Phase::Open
             && let Some((seq, complete)) = self.wire.next_frame(limits)
         {
-            let Whole::Frame(frame) = complete else { unreachable!("no frame is placed") };
+            let ReceivedFrame::Frame(frame) = complete else { unreachable!("no frame is placed") };
             events.push_back(Event::Frame { conn: NAMESPACE.conn_id(self.number), seq, frame });
         }
     }
@@ -200,20 +200,20 @@ impl Transport for UnixTransport {
         NAMESPACE
     }
 
-    fn handle(&mut self, done: Done, now: Mono) {
+    fn handle(&mut self, done: OpCompletion, now: Mono) {
         let number = Namespace::payload(done.token) >> 2;
         match done {
-            Done { op: Op::Accept { .. }, result: Ok(socket), .. } => {
+            OpCompletion { op: Op::Accept { .. }, result: Ok(socket), .. } => {
                 self.open(Socket(socket), self.listeners[number as usize].1);
                 self.accept(number);
             }
             // Out of descriptors, an immediate retry would spin.
-            Done { op: Op::Accept { .. }, result: Err(error), token } => {
+            OpCompletion { op: Op::Accept { .. }, result: Err(error), token } => {
                 self.events.push_back(Event::AcceptFailed(error));
                 self.ops.push_back((token, Op::Timer { at: now.plus_millis(ACCEPT_RETRY_MS) }));
             }
-            Done { op: Op::Timer { .. }, .. } => self.accept(number),
-            Done { op: Op::CloseConn { .. }, .. } => {}
+            OpCompletion { op: Op::Timer { .. }, .. } => self.accept(number),
+            OpCompletion { op: Op::CloseConn { .. }, .. } => {}
             done => self.handle_conn(NAMESPACE.conn_id(number), done, now),
         }
     }

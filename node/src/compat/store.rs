@@ -270,3 +270,91 @@ impl Store<EngineStore> for EngineStore {
         LogStorage::write_snapshot(self, log, upto, state)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::budget::CleanerShare;
+    use crate::store::{EngineStore, Folder, Mem, broker_id, engine_id};
+    use broker::log_dirs::DirId;
+    use broker::store::*;
+    use engine::io::sim::SimWorld;
+    use engine::log::{self, LogLimits, LogSet, ShardDir};
+    use engine::shard::Io;
+    use protocol::batch::BatchBuilder;
+
+    #[test]
+    fn the_released_methods_work_on_the_engine_store() {
+        let io = Io::new(Box::new(SimWorld::new(1).driver()));
+        let logs = LogSet::new(io, LogLimits::default(), 0, vec![ShardDir { path: "/data".into(), incarnation: 1 }]);
+        let dir = Folder { path: "/data".into(), is_online: true, is_cordoned: false, logs: 0 };
+        let mut store = EngineStore::new(logs, 0, vec![dir], CleanerShare::new(1, 1 << 20));
+
+        let settings = LogSettings::from(&log::LogConfig::default());
+        let log =
+            store.create(&LogSpec { topic: "t".into(), topic_id: [1; 16], partition: 0, settings, home: Home::Any });
+        assert_eq!(Store::place(&store, log), LogPlace { dir: Some(DirId(0)), future: None });
+
+        let mut batch = BatchBuilder::new();
+        batch.append(5, None, Some(b"a"), &[]);
+        let facts = BatchFacts { base_offset: 0, last_offset: 0, leader_epoch: 3, max_timestamp: 5 };
+        store.append_chunk(log, &mut Mem::from_vec(batch.build()), facts).unwrap();
+        assert_eq!(store.offsets(broker_id(engine_id(log))), LogOffsets { start: 0, durable: 0, end: 1 });
+        assert_eq!(store.end_of_epoch(log, 7), Some((3, 1)));
+    }
+
+    /// cargo-semver-checks does not see the types that moved to `log_types`. This stops compiling if one loses a path, or gains or
+    /// loses a field or variant.
+    #[expect(dead_code, reason = "it only has to compile")]
+    fn the_shared_types_keep_their_released_shapes(
+        of_broker: (LogId, LogOffsets, ReadRange, CompactionTerms, KnownTransactions),
+        enums_of_broker: (Durability, RepairPolicy, RepairEvent, RepairError),
+        of_engine: (log::Append<'_>, log::LogConfig, log::Shortage),
+    ) {
+        let (
+            log::LogId(_),
+            log::LogOffsets { start: _, durable: _, end: _ },
+            ReadRange { from: _, upto: _, max_bytes: _, at_least_one: _ },
+            log::CompactionTerms { upto: _, last_batches: _, aborted: _ },
+            log::KnownTransactions { upto: _, aborted: _, open: _ },
+        ) = of_broker;
+        let (
+            log::Durability::Fsync | log::Durability::Interval { ms: _ } | log::Durability::None,
+            log::RepairPolicy::Identical | log::RepairPolicy::AnyCompaction,
+            log::RepairEvent::Wanted { offsets: _, next_epoch: _ }
+            | log::RepairEvent::Reopened { snapshot: _, batches: _ }
+            | log::RepairEvent::GaveUp(_)
+            | log::RepairEvent::Ended(_),
+            log::RepairError::Interrupted(_) | log::RepairError::NoCopy(_) | log::RepairError::Failed(_),
+        ) = enums_of_broker;
+        let (
+            log::Append {
+                bytes: _,
+                base_offset: _,
+                last_offset: _,
+                leader_epoch: _,
+                max_timestamp: _,
+                offset_of_max_timestamp: _,
+            },
+            log::LogConfig {
+                segment_bytes: _,
+                segment_ms: _,
+                segment_jitter_ms: _,
+                retention_ms: _,
+                retention_bytes: _,
+                delete_policy: _,
+                compact_policy: _,
+                delete_retention_ms: _,
+                min_compaction_lag_ms: _,
+                max_compaction_lag_ms: _,
+                min_cleanable_ppm: _,
+                index_interval_bytes: _,
+                segment_index_bytes: _,
+                durability: _,
+                file_delete_delay_ms: _,
+                preallocate: _,
+                may_journal: _,
+            },
+            log::Shortage::Room | log::Shortage::Files | log::Shortage::Memory,
+        ) = of_engine;
+    }
+}

@@ -8,6 +8,7 @@ use crate::cargo::{CURRENT_API, RELEASED_API, Variant};
 use crate::check::command;
 use crate::layering;
 use crate::test::skipped;
+use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,19 @@ const TOOL: &str = ".cache/semver/bin/cargo-semver-checks";
 
 /// The members that only test, measure or build the product.
 const TEST_SUPPORT: &[&str] = &["testing/", "bench", "loom-tests", "xtask", "transport/examples/"];
+
+/// The types that a crate now re-exports from `log-types`, which the tool would report as removed. A test in
+/// `node/src/compat/store.rs` checks their paths and shapes instead.
+const REEXPORTED: &[(&str, &str)] = &[
+    (
+        "broker",
+        "CompactionTerms Durability KnownTransactions LogId LogOffsets ReadRange RepairError RepairEvent RepairPolicy",
+    ),
+    (
+        "engine",
+        "Append CompactionTerms Durability KnownTransactions LogConfig LogId LogOffsets RepairError RepairEvent RepairPolicy Shortage",
+    ),
+];
 
 /// JSON output is unstable. Only rustdoc is told to allow it, because build scripts that see the variable would run again.
 const RUSTDOC: &str = "#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc \"$@\"\n";
@@ -36,6 +50,9 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     let crates = libraries(&sources)?;
     let released = document(root, &sources, RELEASED_API, &crates)?;
     let current = document(root, root, CURRENT_API, &crates)?;
+    for (name, types) in REEXPORTED {
+        hide_types(&released.join(format!("{name}.json")), types)?;
+    }
 
     let mut broken = Vec::new();
     for name in crates {
@@ -48,6 +65,20 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
         }
     }
     if broken.is_empty() { Ok(()) } else { Err(format!("not compatible with release 0.3: {}", broken.join(", "))) }
+}
+
+/// Makes the structs and enums named in `types` private in a crate's rustdoc JSON, so that they are not compared.
+fn hide_types(file: &Path, types: &str) -> Result<(), String> {
+    let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let mut json: Value = serde_json::from_str(&text).map_err(|error| format!("{}: {error}", file.display()))?;
+
+    for item in json["index"].as_object_mut().into_iter().flat_map(|index| index.values_mut()) {
+        let is_type = item["inner"].get("struct").or(item["inner"].get("enum")).is_some();
+        if is_type && types.split(' ').any(|name| item["name"] == name) {
+            item["visibility"] = "crate".into();
+        }
+    }
+    fs::write(file, json.to_string()).map_err(|error| format!("{}: {error}", file.display()))
 }
 
 fn check_out_release(root: &Path) -> Result<PathBuf, String> {

@@ -23,6 +23,7 @@ mod offsets;
 mod produce;
 mod producer_order;
 mod questions;
+mod released_store;
 mod security;
 mod setting_effects;
 mod settings_page;

@@ -1,4 +1,4 @@
-//! What a log is told: its name, its topic's settings, and the shard's bounds.
+//! The configuration of logs: their directories, retention holds, and the limits of a shard. A topic's settings are [`LogConfig`].
 
 use crate::log::limits::{JOURNAL_BYTES_MAX, JOURNAL_BYTES_MIN, JOURNAL_UNIT};
 use log_types::Offset;
@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 
 pub use log_types::{Durability, LogConfig, LogId};
 
-/// Where a log lies.
+/// The partition directory of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LogName {
-    /// `<data>/<topic>-<partition>`.
+    /// `<log directory>/<topic>-<partition>`.
     pub dir: PathBuf,
 }
 
 impl LogName {
-    /// The data folder that holds the log.
+    /// The log directory that contains it.
     pub fn data_dir(&self) -> &Path {
         self.dir.parent().unwrap_or(Path::new("."))
     }
@@ -60,25 +60,25 @@ impl RetentionHolds {
     }
 }
 
-/// Bounds of all logs of one shard. Those of the journal, the cleaner, the scrubber and moves apply to all sets together that share
+/// Limits for all logs of one shard. Those of the journal, the cleaner, the scrubber and moves are totals for all shards that share
 /// their [`Devices`](crate::internal::Devices).
 #[derive(Clone, Debug)]
 pub struct LogLimits {
-    /// Most memory of recent batches, in bytes; what is not yet written may exceed it. The read cache takes up to a quarter more.
+    /// The memory for recently appended batches. Unwritten batches may exceed it, and the read cache takes up to a quarter more.
     pub tail_cache_bytes: usize,
-    /// Appended and not yet written, in bytes, before appends are refused as busy.
+    /// With this many bytes appended but not yet written, appends fail with [`AppendError::Busy`](super::AppendError::Busy).
     pub unwritten_bytes_max: usize,
-    /// Most bytes of one write.
+    /// The maximum size of one write.
     pub write_bytes_max: usize,
-    /// Writes in flight a log.
+    /// The maximum number of writes in flight per log.
     pub writes_in_flight_max: usize,
-    /// Files kept open for reading.
+    /// The maximum number of files that are kept open for reading.
     pub read_files_max: usize,
-    /// A file and tail memory unused for this long are given back, in milliseconds.
+    /// A log that is idle for this long closes its file and releases its tail cache.
     pub idle_ms: u64,
-    /// Between two looks at retention (`log.retention.check.interval.ms`).
+    /// `log.retention.check.interval.ms`.
     pub retention_check_ms: u64,
-    /// Between two durable-offset checkpoints while something changes, in milliseconds.
+    /// The interval between checkpoints of the durable offsets, while they change.
     pub checkpoint_ms: u64,
     /// Has no effect: segments are not zero-filled in advance.
     pub spares_max: usize,
@@ -86,47 +86,47 @@ pub struct LogLimits {
     pub spare_rate_min: u64,
     /// The size to which the journal of a log directory may grow, up to 256 MiB; 0 creates none.
     pub journal_bytes: u64,
-    /// It is created after so many small commits.
+    /// The journal is created after this many small commits.
     pub journal_flushes_min: u32,
-    /// Flush what somebody waits for as part of its write, instead of all that was written together afterwards.
+    /// Flushes batches that await acknowledgement as part of their write, instead of with a separate fsync after it.
     pub synced_writes: bool,
-    /// Reads for consumers that lag behind memory, in flight: producers' writes queue behind no more than these.
+    /// The maximum number of disk reads in flight for lagging consumers. A producer's write queues behind no more than these.
     pub catch_up_ops: usize,
-    /// Background ops in flight: indexes, snapshots, checkpoints.
+    /// The maximum number of background operations in flight, for indexes, snapshots and checkpoints.
     pub background_ops: usize,
-    /// No segment grows past this many bytes, whatever its topic allows.
+    /// The upper bound of every topic's `segment.bytes`.
     pub segment_bytes_max: u64,
-    /// Between the beginnings of two passes in which everything that is stored is read again and verified
-    /// (`log.scrub.interval.ms`); 0 never does.
+    /// The interval between the starts of two scrub passes, which read and verify all stored data (`log.scrub.interval.ms`).
+    /// 0 disables scrubbing.
     pub scrub_interval_ms: u64,
-    /// How fast that may be, in bytes a second.
+    /// The maximum read rate of the scrubber.
     pub scrub_bytes_per_s: u64,
-    /// How fast logs are copied that are moved to another data folder, all together, in bytes a second.
+    /// The maximum total rate of moves between log directories.
     pub relocate_bytes_per_s: u64,
-    /// Between two looks for a log to compact (`log.cleaner.backoff.ms`); `None` compacts none (`log.cleaner.enable`).
+    /// `log.cleaner.backoff.ms`, or `None` if `log.cleaner.enable` is false.
     pub clean_backoff_ms: Option<u64>,
-    /// Memory for the keys of all passes, in bytes (`log.cleaner.dedupe.buffer.size`).
+    /// The memory for the offset maps of all compaction passes (`log.cleaner.dedupe.buffer.size`).
     pub clean_keys_bytes: usize,
-    /// Bytes a second that passes may read and write together (`log.cleaner.io.max.bytes.per.second`).
+    /// The maximum total of compaction's read and write rates (`log.cleaner.io.max.bytes.per.second`).
     pub clean_bytes_per_s: u64,
 }
 
 impl LogLimits {
-    /// The largest journal for `shards` sets with these limits; `None` where it would be too small. Recovery holds it in memory, so it is
-    /// no larger than their write buffers.
+    /// The maximum size of a journal that `shards` shards share, or `None` if it would be too small to use. Recovery holds the
+    /// journal in memory, so it is no larger than their write buffers.
     pub(crate) fn journal(&self, shards: usize) -> Option<u64> {
         let buffers = self.unwritten_bytes_max.saturating_mul(shards) as u64;
         let bytes = self.journal_bytes.min(buffers).min(JOURNAL_BYTES_MAX) / JOURNAL_UNIT * JOURNAL_UNIT;
         (bytes >= JOURNAL_BYTES_MIN).then_some(bytes)
     }
 
-    /// A topic's settings within these bounds.
+    /// Caps a topic's configuration at these limits.
     pub(crate) fn bound(&self, config: LogConfig) -> LogConfig {
         LogConfig { segment_bytes: config.segment_bytes.min(self.segment_bytes_max), ..config }
     }
 }
 
-/// Of an engine on its own, as tests and benches have it. The node sets every bound that a setting names, from its key table.
+/// The limits of a standalone engine, as in tests and benchmarks. The node overrides every limit that has a broker setting.
 impl Default for LogLimits {
     fn default() -> LogLimits {
         LogLimits {

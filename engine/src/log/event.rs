@@ -1,4 +1,4 @@
-//! What a log set answers and reports: results of calls, errors by cause, and events.
+//! The arguments, results and errors of a [`LogSet`](super::LogSet)'s appends and reads, and the events that it reports.
 
 use crate::log::config::LogId;
 use crate::log::damage::Damage;
@@ -8,24 +8,24 @@ use std::path::PathBuf;
 
 pub use log_types::{Append, LogOffsets};
 
-/// One batch to append that was received into a lease of the log: as [`Append`], with the bytes in place.
+/// Like [`Append`], for a batch that was received directly into the log's write buffer, so that it need not be copied.
 #[derive(Debug)]
 pub struct LeasedAppend {
-    /// The batch: everything that arrived in the lease.
+    /// The part of the write buffer that holds exactly this batch.
     pub lease: Lease,
-    /// Offset of its first record: the log's end.
+    /// The offset of its first record, which must be the log end offset.
     pub base_offset: i64,
-    /// Offset of its last record.
+    /// The offset of its last record.
     pub last_offset: i64,
-    /// Epoch of the leader that appends it.
+    /// The epoch of the leader that appends it.
     pub leader_epoch: i32,
-    /// Largest timestamp in the batch, in milliseconds; -1 where it has none.
+    /// The largest timestamp in the batch, in milliseconds, or -1.
     pub max_timestamp: i64,
-    /// Offset of the record with that timestamp where the caller knows it, else of the batch's last record.
+    /// The offset of the record with that timestamp if the caller knows it, otherwise `last_offset`.
     pub offset_of_max_timestamp: i64,
 }
 
-/// What both kinds of append say of their batch.
+/// The fields that [`Append`] and [`LeasedAppend`] have in common, and the batch's size in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchSummary {
     pub(crate) len: usize,
@@ -36,12 +36,12 @@ pub(crate) struct BatchSummary {
     pub(crate) offset_of_max_timestamp: i64,
 }
 
-/// The bytes of a batch and where they lie.
+/// The bytes of a batch that is being appended.
 #[derive(Debug)]
 pub(crate) enum BatchBytes<'a> {
-    /// Somebody else's memory.
+    /// In the caller's memory, from where they are copied.
     Borrowed(&'a [u8]),
-    /// Memory that a log lent, not necessarily still the next bytes of it.
+    /// In the log's write buffer. They are copied only if the lease is no longer at the buffer's end.
     Leased(Lease),
 }
 
@@ -75,27 +75,27 @@ impl From<&LeasedAppend> for BatchSummary {
     }
 }
 
-/// Where an append went.
+/// The location of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
-    /// Base offset of the segment.
+    /// The base offset of the segment.
     pub segment: i64,
-    /// Position of the batch in the segment's file, in bytes.
+    /// The batch's position in the segment file.
     pub position: u64,
-    /// True when the batch opened a new segment.
+    /// Whether the log rolled a new segment for the batch.
     pub rolled: bool,
 }
 
-/// Why an append was refused; nothing was stored.
+/// Why an append or a truncation was rejected. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// A write or flush failed earlier, or recovery found rot; the log takes nothing until a restart has verified it.
+    /// The log is offline after a failed write or flush, or because recovery found corruption. A restart verifies it again.
     #[error("the log was fenced after an I/O error")]
     Fenced,
-    /// The system is short of something. Appends work again once it has enough.
+    /// A system resource is exhausted. Appends resume once it is available.
     #[error("{0}")]
     Short(Shortage),
-    /// The shard's memory budget is spent, or the log is being truncated; try again after a turn.
+    /// The shard's write buffers are full, or the log is being truncated. Retry in a later iteration of the event loop.
     #[error("the log is busy")]
     Busy,
     /// The log was deleted.
@@ -103,29 +103,29 @@ pub enum AppendError {
     Deleted,
 }
 
-/// Why a batch of a leader was refused; nothing was stored.
+/// Why a follower's append of a fetched batch was rejected. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerbatimError {
-    /// The log takes no batch now.
+    /// The log accepts no appends at present.
     #[error(transparent)]
     Refused(#[from] AppendError),
-    /// The batch is not what its producer sent.
+    /// The batch's CRC is wrong.
     #[error("the checksum does not match")]
     Checksum,
-    /// It begins below the log's end.
+    /// The batch starts below the log end offset.
     #[error("base offset {got}, the log ends at {end}")]
     BelowEnd {
-        /// Its base offset.
+        /// The batch's base offset.
         got: i64,
-        /// The log's end.
+        /// The log end offset.
         end: i64,
     },
-    /// The log has batches of a later leader: the two logs have diverged.
+    /// The log has batches of a later leader epoch, so it has diverged from the leader's.
     #[error("leader epoch {got}, the log has reached {last}")]
     OlderEpoch {
-        /// Its leader epoch.
+        /// The batch's leader epoch.
         got: i32,
-        /// The log's newest.
+        /// The log's latest leader epoch.
         last: i32,
     },
 }
@@ -133,125 +133,124 @@ pub enum VerbatimError {
 /// Why a read from disk failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The bytes on disk are not what was written; they are not handed out.
+    /// A batch on disk is corrupt. It is not returned.
     #[error("{file}: batch at byte {position} with base offset {base_offset}: {reason}")]
     Corrupt {
-        /// The segment's file.
+        /// The segment file.
         file: PathBuf,
-        /// Where the batch begins, in bytes.
+        /// The batch's position in the file.
         position: u64,
-        /// What its header says, or the offset that was expected there.
+        /// The base offset in its header, or the offset that was expected there.
         base_offset: i64,
-        /// What is wrong.
+        /// The check that failed.
         reason: String,
     },
-    /// The device or file system answered with an error.
+    /// The device or the file system returned an error.
     #[error("{file}: {message}")]
     Io {
         /// The file.
         file: PathBuf,
-        /// The system's message.
+        /// The operating system's error message.
         message: String,
     },
-    /// Retention, truncation or deletion took the segment away meanwhile: ask again.
+    /// Retention, truncation or deletion removed the segment during the read. Plan the read again.
     #[error("the segment is gone")]
     Gone,
 }
 
-/// Something that the log set found out by itself.
+/// The completion of an operation, or a change that the log set has made or detected by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEvent {
-    /// Every offset below `upto` is durable by the log's setting.
+    /// Appended records have become durable, as the log's [`Durability`](super::Durability) defines it.
     Durable {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// Exclusive end of what is durable.
+        /// Every record below this offset is durable.
         upto: i64,
     },
-    /// The system was short of something: everything from `from` on was dropped before it was acknowledged.
+    /// A write ran out of a system resource, and the records that were not yet durable were dropped.
     Rejected {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// First offset that is gone: the log's new end.
+        /// The first dropped offset, which is the new log end offset.
         from: i64,
-        /// What was missing.
+        /// The exhausted resource.
         shortage: Shortage,
     },
-    /// What was missing is there again; the log takes appends.
+    /// The shortage has ended, and the log accepts appends again.
     Healed {
-        /// Which log.
+        /// The log.
         id: LogId,
     },
-    /// An I/O error ended the log's service until a restart.
+    /// An I/O error has taken the log offline until a restart.
     Fenced {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// What happened, with the file.
+        /// The error, with the file's name.
         error: String,
     },
-    /// The first readable offset moved up.
+    /// Retention or the owner has raised the log start offset.
     StartMoved {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// The new first offset.
+        /// The new log start offset.
         start: i64,
     },
-    /// A segment is complete, flushed and cut to its length: a good moment for a snapshot.
+    /// A rolled segment is flushed and trimmed to its size. The owner may take a producer snapshot.
     Sealed {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// First offset of the segment.
+        /// The segment's base offset.
         base: i64,
-        /// Exclusive end of the segment.
+        /// The segment's end offset, exclusive.
         end: i64,
     },
-    /// A log is due for compaction: its owner answers with [`compact`](super::LogSet::compact). Said again later if he does not.
+    /// The log is due for compaction. The event is repeated until the owner calls [`compact`](super::LogSet::compact).
     Uncompacted {
-        /// Which log.
+        /// The log.
         id: LogId,
     },
-    /// [`truncate_suffix`](super::LogSet::truncate_suffix) or one of its kin is done, durably. A start above the new end came
-    /// down to it.
+    /// A requested truncation is complete and durable. A log start offset above the new end was lowered to it.
     Truncated {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// The log's new end.
+        /// The new log end offset.
         end: i64,
     },
-    /// The scrub found bytes that are not what was written. Reads of these records fail from now on; where the damage has
-    /// no records, the file follows from others.
+    /// The scrubber has found corruption, and reads of the affected records fail from now on. If the damage covers no
+    /// offsets, it is in a derived file, such as an index.
     Damaged {
-        /// Which log.
+        /// The log.
         id: LogId,
         /// The file.
         file: PathBuf,
-        /// Where in it, and which records.
+        /// The affected bytes and offsets.
         damage: Damage,
     },
-    /// The log lies in another data folder now.
+    /// A move to another log directory is complete.
     Relocated {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// The data folder that it lay in.
+        /// The previous log directory.
         from: PathBuf,
-        /// The data folder.
+        /// The new log directory.
         to: PathBuf,
     },
-    /// A move of the log was given up; it is where it was.
+    /// A move was abandoned, and the log stays in its log directory.
     NotRelocated {
-        /// Which log.
+        /// The log.
         id: LogId,
-        /// Why, with the file.
+        /// The error, with the file's name.
         error: String,
     },
-    /// The folder of a log that was deleted or put aside has given up the log's name, durably: no start takes it for a log.
+    /// The directory of a deleted or stray log is durably renamed, so a restart will not load it.
     Left {
-        /// Which log.
+        /// The log.
         id: LogId,
     },
-    /// The log's files are removed.
+    /// The files of a deleted log have been removed.
     Deleted {
-        /// Which log.
+        /// The log.
         id: LogId,
     },
 }

@@ -1,4 +1,4 @@
-//! Storage in vectors. Nothing is durable before [`Memory::flush`]; a test says what is full, busy, cold or broken.
+//! In-memory storage for tests. Appends become durable at [`Memory::flush`], and a test can inject a full disk, read errors and more.
 //!
 //! [`Memory`] implements release 0.3's `Store`, because code that is generic over that trait must accept it. So every test on it also
 //! covers the adapter in `compat`.
@@ -18,7 +18,7 @@ use std::ops::{Deref, Range};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-/// Shared bytes.
+/// A range of a reference-counted vector.
 #[derive(Clone, Debug)]
 pub struct MemoryChunk {
     bytes: Arc<Vec<u8>>,
@@ -48,7 +48,7 @@ impl Chunk for MemoryChunk {
 
 /// One stored batch.
 #[derive(Clone, Debug)]
-struct Stored {
+struct StoredBatch {
     base: i64,
     last: i64,
     epoch: i32,
@@ -62,26 +62,26 @@ pub(super) struct Log {
     pub(super) spec: NewLog,
     /// `spec.config`, as [`Memory::settings_of`] returns it.
     settings: LogSettings,
-    batches: Vec<Stored>,
+    batches: Vec<StoredBatch>,
     offsets: LogOffsets,
-    /// Reads below this offset go to the disk.
+    /// Reads below this offset need a disk read.
     cold_below: i64,
     fenced: bool,
     pub(super) snapshot: Option<(i64, Vec<u8>)>,
-    /// What the last compaction was told.
+    /// `upto` and `last_batches` of the latest compaction request.
     pub(super) compaction: Option<(i64, Vec<i64>)>,
     pub(super) deleted: bool,
-    /// It has left its name: no restart finds it.
-    has_left: bool,
-    place: LogLocation,
+    /// Its directory was renamed, so a restart does not load it.
+    is_renamed: bool,
+    location: LogLocation,
 }
 
-/// What is wrong with the disk under reads.
+/// A fault that is injected into disk reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Spoiled {
     /// Every read of this log fails its checksum.
     Corrupt(LogId),
-    /// Every read of this log fails.
+    /// Every read of this log fails with an I/O error.
     Io(LogId),
 }
 
@@ -89,33 +89,33 @@ pub enum Spoiled {
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     pub(super) logs: BTreeMap<LogId, Log>,
-    next: u32,
+    next_id: u32,
     cordoned: Vec<DirId>,
-    /// How compaction was told to go about last.
+    /// The cleaner settings that were applied last.
     pub cleaner: Option<CleanerSettings>,
-    /// Appends to refuse as Busy.
+    /// The number of further appends to reject as `Busy`.
     pub busy: usize,
-    /// No room: appends are refused as Full.
+    /// The disk is full: appends are rejected as `Full`.
     pub full: bool,
     /// Appends are durable at once.
     pub instant: bool,
-    /// Deleted logs do not get away from their names, and a restart finds them.
+    /// The directories of deleted logs are not renamed, so a restart loads them again.
     pub keeps_names: bool,
-    /// What was rebuilt, as long as somebody holds it.
-    rebuilt: Vec<Weak<Vec<u8>>>,
-    /// Bytes that count as rebuilt and held besides.
+    /// The converted records that may still be referenced.
+    converted: Vec<Weak<Vec<u8>>>,
+    /// Added to the size of the converted records.
     pub rebuilt_elsewhere: usize,
-    /// Below this offset every log says that it was compacted.
+    /// The first dirty offset of every log.
     pub first_dirty: i64,
-    /// Reads from disk fail.
+    /// The faults to inject into disk reads.
     pub spoiled: Vec<Spoiled>,
-    /// What was read from disk.
+    /// The number of bytes read from disk.
     pub disk_bytes: Arc<AtomicUsize>,
     events: Vec<StoreEvent>,
 }
 
 impl Memory {
-    /// Makes everything durable that was appended.
+    /// Makes all appended records durable.
     pub fn flush(&mut self) {
         for (id, log) in &mut self.logs {
             if log.offsets.durable < log.offsets.end && !log.fenced {
@@ -125,17 +125,17 @@ impl Memory {
         }
     }
 
-    /// Whether [`Memory::flush`] has something to do.
+    /// Whether a log has records that [`Memory::flush`] would make durable.
     pub fn is_dirty(&self) -> bool {
         self.logs.values().any(|log| log.offsets.durable < log.offsets.end && !log.fenced)
     }
 
-    /// Takes what storage has to say.
+    /// Takes the pending events.
     pub fn take_events(&mut self) -> Vec<StoreEvent> {
         std::mem::take(&mut self.events)
     }
 
-    /// The disk turned out full: what is not durable is dropped.
+    /// Fails the log's pending writes as a full disk does, dropping the records that are not durable.
     pub fn reject(&mut self, log: LogId) {
         let Some(found) = self.logs.get_mut(&log) else { return };
         let from = found.offsets.durable;
@@ -144,7 +144,7 @@ impl Memory {
         self.events.push(StoreEvent::Rejected { log, from, why: AppendRefused::Full });
     }
 
-    /// An I/O error ends the log's service.
+    /// Takes the log offline, as an I/O error does.
     pub fn fence(&mut self, log: LogId) {
         if let Some(found) = self.logs.get_mut(&log) {
             found.fenced = true;
@@ -152,29 +152,29 @@ impl Memory {
         }
     }
 
-    /// How far the copy of a log that is being moved has come; at its end it takes the log's place.
+    /// Advances the future replica of a log that is being moved. At the log end offset, it replaces the log.
     pub fn copy_to(&mut self, log: LogId, end: i64) {
         let size_bytes = self.size_bytes(log);
         let Some(log) = self.logs.get_mut(&log) else { return };
-        let Some(future) = &mut log.place.future else { return };
+        let Some(future) = &mut log.location.future else { return };
         future.end = end;
         future.size_bytes = size_bytes;
         if end == log.offsets.end {
-            log.place = LogLocation { dir: Some(future.dir), future: None };
+            log.location = LogLocation { dir: Some(future.dir), future: None };
         }
     }
 
-    /// Seals the segment of a log.
+    /// Reports that the log has rolled and sealed a segment.
     pub fn seal(&mut self, log: LogId) {
         self.events.push(StoreEvent::Sealed { log });
     }
 
-    /// Has a log ask to be compacted.
+    /// Reports that the log is due for compaction.
     pub fn ask_for_compaction(&mut self, log: LogId) {
         self.events.push(StoreEvent::Uncompacted { log });
     }
 
-    /// Moves what was stored so far out of memory.
+    /// Evicts all records from the cache, so that reading them needs a disk read.
     pub fn cool(&mut self) {
         for log in self.logs.values_mut() {
             log.cold_below = log.offsets.end;
@@ -183,21 +183,21 @@ impl Memory {
 
     /// The log of a partition.
     pub fn log_of(&self, topic_id: [u8; 16], partition: i32) -> Option<LogId> {
-        let is_it = |log: &Log| !log.deleted && log.spec.topic_id == topic_id && log.spec.partition == partition;
-        self.logs.iter().find(|(_, log)| is_it(log)).map(|(id, _)| *id)
+        let is_match = |log: &Log| !log.deleted && log.spec.topic_id == topic_id && log.spec.partition == partition;
+        self.logs.iter().find(|(_, log)| is_match(log)).map(|(id, _)| *id)
     }
 
-    /// Takes over the logs of another broker, as when somebody moves folders.
+    /// Adds the logs of another store, as if an operator had copied their directories.
     pub fn receive(&mut self, other: &Memory) {
         for log in other.logs.values() {
-            self.logs.insert(LogId(self.next), log.clone());
-            self.next += 1;
+            self.logs.insert(LogId(self.next_id), log.clone());
+            self.next_id += 1;
         }
     }
 
-    /// How many logs there are, whatever topic they are of.
+    /// The number of open logs.
     pub fn log_count(&self) -> usize {
-        self.logs.values().filter(|log| !log.deleted && !log.has_left).count()
+        self.logs.values().filter(|log| !log.deleted && !log.is_renamed).count()
     }
 
     /// All stored bytes of a log.
@@ -216,24 +216,24 @@ impl Memory {
         (&self.logs[&log].settings, self.logs[&log].deleted)
     }
 
-    /// How far a log was to be compacted last, and which batches were to stay.
+    /// `upto` and `last_batches` of the log's latest compaction request.
     pub fn compaction_of(&self, log: LogId) -> Option<&(i64, Vec<i64>)> {
         self.logs[&log].compaction.as_ref()
     }
 
-    /// The state that was kept for a log.
+    /// The log's producer snapshot, with the offset that it covers up to.
     pub fn snapshot_of(&self, log: LogId) -> Option<&(i64, Vec<u8>)> {
         self.logs[&log].snapshot.as_ref()
     }
 
-    /// Makes everything below `offset` unreadable: whoever needs it finds nothing.
+    /// Drops the batches below `offset` without moving the log start offset.
     pub fn lose_below(&mut self, log: LogId, offset: i64) {
         if let Some(found) = self.logs.get_mut(&log) {
             found.batches.retain(|batch| batch.base >= offset);
         }
     }
 
-    /// Forgets what was not durable, as a power cut does.
+    /// Drops what is not durable, as a power loss does.
     pub(super) fn crash(&mut self) {
         self.events.clear();
         for log in self.logs.values_mut() {
@@ -243,7 +243,7 @@ impl Memory {
             log.cold_below = durable;
             log.fenced = false;
         }
-        self.logs.retain(|_, log| !log.has_left);
+        self.logs.retain(|_, log| !log.is_renamed);
         self.logs.values_mut().for_each(|log| log.deleted = false);
     }
 
@@ -278,9 +278,9 @@ impl Memory {
     }
 }
 
-/// The first directory that is not cordoned stands for the emptiest.
-fn dir_of(home: DirChoice, cordoned: &[DirId]) -> Option<DirId> {
-    match home {
+/// The first directory that is not cordoned stands in for the one with the fewest logs.
+fn choose_dir(choice: DirChoice, cordoned: &[DirId]) -> Option<DirId> {
+    match choice {
         DirChoice::Any => (0..=u16::MAX).map(DirId).find(|dir| !cordoned.contains(dir)),
         DirChoice::Dir(dir) => Some(dir),
         DirChoice::Offline => None,
@@ -289,16 +289,16 @@ fn dir_of(home: DirChoice, cordoned: &[DirId]) -> Option<DirId> {
 
 impl Log {
     fn range(&self, range: ReadRange) -> Vec<MemoryChunk> {
-        let mut pieces: Vec<MemoryChunk> = Vec::new();
-        let mut left = range.max_bytes;
+        let mut chunks: Vec<MemoryChunk> = Vec::new();
+        let mut bytes_left = range.max_bytes;
         for batch in self.batches.iter().filter(|batch| batch.last >= range.from && batch.base < range.upto) {
-            if batch.bytes.len() > left && !(pieces.is_empty() && range.at_least_one) {
+            if batch.bytes.len() > bytes_left && !(chunks.is_empty() && range.at_least_one) {
                 break;
             }
-            left = left.saturating_sub(batch.bytes.len());
-            pieces.push(batch.bytes.clone());
+            bytes_left = bytes_left.saturating_sub(batch.bytes.len());
+            chunks.push(batch.bytes.clone());
         }
-        pieces
+        chunks
     }
 }
 
@@ -306,8 +306,8 @@ impl Store for Memory {
     type Chunk = MemoryChunk;
 
     fn create(&mut self, spec: &LogSpec) -> LogId {
-        let id = LogId(self.next);
-        self.next += 1;
+        let id = LogId(self.next_id);
+        self.next_id += 1;
         let log = Log {
             spec: spec.into(),
             settings: spec.settings.clone(),
@@ -318,8 +318,8 @@ impl Store for Memory {
             snapshot: None,
             compaction: None,
             deleted: false,
-            has_left: false,
-            place: LogLocation { dir: dir_of(spec.home, &self.cordoned), future: None },
+            is_renamed: false,
+            location: LogLocation { dir: choose_dir(spec.home, &self.cordoned), future: None },
         };
         self.logs.insert(id, log);
         id
@@ -334,14 +334,14 @@ impl Store for Memory {
     fn delete(&mut self, log: LogId) {
         if let Some(found) = self.logs.get_mut(&log) {
             found.deleted = true;
-            found.has_left = !self.keeps_names;
-            self.events.extend(found.has_left.then_some(StoreEvent::Left { log }));
+            found.is_renamed = !self.keeps_names;
+            self.events.extend(found.is_renamed.then_some(StoreEvent::Left { log }));
         }
     }
 
     fn put_aside(&mut self, log: LogId) {
         if let Some(found) = self.logs.get_mut(&log) {
-            found.has_left = true;
+            found.is_renamed = true;
             self.events.push(StoreEvent::Left { log });
         }
     }
@@ -358,10 +358,10 @@ impl Store for Memory {
             self.busy -= 1;
             return Err(AppendRefused::Busy);
         }
-        assert_eq!(batch.base_offset, log.offsets.end, "an append goes to the log's end");
+        assert_eq!(batch.base_offset, log.offsets.end, "an append starts at the log end offset");
         let mut bytes = batch.bytes.to_vec();
         patch(&mut bytes, batch.base_offset, batch.leader_epoch);
-        log.batches.push(Stored {
+        log.batches.push(StoredBatch {
             base: batch.base_offset,
             last: batch.last_offset,
             epoch: batch.leader_epoch,
@@ -401,7 +401,7 @@ impl Store for Memory {
         Ok(())
     }
 
-    /// There is no retention here.
+    /// This store applies no retention.
     fn retain_from(&mut self, _: LogId, _: i64) {}
 
     fn is_fenced(&self, log: LogId) -> bool {
@@ -453,25 +453,25 @@ impl Store for Memory {
     }
 
     fn hold_rebuilt(&mut self, bytes: Vec<u8>) -> MemoryChunk {
-        self.rebuilt.retain(|held| held.strong_count() > 0);
+        self.converted.retain(|held| held.strong_count() > 0);
         let chunk = MemoryChunk::from_vec(bytes);
-        self.rebuilt.push(Arc::downgrade(&chunk.bytes));
+        self.converted.push(Arc::downgrade(&chunk.bytes));
         chunk
     }
 
     fn rebuilt_bytes(&self) -> usize {
-        self.rebuilt_elsewhere + self.rebuilt.iter().filter_map(Weak::upgrade).map(|held| held.len()).sum::<usize>()
+        self.rebuilt_elsewhere + self.converted.iter().filter_map(Weak::upgrade).map(|held| held.len()).sum::<usize>()
     }
 
     fn place(&self, log: LogId) -> LogLocation {
-        self.logs[&log].place
+        self.logs[&log].location
     }
 
     fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused> {
         let log = self.logs.get_mut(&log).filter(|log| !log.fenced).ok_or(MoveRefused)?;
-        let goes = log.place.dir != Some(to);
+        let is_move = log.location.dir != Some(to);
         let end = log.offsets.start;
-        log.place.future = goes.then_some(FutureReplica { dir: to, size_bytes: 0, end });
+        log.location.future = is_move.then_some(FutureReplica { dir: to, size_bytes: 0, end });
         Ok(())
     }
 

@@ -262,7 +262,7 @@ impl<S: Storage> Partitions<S> {
                 return Err(ErrorCode::KafkaStorageError);
             }
         }
-        partition.offsets.end = append.last_offset + 1;
+        partition.offsets.end = metadata.last_offset + 1;
         if let Some(mut noted) = ProducerBatch::of(&view) {
             noted.header.base_offset = base_offset;
             partition.producers.learn(&noted, view.max_timestamp());

@@ -60,7 +60,8 @@ pub enum Command {
     },
     /// Verify the log directories of a stopped broker, and report any corruption.
     ///
-    /// Changes nothing. Exits with 0 if all data is valid, 1 if it is not, 2 if a file cannot be read or a broker is using the directory.
+    /// Changes nothing. Exits with 0 if all data is valid, 1 if it is not, 2 if a file cannot be read or a broker is
+    /// using the directory.
     Verify {
         /// Log directories.
         #[arg(default_value = "ringlog-data", value_name = "DIR")]
@@ -68,20 +69,21 @@ pub enum Command {
     },
     /// Accept the loss of missing segments, so that their partitions become writable again.
     ///
-    /// Run it on a stopped broker, for partitions reported by `verify` or at startup. The missing offsets are not reused, and consumers
-    /// skip them; the remaining records are kept. The only replica of a partition also gives up its corrupt batches.
-    /// Exits with 0 on success, 2 on failure.
+    /// Run it on a stopped broker, for partitions reported by `verify` or at startup. The missing offsets are not
+    /// reused, and consumers skip them; the remaining records are kept. The only replica of a partition also gives up
+    /// its corrupt batches. Exits with 0 on success, 2 on failure.
     #[command(arg = RescueCommand::dry_run_flag())]
     AcceptLoss {
-        /// Partition directories, as in LOG-DIR/TOPIC-PARTITION; or a lost or corrupt journal, as in LOG-DIR/.ringlog/journal-0.rjnl.
+        /// Partition directories, as in LOG-DIR/TOPIC-PARTITION; or a lost or corrupt journal, as in
+        /// LOG-DIR/.ringlog/journal-0.rjnl.
         #[arg(required = true, value_name = "DIR")]
         folders: Vec<PathBuf>,
     },
     /// Convert the log directories of a stopped broker so that Kafka can start on them.
     ///
-    /// Kafka gets all topics, settings, records and committed offsets, including those created under Ringlog. Nothing is copied, and
-    /// Ringlog can take the directories over again later. Exits with 0 on success, 1 if a precondition is not met, 2 if a directory is
-    /// unusable or a broker is using it.
+    /// Kafka gets all topics, settings, records and committed offsets, including those created under Ringlog. Nothing
+    /// is copied, and Ringlog can take the directories over again later. Exits with 0 on success, 1 if a precondition
+    /// is not met, 2 if a directory is unusable or a broker is using it.
     HandBack {
         /// The file that Kafka will be started with; or all log directories of one broker.
         #[arg(default_value = "ringlog-data", value_name = "server.properties|DIR")]
@@ -114,8 +116,9 @@ pub enum Command {
 /// How to start a broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct StartArgs {
-    /// Join the cluster of the controller at HOST:PORT. Without an address, use the configured controller listener even if
-    /// controller.quorum.bootstrap.servers names only this node, so that others can join. Membership is persisted in the log directory.
+    /// Join the cluster of the controller at HOST:PORT. Without an address, use the configured controller listener even
+    /// if controller.quorum.bootstrap.servers names only this node, so that others can join. Membership is persisted in
+    /// the log directory.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Option<Option<String>>,
     /// Whether `--join` was given.
@@ -154,7 +157,8 @@ pub struct StartArgs {
 }
 
 impl StartArgs {
-    /// Parses a valid line that cannot be another command's. Defining all commands would take a tenth of a broker's startup.
+    /// Parses a valid line that cannot be another command's. Defining all commands would take a tenth of a broker's
+    /// startup.
     fn parse_fast(line: &[OsString]) -> Option<StartArgs> {
         let line = match line.get(1).map(|word| word.to_string_lossy()).as_deref() {
             Some("start") => &line[1..],

@@ -294,7 +294,8 @@ fn advertised(config: &Config, sockets: &[BoundListener]) -> Vec<String> {
     config.listeners.iter().zip(sockets).flat_map(of).collect()
 }
 
-/// The durability of topics without overrides, for the banner. The metadata is not loaded yet: [`Reconfigurer`] warns if it changes this.
+/// The durability of topics without overrides, for the banner. The metadata is not loaded yet: [`Reconfigurer`] warns
+/// if it changes this.
 fn durability_line(config: &Config) -> String {
     let none = Values::new();
     let durability =

@@ -14,8 +14,8 @@ const BUFFERS_DIVISOR: u64 = 2;
 /// The minimum of a shard's buffers, in bytes. One request of the largest default size must fit.
 const SHARD_MIN: u64 = 32 << 20;
 
-/// What a shard may hold besides its buffers: idle buffers (16 MiB), sealed indexes (16), the read cache (8 at this size), receive
-/// buffers (4), and mailboxes and stacks.
+/// What a shard may hold besides its buffers: idle buffers (16 MiB), sealed indexes (16), the read cache (8 at this
+/// size), receive buffers (4), and mailboxes and stacks.
 const SHARD_OVERHEAD: u64 = 48 << 20;
 
 /// What the process needs regardless of its shard count: code, metadata and the console.

@@ -98,8 +98,9 @@ impl CredentialReloader {
         watched.poll();
     }
 
-    /// Fails if a listener would trust more peers than the dynamic configuration allows. For the start, after [`CredentialReloader::apply_config`]: the
-    /// truststore of `server.properties` may hold a CA that was removed long ago.
+    /// Fails if a listener would trust more peers than the dynamic configuration allows. For the start, after
+    /// [`CredentialReloader::apply_config`]: the truststore of `server.properties` may hold a CA that was removed long
+    /// ago.
     pub(crate) fn check_trust(&self) -> Result<(), String> {
         let watched = self.watched();
         let (values, unresolved) = watched.resolve(&watched.dynamic);
@@ -183,8 +184,8 @@ fn poll_forever(work: impl Fn()) {
 }
 
 impl Watched {
-    /// The static values with the stores that `dynamic` names, and the placeholders among those that cannot be resolved. As in Kafka
-    /// such a value stays as it is: it may be a password that only looks like a placeholder.
+    /// The static values with the stores that `dynamic` names, and the placeholders among those that cannot be
+    /// resolved. As in Kafka such a value stays as it is: it may be a password that only looks like a placeholder.
     fn resolve(&self, dynamic: &Values) -> (Values, Vec<SettingError>) {
         let setting = |key: &str| self.providers.get(key).or_else(|| self.statics.get(key)).cloned();
         let (mut values, mut unresolved) = (self.statics.clone(), Vec::new());

@@ -1,4 +1,5 @@
-//! The topics of `KAFKA_CREATE_TOPICS`. As in the image `wurstmeister/kafka`, every start creates those that are missing.
+//! The topics of `KAFKA_CREATE_TOPICS`. As in the image `wurstmeister/kafka`, every start creates those that are
+//! missing.
 
 use crate::sys;
 use broker::config::Values;

@@ -27,8 +27,8 @@ fn parse(statics: &Values, count: usize) -> Result<Vec<PathBuf>, String> {
     }
 }
 
-/// Returns the distinct directories, or why no journal could be created there. A missing one is not created, because its volume may
-/// not be mounted.
+/// Returns the distinct directories, or why no journal could be created there. A missing one is not created, because
+/// its volume may not be mounted.
 pub(crate) fn check(statics: &Values, log_dirs: &[PathBuf]) -> io::Result<BTreeSet<PathBuf>> {
     let dirs = BTreeSet::from_iter(parse(statics, log_dirs.len()).map_err(io::Error::other)?);
     for dir in &dirs {
@@ -52,7 +52,8 @@ pub(crate) fn check(statics: &Values, log_dirs: &[PathBuf]) -> io::Result<BTreeS
     Ok(dirs)
 }
 
-/// Tells the logs of all shards how journals are created from now on. Returns false if the setting waits for its feature level.
+/// Tells the logs of all shards how journals are created from now on. Returns false if the setting waits for its
+/// feature level.
 pub(crate) fn apply(image: &MetadataImage, log_dirs: &[&Path], logs: &LogSet) -> bool {
     let settings = image.settings();
     let dirs = parse(&settings.statics, log_dirs.len()).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The `bootstrap.checkpoint` that Kafka's `kafka-storage format` writes: the feature levels and SCRAM users of a new cluster.
+//! The `bootstrap.checkpoint` that Kafka's `kafka-storage format` writes: the feature levels and SCRAM users of a new
+//! cluster.
 
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::Replay;

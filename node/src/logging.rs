@@ -34,8 +34,8 @@ struct InitialFilter {
     others: Vec<String>,
 }
 
-/// Formats an event's message and fields on one line. Clients choose names that appear there, and must not be able to forge a line
-/// or control a terminal.
+/// Formats an event's message and fields on one line. Clients choose names that appear there, and must not be able to
+/// forge a line or control a terminal.
 struct EscapedFields;
 
 impl<'writer> FormatFields<'writer> for EscapedFields {

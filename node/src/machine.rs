@@ -87,8 +87,9 @@ struct Group {
     is_v1: bool,
 }
 
-/// Every group that may limit this process in what `controller` controls. Lines of `/proc/self/cgroup` are `0::/path` in version
-/// 2 and `4:memory:/path` in version 1; every ancestor limits too. Inside a container the path often is not visible, the root is.
+/// Every group that may limit this process in what `controller` controls. Lines of `/proc/self/cgroup` are `0::/path`
+/// in version 2 and `4:memory:/path` in version 1; every ancestor limits too. Inside a container the path often is not
+/// visible, the root is.
 fn groups(read: &impl Fn(&Path) -> Option<String>, controller: &str) -> Vec<Group> {
     let text = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let mut groups = Vec::new();

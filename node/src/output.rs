@@ -180,7 +180,8 @@ fn without_colours(text: &str) -> String {
     pieces.next().into_iter().chain(pieces.map(|it| it.split_once('m').map_or(it, |(_, rest)| rest))).collect()
 }
 
-/// Without what is meant only for a terminal: colours, and the token in the console's address, since others may read the file.
+/// Without what is meant only for a terminal: colours, and the token in the console's address, since others may read
+/// the file.
 fn for_file(text: &str) -> String {
     let without_token = |line: &str| match line.split_once("#token=") {
         Some((address, _)) if line.starts_with("  console ") => format!("{address}\n"),

@@ -117,7 +117,8 @@ fn configured_number(layers: Layers<'_>, name: &'static str) -> Option<usize> {
     value.trim().parse().ok().filter(|_| source != Source::Default)
 }
 
-/// Names the dynamic settings that are stored and ignored. A successful response to AlterConfigs cannot carry a warning.
+/// Names the dynamic settings that are stored and ignored. A successful response to AlterConfigs cannot carry a
+/// warning.
 fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
     const NAMED_MAX: usize = 20;
     let controllers = || {

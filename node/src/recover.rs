@@ -48,7 +48,7 @@ pub struct ScanResult {
     logs: Vec<FoundLog>,
     /// This start has created the metadata log, with all imported topics in it.
     is_metadata_log_new: bool,
-    /// No log shows a clean shutdown, or one shows a crash.
+    /// There is no log, or one was not closed cleanly.
     may_have_crashed: bool,
     /// Interrupted moves between log directories: topic id, partition and destination.
     moves: Vec<([u8; 16], i32, PathBuf)>,
@@ -56,7 +56,8 @@ pub struct ScanResult {
     promised: Vec<CheckpointedLog>,
     /// Partition directories without a topic id, and for each whether that is due to a read error.
     unidentified: BTreeMap<PathBuf, bool>,
-    /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints require.
+    /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints
+    /// require.
     shard_map: Option<Arc<ShardMap>>,
     /// The shared metadata log, if it was read. Shard 0 reads it again when it opens it, but need not decode it again.
     metadata: Option<Arc<Inspected>>,

@@ -63,11 +63,12 @@ pub fn run(image: &MetadataImage, data_dirs: &[PathBuf]) {
     }
 }
 
-/// The dynamic keys that Ringlog would refuse from a client. In a cluster they stay in the metadata log that it shared with Kafka.
+/// The dynamic keys that Ringlog would refuse from a client. In a cluster they stay in the metadata log that it shared
+/// with Kafka.
 fn unapplied(layers: Layers<'_>) -> Vec<&str> {
     let mut keys = Vec::new();
     for (values, whose) in [(layers.broker, Whose::One), (layers.cluster, Whose::All)] {
-        // Dynamic stores do use these providers.
+        // Config providers do take effect, for dynamic keystores and truststores.
         for (key, value) in values.iter().filter(|(key, _)| !key.starts_with(PROVIDERS)) {
             let is_refused = dynamic::validate(&Values::from([(key.clone(), value.clone())]), whose).is_err();
             if is_refused && layers.statics.get(key) != Some(value) {

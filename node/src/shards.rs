@@ -1,5 +1,5 @@
-//! Starts the shards' threads, takes them through startup in step, and waits for them to stop. This is the main thread's
-//! side. [`recover`](crate::recover) opens a shard's logs, and [`shard`](crate::shard) is its event loop.
+//! Starts the shards' threads, takes them through startup in step, and waits for them to stop. This is the main
+//! thread's side. [`recover`](crate::recover) opens a shard's logs, and [`shard`](crate::shard) is its event loop.
 //!
 //! ```text
 //!  main:   spawn          Start              Recover             Serve            wait

@@ -58,9 +58,11 @@ pub(crate) fn read_proc_number(file: &str, key: &str) -> Option<u64> {
         .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
 }
 
-/// Collects this thread's free pages and returns free memory to the system. The allocator does that by itself only while it is busy.
+/// Collects this thread's free pages and returns free memory to the system. The allocator does that by itself only
+/// while it is busy.
 pub(crate) fn release_free_memory() {
-    // A smaller process has only a few MB to return. That would split huge pages, which the next requests fault in again 4 KiB at a time.
+    // A smaller process has only a few MB to return. That would split huge pages, which the next requests fault in
+    // again 4 KiB at a time.
     const RESIDENT_KIB_MIN: u64 = 48 << 10;
     use mimalloc as _;
     // SAFETY: this is the signature in mimalloc.h, and any thread may call it at any time.
@@ -134,7 +136,8 @@ impl Signals {
 /// The kernel drops a signal for process 1 that is neither handled nor blocked.
 pub(crate) fn exit_on_stop_signals_as_init() {
     extern "C" fn exit(signal: libc::c_int) {
-        // SAFETY: _exit may be called in a signal handler. The code is what a shell reports for a process that the signal ended.
+        // SAFETY: _exit may be called in a signal handler. The code is what a shell reports for a process that the
+        // signal ended.
         unsafe { libc::_exit(128 + signal) }
     }
 
@@ -174,7 +177,8 @@ pub(crate) fn hostname() -> Option<String> {
 /// Starts a program in a new session, so that it survives its terminal.
 pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
     let leave = || setsid().map(drop).map_err(io::Error::from);
-    // SAFETY: between fork and exec only what is safe in a signal handler may be called: setsid is, and nothing else is.
+    // SAFETY: between fork and exec only what is safe in a signal handler may be called: setsid is, and nothing else
+    // is.
     unsafe { command.pre_exec(leave) }.spawn()
 }
 

@@ -1,7 +1,7 @@
 //! Keeps track of the other nodes' IP addresses, on a thread of its own because lookups block.
 //!
-//! The brokers' addresses may use the connection [`Reserve`]. All are stored in `.ringlog/addresses`, so that a node that starts while DNS
-//! is down finds its cluster. Each line of that file has a host name and its addresses.
+//! The brokers' addresses may use the connection [`Reserve`]. All are stored in `.ringlog/addresses`, so that a node
+//! that starts while DNS is down finds its cluster. Each line of that file has a host name and its addresses.
 
 use crate::cluster::dial::Resolver;
 use crate::{identity, listen};
@@ -38,7 +38,8 @@ pub(crate) struct NodeAddresses {
 }
 
 impl NodeAddresses {
-    /// Gives `resolver` the addresses that are stored in the log directory `dir`, and keeps those and the `reserve`'s up to date.
+    /// Gives `resolver` the addresses that are stored in the log directory `dir`, and keeps those and the `reserve`'s
+    /// up to date.
     pub(crate) fn start(
         dir: &Path,
         resolver: &Resolver,

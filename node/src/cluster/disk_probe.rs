@@ -31,8 +31,8 @@ pub(crate) async fn probe(io: &Io, dir: &Path, contents: &[u8]) -> Probed {
 
 /// Checks that the file of an earlier probe is still in `dir`, and returns the result of this probe if it is not.
 ///
-/// A volume that is unmounted or moved leaves a path that may accept writes. New logs must not go there, and neither must the
-/// generation, which would make the original directory look like an old copy.
+/// A volume that is unmounted or moved leaves a path that may accept writes. New logs must not go there, and neither
+/// must the generation, which would make the original directory look like an old copy.
 pub(crate) async fn check_present(io: &Io, dir: &Path) -> Result<(), Probed> {
     match io.call(Op::Open { path: dir.join(FILE), mode: OpenMode::Read, len: 0 }).await.result {
         Ok(file) => {
@@ -46,7 +46,8 @@ pub(crate) async fn check_present(io: &Io, dir: &Path) -> Result<(), Probed> {
     }
 }
 
-/// Waits for the device of the journals whose paths start with `prefix`. Only a hang counts: the logs do without a failed journal.
+/// Waits for the device of the journals whose paths start with `prefix`. Only a hang counts: the logs do without a
+/// failed journal.
 pub(crate) async fn probe_journal(io: &Io, prefix: &Path) {
     let mut path = prefix.as_os_str().to_owned();
     path.push("disk-probe");

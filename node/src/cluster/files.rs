@@ -139,7 +139,8 @@ impl ClusterFiles {
         self.scrub.set((interval_ms > 0 && bytes_per_s > 0).then_some(Scrub { due, interval_ms, bytes_per_s }));
     }
 
-    /// Looks for deleted files of the metadata log and, when due, for corrupt ones, unless the log is busy. No vote waits for that.
+    /// Looks for deleted files of the metadata log and, when due, for corrupt ones, unless the log is busy. No vote
+    /// waits for that.
     pub(crate) async fn check_files(self: Rc<Self>, inbox: Inbox) {
         let Some(log) = self.log.take() else { return };
         let (expected, dir) = (log.expected_files(), log.dir.clone());

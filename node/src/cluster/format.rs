@@ -47,7 +47,8 @@ pub struct BootstrapArgs {
     /// The initial voters; must be identical on all of them.
     #[arg(short = 'I', long, value_name = "ID@HOST:PORT:DIRECTORY,…")]
     initial_controllers: Option<String>,
-    /// An initial user, as SCRAM-SHA-512=[name=admin,password=…]; may be repeated. No effect once the cluster has a user.
+    /// An initial user, as SCRAM-SHA-512=[name=admin,password=…]; may be repeated. No effect once the cluster has a
+    /// user.
     #[arg(short = 'S', long, value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
 }

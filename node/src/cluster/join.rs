@@ -26,7 +26,8 @@ const IMAGES_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// A first node becomes the only voter. Beside a running quorum it would be a second leader, perhaps under the same cluster id.
+/// A first node becomes the only voter. Beside a running quorum it would be a second leader, perhaps under the same
+/// cluster id.
 pub(crate) fn check_no_quorum(config: &Config) -> Result<(), String> {
     match config.cluster.as_ref().and_then(|cluster| ask_controllers(cluster, &config.security.to_controllers)) {
         None => Ok(()),
@@ -110,10 +111,11 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
     Ok(Past::Member)
 }
 
-/// Refuses a first start in a cluster that has feature levels which this version lacks, before the log directories are changed.
+/// Refuses a first start in a cluster that has feature levels which this version lacks, before the log directories are
+/// changed.
 ///
-/// The controllers' levels count, since the local metadata log may predate a downgrade. A node whose file names no other controller
-/// has only that log. If neither says anything, the levels are checked once the node has joined.
+/// The controllers' levels count, since the local metadata log may predate a downgrade. A node whose file names no
+/// other controller has only that log. If neither says anything, the levels are checked once the node has joined.
 pub(crate) fn check_levels(config: &Config) -> Result<(), String> {
     let Some(cluster) = config.cluster.as_ref().filter(|_| Past::of(&config.data_dirs) == Past::Unused) else {
         return Ok(());

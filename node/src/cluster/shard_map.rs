@@ -7,7 +7,8 @@ use broker::PartitionKey;
 use broker::metadata::{MetadataImage, ShardMap};
 use engine::shard::Io;
 
-/// The owners that the node's own copy of the metadata implies. Each has its partitions' checkpoint entries when this returns.
+/// The owners that the node's own copy of the metadata implies. Each has its partitions' checkpoint entries when this
+/// returns.
 ///
 /// Any choice of owners is correct, so a missing or outdated `image` only costs balance.
 pub(crate) async fn choose(

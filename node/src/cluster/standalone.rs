@@ -47,8 +47,8 @@ pub(crate) fn is_marked(dirs: &[PathBuf]) -> bool {
     dirs.iter().any(|dir| dir.join(MARKER).exists())
 }
 
-/// Whether the log directories are marked, and no other node depends on the listener; `None` if the metadata is unreadable.
-/// Leaves the shared metadata log in `log`, if it had to read it.
+/// Whether the log directories are marked, and no other node depends on the listener; `None` if the metadata is
+/// unreadable. Leaves the shared metadata log in `log`, if it had to read it.
 pub(crate) fn is_optional(dirs: &[PathBuf], log: &mut Option<Inspected>) -> Option<bool> {
     let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return Some(false) };
     match Past::of(dirs) {

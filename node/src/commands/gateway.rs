@@ -15,7 +15,8 @@ pub struct GatewayArgs {
     /// Address for Kafka clients. Each broker gets a port of its own above this one: port + 1 + its id.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
     listen: String,
-    /// Bootstrap brokers. Append a fingerprint to an address to pin that broker's certificate; without --ca, list every broker.
+    /// Bootstrap brokers. Append a fingerprint to an address to pin that broker's certificate; without --ca, list every
+    /// broker.
     #[arg(long, value_name = "quic://HOST:PORT[#sha256:HEX],…")]
     upstream: String,
     /// Serve only these clusters, such as the two regions of a failover [default: whichever --upstream leads to]
@@ -24,10 +25,12 @@ pub struct GatewayArgs {
     /// Trusted CA certificates for brokers, in PEM.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// A Kafka client's properties: ssl.keystore.* for brokers that require mTLS, ssl.truststore.* instead of --ca, ssl.cipher.suites.
+    /// A Kafka client's properties: ssl.keystore.* for brokers that require mTLS, ssl.truststore.* instead of --ca,
+    /// ssl.cipher.suites.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Records each broker's port across restarts. Gateways on one host should share it [default: ~/.local/state/ringlog/gateway]
+    /// Records each broker's port across restarts. Gateways on one host should share it [default:
+    /// ~/.local/state/ringlog/gateway]
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
     /// Handshake timeout in milliseconds.

@@ -9,7 +9,7 @@ pub(crate) mod rescue;
 
 use cli::failure::Failure;
 
-/// An error as the failure of a command.
+/// Converts an error into a command's failure.
 pub(crate) fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::failed(error.to_string())
 }

@@ -1,4 +1,5 @@
-//! `ringlog rebuild-metadata`: gives a stopped single node, whose metadata log is damaged, a new one that keeps all its records.
+//! `ringlog rebuild-metadata`: gives a stopped single node, whose metadata log is damaged, a new one that keeps all its
+//! records.
 
 use crate::args::StartArgs;
 use crate::commands::failed;

@@ -1,4 +1,5 @@
-//! The commands that rescue data. They are defined apart from [`Command`](crate::args::Command), which is exhaustive and released.
+//! The commands that rescue data. They are defined apart from [`Command`](crate::args::Command), which is exhaustive
+//! and released.
 
 use crate::args::Cli;
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Subcommand};
@@ -17,13 +18,13 @@ pub enum RescueCommand {
     Strays(cli::strays::StraysArgs),
     /// Give up a partition's corrupt batches that no replica has intact, while its brokers run.
     ///
-    /// Consumers and new replicas then get past them. All other records keep their offsets, and the damaged segments are kept in stray
-    /// directories. It reads all of each replica, and all must be running. Use --dry-run first.
+    /// Consumers and new replicas then get past them. All other records keep their offsets, and the damaged segments
+    /// are kept in stray directories. It reads all of each replica, and all must be running. Use --dry-run first.
     SkipCorrupt(cli::skip_corrupt::SkipCorruptArgs),
     /// Rebuild the damaged metadata log of a stopped single node from its partition directories.
     ///
-    /// All records are kept, and so are the settings, users and ACLs in the part of the log that is still readable. Do not use it if
-    /// another broker has ever joined the node, since that has a copy of the log. Use --dry-run first.
+    /// All records are kept, and so are the settings, users and ACLs in the part of the log that is still readable. Do
+    /// not use it if another broker has ever joined the node, since that has a copy of the log. Use --dry-run first.
     RebuildMetadata(super::rebuild_metadata::RebuildArgs),
     /// `accept-loss --dry-run`, with its paths.
     #[command(skip)]

@@ -37,7 +37,8 @@ impl Level {
 }
 
 impl BoundListener {
-    /// The socket that a shard accepts from. Panics if only QUIC serves the listener, which release 0.1 could not configure.
+    /// The socket that a shard accepts from. Panics if only QUIC serves the listener, which release 0.1 could not
+    /// configure.
     #[doc(hidden)]
     #[deprecated(note = "use `ShardSockets::of`")]
     pub fn socket_of(&self, shard: usize) -> &TcpListener {

@@ -1,7 +1,7 @@
 //! The names of releases 0.1 to 0.3 that have been replaced. The binary uses none of them.
 //!
-//! Each `in_*` module is re-exported by the module that had its items. Enums are re-exported, because variants cannot be
-//! imported through an alias.
+//! Each `in_*` module is re-exported by the module that had its items. Enums are re-exported, because variants cannot
+//! be imported through an alias.
 
 mod mail;
 mod methods;

@@ -1,5 +1,5 @@
-//! The variables of Bitnami's image that are not settings: users, certificates and initial controllers. They only fill in settings
-//! that are not set otherwise. Bitnami's default password is deliberately absent.
+//! The variables of Bitnami's image that are not settings: users, certificates and initial controllers. They only fill
+//! in settings that are not set otherwise. Bitnami's default password is deliberately absent.
 
 use super::{ConfigError, Level, Notice, Origin, RawConfig, cluster, listeners, node_id};
 use crate::initial_users::User;

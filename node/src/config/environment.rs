@@ -2,8 +2,8 @@
 //! `confluentinc/cp-kafka`, and so does `KAFKA_CFG_LOG_DIRS`, as in `bitnami/kafka`. A compose file keeps working when
 //! only its `image` changes.
 //!
-//! `RINGLOG_ENV_OVERRIDES_FILE` says whether variables override a file. By default they do in the container image, as in `apache/kafka`, and not
-//! elsewhere, as for Kafka's scripts. One notice names the variables that are not read.
+//! `RINGLOG_ENV_OVERRIDES_FILE` says whether variables override a file. By default they do in the container image, as
+//! in `apache/kafka`, and not elsewhere, as for Kafka's scripts. One notice names the variables that are not read.
 
 use super::bitnami::{self, Bitnami};
 use super::listener_security::Security;
@@ -111,8 +111,8 @@ const WITHOUT_EFFECT: [(&str, &str); 3] = [
 /// The listener settings. With one of them, the variables describe a broker as a file does.
 const OF_LISTENERS: [&str; 4] = ["listeners", "advertised.listeners", "host.name", "advertised.host.name"];
 
-/// Besides [`OF_LISTENERS`], settings that an empty variable does not replace, although a file may leave them empty. The node would
-/// listen elsewhere, or start on another log directory.
+/// Besides [`OF_LISTENERS`], settings that an empty variable does not replace, although a file may leave them empty.
+/// The node would listen elsewhere, or start on another log directory.
 const NEVER_EMPTY: [&str; 3] = ["listener.security.protocol.map", "log.dirs", "log.dir"];
 
 /// Set by the container image.
@@ -311,8 +311,8 @@ impl RawConfig {
             notices.push(self.warning(key, format!("{text}; this value overrides it")));
         }
 
-        // As in apache/kafka, a variable replaces only the same key. Hours that replaced the file's `log.retention.ms=-1` would
-        // delete records that Kafka keeps.
+        // As in apache/kafka, a variable replaces only the same key. Hours that replaced the file's
+        // `log.retention.ms=-1` would delete records that Kafka keeps.
         for keys in table::UNITS.into_iter().chain([&["log.dirs", "log.dir"][..]]) {
             let mut set = keys.iter().filter(|key| self.is_set(key));
             let Some(first) = set.next().filter(|key| matches!(self.origin(key), Origin::File { .. })) else {

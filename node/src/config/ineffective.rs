@@ -1,5 +1,5 @@
-//! Reports settings whose key has an effect in general, but not with this value, under this prefix or on this node. Keys that never
-//! have one are listed in the `broker` crate's table.
+//! Reports settings whose key has an effect in general, but not with this value, under this prefix or on this node.
+//! Keys that never have one are listed in the `broker` crate's table.
 
 use super::listener_security::{AUTHORIZER, REGION_JAAS, REGION_MECHANISM, Security};
 use super::listeners::{self, Listener};
@@ -51,7 +51,8 @@ const PROTECTING: &[&str] = &["sasl.enabled.mechanisms", CLIENT_AUTH, "ssl.keyst
 const OF_VALIDATORS: &[&str] =
     &["sasl.oauthbearer.clock.", "sasl.oauthbearer.expected.", "sasl.oauthbearer.jwks.", "sasl.oauthbearer.sub."];
 
-/// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group configurations too.
+/// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group
+/// configurations too.
 const OF_BROKERS: &[&str] = &[
     "admin.listener",
     "admin.token",
@@ -130,7 +131,8 @@ impl Node<'_> {
         }
     }
 
-    /// One warning for the protection that is configured although every listener is plaintext. Kafka starts with such a file.
+    /// One warning for the protection that is configured although every listener is plaintext. Kafka starts with such a
+    /// file.
     fn unprotected(&self, notices: &[Notice]) -> Option<Notice> {
         let is_protecting = |key: &&str| {
             table::base(key).is_some_and(|base| PROTECTING.contains(&base.name))
@@ -308,7 +310,8 @@ impl Node<'_> {
         self.cluster.is_some_and(|it| it.controller.is_none() && it.controller_listener_name == name)
     }
 
-    /// Whether the listener has QUIC connections that the `ssl.*` key is about. Links always use mTLS, and leave the TCP port open.
+    /// Whether the listener has QUIC connections that the `ssl.*` key is about. Links always use mTLS, and leave the
+    /// TCP port open.
     fn has_quic(&self, name: &str, key: &str) -> bool {
         let for_clients = self.raw.transports.quic && self.listeners.iter().any(|it| it.name == name);
         for_clients || (self.raw.has_quic_links() && self.is_link(name) && key != CLIENT_AUTH)

@@ -57,7 +57,8 @@ pub(super) fn is_legacy_key_in_use(raw: &RawConfig, key: &str) -> bool {
     LEGACY_KEYS.iter().any(|(former, newer)| *former == key && !raw.is_set(newer))
 }
 
-/// The default protocol map plus the controller listener's configured entry, if it has one. `--listen` must not downgrade it.
+/// The default protocol map plus the controller listener's configured entry, if it has one. `--listen` must not
+/// downgrade it.
 pub(super) fn map_for_controllers(raw: &RawConfig) -> Result<Option<String>, ConfigError> {
     let name = words_of(raw.value(CONTROLLERS).unwrap_or("CONTROLLER")).next().map(str::to_ascii_uppercase);
     let configured = protocol_map(raw)?;

@@ -28,8 +28,8 @@ pub(super) fn data_dirs(raw: &RawConfig, notices: &mut Vec<Notice>) -> Result<Ve
     Ok(dirs)
 }
 
-/// Rejects a path that was meant for a shell: the node would create a directory of that name, and an empty cluster in it. One that
-/// exists was made on purpose or by an earlier start, and is used.
+/// Rejects a path that was meant for a shell: the node would create a directory of that name, and an empty cluster in
+/// it. One that exists was made on purpose or by an earlier start, and is used.
 fn check_literal(raw: &RawConfig, key: &str, dirs: &[PathBuf], notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
     for (part, why) in dirs.iter().filter_map(|dir| shell_syntax(dir)) {
         let name = part.display();

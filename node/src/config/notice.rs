@@ -94,7 +94,8 @@ pub fn log_all(notices: &[Notice]) {
     }
 }
 
-/// Lines after the first are settings to paste into a file, so they bypass the log's escaping of line breaks. No client chooses them.
+/// Lines after the first are settings to paste into a file, so they bypass the log's escaping of line breaks. No client
+/// chooses them.
 fn warn(text: &str) {
     let (first, settings) = text.split_once('\n').unwrap_or((text, ""));
     tracing::warn!("{first}");

@@ -1,4 +1,5 @@
-//! Checks each setting against the `broker` crate's table of keys: it is used, reported as having no effect, or refused.
+//! Checks each setting against the `broker` crate's table of keys: it is used, reported as having no effect, or
+//! refused.
 
 use super::{
     ConfigError, Level, Notice, RawConfig, console, expected, is_tls_or_sasl_key, listener_security, listeners,

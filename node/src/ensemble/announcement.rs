@@ -1,4 +1,5 @@
-//! A controller's response to the four-letter word `conf`. Brokers request it on the client port, and peers on the election port.
+//! A controller's response to the four-letter word `conf`. Brokers request it on the client port, and peers on the
+//! election port.
 //!
 //! ```text
 //! serverId=1

@@ -264,7 +264,8 @@ impl Broker<'_> {
         self.config.statics.get(key)?.parse().ok()
     }
 
-    /// Kafka draws from a sequence in ZooKeeper. A hash needs no coordination, and is the same after a disk is replaced.
+    /// Kafka draws from a sequence in ZooKeeper. A hash needs no coordination, and is the same after a disk is
+    /// replaced.
     fn generated_id(&self) -> i32 {
         let (host, port) = self.config.listeners.first().map(config::cluster::reachable).unwrap_or_default();
         let hash = protocol::crc::crc32c(format!("{host}:{port}:{}", self.config.data_dirs[0].display()).as_bytes());
@@ -288,7 +289,8 @@ fn check_one_cluster(target: &ConnectString, discovery: &Discovery, protection: 
     }
 }
 
-/// Brokers forward changes without authorizing them, so a controller without an authorizer would let any client make them.
+/// Brokers forward changes without authorizing them, so a controller without an authorizer would let any client make
+/// them.
 fn check_authorizers(voters: &Voters, protection: &Protection) -> Result<(), String> {
     for (_, address) in voters {
         // Any filter would do, and this one matches few ACLs.
@@ -304,7 +306,8 @@ fn check_authorizers(voters: &Voters, protection: &Protection) -> Result<(), Str
     Ok(())
 }
 
-/// A script from when `zookeeper-server-start` did nothing may give its port to `zookeeper.listener`. That broker must still start.
+/// A script from when `zookeeper-server-start` did nothing may give its port to `zookeeper.listener`. That broker must
+/// still start.
 fn yield_client_port(config: &mut Config) {
     let is_taken = |plan: &mut Plan| {
         let address = Address::new(plan.bind.ip().to_string(), plan.bind.port());

@@ -1,7 +1,8 @@
 //! Passes a broker's chroot path and controller settings to the active controller, before the broker serves.
 //! [`broker::metadata::ensemble`] says why, and reads them.
 //!
-//! Only what has changed in this broker's file is sent, so a restart overrides neither another broker's edit nor a dynamic setting.
+//! Only what has changed in this broker's file is sent, so a restart overrides neither another broker's edit nor a
+//! dynamic setting.
 
 use broker::config::Values;
 use broker::metadata::ensemble::{CHROOT_PREFIX, KEYS, PREFIX};

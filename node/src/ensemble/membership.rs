@@ -1,6 +1,7 @@
 //! `ringlog.ensemble`: the file by which a broker remembers that it has found controllers through `zookeeper.connect`.
 //!
-//! It is durable before the broker joins, and in every log directory, so neither a crash nor one lost disk makes the broker standalone.
+//! It is durable before the broker joins, and in every log directory, so neither a crash nor one lost disk makes the
+//! broker standalone.
 //!
 //! ```text
 //! node.id=1

@@ -21,7 +21,8 @@ pub(crate) use self::broker::{LOG_PREFIX, configure};
 use security::Protocol;
 use std::time::Duration;
 
-/// The controllers' listener. ZooKeeper-mode files may already use the name CONTROLLER, for `control.plane.listener.name`.
+/// The controllers' listener. ZooKeeper-mode files may already use the name CONTROLLER, for
+/// `control.plane.listener.name`.
 const LISTENER: &str = "ENSEMBLE";
 
 /// A controller's `node.id` is this plus its `myid`: tutorials number both servers and brokers from 1.

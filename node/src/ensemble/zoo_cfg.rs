@@ -7,7 +7,8 @@ use cli::properties::{self, Entry};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Keys with this prefix are settings for the controller. ZooKeeper accepts unknown keys, so the file stays valid for it.
+/// Keys with this prefix are settings for the controller. ZooKeeper accepts unknown keys, so the file stays valid for
+/// it.
 const OWN_PREFIX: &str = "ringlog.";
 const USED: [&str; 6] =
     ["dataDir", "clientPort", "clientPortAddress", "quorumListenOnAllIPs", "dynamicConfigFile", "peerType"];

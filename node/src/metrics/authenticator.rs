@@ -1,4 +1,5 @@
-//! Authenticates console users by a client certificate or an OAuth token, with the rules of a listener that accepts them.
+//! Authenticates console users by a client certificate or an OAuth token, with the rules of a listener that accepts
+//! them.
 
 use crate::config::Config;
 use crate::credential_reload::CredentialReloader;

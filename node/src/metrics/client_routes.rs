@@ -1,6 +1,6 @@
-//! How the console connects to the brokers. The lag monitor connects as the node: through the loopback listener on a single node, and
-//! otherwise through the inter-broker listener. A user connects through a client listener, or the node proxies their principal, so the
-//! console grants no extra permissions.
+//! How the console connects to the brokers. The lag monitor connects as the node: through the loopback listener on a
+//! single node, and otherwise through the inter-broker listener. A user connects through a client listener, or the node
+//! proxies their principal, so the console grants no extra permissions.
 
 use super::probe::{Probe, Probes};
 use crate::config::Config;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::UNIX_EPOCH;
 
-/// A name, its kind and help, and what gives its values.
+/// A metric family: its name, type, help text and source of values.
 type Family<Value> = (&'static str, Kind, &'static str, Value);
 
 pub(super) fn of_process(monitor: &NodeMonitor, is_serving: bool, out: &mut Exposition<'_>) {

@@ -144,7 +144,8 @@ impl Readings {
         settings.cluster.as_ref().is_some_and(|it| it.is_broker) && !self.image().is_alive(settings.node_id)
     }
 
-    /// Whether this node is in the ISR of all its partitions, except those that have no leader or are still moving to it.
+    /// Whether this node is in the ISR of all its partitions, except those that have no leader or are still moving to
+    /// it.
     pub(super) fn is_in_sync(&self) -> bool {
         let own = &self.image().settings().node_id;
         let led = self.image().topics().flat_map(|topic| &topic.partitions).filter(|it| it.leader >= 0);
@@ -221,13 +222,13 @@ impl Readings {
 
     /// Each log directory's state and free space; blocks.
     pub(super) fn log_dirs(&self) -> Vec<console::Folder> {
-        let folder = |(at, folder): (usize, &StoreDir)| {
+        let describe = |(at, dir): (usize, &StoreDir)| {
             let is_online = self.shards.iter().all(|shard| shard.folders.get(at).is_some_and(|it| it.is_online));
-            let volume = nix::sys::statvfs::statvfs(&folder.path).ok();
+            let volume = nix::sys::statvfs::statvfs(&dir.path).ok();
             let (total_bytes, free_bytes) = volume
                 .map_or((0, 0), |it| (it.blocks() * it.fragment_size(), it.blocks_available() * it.fragment_size()));
-            console::Folder { path: folder.path.display().to_string(), is_online, total_bytes, free_bytes }
+            console::Folder { path: dir.path.display().to_string(), is_online, total_bytes, free_bytes }
         };
-        self.shards[0].folders.iter().enumerate().map(folder).collect()
+        self.shards[0].folders.iter().enumerate().map(describe).collect()
     }
 }

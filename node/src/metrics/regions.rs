@@ -1,4 +1,5 @@
-//! Metrics and console problems of cross-region replication. Only the active controller has reports; other nodes export zeros.
+//! Metrics and console problems of cross-region replication. Only the active controller has reports; other nodes export
+//! zeros.
 
 use super::probe::Readings;
 use broker::metadata::region::{RegionRole, TROUBLE};

@@ -1,4 +1,5 @@
-//! Kafka's request latency series. Shards only count into histogram buckets; the quantiles are estimated here, at a scrape.
+//! Kafka's request latency series. Shards only count into histogram buckets; the quantiles are estimated here, at a
+//! scrape.
 
 use super::probe::Readings;
 use broker::counters::{BOUNDS_US, Latency};

@@ -1,5 +1,6 @@
-//! `-daemon`: runs a node in a session of its own, with its output in a file. The command returns when the node serves, has failed, or
-//! depends on other nodes, which the calling script may be about to start. A broker in the foreground writes the same file.
+//! `-daemon`: runs a node in a session of its own, with its output in a file. The command returns when the node serves,
+//! has failed, or depends on other nodes, which the calling script may be about to start. A broker in the foreground
+//! writes the same file.
 
 use crate::args::StartArgs;
 use crate::config::Config;
@@ -56,7 +57,8 @@ pub(super) fn start(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
     Ok(writeln!(io.out, "{report}")?)
 }
 
-/// Copies this process's output to `server.log`, as Kafka does in the foreground. A script in a system directory has no place for it.
+/// Copies this process's output to `server.log`, as Kafka does in the foreground. A script in a system directory has no
+/// place for it.
 pub(super) fn copy_output() {
     let Some(dir) = variable(DIR_VARIABLE).or_else(|| beside(&script()?)) else { return };
     if is_redirected_to(&dir) {
@@ -109,28 +111,28 @@ impl Daemon<'_> {
 
         let progress = Progress::begin(signs(io), format!("waiting for the {role}; its log is {}", path.display()));
         let mut deadline = None;
-        let (state, said) = loop {
+        let (state, log_text) = loop {
             // The exit is checked first, so that the last lines of an exited node are read.
             let ended = node.try_wait().map_err(|error| Failure::failed(format!("the {role}: {error}")))?;
-            let said = read_log_since(&path, before).map_err(no_log)?;
+            let log_text = read_log_since(&path, before).map_err(no_log)?;
             if ended.is_some() {
-                io.err.write_all(said.as_bytes())?;
+                io.err.write_all(log_text.as_bytes())?;
                 return Err(Failure::failed(format!("the {role} did not start; its log is {}", path.display())));
             }
-            if let Some(line) = said.lines().find(|line| line.starts_with(READY)) {
-                break (line.to_owned(), said);
+            if let Some(line) = log_text.lines().find(|line| line.starts_with(READY)) {
+                break (line.to_owned(), log_text);
             }
 
-            let is_overdue = said.contains(BANNER_END)
+            let is_overdue = log_text.contains(BANNER_END)
                 && deadline.get_or_insert_with(|| join_deadline(args)).is_some_and(|at| at <= Instant::now());
-            if is_overdue || said.contains(WAITS) {
-                break (format!("started: the {role} serves once it has reached a controller quorum"), said);
+            if is_overdue || log_text.contains(WAITS) {
+                break (format!("started: the {role} serves once it has reached a controller quorum"), log_text);
             }
             std::thread::sleep(POLL_INTERVAL);
         };
         drop(progress);
 
-        for line in said.lines() {
+        for line in log_text.lines() {
             if let Some(start) = line.find(LOG_PREFIX).or(line.find(WAITS)) {
                 io.notice(&line[start..]);
             }
@@ -167,8 +169,8 @@ fn join_deadline(args: &StartArgs) -> Option<Instant> {
 
 /// Opens a log, and creates its directory if that is missing.
 ///
-/// Nodes on one host may share the directory, but must not take each other's lines for their own. A node inherits the lock on its log,
-/// so a second one gets `server-2.log`.
+/// Nodes on one host may share the directory, but must not take each other's lines for their own. A node inherits the
+/// lock on its log, so a second one gets `server-2.log`.
 fn open(dir: &Path, name: &str) -> (PathBuf, io::Result<File>) {
     let (mut opened, mut count) = (open_file(dir, name), 1);
     while opened.1.as_ref().is_ok_and(|log| matches!(log.try_lock(), Err(fs::TryLockError::WouldBlock))) {

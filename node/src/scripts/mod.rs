@@ -34,7 +34,8 @@ pub enum Script {
     DumpLog(dump::kafka::DumpLogArgs),
     /// Start a controller from ZooKeeper's file; brokers find it through zookeeper.connect.
     ///
-    /// It runs in the background, unless it is typed at a terminal without -daemon, or is the main process of a service or container.
+    /// It runs in the background, unless it is typed at a terminal without -daemon, or is the main process of a service
+    /// or container.
     #[command(
         name = "zookeeper-server-start",
         override_usage = "zookeeper-server-start [-daemon] zookeeper.properties"

@@ -8,8 +8,8 @@ use cli::failure::Failure;
 /// The options of `kafka-server-start`: Kafka's, and all of `ringlog start`.
 #[derive(Clone, Debug, Args)]
 pub struct ServerStartArgs {
-    /// Run in the background, with a log in $LOG_DIR, or in `logs` next to this script's directory; the command returns when clients can
-    /// connect or the node waits for a quorum, or reports why it did not start.
+    /// Run in the background, with a log in $LOG_DIR, or in `logs` next to this script's directory; the command returns
+    /// when clients can connect or the node waits for a quorum, or reports why it did not start.
     #[arg(long)]
     daemon: bool,
     /// Print the compatible Kafka version.

@@ -102,7 +102,7 @@ impl fmt::Display for Broker {
     }
 }
 
-/// A user's name, or the number where it has none here.
+/// A user's name, or the id if it has none.
 fn name_of(uid: u32) -> String {
     let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let has_it = |line: &&str| line.split(':').nth(2) == Some(uid.to_string().as_str());
@@ -177,7 +177,8 @@ fn is_selected(args: &ServerStopArgs, broker: &Broker) -> bool {
         && args.process_role.is_none_or(|role| has_role(broker, role))
 }
 
-/// A standalone broker has both roles. A node whose settings cannot be read has neither, so that it is not stopped by mistake.
+/// A standalone broker has both roles. A node whose settings cannot be read has neither, so that it is not stopped by
+/// mistake.
 fn has_role(broker: &Broker, role: Role) -> bool {
     let Ok(config) = Config::load(&broker.args) else { return false };
     config.cluster.is_none_or(|cluster| match role {

@@ -1,4 +1,5 @@
-//! `zookeeper-server-start`, `zookeeper-server-stop` and `zkServer`: they manage a [controller](crate::ensemble::controller).
+//! `zookeeper-server-start`, `zookeeper-server-stop` and `zkServer`: they manage a
+//! [controller](crate::ensemble::controller).
 
 use super::background::{self, Daemon, variable};
 use super::{Ignored, Script, Todo, stop};
@@ -39,8 +40,8 @@ enum Action {
 
 /// `zookeeper-server-start [-daemon] FILE`.
 ///
-/// In earlier releases it did nothing and succeeded, and scripts for a single broker rely on that. So it fails only for an ensemble,
-/// and does not block a script.
+/// In earlier releases it did nothing and succeeded, and scripts for a single broker rely on that. So it fails only for
+/// an ensemble, and does not block a script.
 pub(super) fn server_start(args: &Ignored) -> Todo {
     const GO_ON: &str = "a single broker needs no ZooKeeper, so continue with kafka-server-start";
     let is_daemon = |word: &OsString| word == "-daemon" || word == "--daemon";
@@ -219,7 +220,8 @@ fn pid_file(cfg: &ZooCfg) -> PathBuf {
     variable("ZOOPIDFILE").unwrap_or_else(|| cfg.data_dir.join("zookeeper_server.pid"))
 }
 
-/// The holder of the file's lock. The number in the file is for service managers: after a crash it may be another process's.
+/// The holder of the file's lock. The number in the file is for service managers: after a crash it may be another
+/// process's.
 fn running(cfg: &ZooCfg) -> Option<i32> {
     sys::lock_holder(&File::open(pid_file(cfg)).ok()?).filter(|pid| *pid > 0)
 }

@@ -1,8 +1,9 @@
 //! Keeps connections and memory for other brokers on an inter-broker listener that clients share.
 //!
-//! [`Admission`] lets a broker's address pass the connection limits. Clients may run at that address too, so the client id of the first
-//! request decides: a broker keeps its connection, and is read even while memory is short. A client that is over a limit is closed.
-//! Any client can send such an id, so the [`Grants`] are bounded by the number of registered brokers.
+//! [`Admission`] lets a broker's address pass the connection limits. Clients may run at that address too, so the client
+//! id of the first request decides: a broker keeps its connection, and is read even while memory is short. A client
+//! that is over a limit is closed. Any client can send such an id, so the [`Grants`] are bounded by the number of
+//! registered brokers.
 
 use super::Shard;
 use crate::cluster::addresses::NodeAddresses;
@@ -22,7 +23,8 @@ const FIRST_REQUEST_BYTES: usize = 1;
 const BROKER_BYTES: usize = 8 << 20;
 /// The same for its further connections: an incremental Fetch, or a transaction marker.
 const FURTHER_BYTES: usize = 64 << 10;
-/// The connections of one broker that get [`BROKER_BYTES`], and those that get [`FURTHER_BYTES`]. The shards divide them.
+/// The connections of one broker that get [`BROKER_BYTES`], and those that get [`FURTHER_BYTES`]. The shards divide
+/// them.
 const PER_BROKER: [usize; 2] = [8, 512];
 /// A shard's minimum share of those.
 const SHARE_MIN: [usize; 2] = [1, 64];
@@ -91,7 +93,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Notes a connection at a broker listener. One that has served requests on another shard is not new, and was within the limits.
+    /// Notes a connection at a broker listener. One that has served requests on another shard is not new, and was
+    /// within the limits.
     pub(super) fn await_identity(&mut self, conn: ConnId, peer: SocketAddr, local: SocketAddr, is_new: bool) {
         let admission = self.unidentified.admission.as_ref();
         let Some(checked) = admission.and_then(|it| it.check_broker(peer.ip(), local)) else { return };
@@ -126,7 +129,8 @@ impl Shard {
     }
 }
 
-/// Whether a request has the client id of a Ringlog node, `ringlog-1`, or of a Kafka broker, such as `broker-1-fetcher-0`.
+/// Whether a request has the client id of a Ringlog node, `ringlog-1`, or of a Kafka broker, such as
+/// `broker-1-fetcher-0`.
 fn is_from_broker(request: &[u8]) -> bool {
     // The client id follows the key, the version, the correlation id and its own length.
     let Some((&[.., high, low], rest)) = request.split_first_chunk::<10>() else { return false };

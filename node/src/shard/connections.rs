@@ -70,7 +70,8 @@ impl Shard {
         self.broker.handle(input, now);
     }
 
-    /// Serves a request, and charges `weight` times its duration to the connection's `request_percentage` quota, if it has one.
+    /// Serves a request, and charges `weight` times its duration to the connection's `request_percentage` quota, if it
+    /// has one.
     fn serve_timed(&mut self, conn: broker::ConnId, weight: u64, serve: impl FnOnce(&mut Broker<EngineStore>)) {
         let started = (weight > 0 && self.broker.may_have_request_quota(conn)).then(|| self.io.now());
         serve(&mut self.broker);

@@ -1,5 +1,5 @@
-//! Carries out the broker's effects: responses, messages to other shards, disk reads and cluster I/O. It also passes the
-//! logs' events back to the broker.
+//! Carries out the broker's effects: responses, messages to other shards, disk reads and cluster I/O. It also passes
+//! the logs' events back to the broker.
 //!
 //! Appends and truncations are not effects: the broker calls the store directly. Their disk I/O starts in
 //! `drive_logs`, and their completion reaches the broker as a log event.

@@ -12,7 +12,8 @@ use engine::io::Op;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// How long a probe waits for preallocated space to be released. The wait counts as the disk's latency, and must not look like a hang.
+/// How long a probe waits for preallocated space to be released. The wait counts as the disk's latency, and must not
+/// look like a hang.
 const RELEASE_MS: u64 = 200;
 
 /// The log directories in which this process has written a probe.

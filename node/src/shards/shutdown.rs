@@ -1,4 +1,5 @@
-//! Supervises a shutdown from outside the shards: the signal thread starts it, and the main thread watches its progress.
+//! Supervises a shutdown from outside the shards: the signal thread starts it, and the main thread watches its
+//! progress.
 
 use super::{Report, ShardsError, system};
 use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};

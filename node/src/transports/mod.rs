@@ -1,4 +1,5 @@
-//! Turns the configuration into each shard's [`Binding`]s. The rest of a running node knows only the `transport` interface.
+//! Turns the configuration into each shard's [`Binding`]s. The rest of a running node knows only the `transport`
+//! interface.
 //!
 //! TCP and QUIC share port numbers, so [`endpoints`] binds them together, through [`listen`]. [`quic_tls`] reads QUIC's
 //! TLS settings, and [`quic`] loads the certificates.
@@ -28,10 +29,12 @@ use transport_tcp::{TcpBinding, TcpDialer, TcpTransport};
 /// One shard's bindings. TCP's is the first.
 pub(crate) type Bindings = Vec<Box<dyn Binding>>;
 
-/// The certificates and keys that the built-in transports need before the shards start. TCP's are part of the configuration.
+/// The certificates and keys that the built-in transports need before the shards start. TCP's are part of the
+/// configuration.
 pub(crate) type Prepared = quic::Quic;
 
-/// The bindings of each shard: TCP, QUIC, then the `plugins`. The `additional` sockets are those of the controller's other listeners.
+/// The bindings of each shard: TCP, QUIC, then the `plugins`. The `additional` sockets are those of the controller's
+/// other listeners.
 pub(crate) fn bindings(
     settings: &ShardSettings,
     sockets: &[BoundListener],

@@ -29,7 +29,7 @@ pub enum QuicError {
     Kept {
         /// Its file.
         path: PathBuf,
-        /// What is wrong.
+        /// Why it cannot be loaded.
         why: TlsError,
     },
     /// A new self-signed certificate cannot be written.

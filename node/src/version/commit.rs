@@ -1,5 +1,5 @@
-//! Finds the commit of a checkout, for the build script. It reads `.git` itself: `cargo install --git` works without the `git` program,
-//! and `git` would report an enclosing repository for an unpacked source archive.
+//! Finds the commit of a checkout, for the build script. It reads `.git` itself: `cargo install --git` works without
+//! the `git` program, and `git` would report an enclosing repository for an unpacked source archive.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,8 @@ use std::process::Command;
 
 const DIGITS: usize = 8;
 
-/// The abbreviated commit that is checked out in `root`. `watch` gets existing paths, one of which changes when the commit does.
+/// The abbreviated commit that is checked out in `root`. `watch` gets existing paths, one of which changes when the
+/// commit does.
 pub(crate) fn of_checkout(root: &Path, mut watch: impl FnMut(&Path)) -> Option<String> {
     // In a linked worktree, `.git` is a file that names the directory, and the branches are in the common directory.
     let git = follow(root, ".git", "gitdir: ").unwrap_or_else(|| root.join(".git"));

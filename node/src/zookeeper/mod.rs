@@ -1,5 +1,5 @@
-//! `zookeeper.listener`: a thread of its own, off the shards, that shows the newest metadata image to ZooKeeper's clients. The
-//! protocol is in the crate `zookeeper`.
+//! `zookeeper.listener`: a thread of its own, off the shards, that shows the newest metadata image to ZooKeeper's
+//! clients. The protocol is in the crate `zookeeper`.
 
 mod sockets;
 mod view;
@@ -60,7 +60,8 @@ impl ZooKeeper {
         STARTED.get().cloned().map_or_else(|| Self::spawn(plan, None), Ok)
     }
 
-    /// Starts the client port of a controller that stands in for a ZooKeeper server. `conf` is its response to that four-letter word.
+    /// Starts the client port of a controller that stands in for a ZooKeeper server. `conf` is its response to that
+    /// four-letter word.
     pub(crate) fn start_before_boot(plan: &Plan, conf: String) -> Result<(), ZooKeeperError> {
         assert!(STARTED.set(Self::spawn(plan, Some(conf))?).is_ok(), "a process runs one node");
         Ok(())
@@ -86,7 +87,7 @@ impl ZooKeeper {
     /// Hands an image over, without waiting for the thread.
     pub fn show(&self, image: &Arc<MetadataImage>) {
         if self.swap(Some(Arc::clone(image))).is_none() {
-            // A socket that is full wakes the thread as well.
+            // A full socket already has a wake-up pending.
             let _ = self.wake.send(&[0]);
         }
     }

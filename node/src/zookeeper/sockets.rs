@@ -1,5 +1,5 @@
-//! The sockets of ZooKeeper's clients, under `poll`: there are few. A turn reads and writes each at most once, so that a busy
-//! client starves no other.
+//! The sockets of ZooKeeper's clients, under `poll`: there are few. A turn reads and writes each at most once, so that
+//! a busy client starves no other.
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

@@ -1,4 +1,5 @@
-//! Finds out whether a running cluster has a voter at this node's controller address, before the node creates a cluster there.
+//! Finds out whether a running cluster has a voter at this node's controller address, before the node creates a cluster
+//! there.
 //!
 //! A first node names no other controller, so nothing on its empty or outdated disk shows that it has had peers. But
 //! those peers keep sending it Vote and BeginQuorumEpoch requests, which only a voter gets. Nodes that merely wait to

@@ -37,7 +37,8 @@ const LOOPBACK: &str = "127.0.0.1";
 /// The range that port 0 chooses from. It is below the kernel's ephemeral ports, so that a restarted node finds its
 /// port free.
 const FREE_PORTS: Range<u16> = 10_000..32_000;
-/// The distance between the first ports that port 0 tries. Clusters of a few nodes then do not meet at their HTTP ports either.
+/// The distance between the first ports that port 0 tries. Clusters of a few nodes then do not meet at their HTTP ports
+/// either.
 const FREE_PORTS_STEP: usize = 100;
 /// The HTTP listeners, with the first node's port if its broker has the default one.
 const HTTP_PORTS: [(&str, u16); 2] = [("admin.listener", 9644), ("metrics.listener", 9404)];
@@ -248,8 +249,8 @@ impl Layout {
         Address::new(LOOPBACK, self.first.port + self.node_count + (id - 1))
     }
 
-    /// Gives a node the HTTP listeners that its file lacks, so that they are the same at every start. A port that is in use or
-    /// `chosen` for another node is replaced by the next free one.
+    /// Gives a node the HTTP listeners that its file lacks, so that they are the same at every start. A port that is in
+    /// use or `chosen` for another node is replaced by the next free one.
     fn with_http_ports(&self, mut text: String, id: u16, chosen: &mut Vec<u16>) -> String {
         let entries = cli::properties::parse(text.as_bytes()).unwrap_or_default();
         let is_set = |key: &str| entries.iter().any(|entry| entry.key == key);
@@ -333,8 +334,8 @@ impl Layout {
                 scripts::program()?.args(["format", &format!("--cluster-id={cluster_id}")]).arg(&properties).output();
             let done = done.map_err(at(&properties))?;
             if !done.status.success() {
-                let said = String::from_utf8_lossy(&done.stderr);
-                return Err(Failure::failed(format!("node {id} cannot be formatted:\n{}", said.trim_end())));
+                let stderr = String::from_utf8_lossy(&done.stderr);
+                return Err(Failure::failed(format!("node {id} cannot be formatted:\n{}", stderr.trim_end())));
             }
         }
         Ok(())

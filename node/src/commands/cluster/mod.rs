@@ -38,16 +38,17 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 pub enum ClusterCommand {
     /// Start several nodes on this machine, each a process, until Ctrl-C.
     ///
-    /// Each has DIR/node-N with its server.properties, server.log, pid and data. Restart a killed node with `ringlog start
-    /// DIR/node-N/server.properties`. A second run on the same DIR resumes the same cluster.
+    /// Each has DIR/node-N with its server.properties, server.log, pid and data. Restart a killed node with `ringlog
+    /// start DIR/node-N/server.properties`. A second run on the same DIR resumes the same cluster.
     Start(ClusterStartArgs),
     /// Print the nodes, the quorum, the partitions that are offline or under-replicated, and why.
     Status(StatusArgs),
     /// Restore the controller quorum after most controllers have lost their disks.
     ///
-    /// Run it on one surviving controller while all nodes are stopped. It reports which partitions survive, asks for confirmation,
-    /// and makes this node the only voter. It is safe to interrupt and to repeat. At its start, the node takes the newest metadata
-    /// of all surviving nodes. Retention is suspended until you run the command with --finish.
+    /// Run it on one surviving controller while all nodes are stopped. It reports which partitions survive, asks for
+    /// confirmation, and makes this node the only voter. It is safe to interrupt and to repeat. At its start, the node
+    /// takes the newest metadata of all surviving nodes. Retention is suspended until you run the command with
+    /// --finish.
     Recover(RecoverArgs),
     /// Even out replicas and leaders, repair rack placement, and relieve full disks.
     Rebalance(JobArgs),
@@ -76,7 +77,8 @@ pub struct ClusterStartArgs {
     /// [default: 127.0.0.1:9092, or what DIR has].
     #[arg(long, value_name = "HOST:PORT", value_parser = layout::address)]
     listen: Option<cli::client::Address>,
-    /// Enable TLS with a generated CA, SASL/SCRAM authentication, ACLs and a user `admin`; prints the client configuration.
+    /// Enable TLS with a generated CA, SASL/SCRAM authentication, ACLs and a user `admin`; prints the client
+    /// configuration.
     #[arg(long)]
     secure: bool,
     /// A property to persist in every node's server.properties; may be repeated.
@@ -190,7 +192,7 @@ fn stop(nodes: &mut [Process], stops: &Receiver<()>, end: &mut Instant) -> Vec<F
     nodes.iter_mut().filter_map(|node| node.finish().err()).collect()
 }
 
-/// An error as the failure of this file.
+/// Converts an error about `path` into a command's failure.
 fn at<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> Failure {
     move |error| Failure::failed(error.to_string()).within(path)
 }

@@ -138,8 +138,8 @@ impl Process {
 
     /// Where the log is, and its last lines.
     pub(super) fn log_tail(&self) -> String {
-        let said = self.log_text();
-        let last = said.lines().skip(said.lines().count().saturating_sub(LAST_LINES));
+        let log_text = self.log_text();
+        let last = log_text.lines().skip(log_text.lines().count().saturating_sub(LAST_LINES));
         last.fold(format!("its log is {}", self.files.log.display()), |text, line| text + "\n  " + line)
     }
 
@@ -149,8 +149,8 @@ impl Process {
         Some(self.log_text().lines().filter_map(|line| line.strip_prefix(&prefix)).next_back()?.trim().to_owned())
     }
 
-    /// The token that allows changes in its console, unless that has logins or `admin.token`. A node keeps the token out of its log,
-    /// and writes it to a file on request.
+    /// The token that allows changes in its console, unless that has logins or `admin.token`. A node keeps the token
+    /// out of its log, and writes it to a file on request.
     pub(super) fn console_token(&self) -> Option<String> {
         let url = self.url("console")?;
         let address = url.strip_prefix("http://")?.trim_end_matches('/');

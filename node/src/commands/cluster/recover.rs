@@ -1,5 +1,5 @@
-//! `ringlog cluster recover`: makes a stopped controller the only voter, after a majority of the controllers has lost its disks.
-//! With `--merge` it rebuilds the controller's damaged metadata log instead. `--finish` is `cli`'s.
+//! `ringlog cluster recover`: makes a stopped controller the only voter, after a majority of the controllers has lost
+//! its disks. With `--merge` it rebuilds the controller's damaged metadata log instead. `--finish` is `cli`'s.
 
 use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
@@ -46,8 +46,8 @@ pub struct RecoverArgs {
     /// The nodes whose disks are lost; the recovery waits for the others [default: all other voters].
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     lost: Vec<i32>,
-    /// Instead, rebuild this node's damaged metadata log, and keep the voters. Each DIR holds copies of another node's meta.properties
-    /// and __cluster_metadata-0* directories, which may be damaged too.
+    /// Instead, rebuild this node's damaged metadata log, and keep the voters. Each DIR holds copies of another node's
+    /// meta.properties and __cluster_metadata-0* directories, which may be damaged too.
     #[arg(long, value_name = "DIR,…", value_delimiter = ',', conflicts_with = "lost")]
     merge: Vec<PathBuf>,
     /// Once the cluster runs again, confirm its topics and settings, and resume retention.

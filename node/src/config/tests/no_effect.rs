@@ -96,7 +96,8 @@ fn a_setting_without_effect_on_this_node_is_reported() {
     }
 }
 
-/// The table's claim that a key has an effect needs code that reads it; any other key is reported or refused at the start.
+/// The table's claim that a key has an effect needs code that reads it; any other key is reported or refused at the
+/// start.
 #[test]
 fn every_key_is_read_or_reported() {
     use table::Fate;

@@ -1,5 +1,5 @@
-//! The topics that clients were allowed lately. A producer asks the same thousands of times a second, and a decision among many rules costs
-//! a sixth of a small request. Refusals are not kept: each is a line of the audit log.
+//! A cache of the topic authorizations that succeeded. A producer repeats the same check thousands of times per second,
+//! and with many ACLs it costs a sixth of a small request. Denials are not cached, because each goes to the audit log.
 
 use crate::Client;
 use crate::client::Identity;
@@ -9,16 +9,16 @@ use std::cell::RefCell;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Permissions that a shard keeps; a new one takes the place that its hash names.
-const PLACES: usize = 4096;
+/// The size of the cache. It is direct-mapped: a new entry replaces the one with the same hash.
+const SLOTS: usize = 4096;
 
-/// One shard's: the rules, what they have allowed, and the place that was asked for last.
+/// One shard's cache: the ACLs that it is valid for, its slots, and the slot that was used last.
 #[derive(Debug, Default)]
 pub(crate) struct Granted(RefCell<(Arc<Acls>, Vec<Option<Grant>>, usize)>);
 
 #[derive(Debug)]
 struct Grant {
-    /// Held, so that its address stays its own.
+    /// Compared by address. Holding it keeps the address from being reused.
     identity: Option<Arc<Identity>>,
     host: IpAddr,
     key: ApiKey,
@@ -26,40 +26,44 @@ struct Grant {
 }
 
 impl Granted {
-    /// Whether `rules` let a client name a topic in requests of `key`; `decide` says so where that is not known.
+    /// Whether `acls` let a client use a topic in the API `key`. On a cache miss, `decide` is called.
     pub(super) fn allows(
         &self,
-        rules: &Arc<Acls>,
+        acls: &Arc<Acls>,
         client: &Client,
         key: ApiKey,
         topic: &str,
         decide: impl FnOnce() -> bool,
     ) -> bool {
-        let (known, grants, last) = &mut *self.0.borrow_mut();
-        if !Arc::ptr_eq(known, rules) || grants.is_empty() {
-            *known = Arc::clone(rules);
+        let (cached_acls, grants, last) = &mut *self.0.borrow_mut();
+        if !Arc::ptr_eq(cached_acls, acls) || grants.is_empty() {
+            *cached_acls = Arc::clone(acls);
             grants.clear();
-            grants.resize_with(PLACES, || None);
+            grants.resize_with(SLOTS, || None);
         }
+
         let host = client.peer.ip();
         let address = |identity: &Option<Arc<Identity>>| identity.as_ref().map(Arc::as_ptr);
         let is_same = |it: &Grant| {
             (address(&it.identity), it.host, it.key, &*it.topic) == (address(&client.identity), host, key, topic)
         };
-        // A connection's requests come in a row, so most need no hash.
+
+        // A connection's requests arrive consecutively, so most need no hash.
         if grants[*last].as_ref().is_some_and(is_same) {
             return true;
         }
+
         let seed = usize::from(client.peer.port()) ^ (key as usize) << 8;
-        *last = topic.bytes().fold(seed, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())) % PLACES;
-        let place = &mut grants[*last];
-        if place.as_ref().is_some_and(is_same) {
+        *last = topic.bytes().fold(seed, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())) % SLOTS;
+        let slot = &mut grants[*last];
+        if slot.as_ref().is_some_and(is_same) {
             return true;
         }
+
         let is_allowed = decide();
         // No topic has a longer name.
         if is_allowed && topic.len() <= usize::from(u8::MAX) {
-            *place = Some(Grant { identity: client.identity.clone(), host, key, topic: topic.into() });
+            *slot = Some(Grant { identity: client.identity.clone(), host, key, topic: topic.into() });
         }
         is_allowed
     }
@@ -70,19 +74,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_permission_is_of_one_client_key_and_topic_and_ends_with_its_rules() {
+    fn an_entry_covers_one_client_api_and_topic_until_the_acls_change() {
         let at = |host: &str| Client::new(format!("{host}:7").parse().unwrap(), "10.0.0.9:9".parse().unwrap());
-        let (granted, rules, alice) =
+        let (granted, acls, alice) =
             (Granted::default(), Arc::default(), at("10.0.0.1").with_subject(Some("a".into())));
-        let is_kept =
-            |rules: &Arc<Acls>, client: &Client, key, topic| granted.allows(rules, client, key, topic, || false);
-        // "Aa" and "BB" have the same place.
-        assert!(granted.allows(&rules, &alice, ApiKey::Produce, "Aa", || true));
-        assert!(is_kept(&rules, &alice, ApiKey::Produce, "Aa"));
-        assert!(!is_kept(&rules, &alice, ApiKey::Produce, "BB") && !is_kept(&rules, &alice, ApiKey::Fetch, "Aa"));
+        let is_cached =
+            |acls: &Arc<Acls>, client: &Client, key, topic| granted.allows(acls, client, key, topic, || false);
+        // "Aa" and "BB" have the same hash.
+        assert!(granted.allows(&acls, &alice, ApiKey::Produce, "Aa", || true));
+        assert!(is_cached(&acls, &alice, ApiKey::Produce, "Aa"));
+        assert!(!is_cached(&acls, &alice, ApiKey::Produce, "BB") && !is_cached(&acls, &alice, ApiKey::Fetch, "Aa"));
         for other in [at("10.0.0.1"), Client { identity: alice.identity.clone(), ..at("10.0.0.2") }] {
-            assert!(!is_kept(&rules, &other, ApiKey::Produce, "Aa"));
+            assert!(!is_cached(&acls, &other, ApiKey::Produce, "Aa"));
         }
-        assert!(!is_kept(&Arc::default(), &alice, ApiKey::Produce, "Aa"));
+        assert!(!is_cached(&Arc::default(), &alice, ApiKey::Produce, "Aa"));
     }
 }

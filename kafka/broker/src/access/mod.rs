@@ -1,8 +1,8 @@
-//! Whether a client may do what it asks. [`Rights`] is the table of what each API needs, [`Access`] asks the authorizer by it, and
-//! `audit` writes down what came of that.
+//! Authorization. [`Rights`] is the table of the ACL operations that each API needs, `Access` checks a request against
+//! it, and `audit` logs the decisions.
 //!
-//! Handlers get topics from an `Access` alone. Groups and transactional ids are checked on the way to their coordinators, rights to the
-//! cluster before a handler runs, and changes where they are planned.
+//! Handlers can look up topics only through an `Access`. Groups and transactional ids are authorized on the way to
+//! their coordinators, cluster operations before a handler runs, and metadata changes where they are planned.
 
 mod audit;
 mod granted;
@@ -22,24 +22,25 @@ use security::acl::{Asker, Authorizer, CLUSTER, Operation, Resource, Verdict};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// In place of the operations that a client may do (KIP-430), where it has not asked.
+/// The value of `authorized_operations` (KIP-430) if the client has not requested them.
 pub(crate) const NOT_ASKED: i32 = i32::MIN;
 
-/// One client's rights in one request.
+/// The authorizer for one client's request.
 #[derive(Clone, Copy)]
 pub(crate) struct Access<'a> {
     image: &'a MetadataImage,
     client: &'a Client,
     key: ApiKey,
-    /// In place of the key's.
+    /// Overrides the permissions that the API key needs.
     rights: Option<&'static Rights>,
-    /// With the time. None where a list is filtered: what is left out of it was not asked for.
+    /// The audit log and the current time. `None` while a list is filtered, because the client did not request what is
+    /// left out.
     audit: Option<(&'a Audit, u64)>,
     granted: Option<&'a Granted>,
 }
 
 impl<'a> Access<'a> {
-    /// By the rules of `image`.
+    /// Authorizes against the ACLs in `image`.
     pub(crate) fn new(image: &'a MetadataImage, client: &'a Client, key: ApiKey) -> Self {
         Access { image, client, key, rights: None, audit: None, granted: None }
     }
@@ -48,18 +49,18 @@ impl<'a> Access<'a> {
         Access { audit: Some((audit, now_ms)), ..self }
     }
 
-    /// The same, reusing earlier decisions about topics.
+    /// Reuses earlier decisions about topics.
     #[inline]
     pub(crate) fn cached(self, granted: &'a Granted) -> Self {
         Access { granted: Some(granted), ..self }
     }
 
-    /// The same without lines in the audit log.
+    /// Does not write to the audit log.
     pub(crate) fn quietly(self) -> Self {
         Access { audit: None, ..self }
     }
 
-    /// The same for a request that only nodes send.
+    /// Requires the permissions of a broker, for a request that only brokers send.
     pub(crate) fn as_node(self) -> Self {
         Access { rights: Some(&OF_NODES), granted: None, ..self }
     }
@@ -77,13 +78,13 @@ impl<'a> Access<'a> {
         self.rights.copied().unwrap_or(Rights::of(self.key))
     }
 
-    /// Whether the client may do this, whatever the table says.
+    /// Whether the ACLs allow this operation, regardless of what the API needs.
     pub(crate) fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         let Some(authorizer) = self.authorizer().filter(|_| self.client.principal() != loopback::NODE_PRINCIPAL) else {
             return true;
         };
         let verdict = match authorizer.decide(&self.image.clients().acls, self.asker(), operation, resource, name) {
-            // That no rule is known says nothing before the metadata is.
+            // Until the metadata is loaded, the absence of an ACL proves nothing.
             Verdict::DefaultAllow if self.image.version() == 0 => Verdict::DefaultDeny,
             verdict => verdict,
         };
@@ -104,7 +105,7 @@ impl<'a> Access<'a> {
         })
     }
 
-    /// What the request needs of the cluster, if anything.
+    /// Authorizes the operation on the cluster that the API needs, if any.
     #[inline]
     pub(crate) fn cluster(&self) -> Result<(), ErrorCode> {
         if self.authorizer().is_none() { Ok(()) } else { self.authorize_cluster() }
@@ -116,7 +117,8 @@ impl<'a> Access<'a> {
         if may { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
     }
 
-    /// What it needs of a topic, be there one of that name or not: a stranger does not learn which there are.
+    /// Authorizes the API's operation on a topic. The topic need not exist, so an unauthorized client cannot find out
+    /// whether it does.
     #[inline]
     pub(crate) fn topic_name(&self, name: &str) -> Result<(), ErrorCode> {
         if self.authorizer().is_none() { Ok(()) } else { self.authorize_topic(name) }
@@ -136,36 +138,36 @@ impl<'a> Access<'a> {
         if may { Ok(()) } else { Err(ErrorCode::TopicAuthorizationFailed) }
     }
 
-    /// The topic of that name.
+    /// Authorizes and looks up a topic by name.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
         self.topic_ref(name).cloned()
     }
 
-    /// The same without touching the reference count, which all cores share.
+    /// Like [`Access::topic`], without touching the reference count, which all cores share.
     #[inline]
     pub(crate) fn topic_ref(&self, name: &str) -> Result<&'a Arc<TopicImage>, ErrorCode> {
         self.topic_name(name)?;
         self.image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 
-    /// The topic of that id. Ids cannot be guessed, so everybody is told that there is none.
+    /// Looks up and authorizes a topic by id. Ids cannot be guessed, so any client may learn that one is unknown.
     pub(crate) fn topic_by_id(&self, id: Uuid) -> Result<Arc<TopicImage>, ErrorCode> {
         self.topic_ref_by_id(id).cloned()
     }
 
-    /// The same without touching the reference count.
+    /// Like [`Access::topic_by_id`], without touching the reference count.
     #[inline]
     pub(crate) fn topic_ref_by_id(&self, id: Uuid) -> Result<&'a Arc<TopicImage>, ErrorCode> {
         let topic = self.image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
         self.topic_name(&topic.name).map(|()| topic)
     }
 
-    /// What it needs of a group.
+    /// Authorizes the API's operation on a group.
     pub(crate) fn group(&self, id: &str) -> Result<(), ErrorCode> {
         self.check(self.rights().group, Resource::Group, id, ErrorCode::GroupAuthorizationFailed)
     }
 
-    /// What it needs of a transactional id.
+    /// Authorizes the API's operation on a transactional id.
     pub(crate) fn transactional_id(&self, id: &str) -> Result<(), ErrorCode> {
         self.check(
             self.rights().transactional_id,
@@ -175,7 +177,7 @@ impl<'a> Access<'a> {
         )
     }
 
-    /// What it needs of a resource with a configuration, by the number of its type.
+    /// Authorizes the API's operation on a configuration resource, whose type is `kind`.
     pub(crate) fn configs(&self, kind: i8, name: &str) -> Result<(), ErrorCode> {
         use crate::config::resource::ResourceType;
         match ResourceType::of(kind) {
@@ -210,16 +212,16 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// What the client may do with a resource, a bit for each operation, if it `has_asked`.
-    pub(crate) fn operations(&self, has_asked: bool, resource: Resource, name: &str) -> i32 {
+    /// The `authorized_operations` of a resource (KIP-430): one bit for each allowed operation.
+    pub(crate) fn operations(&self, is_requested: bool, resource: Resource, name: &str) -> i32 {
         let allowed = resource.operations().iter().filter(|it| self.quietly().may(**it, resource, name));
-        if has_asked { allowed.fold(0, |bits, it| bits | 1 << *it as i32) } else { NOT_ASKED }
+        if is_requested { allowed.fold(0, |bits, it| bits | 1 << *it as i32) } else { NOT_ASKED }
     }
 
-    /// The same for the cluster, where it is told nothing unless it may describe that.
-    pub(crate) fn cluster_operations(&self, has_asked: bool) -> i32 {
-        let is_hidden = has_asked && !self.may_on_cluster(Operation::Describe);
-        if is_hidden { 0 } else { self.operations(has_asked, Resource::Cluster, CLUSTER) }
+    /// The `authorized_operations` of the cluster. They are empty without DESCRIBE on it.
+    pub(crate) fn cluster_operations(&self, is_requested: bool) -> i32 {
+        let is_hidden = is_requested && !self.may_on_cluster(Operation::Describe);
+        if is_hidden { 0 } else { self.operations(is_requested, Resource::Cluster, CLUSTER) }
     }
 }
 

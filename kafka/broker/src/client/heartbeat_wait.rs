@@ -1,52 +1,52 @@
-//! Which clients may be kept waiting for the answer to a heartbeat that has nothing to tell them (`group.heartbeat.hold.ms`), by
-//! the name and version that they give with ApiVersions, and the heartbeat of a connection that may be waiting. Who waits for what,
-//! and how long, is `group::hold`.
+//! Which clients tolerate a delayed response to a group heartbeat (`group.heartbeat.hold.ms`), by the software name and
+//! version in their ApiVersions request. `group::hold` decides when to delay, and for how long.
 //!
-//! A client is here only if nothing that it sends ever waits behind a heartbeat, by its source and however it is configured; all others are
-//! answered at once, as by Kafka. librdkafka holds everything back with `max.in.flight=1`, kafkajs awaits its heartbeats between
-//! batches, and franz-go, sarama and kafka-go leave a group only after the answer to the heartbeat before.
+//! A client is listed only if its source shows that no request ever waits behind a heartbeat, in any configuration. All
+//! others get their responses at once, as from Kafka. librdkafka blocks all requests with `max.in.flight=1`, kafkajs
+//! awaits its heartbeats between batches, and franz-go, sarama and kafka-go leave a group only after the previous
+//! heartbeat's response.
 
 use crate::io::ShardId;
 
-/// In which protocols the heartbeats of a client may wait.
+/// The group protocols in which a client's heartbeat responses may be delayed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HeartbeatWait {
-    /// In none: it is not known, or does nothing else meanwhile.
+    /// None: the client is unknown, or is blocked meanwhile.
     #[default]
     None,
-    /// In the classic protocol: the next heartbeat comes when its time has come, and everything else at once.
+    /// The classic protocol: the client sends its next heartbeat on schedule, and other requests at once.
     Classic,
-    /// In the consumer protocol, too: everything but the next heartbeat comes at once, leaving included.
+    /// The consumer protocol too: the client sends everything but the next heartbeat at once, even a leave.
     Both,
 }
 
 impl HeartbeatWait {
-    /// Of the client whose software has this name and version (KIP-511).
+    /// The tolerance of the client software with this name and version (KIP-511).
     pub(crate) fn of(software: &str, version: &str) -> HeartbeatWait {
         let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());
         match (software, numbers.next(), numbers.next()) {
             // Up to 3.7 a member of the consumer protocol cannot leave while a heartbeat is under way.
             ("apache-kafka-java", Some(3), Some(8..)) | ("apache-kafka-java", Some(4), _) => HeartbeatWait::Both,
-            // Other vendors count differently.
+            // Other vendors number their releases differently.
             ("apache-kafka-java", ..) => HeartbeatWait::Classic,
             _ => HeartbeatWait::None,
         }
     }
 }
 
-/// What ends the wait of a heartbeat on its connection.
+/// An event on a connection that ends the delay of its heartbeat response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// Another request came behind it, whose answer cannot overtake.
+    /// Another request has arrived, whose response cannot overtake the heartbeat's.
     NextRequest,
-    /// The connection is gone. It may be that the client would not wait.
+    /// The connection was closed, possibly because the client would not wait.
     Closed,
 }
 
-/// A heartbeat of a connection that was not answered yet, and may be waiting.
+/// A connection's heartbeat that has no response yet, and may be delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpenHeartbeat {
-    /// The request.
+    /// The request's sequence number.
     pub(crate) seq: u64,
     /// The shard of its group.
     pub(crate) owner: ShardId,

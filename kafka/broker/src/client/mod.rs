@@ -1,5 +1,5 @@
-//! Who asks: what is known of the client at the other end of a connection. It travels whole with a request that another shard
-//! serves, and with a connection that moves.
+//! The client at the other end of a connection: its addresses and identity. A copy travels with each request that
+//! another shard serves, and with a connection that moves.
 
 pub mod heartbeat_wait;
 pub mod loopback;
@@ -11,34 +11,34 @@ use security::acl::ANONYMOUS;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Who a client has proven to be.
+/// An authenticated identity.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Identity {
     /// As `User:name`.
     pub principal: String,
-    /// It has shown a delegation token, and so gets no other.
+    /// It has authenticated with a delegation token, and so may not create others.
     pub by_token: bool,
 }
 
-/// A client, as its connection knows it.
+/// The client of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
     /// Its address.
     pub peer: SocketAddr,
-    /// Our address as the client reached it: what a wildcard listener advertises.
+    /// The local address that the client connected to. A wildcard listener advertises it.
     pub local: SocketAddr,
-    /// It came to the controller's listener.
+    /// It is connected to a controller listener.
     pub(crate) is_at_controller: bool,
-    /// What it does while a heartbeat is not answered.
+    /// Whether the responses to its heartbeats may be delayed.
     pub(crate) heartbeat_wait: HeartbeatWait,
-    /// `None` for an anonymous one.
+    /// `None` for an anonymous client.
     pub(crate) identity: Option<Arc<Identity>>,
-    /// What the answer to its present request says of quotas.
+    /// The throttle time of its current request.
     pub(crate) throttle_ms: i32,
 }
 
 impl Client {
-    /// A client that has said nothing yet.
+    /// An anonymous client on a broker listener.
     pub fn new(peer: SocketAddr, local: SocketAddr) -> Client {
         Client {
             peer,
@@ -50,18 +50,18 @@ impl Client {
         }
     }
 
-    /// The same at the controller's listener.
+    /// An anonymous client on a controller listener.
     pub fn at_controller(peer: SocketAddr, local: SocketAddr) -> Client {
         Client { is_at_controller: true, ..Client::new(peer, local) }
     }
 
-    /// The same with a certificate of this subject, which its transport has verified. The listener's rules make a principal of that
-    /// when the connection is opened.
+    /// Adds the subject of a certificate that the transport has verified. `ssl.principal.mapping.rules` turn it into a
+    /// principal when the connection is opened.
     pub fn with_subject(self, subject: Option<String>) -> Client {
         Client { identity: subject.map(|principal| Arc::new(Identity { principal, by_token: false })), ..self }
     }
 
-    /// As rules name it.
+    /// The principal, as ACLs name it.
     pub(crate) fn principal(&self) -> &str {
         self.identity.as_ref().map_or(ANONYMOUS, |identity| &identity.principal)
     }

@@ -40,7 +40,7 @@ pub(super) fn to_validate(
 impl<S: Storage> Broker<S> {
     /// Continues the request that waited for this validation, or fails it.
     pub(super) fn handle_keystores_validated(&mut self, ticket: u64, result: Result<(), String>) {
-        let Some((request, planner)) = self.controller_host.trials.remove(&ticket) else { return };
+        let Some((request, planner)) = self.controller_host.awaiting_keystores.remove(&ticket) else { return };
         let served = match result {
             Ok(()) => self.plan_change(&request, planner),
             Err(reason) => self.respond_without_controller(

@@ -127,9 +127,9 @@ impl<S: Storage> Broker<S> {
     fn act_on_dead_letters(&mut self, output: Output) {
         match output {
             Output::Create(name) => self.send_share(CONTROLLER, ShareMessage::CreateDeadLetterTopic(name)),
-            Output::Read { ticket, source, ask } => self.send_to_owners(
+            Output::Read { ticket, source, ask: params } => self.send_to_owners(
                 ticket,
-                smallvec![(self.shard, dead_letters::SLOT, source, PartitionRequest::Fetch(ask))],
+                smallvec![(self.shard, dead_letters::SLOT, source, PartitionRequest::Fetch(params))],
             ),
             Output::Write { ticket, target, leader, batch } if leader == self.settings.node_id => {
                 let params = ProduceParams {

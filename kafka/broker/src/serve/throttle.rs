@@ -26,8 +26,7 @@ impl<S: Storage> Broker<S> {
     /// Whether a `request_percentage` quota may apply to the connection's next request. If so, the host measures that
     /// request and calls [`Broker::charge_request_time`].
     pub fn may_have_request_quota(&self, conn: ConnId) -> bool {
-        // The answer is not known yet if the connection is new or the quotas have changed: its next request looks them
-        // up.
+        // A new connection, or one whose quotas have changed, looks them up with its next request.
         let quotas = &self.image.clients().quotas;
         let may_count = |it: &Throttle| it.request.is_some() || !Arc::ptr_eq(&it.quotas, quotas);
         !quotas.is_empty() && self.connections.throttle_of(&self.image, conn).is_none_or(may_count)

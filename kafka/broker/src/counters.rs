@@ -179,7 +179,7 @@ impl TopicCounts {
 }
 
 impl Counters {
-    pub(crate) fn answered(&mut self, key: ApiKey, took_us: u64, count: u64) {
+    pub(crate) fn record_responses(&mut self, key: ApiKey, took_us: u64, count: u64) {
         if self.latencies.len() <= key as usize {
             self.latencies.resize(key as usize + 1, Latency::default());
         }

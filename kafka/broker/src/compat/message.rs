@@ -2,7 +2,7 @@
 
 use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
-use crate::group::ask::{GroupQuery, GroupResult};
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::log_dirs::{DirWish, Replica, Wanted};
 use crate::metadata::MetadataImage;
@@ -10,7 +10,7 @@ use crate::partition::ask::{AskPart, PartTicket, TellPart};
 use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::shard_message::ShardMessage;
 use crate::store::Chunk;
-use crate::txn::ask::{TxnQuery, TxnResult};
+use crate::txn::query::{TxnQuery, TxnResult};
 use crate::{Broker, Effect, PartitionKey, ShardId, Storage};
 use std::sync::Arc;
 

@@ -163,8 +163,11 @@ pub(crate) mod in_serve {
     }
 }
 
-pub(crate) mod in_txn_ask {
-    pub use super::message::{TxnAsk, TxnTell};
+pub(crate) mod in_txn {
+    #[deprecated(note = "the messages between shards are internal")]
+    pub mod ask {
+        pub use crate::compat::message::{TxnAsk, TxnTell};
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Groups of every type: a pure coordinator machine and its record formats. [`service`] is its interface.
 //! The APIs' requests are decoded and their answers encoded in `api`.
 
-pub(crate) mod ask;
 pub(crate) mod classic;
 pub(crate) mod commit;
 pub(crate) mod consumer;
@@ -18,6 +17,7 @@ mod load;
 pub(crate) mod memory;
 pub(crate) mod modern;
 pub(crate) mod offsets;
+pub(crate) mod query;
 pub(crate) mod records;
 mod replay;
 pub(crate) mod service;

@@ -1,11 +1,11 @@
 //! The group coordinator as its shard sees it: which request waits for which reply, and the [`Coordinator`] interface.
 
-use super::ask::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use super::classic::heartbeat::HeartbeatRequest;
 use super::coordinator::Coordinator as GroupCoordinator;
 use super::effects::{GroupOutput, Reply};
 use super::ids::{AppendToken, GroupId, RequestTicket};
 use super::offsets::Committed;
+use super::query::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use super::records;
 use super::settings::GroupSettings;
 use crate::connections::heartbeat_wait::Ending;
@@ -32,7 +32,7 @@ pub(crate) enum GroupEvent {
     Persist(u64, ShareKey, Operation),
     Respond(Origin, Header, Reply),
     /// The result of a [`Groups::query`] that had to wait.
-    Answer(ReplyTo, GroupResult),
+    QueryResult(ReplyTo, GroupResult),
 }
 
 /// Who gets an answer of the coordinator.
@@ -110,7 +110,7 @@ impl Groups {
         }
     }
 
-    /// Serves one group's part of a request. `None`: the result comes as [`GroupEvent::Answer`].
+    /// Serves one group's part of a request. `None`: the result comes as [`GroupEvent::QueryResult`].
     pub(crate) fn query(&mut self, now: Now, ticket: ReplyTo, ask: GroupQuery) -> Option<GroupResult> {
         let tell = match ask {
             GroupQuery::Fetch(ask) => return self.fetch_offsets_in_order(ticket, ask),
@@ -152,7 +152,7 @@ impl Groups {
     pub(crate) fn poll_event(&mut self, now: Now, image: &MetadataImage) -> Option<GroupEvent> {
         while let Some((ticket, ask)) = self.unblocked.pop_front() {
             if let Some(answer) = self.fetch_offsets_in_order(ticket, ask) {
-                return Some(GroupEvent::Answer(ticket, answer));
+                return Some(GroupEvent::QueryResult(ticket, answer));
             }
         }
 
@@ -182,7 +182,7 @@ impl Groups {
                 GroupEvent::Respond(origin, header, reply)
             }
             (Some(Waiting::Delete(ticket, group)), Reply::Deleted(error)) => {
-                GroupEvent::Answer(ticket, GroupResult::Deleted(group, error))
+                GroupEvent::QueryResult(ticket, GroupResult::Deleted(group, error))
             }
             (Some(Waiting::Delete(..)) | None, reply) => unreachable!("no request waits for {reply:?}"),
         }

@@ -2,7 +2,7 @@
 //! the results. A request about one group is forwarded whole instead: see `groups`.
 
 use crate::Broker;
-use crate::group::ask::{GroupQuery, GroupResult};
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{Origin, ShardId};
 use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};

@@ -7,8 +7,8 @@ use crate::api::{
     k89_streams_group_describe, k90_describe_share_group_offsets, k91_alter_share_group_offsets,
     k92_delete_share_group_offsets,
 };
-use crate::group::ask::GroupResult;
 use crate::group::effects::Reply;
+use crate::group::query::GroupResult;
 use crate::io::Origin;
 use crate::request::Header;
 use crate::serve::group_queries::PendingGroupRequest;

@@ -102,7 +102,7 @@ impl<S: Storage> Broker<S> {
                 GroupEvent::Respond(origin, header, reply) => {
                     super::group_responses::respond(self, origin, &header, reply)
                 }
-                GroupEvent::Answer(reply_to, result) => self.send_group_result(reply_to, result),
+                GroupEvent::QueryResult(reply_to, result) => self.send_group_result(reply_to, result),
             }
         }
     }

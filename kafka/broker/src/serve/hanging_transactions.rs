@@ -12,7 +12,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::Partitions;
 use crate::partition::request::{PartitionRequest, TxnMarkerParams};
 use crate::partition::transactions::OpenTransaction;
-use crate::txn::ask::{Filter, TxnOutcome, TxnQuery, TxnResult};
+use crate::txn::query::{Filter, TxnOutcome, TxnQuery, TxnResult};
 use crate::txn::state::{State, Transaction};
 use crate::{Broker, Now, PartitionKey, Storage};
 use protocol::ErrorCode;

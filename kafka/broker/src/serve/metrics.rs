@@ -28,7 +28,7 @@ impl<S: Storage> Broker<S> {
                 seq += 1;
             }
             let latency_us = self.request_clock_us.saturating_sub(since_us);
-            self.counters.answered(key, latency_us, seq - first);
+            self.counters.record_responses(key, latency_us, seq - first);
             if key == ApiKey::Fetch && (conn.is_follower || conn.client.is_at_controller) {
                 self.replication_counters.follower_fetches.record(latency_us, seq - first);
             }

@@ -88,7 +88,9 @@ impl<S: Storage> Broker<S> {
                 PartitionOutput::FindTime { ticket, log, timestamp } => {
                     self.effects.push_back(Effect::FindTime { ticket, log, timestamp });
                 }
-                PartitionOutput::VerifyTransaction(request) => self.coordinators.transactions.questions.push(request),
+                PartitionOutput::VerifyTransaction(request) => {
+                    self.coordinators.transactions.verifications.push(request)
+                }
                 PartitionOutput::Replay(ReplayOf::Coordinator(kind, partition), batches) => {
                     iter_batches(&batches)
                         .flatten()

@@ -415,7 +415,7 @@ impl<S: Storage> Broker<S> {
         }
 
         if let PartitionResponse::WriteTxnMarker(result) = response
-            && self.coordinators.transactions.marker_told(self.now, reply_to, result)
+            && self.coordinators.transactions.handle_marker_result(self.now, reply_to, result)
         {
             return;
         }

@@ -12,14 +12,14 @@ use super::share_state::StateMessage;
 use super::shares::SharePayload;
 use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
-use crate::group::ask::{GroupQuery, GroupResult};
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::log_dirs::{DirWish, Replica, Wanted};
 use crate::metadata::MetadataImage;
 use crate::partition::request::{ReplyTo, RoutedRequest, RoutedResponse};
 use crate::request::Request;
 use crate::store::Chunk;
-use crate::txn::ask::{TxnQuery, TxnResult};
+use crate::txn::query::{TxnQuery, TxnResult};
 use crate::{Broker, ShardId, Storage, api};
 use std::sync::Arc;
 

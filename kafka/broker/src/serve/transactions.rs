@@ -17,10 +17,10 @@ use crate::partition::produce::internal::AppendCallback;
 use crate::partition::request::{PartitionRequest, ReplyTo, TxnMarkerParams, TxnVerification};
 use crate::request::Request;
 use crate::serve::shard_message::ShardMessage;
-use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::txn::coordinator::{Markers, TxnOutput};
+use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::txn::remote;
-use crate::txn::service::{Questions, Sent};
+use crate::txn::service::{Sent, Verifications};
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, ShardId, Storage};
 use protocol::batch::Marker;
@@ -33,7 +33,7 @@ use std::sync::Arc;
 pub(super) enum TxnCaller<C> {
     Client(Request<C>),
     /// Partition leaders that verify that they are in a producer's transaction (KIP-890).
-    Partitions(Questions),
+    Partitions(Verifications),
     /// The check for hanging transactions.
     Suspects(Suspects),
 }
@@ -154,7 +154,7 @@ impl<S: Storage> Broker<S> {
     /// the end of an input, so that one record covers all partitions of a request.
     pub(super) fn drive_transactions(&mut self) -> bool {
         self.drain_partitions();
-        (!self.coordinators.transactions.questions.is_empty()
+        (!self.coordinators.transactions.verifications.is_empty()
             || self.coordinators.transactions.coordinator.may_have_output())
             && self.route_txn_outputs()
     }
@@ -162,7 +162,7 @@ impl<S: Storage> Broker<S> {
     /// Not inlined, because most inputs leave nothing to do.
     #[inline(never)]
     fn route_txn_outputs(&mut self) -> bool {
-        let mut has_acted = !self.coordinators.transactions.questions.is_empty();
+        let mut has_acted = !self.coordinators.transactions.verifications.is_empty();
         if has_acted {
             self.send_verifications();
         }
@@ -171,7 +171,7 @@ impl<S: Storage> Broker<S> {
         while let Some(output) = self.coordinators.transactions.coordinator.poll() {
             has_acted = true;
             match output {
-                TxnOutput::Answer(reply_to, result) => self.send_txn_result(reply_to, result),
+                TxnOutput::QueryResult(reply_to, result) => self.send_txn_result(reply_to, result),
                 TxnOutput::Append { partition, batch, token } => {
                     let append =
                         Append { partition, batch, txn_verification: None, then: AppendCallback::Transaction(token) };
@@ -223,7 +223,7 @@ impl<S: Storage> Broker<S> {
 
     /// Sends the partitions' pending verifications to their coordinators, on this broker or another.
     fn send_verifications(&mut self) {
-        for verifications in self.coordinators.transactions.take_questions(&self.image) {
+        for verifications in self.coordinators.transactions.take_verifications(&self.image) {
             let (_, first) = &verifications[0];
             let (id, adds_partition) =
                 (Arc::clone(&first.txn_verification.transactional_id), first.txn_verification.adds_partition);
@@ -231,7 +231,7 @@ impl<S: Storage> Broker<S> {
             let state_partition = Coordinated::Transactions.home(&self.image, &id);
             if let Some(leader) = state_partition.map(|it| it.leader).filter(|leader| *leader != self.settings.node_id)
             {
-                remote::send_questions(context!(self), leader, verifications);
+                remote::send_verifications(context!(self), leader, verifications);
                 continue;
             }
             let partitions = verifications.iter().map(|(partition, _)| partition.clone()).collect();

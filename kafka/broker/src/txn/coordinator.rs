@@ -3,12 +3,12 @@
 //! Kafka refuses every request while a record of its id is being written. Here it is decided against the newest record, durable or not,
 //! and answered when that one is. Each record has the whole state, so one that fails takes nothing from those behind it.
 
-use super::ask::{Filter, TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use super::decide::{Decision, Means, decide};
 use super::ending::Marking;
 use super::limits::{
     DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES, ID_BYTES_MAX, PARTITION_BYTES, PARTITION_COPY_BYTES, WRITE_WAIT_MS,
 };
+use super::query::{Filter, TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use super::record;
 use super::settings::TxnSettings;
 use super::state::{State, Transaction, TxnId, assert_transition};
@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 /// One thing to do.
 #[derive(Debug)]
 pub(crate) enum TxnOutput {
-    Answer(ReplyTo, TxnResult),
+    QueryResult(ReplyTo, TxnResult),
     /// Append to a partition of `__transaction_state`, then call [`TxnCoordinator::appended`].
     Append {
         partition: i32,
@@ -231,7 +231,7 @@ impl TxnCoordinator {
         let gone = self.ids_where(|_, entry| entry.partition == partition);
         let gone = gone.iter().filter_map(|id| self.entries.remove(id));
         for (ticket, _) in gone.flat_map(|entry| entry.writes).flat_map(|write| write.answers) {
-            self.outputs.push_back(TxnOutput::Answer(ticket, Err(ErrorCode::NotCoordinator)));
+            self.outputs.push_back(TxnOutput::QueryResult(ticket, Err(ErrorCode::NotCoordinator)));
         }
         let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.home_of(id).is_err()).cloned().collect();
         orphans.iter().for_each(|id| self.refuse_held(id, ErrorCode::NotCoordinator));
@@ -250,7 +250,7 @@ impl TxnCoordinator {
         load.check().map(|()| partition)
     }
 
-    /// Takes a question; its answer comes as [`TxnOutput::Answer`].
+    /// Takes a question; its answer comes as [`TxnOutput::QueryResult`].
     pub(crate) fn ask(&mut self, now: Now, ticket: ReplyTo, question: TxnQuery) {
         self.now = now;
         let answer = match question {
@@ -271,7 +271,7 @@ impl TxnCoordinator {
             }),
             TxnQuery::List(filter) => self.list(&filter),
         };
-        self.outputs.push_back(TxnOutput::Answer(ticket, answer));
+        self.outputs.push_back(TxnOutput::QueryResult(ticket, answer));
     }
 
     fn list(&self, filter: &Filter) -> TxnResult {
@@ -290,12 +290,14 @@ impl TxnCoordinator {
 
     fn serve(&mut self, id: &TxnId, asked: Held) {
         if let Err(code) = self.home_of(id).and_then(|_| self.admit(id, &asked.request)) {
-            return self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(code)));
+            return self.outputs.push_back(TxnOutput::QueryResult(asked.ticket, Err(code)));
         }
         let entry = self.entries.get(id);
         let oldest = entry.and_then(|entry| entry.writes.front()?.token);
         if oldest.is_some_and(|token| !self.awaited.contains_key(&token)) {
-            return self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(ErrorCode::CoordinatorNotAvailable)));
+            return self
+                .outputs
+                .push_back(TxnOutput::QueryResult(asked.ticket, Err(ErrorCode::CoordinatorNotAvailable)));
         }
         let known = entry.and_then(|entry| entry.newest());
         if known.is_some_and(|known| known.state.is_prepared()) {
@@ -321,7 +323,7 @@ impl TxnCoordinator {
                     let consequence = "a transaction waits to add partitions";
                     self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
                     let refusal = Err(ErrorCode::CoordinatorNotAvailable);
-                    return self.outputs.push_back(TxnOutput::Answer(asked.ticket, refusal));
+                    return self.outputs.push_back(TxnOutput::QueryResult(asked.ticket, refusal));
                 }
                 self.write(id, Some(next));
                 Ok(told)
@@ -342,14 +344,16 @@ impl TxnCoordinator {
                 }
                 write.answers.push((asked.ticket, answer))
             }
-            _ => self.outputs.push_back(TxnOutput::Answer(asked.ticket, answer)),
+            _ => self.outputs.push_back(TxnOutput::QueryResult(asked.ticket, answer)),
         }
     }
 
     fn hold(&mut self, id: &TxnId, asked: Held) {
         let held = self.held.entry(id.clone()).or_default();
         if held.len() >= HELD_MAX {
-            return self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(ErrorCode::ConcurrentTransactions)));
+            return self
+                .outputs
+                .push_back(TxnOutput::QueryResult(asked.ticket, Err(ErrorCode::ConcurrentTransactions)));
         }
         self.hold_timers.insert((asked.until_ms, id.clone()));
         held.push_back(asked);
@@ -364,7 +368,7 @@ impl TxnCoordinator {
 
     fn refuse_held(&mut self, id: &TxnId, code: ErrorCode) {
         let held = self.take_held(id);
-        self.outputs.extend(held.into_iter().map(|asked| TxnOutput::Answer(asked.ticket, Err(code))));
+        self.outputs.extend(held.into_iter().map(|asked| TxnOutput::QueryResult(asked.ticket, Err(code))));
     }
 
     fn take_held(&mut self, id: &TxnId) -> VecDeque<Held> {
@@ -456,7 +460,7 @@ impl TxnCoordinator {
             for (ticket, _) in
                 entry.into_iter().flat_map(|entry| &mut entry.writes).flat_map(|write| write.answers.drain(..))
             {
-                self.outputs.push_back(TxnOutput::Answer(ticket, Err(ErrorCode::CoordinatorNotAvailable)));
+                self.outputs.push_back(TxnOutput::QueryResult(ticket, Err(ErrorCode::CoordinatorNotAvailable)));
             }
         }
     }
@@ -470,7 +474,8 @@ impl TxnCoordinator {
         let at = entry.writes.iter().position(|write| write.token == Some(token));
         let Some(Write { state, answers, .. }) = at.and_then(|at| entry.writes.remove(at)) else { return };
         let result = result.map_err(|code| append_error(code, ErrorCode::CoordinatorNotAvailable));
-        self.outputs.extend(answers.into_iter().map(|(ticket, answer)| TxnOutput::Answer(ticket, result.and(answer))));
+        self.outputs
+            .extend(answers.into_iter().map(|(ticket, answer)| TxnOutput::QueryResult(ticket, result.and(answer))));
         if result.is_ok() {
             (entry.durable, entry.marking) = (state, None);
         }
@@ -521,7 +526,7 @@ mod tests {
             let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it has answered from memory") };
             assert!(it.poll().is_none());
             it.appended(now, token, appended);
-            assert!(matches!(it.poll(), Some(TxnOutput::Answer(_, Err(code))) if code == told), "{appended:?}");
+            assert!(matches!(it.poll(), Some(TxnOutput::QueryResult(_, Err(code))) if code == told), "{appended:?}");
         }
     }
 
@@ -535,7 +540,7 @@ mod tests {
             loop {
                 match it.poll() {
                     Some(TxnOutput::Append { token, .. }) => it.appended(now, token, Ok(())),
-                    Some(TxnOutput::Answer(_, answer)) => return answer.err(),
+                    Some(TxnOutput::QueryResult(_, answer)) => return answer.err(),
                     other => panic!("{other:?}"),
                 }
             }
@@ -565,7 +570,7 @@ mod tests {
                     TxnOutput::Append { token, .. } => it.appended(now, token, Ok(())),
                     TxnOutput::Mark(markers) => it.marked(now, &id, markers.round, &at, Ok(())),
                     TxnOutput::WantIds => _ = it.ids_granted(now, Some(Block::starting(0))),
-                    TxnOutput::Answer(_, answer) => assert!(answer.is_ok(), "{answer:?}"),
+                    TxnOutput::QueryResult(_, answer) => assert!(answer.is_ok(), "{answer:?}"),
                 }
             }
             records

@@ -1,7 +1,7 @@
 //! What a request makes of an id's state: Kafka's checks in Kafka's order, as pure functions. None is called while a transaction is
 //! prepared, when Kafka says CONCURRENT_TRANSACTIONS: requests wait for its end.
 
-use super::ask::{TxnOutcome, TxnRequest, TxnResult};
+use super::query::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
 use super::state::{BUMPS_SINCE, NO_PRODUCER, State, Transaction};
 use crate::controller::producer_ids::Block;

@@ -140,7 +140,7 @@ impl TxnCoordinator {
                     let is_known = self.entries.contains_key(&id);
                     let code =
                         if is_known { ErrorCode::ConcurrentTransactions } else { ErrorCode::CoordinatorLoadInProgress };
-                    self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(code)));
+                    self.outputs.push_back(TxnOutput::QueryResult(asked.ticket, Err(code)));
                 }
                 if held.is_empty() {
                     self.held.remove(&id);

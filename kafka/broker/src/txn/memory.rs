@@ -1,8 +1,8 @@
 //! Admits transactional ids and their partitions within `transaction.state.bytes.max`.
 
-use super::ask::TxnRequest;
 use super::coordinator::TxnCoordinator;
 use super::limits::{ID_BYTES, OPEN_MEMORY_DIVISOR, PARTITION_BYTES};
+use super::query::TxnRequest;
 use crate::memory::MemoryLimit;
 use protocol::ErrorCode;
 

@@ -2,16 +2,19 @@
 //! [`service`] is its interface, [`remote`] its requests to other brokers; `kafka/broker/design/transactions.md` has the whole picture.
 //!
 //! [`state`] is what is known of one transactional id, [`record`] that as Kafka's bytes. [`decide`] says what a request makes of it.
-//! [`coordinator`] writes that down and answers, [`ending`] sees a decided transaction to its end. [`ask`] has the words.
+//! [`coordinator`] writes that down and answers, [`ending`] sees a decided transaction to its end. `query` has its requests and results.
 
-pub mod ask;
 pub(crate) mod coordinator;
 mod decide;
 mod ending;
 pub(crate) mod limits;
 mod memory;
+pub(crate) mod query;
 pub(crate) mod record;
 pub(crate) mod remote;
 pub(crate) mod service;
 pub(crate) mod settings;
 pub(crate) mod state;
+
+#[doc(hidden)]
+pub use crate::compat::in_txn::*;

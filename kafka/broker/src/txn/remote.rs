@@ -2,7 +2,7 @@
 //! coordinator the leaders (WriteTxnMarkers). The two have connections of their own, since a question may wait for markers.
 
 use super::coordinator::TxnCoordinator;
-use super::service::{Questions, Sent};
+use super::service::{Sent, Verifications};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::offsets::by_topic;
 use crate::partition::Partitions;
@@ -24,7 +24,7 @@ type Context<'a> = crate::cluster::context::Context<'a, TxnCall>;
 /// What a request to another broker is for.
 #[derive(Debug)]
 pub(crate) enum TxnCall {
-    Questions(Questions),
+    Verifications(Verifications),
     Markers(Vec<Sent>),
 }
 
@@ -36,9 +36,9 @@ fn call_broker(cx: &mut Context<'_>, id: i32, lane: Lane, call: Call, purpose: T
     cx.wake();
 }
 
-pub(crate) fn send_questions(cx: &mut Context<'_>, coordinator: i32, questions: Questions) {
-    let (_, first) = &questions[0];
-    let topics = by_topic(questions.iter().map(|(at, _)| at)).into_iter();
+pub(crate) fn send_verifications(cx: &mut Context<'_>, coordinator: i32, verifications: Verifications) {
+    let (_, first) = &verifications[0];
+    let topics = by_topic(verifications.iter().map(|(at, _)| at)).into_iter();
     let transaction = AddPartitionsToTxnTransaction {
         transactional_id: first.txn_verification.transactional_id.to_string().into(),
         producer_id: first.producer_id,
@@ -50,13 +50,13 @@ pub(crate) fn send_questions(cx: &mut Context<'_>, coordinator: i32, questions: 
     };
     let call = Call::of(AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() });
     let call = Call { versions: VersionRange::new(INTER_BROKER_SINCE, call.versions.max), ..call };
-    call_broker(cx, coordinator, Lane::Verifications, call, TxnCall::Questions(questions));
+    call_broker(cx, coordinator, Lane::Verifications, call, TxnCall::Verifications(verifications));
 }
 
-pub(crate) fn questions_answered(
+pub(crate) fn handle_verification_response(
     partitions: &mut Partitions<impl Storage>,
     now: Now,
-    questions: &Questions,
+    verifications: &Verifications,
     outcome: &Outcome<impl Chunk>,
 ) {
     let answer = outcome.read(AddPartitionsToTxnResponse::decode).unwrap_or_default();
@@ -66,7 +66,7 @@ pub(crate) fn questions_answered(
             topic.results_by_partition.iter().map(|it| ((&*topic.name, it.partition_index), it.partition_error_code)),
         );
     }
-    for (at, question) in questions {
+    for (at, question) in verifications {
         partitions.handle_verification(now, question, result_of(codes.get(&(&*at.topic, at.partition))));
     }
 }
@@ -94,7 +94,7 @@ pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<Sent>) {
     call_broker(cx, leader, Lane::Markers, call, TxnCall::Markers(sent));
 }
 
-pub(crate) fn markers_answered(
+pub(crate) fn handle_markers_response(
     coordinator: &mut TxnCoordinator,
     now: Now,
     sent: &[Sent],

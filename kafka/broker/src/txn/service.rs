@@ -1,9 +1,9 @@
 //! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
 //! interface.
 
-use super::ask::{TxnQuery, TxnRequest};
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::KAFKA_RESIGNS_MS;
+use super::query::{TxnQuery, TxnRequest};
 use super::settings::TxnSettings;
 use crate::BrokerSettings;
 use crate::coordinator::Coordinator;
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// What partitions ask about one transaction, each with the name that its coordinator knows it by. Not empty.
-pub(crate) type Questions = Vec<(TopicPartition, VerificationRequest)>;
+pub(crate) type Verifications = Vec<(TopicPartition, VerificationRequest)>;
 
 /// Markers, and the epoch of the coordinator that sends them.
 pub(crate) type Sent = (Markers, i32);
@@ -31,7 +31,7 @@ pub(crate) struct Transactions {
     pub(crate) coordinator: TxnCoordinator,
 
     /// What partitions have asked in this turn.
-    pub(crate) questions: Vec<VerificationRequest>,
+    pub(crate) verifications: Vec<VerificationRequest>,
     /// Markers that are out at this broker's shards, by the number of their tickets, and how many have not been answered.
     marking: FxHashMap<u64, (Markers, usize)>,
 
@@ -44,7 +44,12 @@ impl Transactions {
         let mut coordinator = TxnCoordinator::new(TxnSettings::of(settings));
         coordinator.memory = Pool::new(MemoryLimit::Transactions.of_shard(&settings.statics, shards));
         coordinator.long_ids = LongIds::beside(coordinator.memory.max());
-        Transactions { coordinator, questions: Vec::new(), marking: FxHashMap::default(), contested: HashMap::new() }
+        Transactions {
+            coordinator,
+            verifications: Vec::new(),
+            marking: FxHashMap::default(),
+            contested: HashMap::new(),
+        }
     }
 
     /// Passes a request on to the coordinator. Fails at once if this shard's metadata is too old for it.
@@ -74,9 +79,9 @@ impl Transactions {
     }
 
     /// Takes this turn's verification requests, by transaction.
-    pub(crate) fn take_questions(&mut self, image: &MetadataImage) -> impl Iterator<Item = Questions> + use<> {
-        let mut by_transaction: BTreeMap<_, Questions> = BTreeMap::new();
-        for question in std::mem::take(&mut self.questions) {
+    pub(crate) fn take_verifications(&mut self, image: &MetadataImage) -> impl Iterator<Item = Verifications> + use<> {
+        let mut by_transaction: BTreeMap<_, Verifications> = BTreeMap::new();
+        for question in std::mem::take(&mut self.verifications) {
             // A partition that is gone has told those who waited.
             let Some(topic) = image.topic_by_id(question.key.topic) else { continue };
             let at = TopicPartition { topic: Arc::clone(&topic.name), partition: question.key.index };
@@ -119,7 +124,7 @@ impl Transactions {
     }
 
     /// A partition of this broker has answered; false if that was not to this shard's coordinator.
-    pub(crate) fn marker_told(&mut self, now: Now, ticket: ReplyTo, result: Result<(), ErrorCode>) -> bool {
+    pub(crate) fn handle_marker_result(&mut self, now: Now, ticket: ReplyTo, result: Result<(), ErrorCode>) -> bool {
         let Some((markers, open)) = self.marking.get_mut(&ticket.request_id) else { return false };
         let at = &markers.partitions[ticket.slot as usize];
         self.coordinator.marked(now, &markers.id, markers.round, at, result);

@@ -3,11 +3,11 @@
 use super::change::Cause;
 use super::memory::check_room;
 use super::state::{Assignment, MemberMetadata, ShareGroup, StateTopic};
-use crate::group::ask::OffsetsTopic;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
 use crate::group::modern::{ModernGroup, Refused, check_id_lengths};
+use crate::group::query::OffsetsTopic;
 use crate::io::{Now, PartitionKey};
 use protocol::btree::CollectBTree;
 use protocol::{ErrorCode, Uuid};

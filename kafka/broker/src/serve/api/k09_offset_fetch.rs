@@ -12,8 +12,8 @@
 
 use super::dedup::distinct_by;
 use crate::access::Access;
-use crate::group::ask::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use crate::group::offsets::{Committed, TopicPartition};
+use crate::group::query::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use crate::io::Origin;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;

@@ -8,9 +8,9 @@
 //! that is named twice is described once.
 
 use super::dedup::distinct;
-use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::describe::{CLASSIC, DescribedGroup as Group, DescribedMember, Undescribed};
 use crate::group::ids::GroupId;
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Storage};

@@ -7,7 +7,7 @@
 //!
 //! KIPs: 518 (states), 848 and 1043 (types). Deviations: none known.
 
-use crate::group::ask::{GroupQuery, GroupResult};
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;
 use crate::{Broker, Storage};

@@ -12,7 +12,7 @@
 
 use super::k24_add_partitions_to_txn::downgrade_fenced;
 use crate::request::{Disconnect, Header, Request};
-use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::{Broker, Origin, Storage};
 use protocol::ErrorCode;
 use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};

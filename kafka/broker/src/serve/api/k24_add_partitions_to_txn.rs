@@ -9,7 +9,7 @@
 
 use crate::group::offsets::TopicPartition;
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 pub(crate) use crate::txn::remote::INTER_BROKER_SINCE;
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, Storage};

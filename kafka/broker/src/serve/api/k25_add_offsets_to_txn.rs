@@ -11,7 +11,7 @@ use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::group::offsets::TopicPartition;
 use crate::metadata::{Coordinated, OFFSETS_TOPIC};
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{TxnQuery, TxnRequest, TxnResult};
+use crate::txn::query::{TxnQuery, TxnRequest, TxnResult};
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};

@@ -8,7 +8,7 @@
 
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, Storage};
 use protocol::messages::{EndTxnRequest, EndTxnResponse};

@@ -5,8 +5,8 @@
 //!
 //! KIPs: 229. Deviations: none known.
 
-use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::ids::GroupId;
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::request::{Disconnect, Request};
 use crate::serve::admin_log::Requester;
 use crate::serve::group_queries::PendingGroupRequest;

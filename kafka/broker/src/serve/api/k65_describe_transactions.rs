@@ -8,7 +8,7 @@
 use crate::group::offsets::by_topic;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use crate::txn::ask::{TxnOutcome, TxnQuery, TxnResult};
+use crate::txn::query::{TxnOutcome, TxnQuery, TxnResult};
 use crate::{Broker, Storage};
 use protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,

@@ -8,7 +8,7 @@
 
 use crate::group::consumer::pattern::Pattern;
 use crate::request::{Disconnect, Request};
-use crate::txn::ask::{Filter, TxnOutcome, TxnQuery, TxnResult};
+use crate::txn::query::{Filter, TxnOutcome, TxnQuery, TxnResult};
 use crate::txn::state::State;
 use crate::{Broker, Storage};
 use protocol::ErrorCode;

@@ -9,12 +9,12 @@
 
 use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::consumer::describe::{DescribedConsumerGroup, TYPE};
 use crate::group::consumer::member::ConsumerMember;
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::group::describe::Undescribed;
 use crate::group::ids::{GroupId, MemberId};
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_queries::PendingGroupRequest;

@@ -8,10 +8,10 @@
 
 use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::describe::Undescribed;
 use crate::group::ids::GroupId;
 use crate::group::modern::Refused;
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::group::share::admin::DescribedShareGroup;
 use crate::group::share::{assignor, state};
 use crate::request::{Disconnect, Request};

@@ -8,9 +8,9 @@
 
 use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::ask::{GroupQuery, GroupResult};
 use crate::group::describe::Undescribed;
 use crate::group::ids::{GroupId, MemberId};
+use crate::group::query::{GroupQuery, GroupResult};
 use crate::group::streams::describe::DescribedStreamsGroup;
 use crate::group::streams::layout::Layout;
 use crate::group::streams::member::{StreamsMember, TaskOffsets};

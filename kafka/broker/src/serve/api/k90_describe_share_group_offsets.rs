@@ -15,7 +15,7 @@
 //! named twice is described once. Naming more than 100,000 partitions is INVALID_REQUEST.
 
 use crate::cluster::links::{Call, Lane, Outcome};
-use crate::group::ask::{GroupQuery, GroupResult, OffsetsTopic};
+use crate::group::query::{GroupQuery, GroupResult, OffsetsTopic};
 use crate::io::{LeaderEpoch, Origin};
 use crate::partition::list_offsets::{EARLIEST, LATEST};
 use crate::partition::request::{ListOffsetsParams, PartitionRequest, ReplyTo, TimestampAndOffset};

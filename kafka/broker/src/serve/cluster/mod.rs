@@ -297,12 +297,15 @@ impl<S: Storage> Broker<S> {
                     self.cluster.region.doubt();
                 }
             }
-            Purpose::Txn(TxnCall::Questions(questions)) => {
-                remote::questions_answered(&mut self.partitions, self.now, &questions, outcome)
+            Purpose::Txn(TxnCall::Verifications(verifications)) => {
+                remote::handle_verification_response(&mut self.partitions, self.now, &verifications, outcome)
             }
-            Purpose::Txn(TxnCall::Markers(sent)) => {
-                remote::markers_answered(&mut self.coordinators.transactions.coordinator, self.now, &sent, outcome)
-            }
+            Purpose::Txn(TxnCall::Markers(sent)) => remote::handle_markers_response(
+                &mut self.coordinators.transactions.coordinator,
+                self.now,
+                &sent,
+                outcome,
+            ),
             Purpose::ShareState(call) => {
                 self.persister.handle_response(self.now, &self.image, call, outcome);
                 self.drain_persister();

@@ -1,7 +1,4 @@
-//! What a coordinator is asked, and what it answers.
-
-#[doc(hidden)]
-pub use crate::compat::in_txn_ask::*;
+//! The queries for a transaction coordinator, and their results.
 
 use super::state::{State, Transaction, TxnId};
 use crate::group::consumer::pattern::Pattern;

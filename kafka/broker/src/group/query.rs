@@ -1,4 +1,4 @@
-//! What a coordinator is asked about groups by another shard, and what it answers.
+//! The queries that any shard can send to a group coordinator, and their results.
 
 use super::consumer::describe::DescribedConsumerGroup;
 use super::describe::{DescribedGroup, ListedGroup, Undescribed};

@@ -34,7 +34,7 @@ enum Slot {
     Free,
     /// Submitted; `Some` once a task has asked for it.
     Pending(Option<TaskId>),
-    OpCompletion(Box<OpCompletion>),
+    Done(Box<OpCompletion>),
     /// Nobody waits any more, but the op still holds its slot.
     Forgotten,
 }

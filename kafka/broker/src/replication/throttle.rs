@@ -5,7 +5,8 @@ use crate::config::topic_settings::ThrottledReplicas;
 use crate::metadata::MetadataImage;
 use crate::quota::{Allowance, Kind};
 
-/// A fetch may use the quota of this many milliseconds in advance. Producers' flushes queue behind its write, so many small fetches delay them less.
+/// A fetch may use the quota of this many milliseconds in advance. Producers' flushes queue behind its write, so
+/// many small fetches delay them less.
 const FETCH_INTERVAL_MS: u64 = 10;
 
 /// The replication quota for one direction: as leader or as follower.

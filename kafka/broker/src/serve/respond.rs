@@ -63,8 +63,8 @@ impl<S: Storage> Broker<S> {
         self.effects.push_back(Effect::Send { to, msg });
     }
 
-    /// Delivers a framed response to the request's origin: another shard, the Envelope that the request came in, this node's own link to its
-    /// controller, or a connection of this shard.
+    /// Delivers a framed response to the request's origin: another shard, the Envelope that the request came in, this node's own link
+    /// to its controller, or a connection of this shard.
     pub(crate) fn deliver_response(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
         if !self.admit_response(origin, &parts) {
             let reason = "too many large responses at once for this core's share of responses.bytes.max";

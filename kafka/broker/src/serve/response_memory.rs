@@ -52,8 +52,8 @@ impl ResponseMemory {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Reports by how many bytes the transports exceed their budgets. Call it once per iteration of the event loop. Without it, only the responses that are queued
-    /// here count against `responses.bytes.max`.
+    /// Reports by how many bytes the transports exceed their budgets. Call it once per iteration of the event loop. Without it,
+    /// only the responses that are queued here count against `responses.bytes.max`.
     #[inline]
     #[doc(hidden)]
     pub fn note_network_overdraft(&mut self, overdraft_bytes: impl FnOnce() -> usize) {

@@ -1,4 +1,5 @@
-//! Sizes a bulk queue by the bandwidth-delay product: it keeps in flight what its delivery rate brings within the horizon, a few round trips.
+//! Sizes a bulk queue by the bandwidth-delay product: it keeps in flight what its delivery rate brings within the horizon, which is
+//! a few round trips.
 //!
 //! While the window is the bottleneck, all of it arrives in every round trip, so it grows exponentially. Once the link is, it settles
 //! at the queue's bandwidth times the horizon. Queues that share a link need no coordination: their windows add up like their rates.

@@ -48,7 +48,7 @@ pub use client::Client;
 pub use connections::MovedState;
 pub use io::{ConnId, Now, Origin, PartitionKey, ShardId};
 pub use partition::lifecycle::RecoveredLog;
-pub use partition::produce::internal::AppendCallback as CallBack;
+pub use partition::produce::internal::AppendCallback;
 pub use request::{Disconnect, Header, Request};
 pub use serve::api;
 pub use serve::broker::Broker;

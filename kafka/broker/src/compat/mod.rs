@@ -26,10 +26,10 @@ pub(crate) mod in_root {
     pub use super::message::Message;
     pub use super::store::Store;
     pub use crate::connections::MovedState as Baggage;
-    pub use crate::partition::produce::internal::AppendCallback as Then;
+    pub use crate::partition::produce::internal::{AppendCallback as CallBack, AppendCallback as Then};
     pub use crate::request::Disconnect as Refusal;
 
-    #[deprecated(note = "use `broker::CallBack`")]
+    #[deprecated(note = "use `broker::AppendCallback`")]
     pub mod append_then {
         pub use super::Then;
     }

@@ -22,7 +22,7 @@ pub(crate) mod in_partition {
     #[deprecated(note = "it has no items")]
     pub mod append {}
 
-    #[deprecated(note = "use `broker::CallBack`")]
+    #[deprecated(note = "use `broker::AppendCallback`")]
     pub mod append_then {
         pub use crate::partition::produce::internal::AppendCallback as CallBack;
     }

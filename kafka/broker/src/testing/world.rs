@@ -17,7 +17,7 @@ use crate::serve::effects::{Effect, Input};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::BrokerSettings;
 use crate::store::{Chunk, LogId, LogStorage, ReadRange, StoreEvent};
-use crate::{Broker, CallBack, Client, PartitionKey};
+use crate::{AppendCallback, Broker, Client, PartitionKey};
 use protocol::Uuid;
 use raft::DiskOp;
 use std::collections::{BTreeMap, VecDeque};
@@ -270,7 +270,7 @@ impl World {
     pub fn append_own(&mut self, topic: Uuid, partition: i32, batch: Vec<u8>) {
         let (shard, _) = self.log_of(topic, partition);
         // No coordinator waits under this number.
-        let then = CallBack::Group(u64::MAX);
+        let then = AppendCallback::Group(u64::MAX);
         self.brokers[shard].append_then(PartitionKey { topic, index: partition }, batch, then);
         self.run();
     }

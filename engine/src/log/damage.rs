@@ -2,23 +2,23 @@
 
 use std::fmt;
 
-/// A batch that is not what was written.
+/// A corrupt range of a segment: one batch, or several if their boundaries are lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// Where it begins in its file, in bytes.
+    /// The byte position in the segment file at which it begins.
     pub position: u64,
-    /// How many bytes cannot be believed.
+    /// Its length in bytes.
     pub bytes: u64,
-    /// Its base offset as expected or as it says.
+    /// The first affected offset, as expected or as the header claims.
     pub base_offset: i64,
-    /// Exclusive end of the offsets that cannot be believed, as far as is known.
+    /// The end of the affected offsets, exclusive, as far as it is known.
     pub end_offset: i64,
     /// What is wrong.
     pub reason: String,
 }
 
 impl Damage {
-    /// True when the batch at `position` is part of it.
+    /// Whether the batch at `position` is inside the range.
     pub(crate) fn covers(&self, position: u64) -> bool {
         (self.position..self.position.saturating_add(self.bytes.max(1))).contains(&position)
     }

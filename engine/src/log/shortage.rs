@@ -1,6 +1,6 @@
 //! Transient errors, after which a log resumes without a restart.
 //!
-//! A failed flush is never transient, whatever its cause: see [`FlushFailed`](crate::io::FlushFailed).
+//! A failed flush is never transient, whatever its error code: see [`FlushFailed`](crate::io::FlushFailed).
 
 pub use log_types::Shortage;
 

@@ -1,4 +1,5 @@
-//! The marker files that record new segments until a checkpoint covers them. `set/markers.rs` explains why.
+//! The marker files that record new segments of replicated logs until a checkpoint covers them, so that recovery
+//! notices the loss of such a segment.
 
 use crate::io::OpenMode;
 use crate::log::disk::open_file::OpenFile;
@@ -8,8 +9,9 @@ use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "new-segment-";
 
-pub(crate) fn path(data: &Path, uid: [u8; 16], partition: i32, base: i64) -> PathBuf {
-    names::private(data).join(format!("{PREFIX}{}-{partition}-{base}", names::hex(&uid)))
+/// The path of the marker for the segment with the base offset `base`.
+pub(crate) fn path(log_dir: &Path, topic_id: [u8; 16], partition: i32, base: i64) -> PathBuf {
+    names::private(log_dir).join(format!("{PREFIX}{}-{partition}-{base}", names::hex(&topic_id)))
 }
 
 /// Creates a marker durably. The segment is safe without it, so a failure does not fail the append.
@@ -27,6 +29,6 @@ pub(crate) async fn create(io: &Io, marker: Option<&Path>) {
 /// The topic id, partition and base offset in a marker's name.
 pub(crate) fn parse(name: &str) -> Option<([u8; 16], i32, i64)> {
     let mut parts = name.strip_prefix(PREFIX)?.split('-');
-    let uid = u128::from_str_radix(parts.next()?, 16).ok()?.to_be_bytes();
-    Some((uid, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    let topic_id = u128::from_str_radix(parts.next()?, 16).ok()?.to_be_bytes();
+    Some((topic_id, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }

@@ -3,26 +3,27 @@
 use crate::log::kafka::checksum_files::TopicSeal;
 use std::ops::Range;
 
-/// What is known of a log from elsewhere.
+/// What is known about a log from outside its partition directory.
 #[derive(Clone, Copy, Debug)]
 pub struct RecoverHints {
-    /// The log was closed cleanly: lengths and indexes are believed.
+    /// Ringlog shut down cleanly, so file lengths and indexes are trusted.
     pub clean: bool,
-    /// Kafka closed the log cleanly: its segments end with their last batches, and anything else there is rot.
+    /// Kafka shut down cleanly, so its segments end with their last batches, and any other data there is corruption.
     pub closed_by_kafka: bool,
-    /// Everything below was durable; `None` when there is no checkpoint, as in a folder that Kafka wrote.
+    /// All offsets below were durable. `None` if no checkpoint has the log, as when Kafka wrote it.
     pub recovery_point: Option<i64>,
-    /// First readable offset, where a checkpoint has one.
+    /// The log start offset, if a checkpoint has one.
     pub start: Option<i64>,
-    /// Base offset of the segment that ends at the recovery point, and the chained checksum of its headers up to there.
+    /// The base offset of the segment that ends at the recovery point, and the chained checksum of its batch headers up
+    /// to there.
     pub header_proof: Option<(i64, u32)>,
-    /// What was never compacted begins here, as far as another broker says.
+    /// The first dirty offset, according to Kafka's cleaner checkpoint.
     pub first_dirty: Option<i64>,
-    /// The folder is a symbolic link, so it may lie on another file system than the data folder.
+    /// The partition directory is a symbolic link, so it may be on another file system than the log directory.
     pub is_linked: bool,
     /// Bytes between index entries.
     pub index_interval_bytes: u32,
-    /// What `ringlog.origin` says, for whoever has read it.
+    /// The contents of `ringlog.origin`, if the caller has already read it.
     pub origin: Option<TopicSeal>,
 }
 
@@ -43,27 +44,29 @@ impl Default for RecoverHints {
 }
 
 impl RecoverHints {
-    /// A bad batch below this offset is rot: what is behind it counts.
+    /// An invalid batch below this offset is corruption, not a torn write, so the batches after it are kept.
     pub(crate) fn corruption_below(&self) -> i64 {
         if self.closed_by_kafka { i64::MAX } else { self.recovery_point.unwrap_or(i64::MIN) }
     }
 
-    /// The checkpoint vouches for no batch, as when a log is being emptied: its recovery point is the log's start, wherever that lies.
+    /// Whether the checkpoint covers no batch, as during a full truncation. The recovery point is then the log start
+    /// offset, which need not be a batch boundary.
     pub(crate) fn covers_no_batch(&self) -> bool {
         self.recovery_point.is_some() && self.recovery_point == self.start && self.header_proof.is_none()
     }
 
-    /// The offsets from `end` on, where the segments end, up to the recovery point: they were durable, and no segment has them. None of them
-    /// is missed that lies below the log's start.
+    /// The offsets that were durable but are in no segment, given that the segments end at `end`. Those below the log
+    /// start offset do not count.
     pub(crate) fn missing_from(&self, end: i64) -> Option<Range<i64>> {
         let missing = end.max(self.start.unwrap_or(end))..self.recovery_point?;
         (!missing.is_empty()).then_some(missing)
     }
 
-    /// The chained checksum of headers that the segment at `base` must have at the recovery point. A pass of compaction, which may have
-    /// replaced everything below `gaps_below`, can be younger than the checkpoint.
+    /// The recovery point, and the chained header checksum that the segment at `base` must have there. `None` for a
+    /// segment below `gaps_below`, which compaction may have rewritten after the checkpoint.
     pub(crate) fn expected_header_crc(&self, base: i64, gaps_below: i64) -> Option<(i64, u32)> {
-        let (_, header_crc) = self.header_proof.filter(|&(of, _)| of == base && base >= gaps_below)?;
+        let (_, header_crc) =
+            self.header_proof.filter(|&(segment_base, _)| segment_base == base && base >= gaps_below)?;
         self.recovery_point.map(|recovery_point| (recovery_point, header_crc))
     }
 }

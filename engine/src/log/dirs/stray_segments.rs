@@ -1,4 +1,4 @@
-//! Keeps what a truncation removes in a `-stray` directory, as segment files. Every step can be repeated.
+//! Preserves the batches that a truncation removes, as segment files in a `-stray` directory. Every step is idempotent.
 
 use crate::io::{Op, OpenMode};
 use crate::log::disk::open_file::{OpenFile, read_mode};
@@ -10,23 +10,23 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-/// Durably puts a whole segment into `stray`, if it exists. The original may remain.
+/// Durably moves or copies a whole segment to `stray`, if it exists. The original may remain.
 pub(crate) async fn preserve_segment(io: &Io, segment: &Path, stray: &Path) -> io::Result<()> {
-    let kept = stray.join(segment.file_name().unwrap_or_default());
+    let target = stray.join(segment.file_name().unwrap_or_default());
     create_dir(io, stray).await?;
-    match file_ops::rename(io, segment, &kept).await {
+    match file_ops::rename(io, segment, &target).await {
         Ok(()) => file_ops::sync_dir(io, stray).await,
         // The partition directory may be a link to another file system.
-        Err(_) => preserve_bytes(io, segment, 0..u64::MAX, &kept).await,
+        Err(_) => preserve_bytes(io, segment, 0..u64::MAX, &target).await,
     }
 }
 
-/// Durably copies these bytes of a segment, as far as they exist, to the file `kept`.
-pub(crate) async fn preserve_bytes(io: &Io, segment: &Path, bytes: Range<u64>, kept: &Path) -> io::Result<()> {
+/// Durably copies these bytes of a segment, as far as they exist, to the file `target`.
+pub(crate) async fn preserve_bytes(io: &Io, segment: &Path, bytes: Range<u64>, target: &Path) -> io::Result<()> {
     let Some(source) = file_ops::if_exists(OpenFile::open(io, segment, read_mode(io)).await)? else { return Ok(()) };
-    let stray = names::parent(kept);
+    let stray = names::parent(target);
     create_dir(io, stray).await?;
-    copy(io, &source, bytes.start..bytes.end.min(source.len), kept).await?;
+    copy(io, &source, bytes.start..bytes.end.min(source.len), target).await?;
     file_ops::sync_dir(io, stray).await
 }
 

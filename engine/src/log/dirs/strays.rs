@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// The first bytes of the id in a `-stray` directory's name. The other six are random.
 pub type StrayLabel = [u8; 10];
 
-/// A new name for what is set aside of the log in `dir`.
+/// A new path for a `-stray` directory that takes data of the log in `dir`.
 pub(crate) fn new_path(io: &Io, dir: &Path, label: Option<StrayLabel>) -> PathBuf {
     let mut id = partition_dir::random_id(io);
     if let Some(label) = label {

@@ -7,10 +7,12 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// A checkpoint to be made durable: whose turn it is, and what to write where.
+/// A checkpoint file to write durably.
 #[derive(Clone)]
 pub(crate) struct CheckpointJob {
+    /// Serializes the shard's checkpoints, so that they reach the disk in the order in which they were taken.
     pub(crate) lock: Class,
+    /// The log directory.
     pub(crate) data: PathBuf,
     pub(crate) path: PathBuf,
     pub(crate) bytes: Vec<u8>,
@@ -28,18 +30,18 @@ impl CheckpointJob {
     }
 }
 
-/// A checkpoint that several tasks wait for: the first one writes it, and the others find it done. It holds an entry for each log,
-/// so one for each of thousands of tasks would be gigabytes.
+/// A checkpoint that several tasks wait for. The first writes it, and the others find it done. It has an entry for each
+/// log, so a copy for each of thousands of tasks would take gigabytes.
 #[derive(Clone)]
 pub(crate) struct SharedCheckpoint(Rc<Shared>);
 
 struct Shared {
     turn: Class,
-    /// Absent once it is being written.
+    /// `None` once the checkpoint is being written.
     job: RefCell<Option<CheckpointJob>>,
     is_durable: Cell<bool>,
-    /// The system's reason why it was not written.
-    refused: Cell<Option<i32>>,
+    /// The error code with which the write failed.
+    os_error: Cell<Option<i32>>,
 }
 
 impl SharedCheckpoint {
@@ -49,11 +51,12 @@ impl SharedCheckpoint {
             turn,
             job: RefCell::new(Some(job)),
             is_durable: Cell::new(false),
-            refused: Cell::default(),
+            os_error: Cell::default(),
         }))
     }
 
-    /// Replaces its contents with those of a newer `job`, or returns that if it is too late. No other checkpoint may lie between them.
+    /// Replaces the contents with those of a newer `job`, or returns the job if the write has begun. No other
+    /// checkpoint may have been taken between the two.
     pub(crate) fn update(&self, job: CheckpointJob) -> Result<(), CheckpointJob> {
         match &mut *self.0.job.borrow_mut() {
             Some(waiting) => *waiting = job,
@@ -62,17 +65,17 @@ impl SharedCheckpoint {
         Ok(())
     }
 
-    /// Returns once it is durable; fails for everybody when it cannot be written.
+    /// Returns once the checkpoint is durable. If it cannot be written, every caller gets an error.
     pub(crate) async fn run(&self, io: &Io) -> io::Result<()> {
         let _turn = self.0.turn.acquire().await;
         let lock = self.0.job.borrow().as_ref().map(|job| job.lock.clone());
         if let Some(lock) = lock {
             let _file = lock.acquire().await;
             let Some(job) = self.0.job.take() else { unreachable!("only the task whose turn it is takes the job") };
-            job.write(io).await.inspect_err(|error| self.0.refused.set(error.raw_os_error()))?;
+            job.write(io).await.inspect_err(|error| self.0.os_error.set(error.raw_os_error()))?;
             self.0.is_durable.set(true);
         }
-        match self.0.refused.get() {
+        match self.0.os_error.get() {
             _ if self.0.is_durable.get() => Ok(()),
             Some(code) => Err(io::Error::from_raw_os_error(code)),
             None => Err(io::Error::other("the checkpoint before it was not written")),

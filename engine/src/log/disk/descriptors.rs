@@ -1,11 +1,12 @@
-//! Descriptors belong to the process, but each shard keeps its own files open. One that finds none asks all to close their idle files.
+//! The file descriptor limit is process-wide, but each shard keeps its own files open. A shard that runs out of
+//! descriptors uses this module to make all shards close their idle files.
 
 use crate::io::Waker;
 use crate::log::sharing::lock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// Shared by all shards.
+/// A counter of requests to close idle files, which all shards share.
 #[derive(Default)]
 pub(crate) struct Descriptors {
     requests: AtomicU64,
@@ -17,7 +18,7 @@ impl Descriptors {
         lock(&self.shards).push(shard);
     }
 
-    /// Has every shard close its idle files in its next turn.
+    /// Makes every shard close its idle files in its next turn.
     pub(crate) fn request(&self) {
         self.requests.fetch_add(1, Ordering::Release);
         lock(&self.shards).iter().for_each(|shard| shard.wake());

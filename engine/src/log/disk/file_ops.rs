@@ -1,10 +1,10 @@
-//! Sequences of file operations that take several steps: making folders and segments, naming, atomic replacement,
-//! removal. Each is one async function over the shard's [`Io`] and owns nothing of the log set.
+//! File system operations as async functions over the shard's [`Io`], including those that take several steps: atomic
+//! replacement, recursive removal, and retries.
 
 use super::names;
 use super::open_file::OpenFile;
 use crate::io::{DirEntry, Op, OpenMode};
-use crate::log::limits::{BLOCK_BYTES, DESCRIPTOR_TIMEOUT_MS, OPEN_RETRY_MS};
+use crate::log::limits::{BLOCK_BYTES, DESCRIPTOR_TIMEOUT_MS, OPEN_RETRY_MS, ZERO_BYTES};
 use crate::log::shortage::Shortage;
 use crate::mem::{Buf, Slice};
 use crate::shard::{Io, OpFuture, side_by_side};
@@ -28,22 +28,23 @@ pub(crate) fn start_sync_dir(io: &Io, path: &Path) -> Option<OpFuture> {
     (!skipped).then(|| io.call(Op::SyncDir { path: path.to_owned() }))
 }
 
-/// Waits for ops that run side by side; the first error counts.
+/// Waits for all of the concurrent `ops`, and returns the first error.
 pub(crate) async fn join_all(ops: impl IntoIterator<Item = OpFuture>) -> io::Result<()> {
-    let mut ended = Ok(());
+    let mut result = Ok(());
     for op in ops {
-        let result = op.await.result;
-        ended = ended.and(result.map(drop));
+        let done = op.await;
+        result = result.and(done.result.map(drop));
     }
-    ended
+    result
 }
 
-/// As [`sync_dir`], where there is no way back: waits as long as the folder cannot even be opened.
+/// As [`sync_dir`], for a step that cannot be rolled back: it retries for as long as a shortage prevents opening the
+/// directory.
 pub(crate) async fn sync_dir_with_retry(io: &Io, path: &Path) -> io::Result<()> {
     retry_on_shortage(io, OPEN_RETRY_MS, async || sync_dir(io, path).await).await
 }
 
-/// Does `step` until the system has what it needs for it, every `pause_ms`. It must bear to be begun again.
+/// Retries `step` every `pause_ms` for as long as it fails with a [`Shortage`]. It must be idempotent.
 pub(crate) async fn retry_on_shortage<T>(
     io: &Io,
     pause_ms: u64,
@@ -52,22 +53,22 @@ pub(crate) async fn retry_on_shortage<T>(
     loop {
         match step().await {
             Err(error) if Shortage::of(&error).is_some() => io.sleep_until(io.now().plus_millis(pause_ms)).await,
-            ended => return ended,
+            result => return result,
         }
     }
 }
 
-/// Runs `step` for all `items`, `at_once` at a time. Those that found no descriptor are then repeated one by one, for a while: other
-/// shards may be doing the same. `cause` finds the system's error in a step's.
+/// Runs `step` for all `items`, `concurrency` at a time. Those that ran out of file descriptors are then retried one by
+/// one for a while, because other shards may be doing the same. `cause` extracts the I/O error from a step's error.
 pub(crate) async fn for_each_file<I, T, E>(
     io: &Io,
-    at_once: usize,
+    concurrency: usize,
     items: &[I],
     step: impl AsyncFn(&I) -> Result<T, E>,
     cause: impl Fn(&E) -> Option<&io::Error>,
 ) -> Vec<Result<T, E>> {
     let lacks_descriptor = |error: &E| cause(error).and_then(Shortage::of) == Some(Shortage::Files);
-    let mut results = side_by_side(at_once, items.iter().map(|item| step(item))).await;
+    let mut results = side_by_side(concurrency, items.iter().map(|item| step(item))).await;
 
     let mut pauses_left = DESCRIPTOR_TIMEOUT_MS / OPEN_RETRY_MS;
     for (item, result) in items.iter().zip(&mut results) {
@@ -82,7 +83,7 @@ pub(crate) async fn for_each_file<I, T, E>(
     results
 }
 
-/// What a folder holds.
+/// The entries of a directory.
 pub(crate) async fn list(io: &Io, path: &Path) -> io::Result<Vec<DirEntry>> {
     let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
     done.result?;
@@ -102,7 +103,7 @@ pub(crate) async fn rename(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
     io.call(Op::Rename { from: from.to_owned(), to: to.to_owned() }).await.result.map(drop)
 }
 
-/// Gives a segment its name. There may be one of that name: somebody put it back while the log was in use.
+/// Renames a file, and fails if `to` exists, as when an operator has restored a segment while the log was in use.
 /// Returns whether the file has a hard link or is open.
 pub(crate) async fn rename_new(io: &Io, from: &Path, to: &Path) -> io::Result<bool> {
     let result = io.call(Op::RenameNew { from: from.to_owned(), to: to.to_owned() }).await.result;
@@ -123,7 +124,7 @@ pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Removes a file; one that is not there is fine.
+/// Removes a file. A missing file is not an error.
 pub async fn unlink(io: &Io, path: &Path) -> io::Result<()> {
     if_exists(io.call(Op::Unlink { path: path.to_owned() }).await.result).map(drop)
 }
@@ -136,7 +137,8 @@ pub(crate) async fn set_len(io: &Io, file: &OpenFile, len: u64) -> io::Result<()
     io.call(Op::SetLen { file: file.id, len }).await.result.map(drop)
 }
 
-/// Makes a new file so long. True where its file system only lengthens it and promises no space.
+/// Preallocates `len` bytes of a new file. Returns true if the file system cannot preallocate, and the file was only
+/// extended.
 pub(crate) async fn allocate(io: &Io, file: &OpenFile, len: u64) -> io::Result<bool> {
     match io.call(Op::Allocate { file: file.id, at: 0, len }).await.result {
         Err(error) if is_unsupported(&error) => set_len(io, file, len).await.map(|()| true),
@@ -144,23 +146,24 @@ pub(crate) async fn allocate(io: &Io, file: &OpenFile, len: u64) -> io::Result<b
     }
 }
 
-/// The file system has no such call: ext3, NFS before 4.2 and many in user space cannot reserve space.
+/// Whether the file system lacks the operation. ext3, NFS before 4.2 and many FUSE file systems cannot preallocate.
 pub(crate) fn is_unsupported(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS))
 }
 
-/// Replaces `path` by `bytes` so that a crash leaves the old file or the new one. A failure leaves the old one and nothing beside it.
+/// Atomically and durably replaces the contents of `path` with `bytes`. A crash leaves the old file or the new one, and
+/// a failure leaves no temporary file.
 pub async fn replace(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
     let temporary = names::temporary(path);
-    let replaced = replace_by(io, &temporary, path, bytes).await;
+    let replaced = write_and_rename(io, &temporary, path, bytes).await;
     if replaced.is_err() {
-        // It is the first error that counts; a start removes what stays.
+        // The first error is the one to report. Startup removes any leftover.
         let _ = unlink(io, &temporary).await;
     }
     replaced
 }
 
-async fn replace_by(io: &Io, temporary: &Path, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
+async fn write_and_rename(io: &Io, temporary: &Path, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
     let file = write_new(io, temporary, bytes).await?;
     if !marks::planted!("engine: rename before the sync") {
         sync_data(io, &file).await?;
@@ -170,12 +173,12 @@ async fn replace_by(io: &Io, temporary: &Path, path: &Path, bytes: Vec<u8>) -> i
     sync_dir(io, names::parent(path)).await
 }
 
-/// A whole file of at most `max` bytes. `InvalidData` for a larger one.
+/// Reads a whole file of at most `max` bytes. A larger one fails with `InvalidData`.
 pub async fn read_whole(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
     let done = io.call(Op::ReadSmall { path: path.to_owned(), max: max.min(SMALL_BYTES), bytes: Vec::new() }).await;
     let Op::ReadSmall { bytes, .. } = done.op else { unreachable!("a completion returns its op") };
     match done.result {
-        // It takes a while, and others must not wait behind it.
+        // A large file is read in several operations, so that others do not queue behind it.
         Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {}
         read => return read.map(|_| bytes),
     }
@@ -185,8 +188,8 @@ pub async fn read_whole(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
     }
     let mut bytes = Vec::with_capacity(file.len as usize);
     while (bytes.len() as u64) < file.len {
-        let room = (file.len as usize - bytes.len()).min(crate::log::limits::ZERO_BYTES);
-        let buf = file.read(bytes.len() as u64, Buf::with_capacity(room)).await?;
+        let len = (file.len as usize - bytes.len()).min(ZERO_BYTES);
+        let buf = file.read(bytes.len() as u64, Buf::with_capacity(len)).await?;
         if buf.is_empty() {
             break;
         }
@@ -195,22 +198,25 @@ pub async fn read_whole(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Shows a file to `visit` from front to back, `piece` bytes at a time. It says how many bytes it is done with; what it leaves comes
-/// again in front of the next ones. The answer is how many bytes it left at the end. `InvalidData` where it is done with none of a piece.
+/// Passes a file to `visit` from start to end, `piece_bytes` at a time.
+///
+/// `visit` returns how many bytes it has consumed, and gets the rest again at the start of the next piece. The result
+/// is the number of bytes that it left at the end of the file. Fails with `InvalidData` if it consumes nothing of a
+/// full piece.
 pub async fn read_through(
     io: &Io,
     path: &Path,
-    piece: usize,
+    piece_bytes: usize,
     mut visit: impl FnMut(&[u8]) -> io::Result<usize>,
 ) -> io::Result<u64> {
     let file = OpenFile::open(io, path, OpenMode::Read).await?;
     let (mut at, mut bytes) = (0, Vec::new());
     loop {
-        let room = (piece - bytes.len()).min(crate::log::limits::ZERO_BYTES);
-        let buf = file.read(at, Buf::with_capacity(room)).await?;
+        let len = (piece_bytes - bytes.len()).min(ZERO_BYTES);
+        let buf = file.read(at, Buf::with_capacity(len)).await?;
         at += buf.len() as u64;
         bytes.extend_from_slice(buf.as_slice());
-        if bytes.len() < piece && !buf.is_empty() {
+        if bytes.len() < piece_bytes && !buf.is_empty() {
             continue;
         }
         let used = visit(&bytes)?;
@@ -219,7 +225,10 @@ pub async fn read_through(
             return Ok(bytes.len() as u64);
         }
         if used == 0 {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("no complete batch in {piece} bytes")));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("no complete batch in {piece_bytes} bytes"),
+            ));
         }
     }
 }
@@ -239,22 +248,23 @@ pub(crate) fn create_mode(io: &Io) -> OpenMode {
     if io.caps().direct { OpenMode::CreateDirect } else { OpenMode::Write }
 }
 
-/// Creates a file of `reserved` bytes without a flush, and says whether they are only its length, as [`allocate`] does. Leaves nothing
-/// behind when it fails.
+/// Creates a file of `reserved` bytes, without a flush. Also returns whether the file system could not preallocate
+/// them. A failure leaves no file.
 pub(crate) async fn create_allocated(io: &Io, path: &Path, reserved: u64) -> io::Result<(Rc<OpenFile>, bool)> {
     let file = OpenFile::open(io, path, create_mode(io)).await?;
     match allocate(io, &file, reserved).await {
         Ok(lacks_fallocate) => Ok((file, lacks_fallocate)),
         Err(error) => {
             drop(file);
-            // The first error is the one to report; a leftover is found at the next start.
+            // The first error is the one to report. Startup removes any leftover.
             let _ = unlink(io, path).await;
             Err(error)
         }
     }
 }
 
-/// Moves a deleted segment to the spare files, durably. False if it was removed instead, because a backup may still use its contents.
+/// Durably moves a deleted segment to the spare files. Returns false if it was removed instead, because a backup has it
+/// open or hard-linked.
 pub(crate) async fn recycle(io: &Io, from: &Path, to: &Path) -> io::Result<bool> {
     let is_shared = rename_new(io, from, to).await?;
     if is_shared {
@@ -268,16 +278,18 @@ async fn sync_parents(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
     sync_dir(io, names::parent(from)).await
 }
 
-/// Makes the private folders of a data folder.
-pub(crate) async fn create_private_dirs(io: &Io, data: &Path) -> io::Result<()> {
-    make_dir(io, &names::private(data)).await?;
-    make_dir(io, &names::spares(data)).await?;
-    sync_dir(io, &names::private(data)).await?;
-    sync_dir(io, data).await
+/// Durably creates `.ringlog` and `.ringlog/spare` in a log directory.
+pub(crate) async fn create_private_dirs(io: &Io, log_dir: &Path) -> io::Result<()> {
+    make_dir(io, &names::private(log_dir)).await?;
+    make_dir(io, &names::spares(log_dir)).await?;
+    sync_dir(io, &names::private(log_dir)).await?;
+    sync_dir(io, log_dir).await
 }
 
-/// Cuts a segment to `len` bytes, durably. A file that ends there already is lengthened within its block first: the length
-/// that a crash took back may have left its bytes in that block, where growing would show them again.
+/// Durably truncates a segment file to `len` bytes.
+///
+/// A file that already ends there is first extended to the block boundary. A crash may have rolled back its length and
+/// left later bytes in that block, which growing the file would expose again.
 pub(crate) async fn truncate(io: &Io, path: &Path, len: u64) -> io::Result<()> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
     let block_end = len.next_multiple_of(BLOCK_BYTES);
@@ -288,21 +300,21 @@ pub(crate) async fn truncate(io: &Io, path: &Path, len: u64) -> io::Result<()> {
     sync_data(io, &file).await
 }
 
-/// Removes a folder and all that is in it; one that is not there is fine.
-pub(crate) async fn remove_dir_all(io: &Io, folder: &Path) -> io::Result<()> {
-    let mut folders = vec![folder.to_owned()];
-    while let Some(inner) = folders.last().cloned() {
-        let Some(entries) = if_exists(list(io, &inner).await)? else { return Ok(()) };
+/// Durably removes a directory and its contents. A missing directory is not an error.
+pub(crate) async fn remove_dir_all(io: &Io, dir: &Path) -> io::Result<()> {
+    let mut pending = vec![dir.to_owned()];
+    while let Some(current) = pending.last().cloned() {
+        let Some(entries) = if_exists(list(io, &current).await)? else { return Ok(()) };
         for entry in entries {
-            let path = inner.join(entry.name);
-            // A link goes, and what it leads to stays: that may be anybody's.
-            if entry.is_dir && !entry.is_link { folders.push(path) } else { unlink(io, &path).await? }
+            let path = current.join(entry.name);
+            // A symbolic link is removed, but not its target, which may not be ours.
+            if entry.is_dir && !entry.is_link { pending.push(path) } else { unlink(io, &path).await? }
         }
-        if folders.last() == Some(&inner) {
-            // Two logs of one partition leave under the same name, and both make room for it.
-            if_exists(io.call(Op::RemoveDir { path: inner }).await.result)?;
-            folders.pop();
+        if pending.last() == Some(&current) {
+            // Two logs of one partition are deleted under the same name, so both may be removing this directory.
+            if_exists(io.call(Op::RemoveDir { path: current }).await.result)?;
+            pending.pop();
         }
     }
-    sync_dir(io, names::parent(folder)).await
+    sync_dir(io, names::parent(dir)).await
 }

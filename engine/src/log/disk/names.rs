@@ -1,4 +1,5 @@
-//! What the files of a log folder are called, and what a name says. `FORMAT.md` explains each kind.
+//! The names of the files in a log directory and its partition directories, and how to parse them. `engine/FORMAT.md`
+//! describes each file.
 
 use crate::io::DirEntry;
 use std::path::{Path, PathBuf};
@@ -6,73 +7,73 @@ use std::path::{Path, PathBuf};
 /// Digits of an offset in a file name.
 const DIGITS: usize = 20;
 
-/// Batches, byte for byte as Kafka writes them.
+/// A segment, byte for byte as Kafka writes it.
 const LOG: &str = ".log";
-/// Our sealed index.
+/// Ringlog's index of a sealed segment.
 const INDEX: &str = ".ridx";
-/// The owner's opaque state.
+/// A snapshot of the state of the log's owner, such as producer state.
 const SNAPSHOT: &str = ".rsnap";
-/// A file of ours that is not complete; removed at start.
+/// An incomplete file of Ringlog's. Startup removes it.
 const TEMPORARY: &str = ".rtmp";
-/// What ends the name of a file that compaction has not completed, as Kafka calls it; removed at start.
+/// Kafka's suffix for incomplete compaction output. Startup removes it.
 const CLEANED: &str = ".cleaned";
-/// What ends the name of a file that compaction has completed and that is about to take its place, as Kafka calls it.
+/// Kafka's suffix for complete compaction output that is about to replace its input.
 const SWAP: &str = ".swap";
-/// A file that waits for its removal, as Kafka calls it.
+/// Kafka's suffix for a file that is about to be removed.
 const DELETED: &str = ".deleted";
-/// What ends the name of a folder that waits for its removal, as Kafka calls it.
+/// Kafka's suffix for the directory of a deleted partition.
 pub(crate) const DELETE_SUFFIX: &str = "-delete";
 
-/// What Kafka knows of the producers of a log.
+/// Kafka's producer state snapshot.
 const KAFKA_SNAPSHOT: &str = ".snapshot";
 
-/// Private state of a data folder.
+/// The directory for Ringlog's own files in a log directory.
 pub(crate) const PRIVATE: &str = ".ringlog";
-/// Ready-made segment files, inside [`PRIVATE`].
+/// The directory of preallocated and recycled segment files, inside [`PRIVATE`].
 pub(crate) const SPARE: &str = "spare";
-/// What ends the name of a shard's checkpoint.
+/// The suffix of a shard's checkpoint.
 pub(crate) const CHECKPOINT: &str = ".rckp";
-/// What ends the name of a journal.
+/// The suffix of a journal.
 pub(crate) const JOURNAL: &str = ".rjnl";
-/// Topic id of a partition folder, in Kafka's format.
+/// The topic id of a partition directory, in Kafka's format.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 /// Kafka's list of leader epochs.
 pub(crate) const KAFKA_EPOCHS: &str = "leader-epoch-checkpoint";
-/// Kafka's list of log start offsets, in the data folder.
+/// Kafka's checkpoint of log start offsets, in the log directory.
 pub(crate) const KAFKA_STARTS: &str = "log-start-offset-checkpoint";
-/// Kafka's promise to itself that its indexes fit the logs, in the data folder.
+/// Kafka's marker of a clean shutdown, in the log directory. Kafka then trusts its indexes.
 pub(crate) const KAFKA_CLEAN: &str = ".kafka_cleanshutdown";
 
-/// A file in a log folder: ringlog wrote every byte of this log. It holds what `partition.metadata` must say.
+/// Marks a *native* log, which Ringlog wrote entirely. It holds the topic id and the checksum of `partition.metadata`.
 pub(crate) const ORIGIN: &str = "ringlog.origin";
-/// The same for a log that another broker began.
+/// The equivalent of [`ORIGIN`] for an *adopted* log, which another broker created.
 pub(crate) const ADOPTED: &str = "ringlog.adopted";
-/// A file in a log folder: the copy of a move to another data folder that has not ended.
+/// Marks the destination of an unfinished move between log directories.
 pub(crate) const MOVED: &str = "ringlog.moved";
-/// What ends the name of a folder that was in the way of another topic's, as Kafka calls it.
+/// Kafka's suffix for a partition directory that was set aside.
 pub(crate) const STRAY_SUFFIX: &str = "-stray";
-/// Bytes of a file's name at most, on every file system that logs lie on.
+/// The longest file name that all supported file systems allow, in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// What ends the name of the folder of such a copy while it is being filled, as Kafka calls it.
+/// Kafka's suffix for the destination of a move while it is being copied.
 pub(crate) const FUTURE_SUFFIX: &str = "-future";
-/// A file in a log folder: what is remembered of its compaction.
+/// The log's cleaner checkpoint.
 pub(crate) const COMPACTED: &str = "ringlog.compacted";
-/// A file in a log folder: its segments may begin with a gap, and then have more.
+/// Marks a log in which a segment may start with an offset gap, and then have further ones.
 pub(crate) const GAPS: &str = "ringlog.gaps";
-/// An empty file in the folder of a log that another broker began: all of the log was read once.
+/// Marks an adopted log that has been scanned in full.
 pub(crate) const CHECKED: &str = "ringlog.checked";
-/// A list that the owner's snapshots have taken the place of.
+/// An obsolete list of transactions, which are in the snapshots.
 const TRANSACTIONS: &str = "ringlog.transactions";
-/// Kafka's list of the first offsets that were never cleaned, in the data folder.
+/// Kafka's checkpoint of first dirty offsets, in the log directory.
 pub(crate) const KAFKA_CLEANED: &str = "cleaner-offset-checkpoint";
-/// The node's list of all data folders, inside [`PRIVATE`], in the envelope of a copy.
+/// The node's list of all log directories, inside [`PRIVATE`]. It has the envelope of a copy.
 pub(crate) const LOG_DIRS: &str = "log-dirs";
-/// What ends the name of a copy of one of Kafka's small files, inside [`PRIVATE`].
+/// The suffix of a checksummed copy of one of Kafka's small files, inside `.ringlog`.
 pub const COPY: &str = ".rcpy";
 /// The topics of an embedded engine, relative to its directory. A broker rejects a directory that has this file.
 pub const CATALOG: &str = ".ringlog/catalog";
 
-/// What a file in a log folder is.
+/// The kind of a file in a partition directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     /// A segment with this base offset.
@@ -81,9 +82,9 @@ pub(crate) enum FileKind {
     Index(i64),
     /// A snapshot of everything below this offset.
     Snapshot(i64),
-    /// Segment that compaction has not completed.
+    /// Incomplete compaction output with this base offset.
     Cleaned(i64),
-    /// Segment that compaction has completed.
+    /// Complete compaction output with this base offset.
     Swap(i64),
     /// [`COMPACTED`].
     Compacted,
@@ -91,11 +92,11 @@ pub(crate) enum FileKind {
     Gaps,
     /// [`CHECKED`].
     Checked,
-    /// Abandoned half way or waiting for removal.
+    /// A temporary or deleted file, which startup removes.
     Leftover,
     /// Kafka's leader epochs.
     KafkaEpochs,
-    /// The topic id.
+    /// [`PARTITION_METADATA`].
     Metadata,
     /// [`ORIGIN`].
     Origin,
@@ -103,7 +104,7 @@ pub(crate) enum FileKind {
     Adopted,
     /// [`MOVED`].
     Moved,
-    /// Kafka's or unknown: left alone.
+    /// Another file of Kafka's, or an unknown one. It is left alone.
     Foreign,
 }
 
@@ -123,7 +124,7 @@ impl FileKind {
         }
         for (suffix, kind) in [(CLEANED, FileKind::Cleaned as fn(i64) -> FileKind), (SWAP, FileKind::Swap)] {
             if let Some(name) = name.strip_suffix(suffix) {
-                // Kafka's indexes go through the same steps; they follow from their segments.
+                // Kafka's indexes get the same suffixes. They can be rebuilt, so they are removed.
                 return name.strip_suffix(LOG).and_then(offset).map_or(FileKind::Leftover, kind);
             }
         }
@@ -162,17 +163,17 @@ pub(crate) fn segment(dir: &Path, base: i64) -> PathBuf {
     dir.join(format!("{base:020}{LOG}"))
 }
 
-/// Kafka's index of offsets of the segment.
+/// Kafka's offset index of a segment.
 pub(crate) fn kafka_index(dir: &Path, base: i64) -> PathBuf {
     dir.join(format!("{base:020}.index"))
 }
 
-/// Kafka's index of timestamps of the segment.
+/// Kafka's time index of a segment.
 pub(crate) fn kafka_time_index(dir: &Path, base: i64) -> PathBuf {
     dir.join(format!("{base:020}.timeindex"))
 }
 
-/// What Kafka knows of producers below the offset.
+/// Kafka's producer state snapshot at an offset.
 pub(crate) fn kafka_snapshot(dir: &Path, upto: i64) -> PathBuf {
     dir.join(format!("{upto:020}{KAFKA_SNAPSHOT}"))
 }
@@ -182,17 +183,17 @@ pub(crate) fn is_kafka_snapshot(name: &str) -> bool {
     name.strip_suffix(KAFKA_SNAPSHOT).and_then(offset).is_some()
 }
 
-/// Whether a file is one of ours that was never complete.
+/// Whether a file is one of Ringlog's temporary files.
 pub(crate) fn is_temporary(name: &str) -> bool {
     name.ends_with(TEMPORARY)
 }
 
-/// What compaction writes to take the place of the segment.
+/// The compaction output that is to replace a segment, while it is incomplete.
 pub(crate) fn cleaned(dir: &Path, base: i64) -> PathBuf {
     with_suffix(&segment(dir, base), CLEANED)
 }
 
-/// The same once it is complete.
+/// The compaction output that is to replace a segment, once it is complete.
 pub(crate) fn swap(dir: &Path, base: i64) -> PathBuf {
     with_suffix(&segment(dir, base), SWAP)
 }
@@ -205,17 +206,17 @@ pub(crate) fn snapshot(dir: &Path, upto: i64) -> PathBuf {
     dir.join(format!("{upto:020}{SNAPSHOT}"))
 }
 
-/// What Kafka keeps beside a segment to find offsets and times in it. It makes those that are missing anew.
+/// Kafka's offset, time and transaction indexes of a segment. Kafka rebuilds those that are missing.
 pub(crate) fn kafka_indexes(dir: &Path, base: i64) -> [PathBuf; 3] {
     ["index", "timeindex", "txnindex"].map(|suffix| dir.join(format!("{base:020}.{suffix}")))
 }
 
-/// The incomplete form of `path`.
+/// The temporary name under which `path` is written.
 pub(crate) fn temporary(path: &Path) -> PathBuf {
     with_suffix(path, TEMPORARY)
 }
 
-/// `path` while it waits for its removal.
+/// The name of `path` between its deletion from the log and its removal from disk.
 pub(crate) fn deleted(path: &Path) -> PathBuf {
     with_suffix(path, DELETED)
 }
@@ -227,13 +228,13 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 /// `<dir>.<topic id>-delete`.
-pub(crate) fn deleted_dir(dir: &Path, uid: &[u8; 16]) -> PathBuf {
-    dir_with_suffix(dir, uid, DELETE_SUFFIX)
+pub(crate) fn deleted_dir(dir: &Path, topic_id: &[u8; 16]) -> PathBuf {
+    dir_with_suffix(dir, topic_id, DELETE_SUFFIX)
 }
 
 /// `<dir>.<topic id>-future`.
-pub(crate) fn future_dir(dir: &Path, uid: &[u8; 16]) -> PathBuf {
-    dir_with_suffix(dir, uid, FUTURE_SUFFIX)
+pub(crate) fn future_dir(dir: &Path, topic_id: &[u8; 16]) -> PathBuf {
+    dir_with_suffix(dir, topic_id, FUTURE_SUFFIX)
 }
 
 /// `<dir>.<32 hex>-stray`; `unique` is the topic id where it is known, and random otherwise.
@@ -241,72 +242,72 @@ pub fn stray_dir(dir: &Path, unique: &[u8; 16]) -> PathBuf {
     dir_with_suffix(dir, unique, STRAY_SUFFIX)
 }
 
-/// The folder's name with an id and a suffix. Where that would be longer than a name may be, the topic's part is cut, as Kafka
-/// does it: the id makes the name unique all the same.
+/// The directory's name with an id and a suffix. As in Kafka, the topic name is shortened if the result would be too
+/// long; the id keeps it unique.
 fn dir_with_suffix(dir: &Path, id: &[u8; 16], suffix: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let (topic, partition) = name.rsplit_once('-').unwrap_or((&name, ""));
     let rest = format!("-{partition}.{}{suffix}", hex(id));
-    let cut = topic.floor_char_boundary(NAME_BYTES_MAX.saturating_sub(rest.len()));
-    dir.with_file_name(format!("{}{rest}", &topic[..cut]))
+    let topic_len = topic.floor_char_boundary(NAME_BYTES_MAX.saturating_sub(rest.len()));
+    dir.with_file_name(format!("{}{rest}", &topic[..topic_len]))
 }
 
-/// Topic, partition and topic id of a folder of that form.
-pub(crate) fn parse_future_dir(folder: &str) -> Option<(&str, i32, [u8; 16])> {
-    let (log, digits) = folder.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
+/// The topic, partition and topic id in the name of a `-future` directory.
+pub(crate) fn parse_future_dir(dir_name: &str) -> Option<(&str, i32, [u8; 16])> {
+    let (log, digits) = dir_name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
     let (topic, partition) = parse_partition_dir(log)?;
-    let mut uid = [0; 16];
-    if digits.len() != 2 * uid.len() || !digits.is_ascii() {
+    let mut topic_id = [0; 16];
+    if digits.len() != 2 * topic_id.len() || !digits.is_ascii() {
         return None;
     }
-    for (at, byte) in uid.iter_mut().enumerate() {
+    for (at, byte) in topic_id.iter_mut().enumerate() {
         *byte = u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok()?;
     }
-    Some((topic, partition, uid))
+    Some((topic, partition, topic_id))
 }
 
-pub(crate) fn private(data: &Path) -> PathBuf {
-    data.join(PRIVATE)
+pub(crate) fn private(log_dir: &Path) -> PathBuf {
+    log_dir.join(PRIVATE)
 }
 
 /// Ballast that the owner of a log directory may keep, to be released on a full disk.
-pub(crate) fn reserve(data: &Path) -> PathBuf {
-    data.join(PRIVATE).join("reserve")
+pub(crate) fn reserve(log_dir: &Path) -> PathBuf {
+    log_dir.join(PRIVATE).join("reserve")
 }
 
-pub(crate) fn spares(data: &Path) -> PathBuf {
-    data.join(PRIVATE).join(SPARE)
+pub(crate) fn spares(log_dir: &Path) -> PathBuf {
+    log_dir.join(PRIVATE).join(SPARE)
 }
 
 /// A journal. A process that shares its devices has only number 0.
-pub(crate) fn journal(data: &Path, number: u16) -> PathBuf {
-    private(data).join(format!("journal-{number}{JOURNAL}"))
+pub(crate) fn journal(log_dir: &Path, number: u16) -> PathBuf {
+    private(log_dir).join(format!("journal-{number}{JOURNAL}"))
 }
 
 /// The checkpoint of one shard.
-pub(crate) fn checkpoint(data: &Path, shard: u16) -> PathBuf {
-    private(data).join(format!("floor-{shard}{CHECKPOINT}"))
+pub(crate) fn checkpoint(log_dir: &Path, shard: u16) -> PathBuf {
+    private(log_dir).join(format!("floor-{shard}{CHECKPOINT}"))
 }
 
 /// The checkpoints of all earlier shards, merged at a start.
-pub(crate) fn merged_checkpoint(data: &Path) -> PathBuf {
-    private(data).join(format!("floor-merged{CHECKPOINT}"))
+pub(crate) fn merged_checkpoint(log_dir: &Path) -> PathBuf {
+    private(log_dir).join(format!("floor-merged{CHECKPOINT}"))
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Whether a folder of this name in a data folder is a log.
+/// Whether `name` has the form of a partition directory's name, `<topic>-<partition>`.
 pub fn is_partition_dir(name: &str) -> bool {
     parse_partition_dir(name).is_some()
 }
 
-/// Topic and partition of a folder's name: split at the last dash, as Kafka does.
-pub fn parse_partition_dir(folder: &str) -> Option<(&str, i32)> {
-    let (topic, partition) = folder.rsplit_once('-')?;
-    let plain = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
-    (plain && !topic.is_empty()).then(|| partition.parse().ok().map(|partition| (topic, partition))).flatten()
+/// The topic and partition in a partition directory's name. It is split at the last dash, as in Kafka.
+pub fn parse_partition_dir(dir_name: &str) -> Option<(&str, i32)> {
+    let (topic, partition) = dir_name.rsplit_once('-')?;
+    let is_decimal = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
+    (is_decimal && !topic.is_empty()).then(|| partition.parse().ok().map(|partition| (topic, partition))).flatten()
 }
 
 #[cfg(test)]
@@ -314,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_what_a_file_is() {
+    fn a_file_name_determines_its_kind() {
         for (name, kind) in [
             ("00000000000000000042.log", FileKind::Segment(42)),
             ("00000000000000000042.ridx", FileKind::Index(42)),
@@ -340,25 +341,25 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_leaves_has_a_name_of_allowed_length() {
+    fn a_suffixed_directory_name_fits_the_length_limit() {
         let short = deleted_dir(Path::new("/d/a-b-7"), &[1; 16]);
         assert_eq!(short, Path::new("/d/a-b-7.01010101010101010101010101010101-delete"));
         let long = format!("{}-12", "x".repeat(249));
-        for (folder, suffix) in [
+        for (dir_name, suffix) in [
             (deleted_dir(&Path::new("/d").join(&long), &[1; 16]), "-delete"),
             (future_dir(&Path::new("/d").join(&long), &[1; 16]), "-future"),
             (stray_dir(&Path::new("/d").join(&long), &[1; 16]), "-stray"),
         ] {
-            let name = folder.file_name().unwrap().to_string_lossy().into_owned();
+            let name = dir_name.file_name().unwrap().to_string_lossy().into_owned();
             assert!(name.len() == 255 && name.ends_with(&format!("x-12.{}{suffix}", "01".repeat(16))), "{name}");
         }
         let future = future_dir(&Path::new("/d").join(&long), &[1; 16]);
         let name = future.file_name().unwrap().to_string_lossy().into_owned();
-        assert_eq!(parse_future_dir(&name).map(|(_, partition, uid)| (partition, uid)), Some((12, [1; 16])));
+        assert_eq!(parse_future_dir(&name).map(|(_, partition, topic_id)| (partition, topic_id)), Some((12, [1; 16])));
     }
 
     #[test]
-    fn a_folder_names_its_partition_behind_the_last_dash() {
+    fn the_partition_follows_the_last_dash() {
         assert_eq!(parse_partition_dir("a-b-7"), Some(("a-b", 7)));
         for bad in ["lost+found", "a-", "-7", "a--x", "a-+1", "a-99999999999", "a-1.abc-delete"] {
             assert_eq!(parse_partition_dir(bad), None, "{bad}");

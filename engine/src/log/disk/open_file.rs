@@ -1,4 +1,5 @@
-//! Open files: closed when the last user lets go, and a bounded cache of those opened for reading.
+//! Open files, which are closed when their last reference is dropped, and a bounded cache of those that are open for
+//! reading.
 
 use crate::io::{FileId, Op, OpenMode};
 use crate::log::config::LogId;
@@ -9,11 +10,11 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-/// One open file. Whoever has an op in flight on it holds a clone of the `Rc`.
+/// An open file. Every operation in flight on it must hold a clone of its `Rc`.
 pub(crate) struct OpenFile {
     io: Io,
     pub(crate) id: FileId,
-    /// Bytes when it was opened.
+    /// The file's length when it was opened.
     pub(crate) len: u64,
 }
 
@@ -31,7 +32,7 @@ impl OpenFile {
         Ok(Rc::new(OpenFile { io: io.clone(), id, len }))
     }
 
-    /// Fills the spare room of `buf` from byte `at`. It is short only at the end of the file.
+    /// Fills the spare capacity of `buf` from the position `at`. The read is short only at the end of the file.
     pub(crate) async fn read(&self, at: u64, buf: Buf) -> io::Result<Buf> {
         let done = self.io.call(Op::Read { file: self.id, at, buf }).await;
         done.result?;
@@ -51,8 +52,8 @@ pub(crate) fn write_mode(io: &Io) -> OpenMode {
     if io.caps().direct { OpenMode::WriteDirect } else { OpenMode::Write }
 }
 
-/// How this shard opens segments for reading: past the page cache where that works, so that what is read is what the
-/// device holds.
+/// How this shard opens segments for reading: with direct I/O where it is supported, so that a read returns what is on
+/// the disk.
 pub(crate) fn read_mode(io: &Io) -> OpenMode {
     if io.caps().direct { OpenMode::ReadDirect } else { OpenMode::Read }
 }
@@ -60,12 +61,12 @@ pub(crate) fn read_mode(io: &Io) -> OpenMode {
 /// How a consumer's read reaches a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
-    /// By [`read_mode`].
+    /// With [`read_mode`].
     Direct,
     PageCache,
 }
 
-/// Segments open for reading, least recently used first out.
+/// An LRU cache of the segment files that are open for reading.
 pub(crate) struct ReadFileCache {
     max: usize,
     clock: u64,
@@ -99,10 +100,10 @@ impl ReadFileCache {
     }
 
     pub(crate) fn forget_log(&mut self, log: LogId) {
-        self.open.retain(|&(of, ..), _| of != log);
+        self.open.retain(|&(owner, ..), _| owner != log);
     }
 
-    /// Closes all of them; false when there were none.
+    /// Closes all files. Returns whether there were any.
     pub(crate) fn clear(&mut self) -> bool {
         !std::mem::take(&mut self.open).is_empty()
     }

@@ -1,8 +1,9 @@
 //! Makes background I/O in a log directory yield to commits, the writes and flushes that acknowledgements wait for.
 //!
-//! A device cannot take back a request, so a commit waits for whatever was submitted before it. While there are commits, background
-//! work therefore goes in small slices, and pauses for a commit in flight. Two rules keep it from starving: a pause is bounded, and
-//! every committed byte earns it credit, so that followers and compaction keep up with a saturating producer.
+//! A device cannot take back a request, so a commit waits for whatever was submitted before it. While there are
+//! commits, background work therefore goes in small slices, and pauses for a commit in flight. Two rules keep it from
+//! starving: a pause is bounded, and every committed byte earns it credit, so that followers and compaction keep up
+//! with a saturating producer.
 //!
 //! All shards share the scheduler of a log directory, so their pauses follow each other instead of overlapping.
 
@@ -58,11 +59,11 @@ struct State {
     commits_in_flight: usize,
     /// The end of the last commit, plus [`IDLE_AFTER`].
     idle_at: Mono,
-    /// A moving average.
+    /// The moving average of the commits' latency.
     commit_latency: Duration,
-    /// By [`Background`].
+    /// Indexed by [`Background`].
     credit_bytes: [usize; 2],
-    /// When the last pause ends, by [`Background`].
+    /// When the last pause ends, indexed by [`Background`].
     paused_until: [Mono; 2],
 }
 
@@ -80,12 +81,13 @@ impl DiskScheduler {
         InFlight { scheduler: self.clone(), began: now }
     }
 
-    /// A moving average.
+    /// The moving average of the commits' latency.
     pub(crate) fn commit_latency(&self) -> Duration {
         lock(&self.0).commit_latency
     }
 
-    /// Waits for the turn of one operation, and returns how many of `wanted_bytes` it should move: all, or whole blocks.
+    /// Waits for the turn of one operation, and returns how many of `wanted_bytes` it should move: all, or whole
+    /// blocks.
     pub(crate) async fn admit(&self, io: &Io, kind: Background, wanted_bytes: usize) -> usize {
         let turn = lock(&self.0).next_turn(io.now(), kind, wanted_bytes);
         if let Some(turn) = turn {

@@ -1,21 +1,21 @@
-//! The few header fields that the hot path walks by, read in place from bytes that were validated before.
+//! Reads the few header fields that the hot path needs, in place, from batches that are already validated.
 
 use records::batch::layout::{
     BASE_OFFSET, BATCH_LENGTH, HEADER_LEN, LAST_OFFSET_DELTA, LENGTH_PREFIX_LEN, MAX_TIMESTAMP,
 };
 
-/// One batch inside memory that holds whole, validated batches.
+/// The offsets, timestamp and size of a validated batch in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredBatch {
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) max_timestamp: i64,
-    /// Bytes of the whole batch.
+    /// The size of the whole batch.
     pub(crate) len: usize,
 }
 
 impl StoredBatch {
-    /// The batch at the front of `bytes`; `None` where they are too short for the batch, or it is none.
+    /// The batch at the start of `bytes`. `None` if it is incomplete, or its header is implausible.
     pub(crate) fn at(bytes: &[u8]) -> Option<StoredBatch> {
         let header: &[u8; HEADER_LEN] = bytes.first_chunk()?;
         let base_offset = i64::from_be_bytes(field(header, BASE_OFFSET));

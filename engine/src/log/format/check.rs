@@ -1,6 +1,7 @@
-//! Holds the bytes of a segment against what is known of it, batch by batch, to the end: every checksum, every offset,
-//! and the header bytes that no batch's checksum covers. Unlike a scan it does not look for the end, it knows where
-//! that is; so what it finds on the way is damage, and it goes on behind it. Pure: whoever drives it reads.
+//! Verifies a segment against its index: every CRC, every offset, and the header fields that no CRC covers.
+//!
+//! Unlike a scan, it knows where the segment ends, so any invalid batch is damage, and it continues after one.
+//! [`SegmentCheck`] does no I/O; [`check_segment`] feeds it from a file.
 
 use super::index::{HeaderRule, IndexEntry, ScanStart, SegmentIndex, chain_header_crc};
 use super::scan::{Parsed, parse_batch, read_at};
@@ -12,39 +13,40 @@ use records::batch::BatchHeader;
 use records::batch::layout::HEADER_LEN;
 use std::io;
 
-/// What a segment must hold.
+/// The expected contents of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct ExpectedSegment {
-    /// Bytes of batches.
+    /// The total size of its batches.
     pub(crate) bytes: u64,
-    /// Exclusive end of their offsets.
+    /// The offset after its last batch.
     pub(crate) end_offset: i64,
-    /// Position and offset of some batches, ascending: where to go on behind bytes that cannot be passed.
-    marks: Vec<(u64, i64)>,
-    /// Chained checksum of the headers, and number of batches.
+    /// The positions and offsets of the indexed batches, ascending. The check resumes at one after a corrupt batch
+    /// length.
+    entries: Vec<(u64, i64)>,
+    /// The chained header checksum and the number of batches, if they are known.
     chain: Option<(u32, u64)>,
 }
 
 impl ExpectedSegment {
-    /// A part of a segment that still grows.
+    /// A prefix of a segment that has no index file yet.
     pub(crate) fn part(bytes: u64, end_offset: i64) -> ExpectedSegment {
-        ExpectedSegment { bytes, end_offset, marks: Vec::new(), chain: None }
+        ExpectedSegment { bytes, end_offset, entries: Vec::new(), chain: None }
     }
 
     fn of(index: &SegmentIndex) -> ExpectedSegment {
-        let mark = |entry: &IndexEntry| (u64::from(entry.position), index.offset_at(entry));
+        let to_entry = |entry: &IndexEntry| (u64::from(entry.position), index.offset_at(entry));
         ExpectedSegment {
             bytes: index.bytes,
             end_offset: index.end_offset,
-            marks: index.entries.iter().map(mark).collect(),
+            entries: index.entries.iter().map(to_entry).collect(),
             chain: Some((index.header_crc, index.batches)),
         }
     }
 }
 
-/// See the module. Feed it the bytes at [`SegmentCheck::position`] until it is done.
+/// A verification in progress. Feed it the bytes at [`SegmentCheck::position`] until it is done.
 pub(crate) struct SegmentCheck {
-    known: ExpectedSegment,
+    expected: ExpectedSegment,
     base: i64,
     position: u64,
     rule: HeaderRule,
@@ -53,64 +55,64 @@ pub(crate) struct SegmentCheck {
     damage: Vec<Damage>,
 }
 
-/// What a check wants next.
+/// The result of [`SegmentCheck::feed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CheckProgress {
-    /// At least this many bytes from its position on.
+    /// The check needs at least this many bytes from its position on.
     More(usize),
     Done,
 }
 
 impl SegmentCheck {
-    /// All of a segment that `index` covers.
+    /// Checks all batches that `index` covers.
     pub(crate) fn whole(index: &SegmentIndex) -> SegmentCheck {
         let rule = HeaderRule { next: index.base_offset, epochs: index.exact_epochs() };
         SegmentCheck::new(ExpectedSegment::of(index), index.base_offset, ScanStart { position: 0, rule, epochs: None })
     }
 
-    /// From the last batch that `index` has an entry for.
+    /// Checks from the last indexed batch on.
     pub(crate) fn tail(index: &SegmentIndex) -> SegmentCheck {
-        let known = ExpectedSegment { chain: None, ..ExpectedSegment::of(index) };
-        SegmentCheck::new(known, index.base_offset, index.start_of_last())
+        let expected = ExpectedSegment { chain: None, ..ExpectedSegment::of(index) };
+        SegmentCheck::new(expected, index.base_offset, index.start_of_last())
     }
 
-    pub(crate) fn new(known: ExpectedSegment, base: i64, start: ScanStart) -> SegmentCheck {
+    pub(crate) fn new(expected: ExpectedSegment, base: i64, start: ScanStart) -> SegmentCheck {
         let ScanStart { position, rule, .. } = start;
-        SegmentCheck { known, base, position, rule, chain: 0, batches: 0, damage: Vec::new() }
+        SegmentCheck { expected, base, position, rule, chain: 0, batches: 0, damage: Vec::new() }
     }
 
-    /// Where the next bytes are wanted from.
+    /// The position of the next batch to check.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
-    /// The segment has grown to so many bytes, which end at that offset.
+    /// Extends the check to a segment that has grown to `bytes` and `end_offset`.
     pub(crate) fn grow(&mut self, bytes: u64, end_offset: i64) {
-        (self.known.bytes, self.known.end_offset) = (bytes, end_offset);
+        (self.expected.bytes, self.expected.end_offset) = (bytes, end_offset);
     }
 
-    /// The offset that comes next at the position.
+    /// The expected base offset of the next batch.
     pub(crate) fn next_offset(&self) -> i64 {
         self.rule.next
     }
 
-    /// What was found so far that is not as it was written.
+    /// The first damage that was found so far.
     pub(crate) fn damage(&self) -> Option<&Damage> {
         self.damage.first()
     }
 
-    /// Whether everything that was passed, from the first byte on, is what the index has seen.
+    /// Whether the checked batches are intact, and exactly those that `index` covers.
     pub(crate) fn agrees(&self, index: &SegmentIndex) -> bool {
-        let passed = (self.position, self.rule.next, self.chain, self.batches);
-        self.damage.is_empty() && passed == (index.bytes, index.end_offset, index.header_crc, index.batches)
+        let checked = (self.position, self.rule.next, self.chain, self.batches);
+        self.damage.is_empty() && checked == (index.bytes, index.end_offset, index.header_crc, index.batches)
     }
 
     /// Bytes from the position to the end.
     pub(crate) fn left(&self) -> u64 {
-        self.known.bytes.saturating_sub(self.position)
+        self.expected.bytes.saturating_sub(self.position)
     }
 
-    /// Takes the bytes at the position: as many as were wanted, or up to the end.
+    /// Checks the `bytes` at the position. They must be at least as many as the last call asked for, or reach the end.
     pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> CheckProgress {
         loop {
             let remaining = self.left();
@@ -124,10 +126,10 @@ impl SegmentCheck {
                 Parsed::Partial(needed) => return CheckProgress::More(needed),
                 Parsed::Batch(view) => {
                     let (header, size) = (*view.header(), view.size_bytes() as u64);
-                    self.pass(bytes, &header, size);
+                    self.accept_batch(bytes, &header, size);
                     size
                 }
-                Parsed::Bad(stop) => match self.step_over(bytes, &stop.to_string()) {
+                Parsed::Bad(stop) => match self.skip_corrupt(bytes, &stop.to_string()) {
                     Ok(step) => step,
                     Err(needed) => return CheckProgress::More(needed),
                 },
@@ -137,9 +139,9 @@ impl SegmentCheck {
         }
     }
 
-    fn pass(&mut self, bytes: &[u8], header: &BatchHeader, size: u64) {
+    fn accept_batch(&mut self, bytes: &[u8], header: &BatchHeader, size: u64) {
         if let Err(reason) = self.rule.check(header.base_offset, header.leader_epoch) {
-            self.note(size, header.next_offset(), reason);
+            self.report(size, header.next_offset(), reason);
         }
         if let Some(raw) = bytes.first_chunk() {
             self.chain = chain_header_crc(self.chain, raw);
@@ -148,81 +150,81 @@ impl SegmentCheck {
         self.rule.advance_to(header.next_offset());
     }
 
-    /// Passes bytes that are not what was written: to the batch that follows by their length, else to the next one that
-    /// the index knows, else to the end. Returns how many, or how many have to be seen to say.
-    fn step_over(&mut self, bytes: &[u8], reason: &str) -> Result<u64, usize> {
+    /// Reports a corrupt batch and skips it: by its length if a plausible batch follows, else to the next indexed
+    /// batch, else to the end. Returns the bytes skipped, or as the error the bytes needed to decide.
+    fn skip_corrupt(&mut self, bytes: &[u8], reason: &str) -> Result<u64, usize> {
         let by_length = bytes.first_chunk().and_then(|raw| BatchHeader::decode(raw).size_bytes());
         let by_length = by_length.filter(|&size| size as u64 <= self.left());
         if let Some(size) = by_length {
-            let to_see = (size as u64 + HEADER_LEN as u64).min(self.left()) as usize;
-            if to_see > bytes.len() {
-                return Err(to_see);
+            let needed = (size as u64 + HEADER_LEN as u64).min(self.left()) as usize;
+            if needed > bytes.len() {
+                return Err(needed);
             }
-            if let Some(next) = self.offset_behind(bytes, size) {
+            if let Some(next) = self.end_offset_from_next(bytes, size) {
                 self.skip(size as u64, next, reason);
                 return Ok(size as u64);
             }
         }
-        let behind = self.known.marks.partition_point(|&(position, _)| position <= self.position);
+        let next_entry = self.expected.entries.partition_point(|&(position, _)| position <= self.position);
         let (position, offset) =
-            self.known.marks.get(behind).copied().unwrap_or((self.known.bytes, self.known.end_offset));
+            self.expected.entries.get(next_entry).copied().unwrap_or((self.expected.bytes, self.expected.end_offset));
         let step = position - self.position;
         self.skip(step, offset, reason);
         Ok(step)
     }
 
-    /// The offset at which the batch ends, by what follows it.
-    fn offset_behind(&self, bytes: &[u8], size: usize) -> Option<i64> {
+    /// The end offset of a corrupt batch of `size` bytes, according to what follows it.
+    fn end_offset_from_next(&self, bytes: &[u8], size: usize) -> Option<i64> {
         if size as u64 == self.left() {
-            return Some(self.known.end_offset);
+            return Some(self.expected.end_offset);
         }
         let header = BatchHeader::decode(bytes.get(size..)?.first_chunk()?);
         let fits =
-            header.magic == 2 && header.base_offset > self.rule.next && header.base_offset < self.known.end_offset;
+            header.magic == 2 && header.base_offset > self.rule.next && header.base_offset < self.expected.end_offset;
         fits.then_some(header.base_offset)
     }
 
     fn skip(&mut self, bytes: u64, next: i64, reason: &str) {
-        self.note(bytes, next, reason.to_owned());
+        self.report(bytes, next, reason.to_owned());
         self.batches += 1;
         self.rule.advance_to(next);
     }
 
-    fn note(&mut self, bytes: u64, end_offset: i64, reason: String) {
+    fn report(&mut self, bytes: u64, end_offset: i64, reason: String) {
         let (position, base_offset) = (self.position, self.rule.next);
         self.damage.push(Damage { position, bytes, base_offset, end_offset, reason });
     }
 
-    /// The file has no bytes at the position.
+    /// Reports that the file ends at the position, which ends the check.
     pub(crate) fn handle_end_of_file(&mut self) {
-        let reason = format!("the file ends at byte {}, expected {}", self.position, self.known.bytes);
-        self.note(self.left(), self.known.end_offset, reason);
-        self.position = self.known.bytes;
+        let reason = format!("the file ends at byte {}, expected {}", self.position, self.expected.bytes);
+        self.report(self.left(), self.expected.end_offset, reason);
+        self.position = self.expected.bytes;
     }
 
-    /// What is not as it was written.
+    /// All damage that was found, including a mismatch of the header checksum.
     pub(crate) fn finish(mut self) -> Vec<Damage> {
         if !self.damage.is_empty() {
             return self.damage;
         }
-        let sealed = self.known.chain.unwrap_or((self.chain, self.batches));
-        if self.rule.next == self.known.end_offset && sealed == (self.chain, self.batches) {
+        let expected_chain = self.expected.chain.unwrap_or((self.chain, self.batches));
+        if self.rule.next == self.expected.end_offset && expected_chain == (self.chain, self.batches) {
             return self.damage;
         }
         let reason = "a base offset, a leader epoch or a length is not what was sealed, which batch's is not known";
-        let (bytes, base_offset, end_offset) = (self.known.bytes, self.base, self.known.end_offset);
+        let (bytes, base_offset, end_offset) = (self.expected.bytes, self.base, self.expected.end_offset);
         self.damage.push(Damage { position: 0, bytes, base_offset, end_offset, reason: reason.to_owned() });
         self.damage
     }
 }
 
-/// How a check of a file goes about: who goes first, how fast, and when it is given up.
+/// Throttles the reads of a check, and can cancel it.
 pub(crate) trait Pace {
-    /// Waits for the turn of a read, and returns how many of `bytes` it should take; `None` gives up.
+    /// Waits until a read may start, and returns its size, between `bytes_min` and `bytes`. `None` cancels the check.
     fn turn(&mut self, io: &Io, bytes_min: usize, bytes: usize) -> impl Future<Output = Option<usize>>;
 }
 
-/// At once and to the end.
+/// Reads at full speed, and never cancels.
 pub(crate) struct Unthrottled;
 
 impl Pace for Unthrottled {
@@ -231,7 +233,7 @@ impl Pace for Unthrottled {
     }
 }
 
-/// Reads and checks a segment; `None` when it was given up.
+/// Reads and checks a segment. `None` if `pace` has cancelled it.
 pub(crate) async fn check_segment(
     io: &Io,
     file: &OpenFile,
@@ -242,10 +244,10 @@ pub(crate) async fn check_segment(
     loop {
         let at = check.position() - check.position() % BLOCK_BYTES;
         let skip = (check.position() - at) as usize;
-        let least = (skip + wanted).next_multiple_of(BLOCK_BYTES as usize);
-        let most = (skip as u64 + check.left()).next_multiple_of(BLOCK_BYTES);
-        let len = least.max(READ_BYTES).min(usize::try_from(most).unwrap_or(usize::MAX));
-        let Some(len) = pace.turn(io, least.min(len), len).await else { return Ok(None) };
+        let len_min = (skip + wanted).next_multiple_of(BLOCK_BYTES as usize);
+        let len_max = (skip as u64 + check.left()).next_multiple_of(BLOCK_BYTES);
+        let len = len_min.max(READ_BYTES).min(usize::try_from(len_max).unwrap_or(usize::MAX));
+        let Some(len) = pace.turn(io, len_min.min(len), len).await else { return Ok(None) };
         let buf = read_at(file, at, len).await?;
         let bytes = buf.as_slice().get(skip..).unwrap_or_default();
         let before = check.position();
@@ -278,7 +280,7 @@ pub(crate) mod tests {
         bytes
     }
 
-    /// Batches of one record with what is known of them; with `gap`, every second offset is missing.
+    /// A segment of single-record batches, and its index. With `gap`, every second offset is missing.
     fn segment(gap: bool) -> (Vec<u8>, SegmentIndex) {
         let mut index = SegmentIndex::new(100);
         let mut file = Vec::new();
@@ -314,7 +316,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_was_written_is_sound_in_pieces_of_any_size() {
+    fn an_intact_segment_passes_in_pieces_of_any_size() {
         for gap in [false, true] {
             let (file, index) = segment(gap);
             assert_eq!(index.plain, !gap);
@@ -325,7 +327,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_found_in_its_batch() {
+    fn every_flipped_bit_is_attributed_to_its_batch() {
         let (file, index) = segment(false);
         for bit in (0..file.len() * 8).filter(|bit| bit / 8 % (HEADER_LEN + 150) < HEADER_LEN + 2) {
             let mut bad = file.clone();
@@ -334,14 +336,14 @@ pub(crate) mod tests {
             let wrong = batch_of(bit);
             let covers = |damage: &Damage| (damage.base_offset..damage.end_offset).contains(&(100 + wrong));
             assert!(found.iter().any(covers), "bit {bit} of batch {wrong}: {found:?}");
-            // A length that lies takes what the next index entry is behind along, nothing more.
+            // A corrupt length loses the batches up to the next index entry, and no more.
             let lost: i64 = found.iter().map(|damage| damage.end_offset - damage.base_offset).sum();
             assert!(found.len() == 1 && lost <= 6, "bit {bit}: {found:?}");
         }
     }
 
     #[test]
-    fn gaps_leave_the_chain_as_proof() {
+    fn the_header_checksum_protects_a_segment_with_gaps() {
         let (file, index) = segment(true);
         for bit in (0..file.len() * 8).filter(|bit| bit / 8 % (HEADER_LEN + 150) < HEADER_LEN) {
             let mut bad = file.clone();
@@ -351,10 +353,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_short_file_says_where_it_ends() {
+    fn a_truncated_file_is_reported_where_it_ends() {
         let (file, index) = segment(false);
-        let cut = HEADER_LEN + 150 + 30;
-        let found = check(&file[..cut], &index, 500);
+        let len = HEADER_LEN + 150 + 30;
+        let found = check(&file[..len], &index, 500);
         let [damage] = &found[..] else { panic!("{found:?}") };
         assert_eq!((damage.position, damage.base_offset, damage.end_offset), (211, 101, 140));
     }

@@ -1,52 +1,53 @@
-//! The durable-offset checkpoint of one shard: how far each log was durable at least, and where it starts. Below the
-//! recovery point a bad checksum is rot; above it, tearing. Of a log whose segments are all gone it is the only memory, so a file
-//! holds everything twice.
+//! The durable-offset checkpoint of one shard: each log's recovery point and log start offset.
+//!
+//! An invalid batch below the recovery point is corruption, and one above it is a torn write. The checkpoint is the
+//! only record of a log whose segments are all lost, so the file holds two copies.
 
 use super::envelope::{self, EnvelopeError, Kind, first_difference};
 
-/// Bytes of the payload's head: incarnation, clean flag and count.
-const HEAD_LEN: usize = 16;
+/// The length of the fields before the entries: incarnation, clean flag and count.
+const PREFIX_LEN: usize = 16;
 /// Bytes of one entry, by version.
 const ENTRY_LEN_V1: usize = 48;
 const ENTRY_LEN: usize = 64;
-/// Where each of the two copies begins: a multiple of this many bytes.
+/// Each of the two copies starts at a multiple of this many bytes.
 const COPY_ALIGN: usize = 4096;
-/// Stands for no segment.
+/// The base offset that means "no segment".
 const NONE: i64 = -1;
 
 /// A checkpoint file's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckpointFile {
-    /// Which start of the data folder wrote it.
+    /// The number of the log directory's startup during which it was written.
     pub incarnation: u64,
-    /// True when it was the last act of a clean shutdown.
+    /// Whether it was written at the end of a clean shutdown.
     pub clean: bool,
-    /// One entry a log.
+    /// One entry per log.
     pub entries: Vec<CheckpointEntry>,
 }
 
-/// What was promised of one log.
+/// The checkpointed state of one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointEntry {
     /// Topic id.
     pub uid: [u8; 16],
     /// Partition.
     pub partition: i32,
-    /// First readable offset.
+    /// The log start offset.
     pub start: i64,
-    /// Everything below is durable.
+    /// The recovery point: all offsets below it are durable.
     pub durable: i64,
     /// Bytes of the active segment at a clean shutdown, else 0.
     pub active_bytes: u64,
-    /// Base offset of the segment that ends at `durable`, as far as that is promised, and the chained checksum of its
-    /// headers up to there: until it has an index nothing else vouches for their leader epochs.
+    /// The base offset of the unsealed segment that ends at `durable`, and the chained checksum of its batch headers up
+    /// to there. Until the segment has an index file, nothing else protects their leader epochs.
     pub header_proof: Option<(i64, u32)>,
 }
 
 impl CheckpointFile {
     /// The file's bytes.
     pub(crate) fn to_file(&self) -> Vec<u8> {
-        let mut payload = Vec::with_capacity(HEAD_LEN + ENTRY_LEN * self.entries.len());
+        let mut payload = Vec::with_capacity(PREFIX_LEN + ENTRY_LEN * self.entries.len());
         payload.extend_from_slice(&self.incarnation.to_le_bytes());
         payload.extend_from_slice(&u32::from(self.clean).to_le_bytes());
         payload.extend_from_slice(&(self.entries.len() as u32).to_le_bytes());
@@ -68,12 +69,12 @@ impl CheckpointFile {
         file
     }
 
-    /// Reads a file by whichever of its copies can be believed; the second value says what is wrong with the other one,
-    /// and where it begins or differs.
+    /// Parses a file of which at least one copy is valid. The second value is the position and description of any
+    /// damage to the other.
     pub fn from_file(file: &[u8]) -> Result<(CheckpointFile, Option<(usize, String)>), EnvelopeError> {
         let (first, second) = file.split_at(file.len() / 2);
-        let is_double = first.len() == second.len() && first.len().is_multiple_of(COPY_ALIGN);
-        if !is_double || first.is_empty() {
+        let has_two_copies = first.len() == second.len() && first.len().is_multiple_of(COPY_ALIGN);
+        if !has_two_copies || first.is_empty() {
             return CheckpointFile::from_copy(file).map(|checkpoint| (checkpoint, None));
         }
         match (CheckpointFile::from_copy(first), CheckpointFile::from_copy(second)) {
@@ -89,13 +90,13 @@ impl CheckpointFile {
         }
     }
 
-    /// Reads one copy; nothing is believed that the envelope's checksum does not cover.
+    /// Parses one copy.
     fn from_copy(file: &[u8]) -> Result<CheckpointFile, EnvelopeError> {
         let (version, payload) = envelope::decode_versioned(Kind::Checkpoint, file)?;
         let entry_len = if version == 1 { ENTRY_LEN_V1 } else { ENTRY_LEN };
         let bad = || EnvelopeError::Payload(format!("{} bytes are no whole number of entries", payload.len()));
-        let (head, rest) = payload.split_first_chunk::<HEAD_LEN>().ok_or_else(bad)?;
-        let (incarnation, flags) = head.split_at(8);
+        let (prefix, rest) = payload.split_first_chunk::<PREFIX_LEN>().ok_or_else(bad)?;
+        let (incarnation, flags) = prefix.split_at(8);
         let count = u32::from_le_bytes(array(flags, 4)) as usize;
         if rest.len() % entry_len != 0 || rest.len() / entry_len != count {
             return Err(bad());
@@ -140,20 +141,20 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_comes_back() {
+    fn a_checkpoint_round_trips() {
         for checkpoint in [checkpoint(), CheckpointFile { entries: Vec::new(), clean: false, ..checkpoint() }] {
             assert_eq!(CheckpointFile::from_file(&checkpoint.to_file()), Ok((checkpoint, None)));
         }
     }
 
     #[test]
-    fn every_flipped_bit_is_found_and_costs_nothing() {
+    fn every_flipped_bit_is_detected_and_tolerated() {
         let (checkpoint, file) = (checkpoint(), checkpoint().to_file());
         for bit in 0..file.len() * 8 {
             let mut bad = file.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            let (read, wrong) = CheckpointFile::from_file(&bad).unwrap();
-            assert!(read == checkpoint && wrong.is_some(), "bit {bit}: {wrong:?}");
+            let (read, damage) = CheckpointFile::from_file(&bad).unwrap();
+            assert!(read == checkpoint && damage.is_some(), "bit {bit}: {damage:?}");
         }
         for len in 0..file.len() {
             assert!(
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_opens() {
+    fn version_1_is_readable() {
         let checkpoint = checkpoint();
         let mut payload = [&8u64.to_le_bytes()[..], &1u32.to_le_bytes(), &1u32.to_le_bytes()].concat();
         payload.extend([7; 16]);
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_count_is_refused() {
+    fn a_wrong_entry_count_is_rejected() {
         let payload = [&1u64.to_le_bytes()[..], &0u32.to_le_bytes(), &u32::MAX.to_le_bytes()].concat();
         assert!(CheckpointFile::from_file(&envelope::encode(Kind::Checkpoint, &payload)).is_err());
     }

@@ -1,5 +1,5 @@
-//! What is remembered of compaction, a log: `ringlog.compacted`. It says where gaps between offsets may be, which a start has to
-//! know, and which part was cleaned. Everything is there twice, so that one flipped bit takes nothing.
+//! A log's cleaner checkpoint, `ringlog.compacted`. It records up to where the log is compacted, and where recovery
+//! must expect offset gaps. The file holds two copies, so that it survives a flipped bit.
 
 use super::envelope::{self, EnvelopeError, Kind, first_difference};
 use super::versions::check_version;
@@ -10,25 +10,25 @@ use std::io;
 use std::path::Path;
 
 /// Bytes of the payload.
-const MARK_LEN: usize = 16;
+const PAYLOAD_LEN: usize = 16;
 /// Where the second copy begins.
 const COPY_AT: usize = 4096;
 
-/// See the module.
+/// The contents of `ringlog.compacted`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CleanerCheckpoint {
-    /// From this offset on there are no gaps. Everything below was sealed and flushed when this was written, so no journal
-    /// holds anything of it that its segment needs.
+    /// Compaction has left no gaps from this offset on. All segments below it were sealed and flushed when it was
+    /// written, so journal replay skips them.
     pub(crate) gaps_below: i64,
-    /// What has never been cleaned begins here.
+    /// The first offset that has never been compacted.
     pub(crate) first_dirty: i64,
 }
 
-/// A mark as it was found.
+/// A cleaner checkpoint as read from disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LoadedCheckpoint {
     pub(crate) checkpoint: CleanerCheckpoint,
-    /// What is wrong with one of its copies, and at which byte.
+    /// The position and description of any damage to one of the copies.
     pub(crate) damage: Option<(usize, String)>,
 }
 
@@ -42,23 +42,24 @@ impl CleanerCheckpoint {
         file
     }
 
-    /// The mark in a file of which at least one copy can be believed.
+    /// Parses a file of which at least one copy is valid.
     pub(crate) fn from_file(file: &[u8]) -> Result<LoadedCheckpoint, EnvelopeError> {
         let copies =
             [file.get(..COPY_AT), file.get(COPY_AT..)].map(|copy| CleanerCheckpoint::decode(copy.unwrap_or_default()));
-        let (mark, wrong) = match copies {
-            [Ok(mark), second] => (mark, second.err().map(|error| (COPY_AT, error.to_string()))),
-            [Err(error), Ok(mark)] => (mark, Some((0, error.to_string()))),
+        let (checkpoint, damage) = match copies {
+            [Ok(checkpoint), second] => (checkpoint, second.err().map(|error| (COPY_AT, error.to_string()))),
+            [Err(error), Ok(checkpoint)] => (checkpoint, Some((0, error.to_string()))),
             [Err(error), Err(_)] => return Err(error),
         };
-        let meant = mark.to_file();
-        let wrong = wrong.or_else(|| first_difference(&meant, file).map(|at| (at, "not what was written".to_owned())));
-        Ok(LoadedCheckpoint { checkpoint: mark, damage: wrong })
+        let expected = checkpoint.to_file();
+        let damage =
+            damage.or_else(|| first_difference(&expected, file).map(|at| (at, "not what was written".to_owned())));
+        Ok(LoadedCheckpoint { checkpoint, damage })
     }
 
     fn decode(copy: &[u8]) -> Result<CleanerCheckpoint, EnvelopeError> {
         let payload = envelope::decode(Kind::Compaction, copy)?;
-        let bad = || EnvelopeError::Payload(format!("{} bytes, expected {MARK_LEN}", payload.len()));
+        let bad = || EnvelopeError::Payload(format!("{} bytes, expected {PAYLOAD_LEN}", payload.len()));
         let (gaps_below, rest) = payload.split_first_chunk::<8>().ok_or_else(bad)?;
         let first_dirty = <[u8; 8]>::try_from(rest).map_err(|_| bad())?;
         Ok(CleanerCheckpoint {
@@ -67,13 +68,13 @@ impl CleanerCheckpoint {
         })
     }
 
-    /// Makes it durable.
+    /// Atomically and durably writes the checkpoint to the partition directory `dir`.
     pub(crate) async fn write(self, io: &Io, dir: &Path) -> io::Result<()> {
         file_ops::replace(io, &dir.join(names::COMPACTED), self.to_file()).await
     }
 }
 
-/// The mark of a log; `None` where there is no such file. The inner error says why it cannot be believed.
+/// Reads a log's cleaner checkpoint. `None` if it has none; the inner error says why the file is invalid.
 pub(crate) async fn load(io: &Io, dir: &Path) -> io::Result<Option<Result<LoadedCheckpoint, EnvelopeError>>> {
     let path = dir.join(names::COMPACTED);
     let Some(file) = file_ops::if_exists(file_ops::read_whole(io, &path, STATE_BYTES_MAX).await)? else {
@@ -88,15 +89,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_flipped_bit_takes_nothing_and_is_noticed() {
-        let mark = CleanerCheckpoint { gaps_below: 1 << 40, first_dirty: 77 };
-        let file = mark.to_file();
-        assert_eq!(CleanerCheckpoint::from_file(&file), Ok(LoadedCheckpoint { checkpoint: mark, damage: None }));
+    fn a_flipped_bit_is_detected_and_tolerated() {
+        let checkpoint = CleanerCheckpoint { gaps_below: 1 << 40, first_dirty: 77 };
+        let file = checkpoint.to_file();
+        assert_eq!(CleanerCheckpoint::from_file(&file), Ok(LoadedCheckpoint { checkpoint, damage: None }));
         for bit in (0..file.len() * 8).step_by(7) {
             let mut bad = file.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
             let found = CleanerCheckpoint::from_file(&bad).unwrap();
-            assert_eq!(found.checkpoint, mark, "bit {bit}");
+            assert_eq!(found.checkpoint, checkpoint, "bit {bit}");
             assert!(found.damage.is_some(), "bit {bit}");
         }
         assert!(CleanerCheckpoint::from_file(&[]).is_err());

@@ -1,10 +1,11 @@
-//! The envelope around every private file that is written whole: magic, version, kind, length, checksum.
+//! The envelope around each of Ringlog's own files that is written as a whole: magic, version, kind, length and
+//! checksum.
 //!
-//! Bytes from disk are `&[u8]` until [`decode`] has proven them; only then does anybody look inside.
+//! A payload is only parsed after [`decode`] has verified it.
 
 use records::crc::crc32c;
 
-/// First bytes of every private file.
+/// The first bytes of each such file.
 pub(crate) const MAGIC: [u8; 8] = *b"RINGLOG\0";
 /// Oldest version that is read.
 const VERSION_OLDEST: u16 = 1;
@@ -24,15 +25,15 @@ pub(crate) const OVERHEAD: usize = HEADER_LEN + CRC_LEN;
 pub(crate) enum Kind {
     /// A sealed index, `.ridx`.
     Index = 1,
-    /// The owner's opaque state, `.rsnap`.
+    /// A snapshot of the state of the log's owner, `.rsnap`.
     Snapshot = 2,
-    /// Durable offsets of one shard.
+    /// A shard's durable-offset checkpoint, `.rckp`.
     Checkpoint = 3,
-    /// Which topic id and partition a folder holds. 4 is the journal's.
+    /// The topic id and partition of a partition directory. Kind 4 is the journal's.
     Topic = 5,
     /// A copy of a small file of Kafka's.
     Copy = 6,
-    /// What is remembered of a log's compaction.
+    /// A log's cleaner checkpoint.
     Compaction = 7,
 }
 
@@ -49,50 +50,50 @@ impl Kind {
     }
 }
 
-/// Why a private file cannot be believed.
+/// Why one of Ringlog's own files is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
-    /// Shorter than its header or its length field say.
+    /// The file is shorter than a header, or than its length field says.
     #[error("{got} bytes, {needed} expected")]
     Short {
-        /// Bytes that are there.
+        /// The file's length.
         got: usize,
-        /// Bytes that should be.
+        /// The expected length.
         needed: u64,
     },
-    /// Not a file of ours.
+    /// The file is not one of Ringlog's.
     #[error("the file does not begin with RINGLOG")]
     Magic,
-    /// Written by another version of ringlog.
+    /// The format version is unknown.
     #[error("format version {got}, this program knows {VERSION_OLDEST} to {newest}")]
     Version {
-        /// What the file says.
+        /// The version in the file.
         got: u16,
-        /// The newest that this program knows.
+        /// The newest version that this release knows.
         newest: u16,
     },
-    /// Another kind of private file.
+    /// The file is of another kind.
     #[error("kind {got}, expected {expected}")]
     Kind {
-        /// What the file says.
+        /// The kind in the file.
         got: u16,
-        /// What was wanted.
+        /// The expected kind.
         expected: u16,
     },
     /// The checksum does not match.
     #[error("CRC-32C {computed:#010x}, the file says {stored:#010x}")]
     Crc {
-        /// In the file.
+        /// The checksum in the file.
         stored: u32,
-        /// Of the bytes.
+        /// The checksum of the file's contents.
         computed: u32,
     },
-    /// The checksum matches but the payload makes no sense.
+    /// The checksum matches, but the payload cannot be parsed.
     #[error("the payload is not valid: {0}")]
     Payload(String),
 }
 
-/// Wraps `payload`.
+/// Wraps `payload` in an envelope of the current version.
 pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     let mut file = vec![0; HEADER_LEN];
     file[..MAGIC.len()].copy_from_slice(&MAGIC);
@@ -105,7 +106,7 @@ pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     file
 }
 
-/// Makes a sealed file one of another version.
+/// Changes the version of an encoded file, and updates its checksum.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) fn set_version(file: &mut [u8], version: u16) {
     file[VERSION_AT..VERSION_AT + 2].copy_from_slice(&version.to_le_bytes());
@@ -114,7 +115,7 @@ pub(crate) fn set_version(file: &mut [u8], version: u16) {
     file[end..].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The payload of `file`, proven to be what was sealed. Bytes behind the envelope are ignored.
+/// The verified payload of `file`. Bytes after the envelope are ignored.
 pub(crate) fn decode(kind: Kind, file: &[u8]) -> Result<&[u8], EnvelopeError> {
     decode_versioned(kind, file).map(|(_, payload)| payload)
 }
@@ -162,7 +163,7 @@ fn checked_payload(file: &[u8]) -> Result<&[u8], EnvelopeError> {
     Ok(&body[HEADER_LEN..])
 }
 
-/// The first byte in which two files differ.
+/// The position of the first byte in which two files differ.
 pub fn first_difference(a: &[u8], b: &[u8]) -> Option<usize> {
     let common = a.iter().zip(b).position(|(a, b)| a != b);
     common.or((a.len() != b.len()).then_some(a.len().min(b.len())))
@@ -173,16 +174,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_sealed_comes_back() {
+    fn an_envelope_round_trips() {
         let mut file = encode(Kind::Snapshot, b"state");
         assert_eq!(decode(Kind::Snapshot, &file), Ok(&b"state"[..]));
         file.extend_from_slice(&[0; 100]);
-        assert_eq!(decode(Kind::Snapshot, &file), Ok(&b"state"[..]), "padding behind it is ignored");
+        assert_eq!(decode(Kind::Snapshot, &file), Ok(&b"state"[..]), "trailing padding is ignored");
         assert_eq!(decode(Kind::Checkpoint, &file), Err(EnvelopeError::Kind { got: 2, expected: 3 }));
     }
 
     #[test]
-    fn no_flipped_bit_and_no_cut_goes_unnoticed() {
+    fn every_flipped_bit_and_truncation_is_detected() {
         let file = encode(Kind::Index, b"payload");
         for bit in 0..file.len() * 8 {
             let mut bad = file.clone();

@@ -1,16 +1,18 @@
-//! Which leader epoch began where: what OffsetForLeaderEpoch and follower truncation ask. Derived from the batches.
+//! The leader epoch cache: the start offset of each leader epoch, which OffsetForLeaderEpoch and follower truncation
+//! need. It is derived from the batches.
 
-/// Ascending pairs of epoch and the first offset that carries it.
+/// The leader epochs of a log, each with its start offset, as in Kafka's `LeaderEpochFileCache`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Epochs(Vec<(i32, i64)>);
 
 impl Epochs {
-    /// All pairs, ascending in both.
+    /// The epochs and their start offsets, ascending in both.
     pub fn entries(&self) -> &[(i32, i64)] {
         &self.0
     }
 
-    /// Takes note of a batch. Batches without an epoch (-1) and epochs that do not rise add nothing.
+    /// Records that a batch of `epoch` starts at `offset`. It is ignored if it has no epoch (-1), or none above the
+    /// latest.
     pub fn note(&mut self, epoch: i32, offset: i64) {
         if epoch >= 0 && self.0.last().is_none_or(|&(last, start)| epoch > last && offset >= start) {
             self.0.push((epoch, offset));
@@ -26,8 +28,8 @@ impl Epochs {
         }
     }
 
-    /// The largest known epoch not above `epoch`, and the first offset past it; `None` when none is that old. `log_end`
-    /// ends the newest epoch.
+    /// The largest known epoch at or below `epoch`, and its end offset: the start of the next epoch, or `log_end` for
+    /// the latest. `None` if all known epochs are larger.
     pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
         let after = self.0.partition_point(|&(known, _)| known <= epoch);
         let (known, _) = *self.0.get(after.checked_sub(1)?)?;
@@ -35,12 +37,14 @@ impl Epochs {
         Some((known, end))
     }
 
-    /// Forgets what begins at or past `end`, always: also when `end` is the log's end.
+    /// Removes the epochs that start at or above `end`. This includes an empty epoch that starts exactly at the log end
+    /// offset.
     pub fn truncate_suffix(&mut self, end: i64) {
         self.0.retain(|&(_, start)| start < end);
     }
 
-    /// Forgets epochs that end at or below `start`; the one that covers `start` begins there now.
+    /// Removes the epochs that end at or below the new log start offset `start`, and moves the start of the epoch that
+    /// contains it there.
     pub fn truncate_prefix(&mut self, start: i64) {
         let covering = self.0.partition_point(|&(_, from)| from <= start);
         if covering > 0 {
@@ -69,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_at_both_ends() {
+    fn epochs_are_truncated_at_both_ends() {
         let mut both = epochs(&[(0, 0), (3, 10), (4, 20)]);
         both.truncate_prefix(12);
         both.truncate_suffix(20);

@@ -10,17 +10,18 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-/// Durably writes a segment that stands for these offsets.
+/// Durably writes a segment of empty batches that covers `offsets`.
 ///
-/// It has the current time, because retention never gets past a segment without one. No record has that timestamp, so the next
-/// segment is created too: the filler must not [hide the timestamps](is_filler) of later records.
+/// The batches have the current time, because retention never gets past a segment without a timestamp. No record has
+/// that timestamp, so the next segment is created too: the filler must not [hide the timestamps](is_filler) of later
+/// records.
 pub(crate) async fn write_filler(io: &Io, dir: &Path, offsets: &Range<i64>, leader_epoch: i32) -> io::Result<()> {
     let now_ms = io.wall().0;
     let template = BatchHeader { leader_epoch, base_timestamp: now_ms, max_timestamp: now_ms, ..BatchHeader::EMPTY };
     file_ops::unlink(io, &names::index(dir, offsets.start)).await?;
     file_ops::replace(io, &names::segment(dir, offsets.start), batches_for(offsets, template)).await?;
 
-    // One that exists stays as it is.
+    // If the next segment exists, it is unchanged.
     drop(OpenFile::open(io, &names::segment(dir, offsets.end), OpenMode::Write).await?);
     file_ops::sync_dir(io, dir).await
 }
@@ -31,7 +32,7 @@ pub(crate) fn is_filler(offsets: &Range<i64>, bytes: u64) -> bool {
     bytes <= batch_count * HEADER_LEN as u64
 }
 
-/// Batches that stand for these offsets and hold nothing.
+/// Batches without records that cover `offsets`.
 pub(crate) fn empty_batches(offsets: &Range<i64>, leader_epoch: i32) -> Vec<u8> {
     batches_for(offsets, BatchHeader { leader_epoch, ..BatchHeader::EMPTY })
 }

@@ -1,5 +1,6 @@
-//! Where a batch may lie that leaves a gap before it, and the file that tells a start of such batches. `engine/design/storage.md` has
-//! the reasons; `scan` holds a segment against the same rule.
+//! The rules for a follower's batch that starts above the log end offset, as those of a compacted leader do, and the
+//! `ringlog.gaps` file that tells recovery to expect such gaps. `engine/design/storage.md` has the reasons, and `scan`
+//! checks the same rules.
 
 use super::index::SegmentIndex;
 use crate::io::OpenMode;
@@ -9,16 +10,19 @@ use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// Whether the segment of `index` may go on at `base_offset`, which is above its end.
+/// Whether the segment of `index` may continue at `base_offset`, which is above its end offset. If not, it has to be
+/// rolled.
 pub(crate) fn allows_gap(index: &SegmentIndex, base_offset: i64) -> bool {
     let takes_gaps = index.begins_with_gap() || marks::planted!("engine: put a gap into any segment");
-    // A torn write may turn the leading bytes of a base offset into zeros. What is left must lie below the end.
-    let shows_a_tear = significant_bytes(base_offset) == significant_bytes(index.end_offset)
+    // A torn write may zero the leading bytes of a base offset. The result must be below the end offset, so that it
+    // cannot pass for a gap.
+    let is_torn_write_detectable = significant_bytes(base_offset) == significant_bytes(index.end_offset)
         || marks::planted!("engine: let a torn base offset pass for a gap");
-    index.batches == 0 || (takes_gaps && shows_a_tear)
+    index.batches == 0 || (takes_gaps && is_torn_write_detectable)
 }
 
-/// Makes `ringlog.gaps` in a log's folder, durably. One that is there may be a killed process's, and not durable yet.
+/// Durably creates `ringlog.gaps` in a partition directory. An existing one is flushed too, because a killed process
+/// may have left it.
 pub(crate) async fn create_gaps_file(io: &Io, dir: &Path) -> io::Result<()> {
     if marks::planted!("engine: forget that a log has gaps") {
         return Ok(());

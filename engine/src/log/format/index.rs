@@ -1,5 +1,5 @@
-//! The index of one segment: where to begin looking for an offset or a timestamp. The same type grows with the active
-//! segment and is archived when the segment is sealed; it can always be rebuilt from the batches.
+//! The sparse offset and time index of one segment. The same type grows with the active segment and is written to a
+//! file when the segment is sealed. It can always be rebuilt from the batches.
 
 use super::envelope::{self, EnvelopeError, Kind};
 use super::epochs::Epochs;
@@ -12,31 +12,32 @@ use records::crc::crc32c;
 use std::io;
 use std::path::Path;
 
-/// Everything worth knowing about a segment without reading it. `FORMAT.md` has the archive's layout.
+/// The index and summary of a segment. `engine/FORMAT.md` specifies its file.
 #[derive(Clone, Debug, PartialEq, Eq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
 pub struct SegmentIndex {
-    /// First offset.
+    /// The segment's base offset.
     pub base_offset: i64,
-    /// Exclusive end.
+    /// The offset after its last batch.
     pub end_offset: i64,
     /// Bytes of batches that this index covers, from the start of the file.
     pub bytes: u64,
     /// Number of batches.
     pub batches: u64,
-    /// Largest timestamp of the first batch, in milliseconds; -1 where it has none. Kafka rolls by this one.
+    /// The max timestamp of the first batch in milliseconds, or -1. Time-based rolling starts from it.
     pub first_timestamp: i64,
-    /// Largest timestamp, in milliseconds; -1 where there is none.
+    /// The max timestamp of the segment in milliseconds, or -1.
     pub max_timestamp: i64,
-    /// Offset that goes with it.
+    /// An offset that has that timestamp.
     pub offset_of_max_timestamp: i64,
-    /// Chained checksum of the header bytes that no batch checksum covers.
+    /// The chained checksum of the batch headers. It covers the fields that a batch's CRC does not, such as base offset
+    /// and leader epoch.
     pub header_crc: u32,
     /// Sparse entries, ascending.
     pub entries: Vec<IndexEntry>,
-    /// Epoch and first offset of it in this segment, ascending.
+    /// The leader epochs in this segment with their first offsets, ascending.
     pub epochs: Vec<(i32, i64)>,
-    /// True when every batch begins where the one before it ends and carries the epoch that `epochs` has for it, so that
-    /// both can be checked batch by batch. Not where compaction left gaps.
+    /// Whether offsets are consecutive and every batch has the epoch that `epochs` gives for it, so that a read can
+    /// check both exactly. False if compaction has left gaps.
     pub plain: bool,
 }
 
@@ -56,7 +57,7 @@ struct SegmentIndexV1 {
 }
 
 impl From<SegmentIndexV1> for SegmentIndex {
-    /// Nobody took note of gaps then, so there may be some.
+    /// Version 1 does not record whether there are gaps, so there may be some.
     fn from(old: SegmentIndexV1) -> SegmentIndex {
         SegmentIndex {
             base_offset: old.base_offset,
@@ -77,15 +78,15 @@ impl From<SegmentIndexV1> for SegmentIndex {
 /// One indexed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
 pub struct IndexEntry {
-    /// Base offset of the batch less the segment's.
+    /// The batch's base offset, relative to the segment's.
     pub relative_offset: u32,
     /// Where the batch begins, in bytes.
     pub position: u32,
-    /// Largest timestamp of every batch before this one, in milliseconds; -1 where there is none.
+    /// The max timestamp of all earlier batches in milliseconds, or -1.
     pub max_timestamp_before: i64,
 }
 
-/// What an index takes note of for each batch.
+/// The fields of a batch that an index needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IndexedBatch<'a> {
     pub(crate) header: &'a [u8; HEADER_LEN],
@@ -98,7 +99,7 @@ pub(crate) struct IndexedBatch<'a> {
 }
 
 impl<'a> IndexedBatch<'a> {
-    /// A batch of `len` bytes by its header alone, as stored and as decoded.
+    /// Describes a batch of `len` bytes from its header, given both `raw` and decoded.
     pub(crate) fn of(raw: &'a [u8; HEADER_LEN], header: &BatchHeader, len: usize) -> IndexedBatch<'a> {
         IndexedBatch {
             header: raw,
@@ -138,16 +139,18 @@ impl SegmentIndex {
         }
     }
 
-    /// Takes note of the batch at the end of the segment; true where Kafka would add an entry to its indexes. It takes the
-    /// same batches as we do, but for the first.
+    /// Adds the batch at the end of the segment. Returns whether Kafka would add an entry to its indexes for it: Kafka
+    /// indexes the same batches, except the first.
     pub(crate) fn add_batch(&mut self, batch: &IndexedBatch<'_>, interval_bytes: u32) -> bool {
-        let far =
+        let is_entry_due =
             self.entries.last().is_none_or(|last| self.bytes - u64::from(last.position) > u64::from(interval_bytes));
-        let place = (u32::try_from(batch.base_offset - self.base_offset), u32::try_from(self.bytes));
-        if let (true, (Ok(relative_offset), Ok(position))) = (far, place) {
+        let relative = (u32::try_from(batch.base_offset - self.base_offset), u32::try_from(self.bytes));
+        if let (true, (Ok(relative_offset), Ok(position))) = (is_entry_due, relative) {
             let max_timestamp_before = self.max_timestamp;
             self.entries.push(IndexEntry { relative_offset, position, max_timestamp_before });
         }
+
+        // Update the summary of timestamps, epochs and sizes.
         if self.batches == 0 {
             self.first_timestamp = batch.max_timestamp;
         }
@@ -158,41 +161,43 @@ impl SegmentIndex {
         if batch.leader_epoch >= 0 && self.epochs.last().is_none_or(|&(epoch, _)| batch.leader_epoch > epoch) {
             self.epochs.push((batch.leader_epoch, batch.base_offset));
         }
-        let follows = batch.base_offset == self.end_offset;
-        self.plain &= follows && batch.leader_epoch == self.epochs.last().map_or(-1, |&(epoch, _)| epoch);
+        let is_contiguous = batch.base_offset == self.end_offset;
+        self.plain &= is_contiguous && batch.leader_epoch == self.epochs.last().map_or(-1, |&(epoch, _)| epoch);
         self.header_crc = chain_header_crc(self.header_crc, batch.header);
         self.batches += 1;
         self.bytes += batch.len as u64;
         self.end_offset = batch.last_offset + 1;
-        far && self.batches > 1
+        is_entry_due && self.batches > 1
     }
 
-    /// True when the first batch begins above the segment's base. It has an entry unless it is too far above.
+    /// Whether the first batch starts above the segment's base offset. That batch has an entry unless its relative
+    /// offset overflows.
     pub(crate) fn begins_with_gap(&self) -> bool {
         self.batches > 0 && self.entries.first().is_none_or(|first| first.relative_offset > 0)
     }
 
-    /// Where to begin looking for the batch that contains `offset`.
+    /// Where to start scanning for the batch that contains `offset`.
     pub(crate) fn start_before(&self, offset: i64) -> ScanStart {
         let after = self.entries.partition_point(|entry| self.offset_at(entry) <= offset);
         let after = if marks::planted!("engine: look behind the indexed batch") { after + 1 } else { after };
         self.start_at(self.entries.get(after.saturating_sub(1)))
     }
 
-    /// Where to begin looking for the first record of `timestamp` or later.
+    /// Where to start scanning for the first record of `timestamp` or later.
     ///
-    /// In the first release, an index that was made anew after a crash had what producers said of their batches, which may be less
-    /// than the truth. So the look begins before the last batch that is known to be earlier and later than all before it.
+    /// An index that release 0.1 rebuilt after a crash has the max timestamps that producers claimed, which may be too
+    /// low. The scan therefore starts before the last batch that is known to be earlier than `timestamp` and raised the
+    /// segment's maximum.
     pub(crate) fn start_before_time(&self, timestamp: i64) -> ScanStart {
         let after = self.entries.partition_point(|entry| entry.max_timestamp_before < timestamp);
         let known = self.entries.get(after.saturating_sub(1)).map_or(-1, |entry| entry.max_timestamp_before);
-        // Some say 0, which is as good as nothing.
+        // Some producers claim 0, which says nothing.
         let known = if known > 0 { known } else { -1 };
         let reached = self.entries.partition_point(|entry| entry.max_timestamp_before < known);
         self.start_at(self.entries.get(reached.saturating_sub(1)))
     }
 
-    /// The last indexed batch.
+    /// The start of the last indexed batch.
     pub(crate) fn start_of_last(&self) -> ScanStart {
         self.start_at(self.entries.last())
     }
@@ -209,7 +214,7 @@ impl SegmentIndex {
         ScanStart { position, rule, epochs: (!self.plain).then(|| self.epochs.clone()) }
     }
 
-    /// The epochs, where every batch obeys them.
+    /// The epochs, if every batch is known to match them.
     pub(crate) fn exact_epochs(&self) -> Option<Vec<(i32, i64)>> {
         self.plain.then(|| self.epochs.clone())
     }
@@ -219,14 +224,14 @@ impl SegmentIndex {
         self.epochs.iter().for_each(|&(epoch, offset)| epochs.note(epoch, offset));
     }
 
-    /// The sealed file.
+    /// Encodes the index file.
     pub(crate) fn to_file(&self) -> io::Result<Vec<u8>> {
         let payload =
             rkyv::to_bytes::<rkyv::rancor::Error>(self).map_err(|error| io::Error::other(error.to_string()))?;
         Ok(envelope::encode(Kind::Index, &payload))
     }
 
-    /// The index in a sealed file, validated.
+    /// Decodes and validates an index file.
     pub(crate) fn from_file(file: &[u8]) -> Result<SegmentIndex, EnvelopeError> {
         let (version, payload) = envelope::decode_versioned(Kind::Index, file)?;
         let mut aligned = rkyv::util::AlignedVec::<16>::with_capacity(payload.len());
@@ -240,7 +245,7 @@ impl SegmentIndex {
         Ok(index)
     }
 
-    /// True when a valid file is of the newest version.
+    /// Whether `file` is valid and has the current format version.
     pub(crate) fn is_current_version(file: &[u8]) -> bool {
         envelope::decode_versioned(Kind::Index, file).is_ok_and(|(version, _)| version == Kind::Index.version())
     }
@@ -261,46 +266,47 @@ impl SegmentIndex {
     }
 }
 
-/// Where a walk through a segment begins.
+/// The position at which a scan of a segment starts, and what it expects there.
 #[derive(Clone, Debug)]
 pub(crate) struct ScanStart {
-    /// Of the first batch to look at, in bytes.
+    /// The byte position of the first batch to scan.
     pub(crate) position: u64,
-    /// What that batch and the next ones must be.
+    /// The expected base offsets and epochs from that batch on.
     pub(crate) rule: HeaderRule,
-    /// Where the rule is not exact: the epochs that the index has seen rise, and their first offsets.
+    /// If the rule is not exact, the leader epochs in the index with their first offsets.
     pub(crate) epochs: Option<Vec<(i32, i64)>>,
 }
 
 impl ScanStart {
-    /// At the first batch of a segment of which only the base offset is known.
+    /// The start of a segment of which only the base offset is known.
     pub(crate) fn loose(base: i64) -> ScanStart {
         ScanStart { position: 0, rule: HeaderRule::loose(base), epochs: None }
     }
 }
 
-/// What a batch's header must say where its checksum does not look: base offset and leader epoch were patched after the
-/// producer had computed it.
+/// The expected base offset and leader epoch of the next batch. The broker sets both after the producer has computed
+/// the batch's CRC, which therefore does not cover them.
 #[derive(Clone, Debug)]
 pub(crate) struct HeaderRule {
-    /// Base offset of the next batch; where there are gaps, the lowest that it may have.
+    /// The base offset of the next batch. In a segment with gaps, its lower bound.
     pub(crate) next: i64,
-    /// Epochs and their first offsets that every batch obeys; `None` where that is not known or there are gaps.
+    /// The epochs, with their first offsets, that every batch must match. `None` if they are unknown or the segment has
+    /// gaps.
     pub(crate) epochs: Option<Vec<(i32, i64)>>,
 }
 
 impl HeaderRule {
-    /// For a segment of which only the first offset is known.
+    /// The rule for a segment of which only the base offset is known.
     pub(crate) fn loose(base: i64) -> HeaderRule {
         HeaderRule { next: base, epochs: None }
     }
 
-    /// True when offsets follow each other without gaps.
+    /// Whether offsets must be consecutive.
     pub(crate) fn is_exact(&self) -> bool {
         self.epochs.is_some()
     }
 
-    /// What is wrong with a batch at this place.
+    /// Checks the header of the next batch.
     pub(crate) fn check(&self, base_offset: i64, leader_epoch: i32) -> Result<(), String> {
         let Some(epochs) = &self.epochs else {
             return if base_offset >= self.next { Ok(()) } else { Err(wrong_offset(base_offset, self.next)) };
@@ -315,13 +321,13 @@ impl HeaderRule {
         Err(format!("leader epoch {leader_epoch}, expected {expected}"))
     }
 
-    /// The batch that ends at `next_offset` is behind.
+    /// Moves on to the batch after the one that ends at `next_offset`.
     pub(crate) fn advance_to(&mut self, next_offset: i64) {
         self.next = next_offset;
     }
 }
 
-/// The epoch that a list of them has for an offset; -1 before the first.
+/// The epoch of `offset` in a list of epochs and their first offsets, or -1 if it precedes all of them.
 pub(crate) fn epoch_at(epochs: &[(i32, i64)], offset: i64) -> i32 {
     let after = epochs.partition_point(|&(_, from)| from <= offset);
     after.checked_sub(1).and_then(|at| epochs.get(at)).map_or(-1, |&(epoch, _)| epoch)
@@ -331,16 +337,16 @@ fn wrong_offset(got: i64, expected: i64) -> String {
     format!("base offset {got}, expected {expected}")
 }
 
-/// Next value of the chained checksum: CRC-32C over the value so far (4 bytes, little-endian) and the header bytes that
-/// precede the attributes.
-pub(crate) fn chain_header_crc(so_far: u32, header: &[u8; HEADER_LEN]) -> u32 {
+/// The next value of the chained header checksum: the CRC-32C of the previous value (4 bytes, little-endian) and the
+/// header bytes that precede the attributes.
+pub(crate) fn chain_header_crc(previous: u32, header: &[u8; HEADER_LEN]) -> u32 {
     let mut bytes = [0; 4 + ATTRIBUTES];
-    bytes[..4].copy_from_slice(&so_far.to_le_bytes());
+    bytes[..4].copy_from_slice(&previous.to_le_bytes());
     bytes[4..].copy_from_slice(&header[..ATTRIBUTES]);
     crc32c(&bytes)
 }
 
-/// A sealed index; `None` if it is missing, unreadable or corrupt.
+/// Reads an index file. `None` if it is missing, unreadable or corrupt.
 pub(crate) async fn read_index(io: &Io, path: &Path) -> Option<SegmentIndex> {
     SegmentIndex::from_file(&file_ops::read_whole(io, path, INDEX_BYTES_MAX).await.ok()?).ok()
 }
@@ -360,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_begin_at_or_before_the_batch() {
+    fn lookups_start_at_or_before_the_batch() {
         let index = index();
         let positions = [100, 103, 104, 107, 108, 999].map(|offset| index.start_before(offset).position);
         assert_eq!(positions, [0, 0, 2000, 2000, 4000, 4000]);
@@ -371,17 +377,17 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_file_is_proven_before_it_is_believed() {
+    fn an_index_file_is_validated() {
         let index = index();
         let file = index.to_file().unwrap();
         assert_eq!(SegmentIndex::from_file(&file), Ok(index.clone()));
-        let lying = SegmentIndex { bytes: 10, ..index };
-        let refused = SegmentIndex::from_file(&lying.to_file().unwrap());
-        assert_eq!(refused, Err(EnvelopeError::Payload("an entry lies past the end".to_owned())));
+        let inconsistent = SegmentIndex { bytes: 10, ..index };
+        let rejected = SegmentIndex::from_file(&inconsistent.to_file().unwrap());
+        assert_eq!(rejected, Err(EnvelopeError::Payload("an entry lies past the end".to_owned())));
     }
 
     #[test]
-    fn version_1_opens_and_promises_less() {
+    fn version_1_is_readable_and_not_plain() {
         let index = index();
         assert!(index.plain);
         let SegmentIndex { base_offset, end_offset, bytes, batches, first_timestamp, .. } = index;
@@ -406,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_knows_each_batch_of_a_plain_segment() {
+    fn a_plain_segment_has_an_exact_header_rule() {
         let mut rule = index().start_before(104).rule;
         assert_eq!(rule.check(104, 1), Ok(()));
         assert_eq!(rule.check(105, 1), Err("base offset 105, expected 104".to_owned()));
@@ -418,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_and_epochs_that_fall_are_not_plain() {
+    fn gaps_and_decreasing_epochs_are_not_plain() {
         for (base_offset, leader_epoch) in [(111, 2), (110, 1), (110, -1)] {
             let mut index = index();
             index.add_batch(&IndexedBatch { leader_epoch, ..IndexedBatch::sample(base_offset, 1, 0, 1000) }, 1500);

@@ -1,5 +1,5 @@
-//! Walks the batches of a segment file and proves each: what recovery, truncation and verification stand on. It says
-//! where the valid part ends and why; what to do about it is the decision table's business.
+//! Scans and validates the batches of a segment file, for recovery, truncation and verification. A scan reports where
+//! the valid part ends and why. `recovery::table` decides what to do about that.
 
 use super::index::{IndexedBatch, SegmentIndex};
 use crate::log::damage::Damage;
@@ -13,21 +13,23 @@ use records::batch::{BatchHeader, BatchView};
 use std::fmt;
 use std::io;
 
-/// How far and how strictly to walk.
+/// How far to scan, and what to accept.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScanLimits {
+    /// The bytes between the entries of the resulting index.
     pub(crate) interval_bytes: u32,
-    /// Stop before the first batch that reaches this offset.
+    /// Stop before the first batch whose last offset is at or above this one.
     pub(crate) upto: i64,
-    /// A bad batch below this offset is damage to report and step over, not the end.
+    /// An invalid batch below this offset is reported as damage and skipped, instead of ending the scan.
     pub(crate) recovery_point: i64,
-    /// Whether a batch may begin past the expected offset, as compaction leaves them.
+    /// Whether any batch may start above the expected offset, as after compaction.
     pub(crate) gaps: bool,
-    /// The log has `ringlog.gaps`: the first batch may, and if it does, so may the others.
+    /// The log has `ringlog.gaps`: the first batch may start above the expected offset, and if it does, so may the
+    /// others.
     pub(crate) has_gaps_file: bool,
-    /// What the chained checksum of the headers must be at this offset.
+    /// An offset, and the chained header checksum that the segment must have there.
     pub(crate) expected_header_crc: Option<(i64, u32)>,
-    /// No batch need end at the recovery point: compaction may have taken it, or the log was being emptied.
+    /// The recovery point need not be a batch boundary, because of compaction or a full truncation.
     pub(crate) may_jump_recovery_point: bool,
 }
 
@@ -45,41 +47,41 @@ impl Default for ScanLimits {
     }
 }
 
-/// What a walk found.
+/// The result of a scan.
 #[derive(Clone, Debug)]
 pub(crate) struct ScanResult {
-    /// Index of the valid part.
+    /// The index of the valid part.
     pub(crate) index: SegmentIndex,
-    /// Bytes of the block that the valid part has begun.
+    /// The bytes of the valid part's last block, if that is partial.
     pub(crate) partial_block: Vec<u8>,
-    /// Why it ended at `index.bytes`.
+    /// Why the scan ended at `index.bytes`.
     pub(crate) stop: Stop,
-    /// Bad batches that were stepped over.
+    /// The corrupt batches that were skipped.
     pub(crate) damage: Vec<Damage>,
-    /// Behind the valid part nothing but zeros was seen up to the end of the file, which ends with a block.
-    pub(crate) is_clear_behind: bool,
-    /// Something other than zeros was seen behind the valid part.
-    pub(crate) has_data_behind: bool,
+    /// Only zeros follow the valid part, up to the end of the file, which is at a block boundary.
+    pub(crate) is_zeroed_after: bool,
+    /// The scan saw bytes other than zero after the valid part.
+    pub(crate) has_data_after: bool,
 }
 
-/// Why a walk ended.
+/// Why a scan ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The file ends with a batch.
     EndOfFile,
-    /// Zeros follow: space that was never written.
+    /// Zeros follow, as in preallocated space.
     Zeros,
     /// The file ends inside a batch.
     Short,
-    /// No header can look like this.
+    /// The header is invalid, for this reason.
     BadHeader(String),
     /// The checksum does not match.
     BadCrc,
-    /// A batch of another place: what was in the file before, or what a cut left behind.
+    /// The batch has an unexpected base offset, like a leftover in a recycled or truncated file.
     WrongOffset {
-        /// What its header says.
+        /// The base offset in its header.
         got: i64,
-        /// What follows the batch before it.
+        /// The end offset of the previous batch.
         expected: i64,
     },
     /// A message format before v2.
@@ -108,26 +110,30 @@ impl fmt::Display for Stop {
     }
 }
 
-/// What the bytes at one position are.
+/// The result of [`parse_batch`].
 pub(crate) enum Parsed<'a> {
+    /// A whole batch with a valid CRC.
     Batch(BatchView<'a>),
-    /// A header that may be right, whose batch needs this many bytes.
+    /// A plausible header of a batch of this size, which is longer than the given bytes.
     Partial(usize),
     Bad(Stop),
 }
 
-/// Judges the bytes at a position where `remaining` bytes of the file are left and `expected` is the next offset.
+/// Parses and validates the batch at the start of `bytes`, where `remaining` bytes of the file are left. Its base
+/// offset must be `expected`, or with `gaps` at least that.
 pub(crate) fn parse_batch(bytes: &[u8], remaining: u64, expected: i64, gaps: bool) -> Parsed<'_> {
-    // One of them may be shorter than a batch's header.
-    if let Some(magic) = old_message(bytes, expected) {
+    // A legacy message may be shorter than a batch header, so it is recognized first.
+    if let Some(magic) = legacy_magic(bytes, expected) {
         return Parsed::Bad(Stop::OldFormat { magic });
     }
+
     let Some(raw) = bytes.first_chunk::<HEADER_LEN>() else {
         if bytes.iter().all(|&byte| byte == 0) {
             return Parsed::Bad(if bytes.is_empty() { Stop::EndOfFile } else { Stop::Zeros });
         }
         return Parsed::Bad(Stop::Short);
     };
+
     let header = BatchHeader::decode(raw);
     if raw.iter().all(|&byte| byte == 0) {
         return Parsed::Bad(Stop::Zeros);
@@ -139,6 +145,7 @@ pub(crate) fn parse_batch(bytes: &[u8], remaining: u64, expected: i64, gaps: boo
     if !fits && !marks::planted!("engine: trust a stale recycled block") {
         return Parsed::Bad(Stop::WrongOffset { got: header.base_offset, expected });
     }
+
     let Some(size) = header.size_bytes().filter(|_| header.last_offset_delta >= 0) else {
         return Parsed::Bad(Stop::BadHeader(format!(
             "length {}, last offset delta {}",
@@ -151,6 +158,7 @@ pub(crate) fn parse_batch(bytes: &[u8], remaining: u64, expected: i64, gaps: boo
     if size > bytes.len() {
         return Parsed::Partial(size);
     }
+
     match BatchView::parse(&bytes[..size]) {
         Err(error) => Parsed::Bad(Stop::BadHeader(error.to_string())),
         Ok((view, _)) if view.check_crc().is_err() && !marks::planted!("engine: trust a torn batch") => {
@@ -160,47 +168,55 @@ pub(crate) fn parse_batch(bytes: &[u8], remaining: u64, expected: i64, gaps: boo
     }
 }
 
-/// The format of what can begin a message of format 0 or 1. One bit that flipped in space full of zeros cannot.
-fn old_message(bytes: &[u8], expected: i64) -> Option<i8> {
+/// The magic byte, if `bytes` can start a message of format 0 or 1. Zeros with a single flipped bit cannot.
+fn legacy_magic(bytes: &[u8], expected: i64) -> Option<i8> {
     front_of_stored(bytes).filter(|front| front.offset >= expected).map(|front| front.magic as i8)
 }
 
-/// Walks `file` from where `index` ends, showing `each` every good batch and its position.
+/// Scans `file` from the end of `index`, and passes every valid batch and its position to `visit`.
 pub(crate) async fn scan_segment(
     io: &Io,
     file: &OpenFile,
     index: SegmentIndex,
     limits: &ScanLimits,
-    mut each: impl FnMut(&BatchView<'_>, u64),
+    mut visit: impl FnMut(&BatchView<'_>, u64),
 ) -> io::Result<ScanResult> {
     let from = (index.bytes, index.end_offset);
-    let owes_proof = limits.expected_header_crc.is_some_and(|(offset, _)| offset > index.end_offset);
-    let mut scan =
-        Scan { index, limits, from, owes_proof, damage: Vec::new(), or_end: None, jump: None, len: file.len };
+    let is_header_crc_pending = limits.expected_header_crc.is_some_and(|(offset, _)| offset > index.end_offset);
+    let mut scan = Scan {
+        index,
+        limits,
+        from,
+        is_header_crc_pending,
+        damage: Vec::new(),
+        alternative_end: None,
+        last_gap: None,
+        len: file.len,
+    };
     let mut wanted = READ_BYTES;
     loop {
         let at = scan.index.bytes - scan.index.bytes % BLOCK_BYTES;
         let buf = read_at(file, at, wanted).await?;
         let skip = (scan.index.bytes - at) as usize;
-        match scan.walk(buf.as_slice().get(skip..).unwrap_or(&[]), &mut each) {
-            Walked::More(needed) => wanted = (skip + needed).next_multiple_of(BLOCK_BYTES as usize).max(READ_BYTES),
-            Walked::Stopped(stop) => {
-                scan.doubt_unproven_gaps();
+        match scan.scan_batches(buf.as_slice().get(skip..).unwrap_or(&[]), &mut visit) {
+            Progress::More(needed) => wanted = (skip + needed).next_multiple_of(BLOCK_BYTES as usize).max(READ_BYTES),
+            Progress::Stopped(stop) => {
+                scan.report_unverified_gaps();
                 let end = scan.index.bytes;
-                let (begun, behind) = split_at_end(buf.as_slice(), at, end);
+                let (partial, rest) = split_at_end(buf.as_slice(), at, end);
                 let partial_block =
-                    if begun.is_empty() { read_partial_block(file, end).await? } else { begun.to_vec() };
-                let is_all_seen = at + buf.len() as u64 >= file.len && file.len.is_multiple_of(BLOCK_BYTES);
-                // Without an early end, many bytes are looked at in one step.
-                let has_data_behind = behind.iter().fold(0, |any, byte| any | byte) != 0;
-                let is_clear_behind = is_all_seen && !has_data_behind;
+                    if partial.is_empty() { read_partial_block(file, end).await? } else { partial.to_vec() };
+                let has_read_to_end = at + buf.len() as u64 >= file.len && file.len.is_multiple_of(BLOCK_BYTES);
+                // A fold has no early exit, so it is vectorized.
+                let has_data_after = rest.iter().fold(0, |any, byte| any | byte) != 0;
+                let is_zeroed_after = has_read_to_end && !has_data_after;
                 return Ok(ScanResult {
                     index: scan.index,
                     partial_block,
                     stop,
                     damage: scan.damage,
-                    is_clear_behind,
-                    has_data_behind,
+                    is_zeroed_after,
+                    has_data_after,
                 });
             }
         }
@@ -208,69 +224,71 @@ pub(crate) async fn scan_segment(
     }
 }
 
-/// Of bytes that begin at `at` in a file whose valid part ends at `end`: the block that this part has begun, and what follows it.
+/// Splits `bytes`, which start at the position `at`, at the `end` of the valid part. Returns the partial last block of
+/// that part, and the bytes after it.
 fn split_at_end(bytes: &[u8], at: u64, end: u64) -> (&[u8], &[u8]) {
-    let (valid, behind) = bytes.split_at(((end - at) as usize).min(bytes.len()));
-    let begun = (end % BLOCK_BYTES) as usize;
-    (valid.get(valid.len().saturating_sub(begun)..).unwrap_or_default(), behind)
+    let (valid, rest) = bytes.split_at(((end - at) as usize).min(bytes.len()));
+    let partial = (end % BLOCK_BYTES) as usize;
+    (valid.get(valid.len().saturating_sub(partial)..).unwrap_or_default(), rest)
 }
 
 struct Scan<'a> {
     index: SegmentIndex,
     limits: &'a ScanLimits,
-    /// Position and offset where the walk began.
+    /// The position and offset at which the scan began.
     from: (u64, i64),
-    /// The headers were not held against the checkpoint yet, and no bad checksum explains why.
-    owes_proof: bool,
+    /// The header checksum has not been compared with the checkpoint's yet, and no corrupt batch explains why.
+    is_header_crc_pending: bool,
     damage: Vec<Damage>,
-    /// Behind a bad batch: where it ends if its number of records is right and its last offset delta is not.
-    or_end: Option<i64>,
-    /// The last batch, if it began past the offset that was expected.
-    jump: Option<Jump>,
+    /// After a corrupt batch: its end offset according to its record count, in case its last offset delta is the
+    /// corrupt field.
+    alternative_end: Option<i64>,
+    /// The last batch, if it started above the expected offset.
+    last_gap: Option<Gap>,
     len: u64,
 }
 
-/// A batch with a gap before it. Its checksum is right and leaves its base offset out.
-struct Jump {
+/// A batch that follows an offset gap. Its CRC is valid, but does not cover its base offset.
+struct Gap {
     position: u64,
     bytes: u64,
-    /// Where the batch before it ended.
+    /// The end offset of the previous batch.
     expected: i64,
     got: i64,
 }
 
-enum Walked {
+enum Progress {
     /// Continue at `index.bytes` with at least this many bytes.
     More(usize),
     Stopped(Stop),
 }
 
 impl Scan<'_> {
-    fn walk(&mut self, mut bytes: &[u8], each: &mut impl FnMut(&BatchView<'_>, u64)) -> Walked {
+    fn scan_batches(&mut self, mut bytes: &[u8], visit: &mut impl FnMut(&BatchView<'_>, u64)) -> Progress {
         loop {
             let remaining = self.len.saturating_sub(self.index.bytes);
             if bytes.len() < HEADER_LEN && (bytes.len() as u64) < remaining {
-                return Walked::More(HEADER_LEN);
+                return Progress::More(HEADER_LEN);
             }
-            self.settle_end(bytes);
+            self.resolve_corrupt_end(bytes);
             let step = match parse_batch(bytes, remaining, self.index.end_offset, self.allows_gap()) {
-                Parsed::Partial(needed) => return Walked::More(needed),
-                Parsed::Bad(Stop::WrongOffset { got, .. }) if self.take_back_jump(got) => continue,
-                Parsed::Bad(stop) => match self.step_over(bytes, &stop) {
+                Parsed::Partial(needed) => return Progress::More(needed),
+                Parsed::Bad(Stop::WrongOffset { got, .. }) if self.refute_last_gap(got) => continue,
+                Parsed::Bad(stop) => match self.skip_corrupt_batch(bytes, &stop) {
                     Some(step) => step,
-                    None => return Walked::Stopped(stop),
+                    None => return Progress::Stopped(stop),
                 },
-                Parsed::Batch(view) if view.last_offset() >= self.limits.upto => return Walked::Stopped(Stop::Limit),
+                Parsed::Batch(view) if view.last_offset() >= self.limits.upto => return Progress::Stopped(Stop::Limit),
                 Parsed::Batch(view) if self.jumps_the_recovery_point(view.header()) => {
-                    self.step_over_jump(bytes, view.header());
+                    self.skip_wrong_base_offset(bytes, view.header());
                     view.size_bytes()
                 }
                 Parsed::Batch(view) => {
                     let (expected, got) = (self.index.end_offset, view.base_offset());
                     let (position, bytes_len) = (self.index.bytes, view.size_bytes() as u64);
-                    self.jump = (got > expected).then_some(Jump { position, bytes: bytes_len, expected, got });
-                    each(&view, self.index.bytes);
-                    self.note(bytes, &BatchHeader { max_timestamp: view.largest_timestamp(), ..*view.header() });
+                    self.last_gap = (got > expected).then_some(Gap { position, bytes: bytes_len, expected, got });
+                    visit(&view, self.index.bytes);
+                    self.add_batch(bytes, &BatchHeader { max_timestamp: view.largest_timestamp(), ..*view.header() });
                     view.size_bytes()
                 }
             };
@@ -287,7 +305,8 @@ impl Scan<'_> {
         self.limits.gaps || (self.limits.has_gaps_file && takes_gaps())
     }
 
-    /// The recovery point is where a batch ended: none begins below it and reaches past it, or leaves it in a gap.
+    /// Whether the gap before this batch, or the batch itself, crosses the recovery point. That is impossible, because
+    /// a batch ended there.
     fn jumps_the_recovery_point(&self, header: &BatchHeader) -> bool {
         let (expected, recovery_point) = (self.index.end_offset, self.limits.recovery_point);
         !self.limits.may_jump_recovery_point
@@ -296,8 +315,8 @@ impl Scan<'_> {
             && header.next_offset() > recovery_point
     }
 
-    /// A batch below the recovery point whose base offset is not what was written.
-    fn step_over_jump(&mut self, bytes: &[u8], header: &BatchHeader) {
+    /// Reports a batch below the recovery point whose base offset is corrupt, and indexes it at the expected offset.
+    fn skip_wrong_base_offset(&mut self, bytes: &[u8], header: &BatchHeader) {
         let expected = self.index.end_offset;
         let end_offset =
             expected.saturating_add(i64::from(header.last_offset_delta) + 1).min(self.limits.recovery_point);
@@ -308,32 +327,37 @@ impl Scan<'_> {
             end_offset,
             reason: Stop::WrongOffset { got: header.base_offset, expected }.to_string(),
         });
-        self.note_until(bytes, &BatchHeader { base_offset: expected, ..*header }, end_offset - 1);
+        self.add_batch_ending_at(bytes, &BatchHeader { base_offset: expected, ..*header }, end_offset - 1);
     }
 
-    /// True when the batch at `got` shows that the gap before the last one is none: its base offset is not what was written.
-    fn take_back_jump(&mut self, got: i64) -> bool {
-        let is_refuted = |jump: &mut Jump| jump.expected < got && got <= self.limits.recovery_point;
-        let Some(jump) = self.jump.take_if(is_refuted) else { return false };
-        let Jump { position, bytes, expected, .. } = jump;
-        let reason = Stop::WrongOffset { got: jump.got, expected }.to_string();
+    /// Whether the batch at `got` shows that the previous gap was really a corrupt base offset. If so, that batch is
+    /// reported.
+    fn refute_last_gap(&mut self, got: i64) -> bool {
+        let is_refuted = |gap: &mut Gap| gap.expected < got && got <= self.limits.recovery_point;
+        let Some(gap) = self.last_gap.take_if(is_refuted) else { return false };
+        let Gap { position, bytes, expected, .. } = gap;
+        let reason = Stop::WrongOffset { got: gap.got, expected }.to_string();
         self.damage.push(Damage { position, bytes, base_offset: expected, end_offset: got, reason });
         self.index.end_offset = got;
         self.index.entries.pop_if(|entry| u64::from(entry.position) == position);
         true
     }
 
-    /// Rot below the recovery point whose header still says where the next batch begins.
-    fn step_over(&mut self, bytes: &[u8], stop: &Stop) -> Option<usize> {
-        self.owes_proof &= *stop != Stop::BadCrc;
+    /// Reports a batch with a bad CRC below the recovery point, if its header still locates the next batch. Returns its
+    /// size.
+    fn skip_corrupt_batch(&mut self, bytes: &[u8], stop: &Stop) -> Option<usize> {
+        self.is_header_crc_pending &= *stop != Stop::BadCrc;
         let header = BatchHeader::decode(bytes.first_chunk()?);
         let size = header.size_bytes()?;
-        let in_place = header.base_offset == self.index.end_offset && header.last_offset_delta >= 0;
-        if *stop != Stop::BadCrc || !in_place || header.base_offset >= self.limits.recovery_point || size > bytes.len()
+        let is_plausible = header.base_offset == self.index.end_offset && header.last_offset_delta >= 0;
+        if *stop != Stop::BadCrc
+            || !is_plausible
+            || header.base_offset >= self.limits.recovery_point
+            || size > bytes.len()
         {
             return None;
         }
-        // What is below the recovery point ends there at the latest, whatever the bad bytes say.
+        // The batch ends at the recovery point at the latest, whatever its header claims.
         let by_count = header.base_offset.saturating_add(i64::from(header.record_count.max(1)));
         let end_offset = header.next_offset().min(self.limits.recovery_point);
         self.damage.push(Damage {
@@ -343,14 +367,14 @@ impl Scan<'_> {
             end_offset,
             reason: stop.to_string(),
         });
-        self.note_until(bytes, &header, end_offset - 1);
-        self.or_end = Some(by_count).filter(|&end| end != end_offset && end <= self.limits.recovery_point);
+        self.add_batch_ending_at(bytes, &header, end_offset - 1);
+        self.alternative_end = Some(by_count).filter(|&end| end != end_offset && end <= self.limits.recovery_point);
         Some(size)
     }
 
-    /// Tells by the batch behind a bad one where that one ended.
-    fn settle_end(&mut self, bytes: &[u8]) {
-        let Some(end) = self.or_end.take() else { return };
+    /// Uses the base offset of the batch after a corrupt one to decide where that one ended.
+    fn resolve_corrupt_end(&mut self, bytes: &[u8]) {
+        let Some(end) = self.alternative_end.take() else { return };
         let Some(raw) = bytes.first_chunk() else { return };
         if BatchHeader::decode(raw).base_offset == end {
             self.index.end_offset = end;
@@ -358,25 +382,26 @@ impl Scan<'_> {
         }
     }
 
-    fn note(&mut self, bytes: &[u8], header: &BatchHeader) {
-        self.note_until(bytes, header, header.last_offset());
+    fn add_batch(&mut self, bytes: &[u8], header: &BatchHeader) {
+        self.add_batch_ending_at(bytes, header, header.last_offset());
     }
 
-    fn note_until(&mut self, bytes: &[u8], header: &BatchHeader, last_offset: i64) {
+    fn add_batch_ending_at(&mut self, bytes: &[u8], header: &BatchHeader, last_offset: i64) {
         let (Some(raw), Some(len)) = (bytes.first_chunk(), header.size_bytes()) else { return };
         let indexed =
             IndexedBatch { last_offset, offset_of_max_timestamp: last_offset, ..IndexedBatch::of(raw, header, len) };
         self.index.add_batch(&indexed, self.limits.interval_bytes);
-        self.prove();
+        self.check_header_crc();
     }
 
-    /// Every batch is good by itself, but a header may lie where no batch's checksum looks.
-    fn prove(&mut self) {
-        let at_proof = |&(offset, _): &(i64, u32)| offset == self.index.end_offset && self.damage.is_empty();
-        let Some((_, header_crc)) = self.limits.expected_header_crc.filter(at_proof) else { return };
-        self.owes_proof = false;
+    /// Compares the chained header checksum with the checkpoint's. It detects corruption in the fields that batch CRCs
+    /// do not cover.
+    fn check_header_crc(&mut self) {
+        let is_at_checkpoint = |&(offset, _): &(i64, u32)| offset == self.index.end_offset && self.damage.is_empty();
+        let Some((_, header_crc)) = self.limits.expected_header_crc.filter(is_at_checkpoint) else { return };
+        self.is_header_crc_pending = false;
         if header_crc != self.index.header_crc {
-            self.doubt_all(if self.index.begins_with_gap() {
+            self.report_whole_range(if self.index.begins_with_gap() {
                 "a base offset or a leader epoch"
             } else {
                 "a leader epoch"
@@ -384,14 +409,16 @@ impl Scan<'_> {
         }
     }
 
-    /// No batch ended where the checkpoint says. Among gaps, one that was passed may have a wrong offset and ascend all the same.
-    fn doubt_unproven_gaps(&mut self) {
-        if self.owes_proof && self.limits.has_gaps_file && self.index.begins_with_gap() {
-            self.doubt_all("a header");
+    /// Reports the scanned range if no batch ended at the recovery point. In a segment with gaps, a corrupt base offset
+    /// may still be ascending.
+    fn report_unverified_gaps(&mut self) {
+        if self.is_header_crc_pending && self.limits.has_gaps_file && self.index.begins_with_gap() {
+            self.report_whole_range("a header");
         }
     }
 
-    fn doubt_all(&mut self, what: &str) {
+    /// Reports everything that was scanned as corrupt, because the affected batch is unknown.
+    fn report_whole_range(&mut self, what: &str) {
         let (position, base_offset) = self.from;
         self.damage.push(Damage {
             position,
@@ -403,7 +430,7 @@ impl Scan<'_> {
     }
 }
 
-/// Up to `len` bytes from `at`, which is a block boundary; fewer only at the end of the file.
+/// Reads `len` bytes from the block boundary `at`, or fewer at the end of the file.
 pub(crate) async fn read_at(file: &OpenFile, at: u64, len: usize) -> io::Result<Buf> {
     let left = file.len.saturating_sub(at).next_multiple_of(BLOCK_BYTES);
     let len = left.min(len as u64) as usize;
@@ -415,12 +442,12 @@ pub(crate) async fn read_at(file: &OpenFile, at: u64, len: usize) -> io::Result<
     Ok(buf)
 }
 
-/// The bytes of the block that a file of `end` valid bytes has begun.
+/// Reads the bytes between the last block boundary and `end`.
 pub(crate) async fn read_partial_block(file: &OpenFile, end: u64) -> io::Result<Vec<u8>> {
-    let begun = (end % BLOCK_BYTES) as usize;
-    if begun == 0 {
+    let partial = (end % BLOCK_BYTES) as usize;
+    if partial == 0 {
         return Ok(Vec::new());
     }
-    let buf = read_at(file, end - begun as u64, BLOCK_BYTES as usize).await?;
-    buf.as_slice().get(..begun).map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    let buf = read_at(file, end - partial as u64, BLOCK_BYTES as usize).await?;
+    buf.as_slice().get(..partial).map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }

@@ -1,5 +1,5 @@
-//! Refuses files that a newer release wrote. Taking one for corrupt would replace or remove it, with all that only it
-//! records.
+//! Rejects files that a newer release wrote. Mistaking one for corrupt would replace or remove it, and lose whatever
+//! only it records.
 //!
 //! Indexes, snapshots and identity files are not checked: they are rebuilt from the log.
 
@@ -24,16 +24,16 @@ pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
 
     // Some files have a second copy at a block boundary.
     let mut copies = (0..file.len()).step_by(BLOCK_BYTES as usize);
-    refuse(path, copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
+    reject(path, copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
 }
 
 pub(crate) fn check_journal_version(path: &Path, file: &BlockIndex) -> io::Result<()> {
     let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
                   If no newer release has run here, the file is corrupt";
-    refuse(path, live_records::unknown_version(file), remedy)
+    reject(path, live_records::unknown_version(file), remedy)
 }
 
-fn refuse(path: &Path, unknown_version: Option<u16>, remedy: &str) -> io::Result<()> {
+fn reject(path: &Path, unknown_version: Option<u16>, remedy: &str) -> io::Result<()> {
     let Some(version) = unknown_version else { return Ok(()) };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let message =
@@ -46,29 +46,29 @@ mod tests {
     use super::*;
     use envelope::Kind;
 
-    fn is_refused(file: &[u8]) -> bool {
+    fn is_rejected(file: &[u8]) -> bool {
         check_version(Path::new("file"), file).is_err()
     }
 
     #[test]
-    fn an_intact_copy_of_a_newer_version_is_refused() {
+    fn an_intact_copy_of_a_newer_version_is_rejected() {
         for kind in Kind::ALL {
             let mut file = envelope::encode(kind, b"payload");
-            assert!(!is_refused(&file));
+            assert!(!is_rejected(&file));
 
             envelope::set_version(&mut file, kind.version() + 1);
-            assert!(is_refused(&file));
-            assert!(is_refused(&[&[0xff; BLOCK_BYTES as usize][..], &file].concat()), "after a corrupt copy");
+            assert!(is_rejected(&file));
+            assert!(is_rejected(&[&[0xff; BLOCK_BYTES as usize][..], &file].concat()), "after a corrupt copy");
         }
     }
 
     #[test]
-    fn a_flipped_bit_is_no_newer_version() {
+    fn a_flipped_bit_is_not_a_newer_version() {
         let file = envelope::encode(Kind::Copy, b"payload");
         for bit in 0..file.len() * 8 {
             let mut corrupt = file.clone();
             corrupt[bit / 8] ^= 1 << (bit % 8);
-            assert!(!is_refused(&corrupt), "bit {bit}");
+            assert!(!is_rejected(&corrupt), "bit {bit}");
         }
     }
 }

@@ -1,30 +1,30 @@
-//! What we keep beside Kafka's small files, which have no checksum of their own: for `partition.metadata` what it says,
-//! for others a copy. A flipped bit in either is found, and which of the two is right is known. Only bytes here; who
-//! reads and mends them is recovery, the node, and verification.
+//! Checksummed counterparts of Kafka's small files, which have no checksum of their own: the contents of
+//! `partition.metadata`, and a copy of other files. They reveal a flipped bit in either file, and which of the two is
+//! right. This module only encodes and decodes them.
 
 use super::text_files;
 use crate::log::format::envelope::{self, EnvelopeError, Kind};
 use records::crc::crc32c;
 
-/// Bytes of a seal's payload: topic id, partition, checksum.
+/// The length of a [`TopicSeal`]'s payload: topic id, partition and checksum.
 const TOPIC_LEN: usize = 24;
 
-/// What a log's `partition.metadata` was when it was last accepted.
+/// The checksummed identity of a log, as stored in `ringlog.origin` or `ringlog.adopted`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicSeal {
     pub(crate) uid: [u8; 16],
     pub(crate) partition: i32,
-    /// CRC-32C of the file.
+    /// The CRC-32C of `partition.metadata`.
     pub(crate) crc: u32,
 }
 
 impl TopicSeal {
-    /// For a log whose `partition.metadata` is ours.
+    /// The seal for a `partition.metadata` that Ringlog wrote.
     pub(crate) fn of(uid: [u8; 16], partition: i32) -> TopicSeal {
         TopicSeal::with_text(uid, partition, text_files::partition_metadata(&uid).as_bytes())
     }
 
-    /// For a log whose `partition.metadata` reads like this.
+    /// The seal for a `partition.metadata` with the contents `text`.
     pub(crate) fn with_text(uid: [u8; 16], partition: i32, text: &[u8]) -> TopicSeal {
         TopicSeal { uid, partition, crc: crc32c(text) }
     }
@@ -40,7 +40,7 @@ impl TopicSeal {
         envelope::encode(Kind::Topic, &payload)
     }
 
-    /// The seal in a file; `None` in an empty one, as older versions left them.
+    /// Decodes a seal. `None` for an empty file, which older versions wrote.
     pub fn from_file(file: &[u8]) -> Result<Option<TopicSeal>, EnvelopeError> {
         if file.is_empty() {
             return Ok(None);
@@ -54,18 +54,18 @@ impl TopicSeal {
         Ok(Some(TopicSeal { uid: *uid, partition, crc }))
     }
 
-    /// True when this is the file that was sealed.
+    /// Whether `text` is the `partition.metadata` that was sealed.
     pub(crate) fn matches(&self, text: &[u8]) -> bool {
         crc32c(text) == self.crc
     }
 }
 
-/// A private file that holds a copy of `bytes`.
+/// Encodes a checksummed copy of `bytes`.
 pub fn seal_copy(bytes: &[u8]) -> Vec<u8> {
     envelope::encode(Kind::Copy, bytes)
 }
 
-/// What [`seal_copy`] was given, proven to be that.
+/// Verifies a file from [`seal_copy`], and returns the copied bytes.
 pub fn open_copy(file: &[u8]) -> Result<&[u8], EnvelopeError> {
     envelope::decode(Kind::Copy, file)
 }
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seal_comes_back_and_knows_its_file() {
+    fn a_seal_round_trips_and_detects_a_flipped_bit() {
         let seal = TopicSeal::of([7; 16], 3);
         assert_eq!(TopicSeal::from_file(&seal.to_file()), Ok(Some(seal)));
         assert_eq!(TopicSeal::from_file(&[]), Ok(None));
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_have_a_place() {
+    fn the_first_difference_is_located() {
         for (a, b, at) in [("", "", None), ("abc", "abd", Some(2)), ("ab", "abc", Some(2)), ("x", "", Some(0))] {
             assert_eq!(envelope::first_difference(a.as_bytes(), b.as_bytes()), at);
         }

@@ -1,11 +1,12 @@
-//! Kafka's small text files beside the logs: `partition.metadata`, `leader-epoch-checkpoint` and the checkpoints of a
-//! data folder. Read where present; we write `partition.metadata`, and the others when a folder goes back to Kafka.
+//! The formats of Kafka's small text files: `partition.metadata`, `leader-epoch-checkpoint` and the offset checkpoints
+//! of a log directory. Ringlog reads them if they exist. It always writes `partition.metadata`, and the others only
+//! when it hands a log back to Kafka.
 
 use crate::log::format::epochs::Epochs;
 
 const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Most lines of a checkpoint that are believed: one a partition of a very large broker.
+/// The most lines that a checkpoint may have: one per partition of a very large broker.
 const LINES_MAX: usize = 1 << 20;
 
 /// The text of `partition.metadata`.
@@ -13,7 +14,7 @@ pub(crate) fn partition_metadata(uid: &[u8; 16]) -> String {
     format!("version: 0\ntopic_id: {}\n", base64_url(uid))
 }
 
-/// The topic id in a `partition.metadata`, if it is one.
+/// The topic id in the text of a `partition.metadata`. `None` if it is malformed.
 pub fn topic_id(text: &str) -> Option<[u8; 16]> {
     let mut version = None;
     let mut id = None;
@@ -27,7 +28,7 @@ pub fn topic_id(text: &str) -> Option<[u8; 16]> {
     version.filter(|version| *version == "0").and(id)
 }
 
-/// Leader epochs of a `leader-epoch-checkpoint`: version 0, a count, then an epoch and its first offset a line.
+/// Parses a `leader-epoch-checkpoint`: version 0, a count, and one line per epoch with its start offset.
 pub(crate) fn leader_epochs(text: &str) -> Option<Epochs> {
     let mut epochs = Epochs::default();
     for fields in checkpoint_lines(text)? {
@@ -43,14 +44,14 @@ pub(crate) fn leader_epochs_text(epochs: &Epochs) -> String {
     format!("0\n{}\n{}", epochs.entries().len(), lines.collect::<String>())
 }
 
-/// The text of a data folder's checkpoint: an offset for each topic and partition.
+/// The text of an offset checkpoint in a log directory, with one offset per topic and partition.
 pub fn offsets_text<'a>(offsets: impl ExactSizeIterator<Item = (&'a str, i32, i64)>) -> String {
     let count = offsets.len();
     let lines = offsets.map(|(topic, partition, offset)| format!("{topic} {partition} {offset}\n"));
     format!("0\n{count}\n{}", lines.collect::<String>())
 }
 
-/// Topic, partition and offset of each line of a data folder's checkpoint.
+/// The topic, partition and offset on each line of an offset checkpoint.
 pub fn offsets(text: &str) -> Option<Vec<(String, i32, i64)>> {
     let line = |fields: &str| {
         let mut fields = fields.split(' ');
@@ -73,7 +74,7 @@ fn checkpoint_lines(text: &str) -> Option<Vec<&str>> {
 /// 16 bytes as Kafka writes a Uuid: URL-safe base 64 without padding, 22 characters.
 pub fn base64_url(uid: &[u8; 16]) -> String {
     let number = u128::from_be_bytes(*uid);
-    // 22 characters are 132 bits: the value stands at the top, four zero bits below.
+    // 22 characters hold 132 bits: the value, followed by four zero bits.
     let digit = |n: usize| if n < 21 { (number >> (122 - 6 * n)) & 63 } else { (number << 4) & 63 };
     (0..22).map(|n| BASE64_URL[digit(n) as usize] as char).collect()
 }
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn checkpoints_are_believed_only_when_complete() {
+    fn incomplete_checkpoints_are_rejected() {
         assert_eq!(leader_epochs("0\n2\n0 0\n4 100\n").unwrap().entries(), [(0, 0), (4, 100)]);
         assert_eq!(offsets("0\n1\na-b 3 77\n"), Some(vec![("a-b".to_owned(), 3, 77)]));
         assert_eq!(leader_epochs_text(&leader_epochs("0\n2\n0 0\n4 100\n").unwrap()), "0\n2\n0 0\n4 100\n");

@@ -1,5 +1,5 @@
-//! Whose log a folder holds: `partition.metadata` in Kafka's format, and our sealed word about it. Either alone is enough;
-//! of two that disagree the sealed one is right, because only it has a checksum.
+//! Reads the topic id of a partition directory. It is stored twice: in Kafka's `partition.metadata`, and in Ringlog's
+//! [`TopicSeal`]. Either is enough. If they disagree, the seal is right, because only it has a checksum.
 
 use super::checksum_files::TopicSeal;
 use super::text_files;
@@ -10,19 +10,19 @@ use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// The topic id as the sealed word or, without one, `partition.metadata` has it; fails only when neither can be read. The word
-/// itself comes along where it is that of a log of ours, so that nobody has to read it again. Changes nothing.
+/// Reads the topic id from the seal, or else from `partition.metadata`. It fails only if neither can be read, and
+/// changes nothing. For a native log it also returns the seal, so that recovery need not read it again.
 pub(crate) async fn read_topic_id(
     io: &Io,
     dir: &Path,
     partition: i32,
 ) -> io::Result<(Option<[u8; 16]>, Option<TopicSeal>)> {
     for name in [names::ORIGIN, names::ADOPTED] {
-        let sealed = match read(io, &dir.join(name)).await {
+        let file_bytes = match read(io, &dir.join(name)).await {
             Err(error) if Shortage::of(&error).is_some() => return Err(error),
             read => read.ok().flatten(),
         };
-        if let Some(Ok(Some(seal))) = sealed.map(|file| TopicSeal::from_file(&file))
+        if let Some(Ok(Some(seal))) = file_bytes.map(|file| TopicSeal::from_file(&file))
             && seal.partition == partition
         {
             return Ok((Some(seal.uid), Some(seal).filter(|_| name == names::ORIGIN)));
@@ -31,11 +31,12 @@ pub(crate) async fn read_topic_id(
     Ok((read(io, &dir.join(names::PARTITION_METADATA)).await?.as_deref().and_then(id_of), None))
 }
 
+/// The topic id in the bytes of a `partition.metadata`.
 pub(crate) fn id_of(text: &[u8]) -> Option<[u8; 16]> {
     text_files::topic_id(std::str::from_utf8(text).ok()?)
 }
 
-/// A small file; `None` where there is none.
+/// Reads a small file. `None` if it is missing.
 pub(crate) async fn read(io: &Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
     file_ops::if_exists(file_ops::read_whole(io, path, STATE_BYTES_MAX).await)
 }

@@ -56,7 +56,7 @@ pub async fn accept_journal_loss(
     // A corrupt block costs only the logs that it had records of. Their later records follow a hole, and are set aside.
     for path in &lost {
         if let Ok(corrupt) = BlockIndex::load(io, path).await {
-            let journals = [(path.clone(), corrupt.given_up())];
+            let journals = [(path.clone(), corrupt.ignoring_corruption())];
             replay(io, &journals, &dirs, &HashMap::new(), REPLAY_WINDOW_BYTES).await.map_err(io::Error::other)?;
         }
     }

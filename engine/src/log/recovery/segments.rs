@@ -166,7 +166,7 @@ impl Walk<'_> {
         }
         self.report(opened, &path, &scanned, action);
         opened.has_dropped_tail |= action == Action::CutAndDropLater
-            || (action == Action::Cut && self.next.is_none() && scanned.has_data_behind);
+            || (action == Action::Cut && self.next.is_none() && scanned.has_data_after);
         let settled = self.is_settled(&scanned);
         let mut index = scanned.index;
         match action {
@@ -247,7 +247,7 @@ impl Walk<'_> {
     fn is_settled(&self, scanned: &ScanResult) -> bool {
         let is_durable = self.hints.recovery_point == Some(scanned.index.end_offset);
         let is_clear = match scanned.stop {
-            Stop::Zeros => scanned.is_clear_behind,
+            Stop::Zeros => scanned.is_zeroed_after,
             // A clean shutdown has flushed this length. Otherwise a truncation may have been killed before its flush.
             Stop::EndOfFile => self.has_index || self.hints.clean,
             _ => false,

@@ -4,7 +4,7 @@
 //!  0        8  10 12      16        24     32      40       48          64           64 + n    68 + n
 //!  | magic | v | k | n   | sequence| nonce| needed| durable| zeros     | records    | CRC-32C | zeros ...
 //! ```
-//! The nonce is drawn when the file is made. Nobody outside knows it, so no record can hold what looks like a block.
+//! The nonce is random for each file. No producer knows it, so record data cannot pass for a block.
 
 use crate::log::format::envelope::MAGIC;
 use crate::log::limits::BLOCK_BYTES;
@@ -21,46 +21,49 @@ const KIND: u16 = 4;
 /// Bytes before the records.
 pub(crate) const HEADER_LEN: usize = 64;
 const CRC_LEN: usize = 4;
-/// Bytes of a record before its batches.
+/// The length of a [`RecordHeader`].
 pub(crate) const RECORD_HEADER_LEN: usize = 40;
 /// Bytes of the longest [`Creation`].
 pub(crate) const CREATION_LEN_MAX: usize = 2 + u8::MAX as usize;
 
-/// What a block says besides its records.
+/// The header fields of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Block {
-    /// One more than the block before.
+    /// The sequence number, consecutive from 1.
     pub(crate) sequence: u64,
-    /// The file's own number.
+    /// The file's nonce.
     pub(crate) nonce: u64,
-    /// Blocks before this one hold nothing that is not in its segment.
+    /// The blocks below this sequence number are fully flushed to their segments.
     pub(crate) needed: u64,
-    /// When this block was made, every block up to this one was durable.
+    /// The blocks up to this sequence number were durable when this block was built.
     pub(crate) durable: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordKind {
+    /// Whole batches, as they are stored in the segment.
     Batches,
-    /// Every earlier record of its log is void. It has no bytes.
+    /// Invalidates all earlier records of its log, so that replay cannot undo a truncation. It has no contents.
     Invalidation,
     /// A [`Creation`], and the first batches of that segment.
     Creation,
-    /// The creation of its segment is not to be replayed: its name is durable, or its log is gone. It has no bytes.
+    /// Cancels the creation record of its segment, because the file exists durably or the log is deleted. It has no
+    /// contents.
     Confirmation,
 }
 
-/// What startup needs to create a segment whose name may not have become durable.
+/// What startup needs to create a segment whose directory entry may not have become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Creation<'a> {
-    /// The name of the log's directory.
+    /// The name of the partition directory.
     pub(crate) dir: &'a OsStr,
-    /// That directory is new as well.
+    /// The partition directory is new as well.
     pub(crate) has_new_dir: bool,
+    /// The segment gets a new-segment marker file.
     pub(crate) has_marker: bool,
 }
 
-/// The header of a record: what it is, and where its batches belong.
+/// The header of a record: its kind, and where its batches belong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordHeader {
     pub(crate) kind: RecordKind,
@@ -72,7 +75,8 @@ pub(crate) struct RecordHeader {
     pub(crate) position: u64,
 }
 
-/// The file that stands in a log directory for a journal on another device: a header, that journal's path, and a checksum.
+/// The file that stands in a log directory for a journal on another device: a header, that journal's path, and a
+/// checksum.
 ///
 /// No journal has its length, so every release that does not know links refuses to start.
 #[derive(Debug, PartialEq, Eq)]
@@ -80,29 +84,29 @@ pub(crate) struct Link {
     pub(crate) target: PathBuf,
 }
 
-/// A place and the bytes that belong there.
+/// A record's header and contents.
 type Record<'a> = (RecordHeader, &'a [u8]);
 
 impl Block {
-    /// Bytes that a block with `records` bytes of records takes in the file.
+    /// The size in the file of a block that has `records` bytes of records.
     pub(crate) fn len_with(records: usize) -> u64 {
         ((HEADER_LEN + records + CRC_LEN) as u64).next_multiple_of(BLOCK_BYTES)
     }
 
-    /// The block as it is written; `records` are places with the slices behind them.
+    /// Encodes the block with `records`, each a header and the slices of its contents.
     pub(crate) fn seal<'a>(&self, records: impl Iterator<Item = (RecordHeader, &'a [Slice])> + Clone) -> Slice {
         let bytes = |slices: &[Slice]| slices.iter().map(|slice| slice.len()).sum::<usize>();
         let payload: usize = records.clone().map(|(_, slices)| RECORD_HEADER_LEN + bytes(slices)).sum();
-        let whole = Block::len_with(payload) as usize;
-        let mut buf = Buf::with_capacity(whole);
+        let block_len = Block::len_with(payload) as usize;
+        let mut buf = Buf::with_capacity(block_len);
         buf.extend_from_slice(&self.header(payload));
-        for (place, slices) in records {
-            buf.extend_from_slice(&place.encode(bytes(slices)));
+        for (header, slices) in records {
+            buf.extend_from_slice(&header.encode(bytes(slices)));
             slices.iter().for_each(|slice| buf.extend_from_slice(slice));
         }
         let crc = crc32c(buf.as_slice());
         buf.extend_from_slice(&crc.to_le_bytes());
-        let rest = whole - buf.len();
+        let rest = block_len - buf.len();
         buf.fill_zero(rest);
         buf.freeze()
     }
@@ -120,7 +124,8 @@ impl Block {
         header
     }
 
-    /// The block at the beginning of `bytes`, its records, and its whole length; `None` if none begins here that is whole.
+    /// Decodes the block at the start of `bytes`. Returns it with its records and its padded size, or `None` if it is
+    /// invalid.
     pub(crate) fn open(bytes: &[u8]) -> Option<(Block, &[u8], u64)> {
         let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
         let end = HEADER_LEN.checked_add(u32_at(header, 12) as usize)?;
@@ -138,13 +143,14 @@ impl Block {
         Some((block, &body[HEADER_LEN..], Block::len_with(end - HEADER_LEN)))
     }
 
-    /// The whole length of the block that begins here, according to its unverified header.
+    /// The padded size of the block at the start of `bytes`, according to its unverified header.
     pub(crate) fn claimed_len(bytes: &[u8]) -> Option<u64> {
         let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
         Some(Block::len_with(u32_at(header, 12) as usize))
     }
 
-    /// Version and nonce, if a block of an unknown version begins here. Its checksum is not verified: it may be anywhere.
+    /// The version and nonce, if a block of an unknown version starts here. Its checksum is not verified, because
+    /// another version may store it elsewhere.
     pub(crate) fn of_unknown_version(bytes: &[u8]) -> Option<(u16, u64)> {
         let (version, header) = header_of(bytes).filter(|(version, _)| *version != VERSION)?;
         Some((version, u64_at(header, 24)))
@@ -179,19 +185,19 @@ fn header_of(bytes: &[u8]) -> Option<(u16, &[u8; HEADER_LEN])> {
 
 impl RecordHeader {
     fn encode(&self, len: usize) -> [u8; RECORD_HEADER_LEN] {
-        let mut place = [0; RECORD_HEADER_LEN];
-        place[..16].copy_from_slice(&self.topic_id);
-        place[16..20].copy_from_slice(&self.partition.to_le_bytes());
+        let mut header = [0; RECORD_HEADER_LEN];
+        header[..16].copy_from_slice(&self.topic_id);
+        header[16..20].copy_from_slice(&self.partition.to_le_bytes());
         let len = u32::try_from(len).unwrap_or_else(|_| unreachable!("a record fits a block"));
-        place[20..24].copy_from_slice(&len.to_le_bytes());
-        place[24..32].copy_from_slice(&self.base.to_le_bytes());
-        place[32..39].copy_from_slice(&self.position.to_le_bytes()[..7]);
-        place[39] = match self.kind {
+        header[20..24].copy_from_slice(&len.to_le_bytes());
+        header[24..32].copy_from_slice(&self.base.to_le_bytes());
+        header[32..39].copy_from_slice(&self.position.to_le_bytes()[..7]);
+        header[39] = match self.kind {
             RecordKind::Batches | RecordKind::Invalidation => 0,
             RecordKind::Creation => 1,
             RecordKind::Confirmation => 2,
         };
-        place
+        header
     }
 
     /// The records of a block.
@@ -203,27 +209,27 @@ impl RecordHeader {
         })
     }
 
-    /// The first record of `records` and what follows it; `None` where there is no whole one.
+    /// The first record of `records`, and the bytes after it. `None` if it is incomplete or of an unknown kind.
     fn next(records: &[u8]) -> Option<(Record<'_>, &[u8])> {
-        let place: &[u8; RECORD_HEADER_LEN] = records.first_chunk()?;
-        let mut uid = [0; 16];
-        uid.copy_from_slice(&place[..16]);
-        let (bytes, rest) = records[RECORD_HEADER_LEN..].split_at_checked(u32_at(place, 20) as usize)?;
-        let kind = match place[39] {
+        let header: &[u8; RECORD_HEADER_LEN] = records.first_chunk()?;
+        let mut topic_id = [0; 16];
+        topic_id.copy_from_slice(&header[..16]);
+        let (bytes, rest) = records[RECORD_HEADER_LEN..].split_at_checked(u32_at(header, 20) as usize)?;
+        let kind = match header[39] {
             0 if bytes.is_empty() => RecordKind::Invalidation,
             0 => RecordKind::Batches,
             1 => RecordKind::Creation,
             2 => RecordKind::Confirmation,
             _ => return None,
         };
-        let place = RecordHeader {
+        let header = RecordHeader {
             kind,
-            topic_id: uid,
-            partition: u32_at(place, 16) as i32,
-            base: u64_at(place, 24) as i64,
-            position: u64_at(place, 32) & (u64::MAX >> 8),
+            topic_id,
+            partition: u32_at(header, 16) as i32,
+            base: u64_at(header, 24) as i64,
+            position: u64_at(header, 32) & (u64::MAX >> 8),
         };
-        Some(((place, bytes), rest))
+        Some(((header, bytes), rest))
     }
 }
 
@@ -234,7 +240,7 @@ impl<'a> Creation<'a> {
         Slice::from([&[flags, len][..], self.dir.as_bytes()].concat())
     }
 
-    /// The creation that a record starts with, and the batches behind it.
+    /// Splits the contents of a creation record into the creation and the batches after it.
     pub(crate) fn decode(record: &'a [u8]) -> Option<(Creation<'a>, &'a [u8])> {
         let (&[flags, len], rest) = record.split_first_chunk()?;
         let (dir, batches) = rest.split_at_checked(usize::from(len))?;
@@ -263,18 +269,18 @@ mod tests {
 
     const BLOCK: Block = Block { sequence: 7, nonce: 0xfeed, needed: 3, durable: 5 };
 
-    fn place(n: u8) -> RecordHeader {
+    fn header(n: u8) -> RecordHeader {
         let kind = if n == 1 { RecordKind::Batches } else { RecordKind::Invalidation };
         RecordHeader { kind, topic_id: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
     }
 
     fn sealed() -> Slice {
         let two = [Slice::from_static(b"one"), Slice::from_static(b"two")];
-        BLOCK.seal([(place(1), &two[..]), (place(2), &[])].into_iter())
+        BLOCK.seal([(header(1), &two[..]), (header(2), &[])].into_iter())
     }
 
     #[test]
-    fn a_link_is_no_block_and_is_believed_only_whole() {
+    fn a_link_is_not_a_block_and_is_checksummed() {
         let link = Link { target: "/mnt/journal/a.rjnl".into() };
         let mut file = link.encode();
         assert_eq!((Link::decode(&file), Block::open(&file), Link::decode(&sealed())), (Some(link), None, None));
@@ -283,15 +289,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sealed_comes_back() {
+    fn a_block_round_trips() {
         let bytes = sealed();
         assert_eq!(bytes.len() as u64, BLOCK_BYTES);
         let (block, records, len) = Block::open(&bytes).unwrap();
         assert_eq!((block, len), (BLOCK, BLOCK_BYTES));
         let (first, rest) = RecordHeader::next(records).unwrap();
-        assert_eq!(first, (place(1), &b"onetwo"[..]));
+        assert_eq!(first, (header(1), &b"onetwo"[..]));
         let (second, rest) = RecordHeader::next(rest).unwrap();
-        assert_eq!((second, rest.len()), ((place(2), &b""[..]), 0));
+        assert_eq!((second, rest.len()), ((header(2), &b""[..]), 0));
         assert_eq!(RecordHeader::next(rest), None);
     }
 
@@ -305,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_bit_and_no_cut_goes_unnoticed() {
+    fn every_flipped_bit_and_truncation_is_detected() {
         let bytes = sealed();
         let used = HEADER_LEN + 2 * RECORD_HEADER_LEN + 6 + CRC_LEN;
         for bit in 0..used * 8 {
@@ -319,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_whole_blocks_of_the_device() {
+    fn a_block_is_padded_to_the_device_block_size() {
         let overhead = HEADER_LEN + CRC_LEN;
         for (records, blocks) in [(0, 1), (4096 - overhead, 1), (4097 - overhead, 2), (1 << 20, 257)] {
             assert_eq!(Block::len_with(records), blocks * BLOCK_BYTES, "{records}");

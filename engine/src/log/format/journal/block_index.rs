@@ -1,5 +1,5 @@
-//! The first pass over a journal: where its blocks are, without their batches. A journal may be larger than the memory that its
-//! process is restarted with.
+//! The first pass over a journal, which locates its blocks without keeping their batches. A journal may be larger than
+//! the memory that the process is restarted with.
 
 use super::block::{Block, CREATION_LEN_MAX, Link, RecordHeader, RecordKind};
 use crate::log::disk::file_ops;
@@ -19,51 +19,51 @@ const LINK_BYTES_MAX: u64 = 2 * BLOCK_BYTES;
 /// Well above the largest block that any release writes.
 const CLAIMED_BYTES_MAX: u64 = 2 * JOURNAL_BLOCK_MAX;
 
-/// The blocks of a journal.
+/// The locations of a journal's blocks.
 #[derive(Debug)]
 pub(crate) struct BlockIndex {
-    /// The file that has them, which is not the link.
+    /// The journal itself, not a link to it.
     pub(crate) path: PathBuf,
-    /// Without a trailer.
+    /// The file's length, without a trailer.
     pub(crate) file_bytes: u64,
-    /// A file of a length that no journal has is one region.
+    /// A file with an invalid length counts as a single region.
     pub(crate) regions: Vec<Region>,
-    /// The operator has given it up, so every intact block counts.
-    pub(crate) is_given_up: bool,
+    /// The operator has accepted the loss of corrupt blocks, so every intact block is replayed.
+    pub(crate) ignores_corruption: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Region {
-    /// The blocks that follow each other from its beginning.
+    /// The consecutive blocks from the start of the region.
     pub(crate) run: Vec<IndexedBlock>,
-    /// Blocks behind those: left from an earlier round, or cut off by damage.
-    pub(crate) strays: Vec<IndexedBlock>,
+    /// The valid blocks after those: leftovers of an earlier cycle, or blocks after a corrupt one.
+    pub(crate) detached: Vec<IndexedBlock>,
     pub(crate) unknown: Vec<UnknownBlock>,
-    /// Positions in the file: all of it, and how far it is scanned.
+    /// The region's range in the file, and the position up to which it is scanned.
     range: Range<u64>,
     scanned: u64,
 }
 
-/// A whole block.
+/// A valid block, and where it is.
 #[derive(Debug)]
 pub(crate) struct IndexedBlock {
     pub(crate) block: Block,
-    /// Its positions in the file.
+    /// Its range in the file.
     pub(crate) range: Range<u64>,
     pub(crate) controls: Vec<Control>,
 }
 
-/// A record that decides what becomes of others: a void, a creation or a confirmation.
+/// A record that affects how others are replayed: an invalidation, a creation or a confirmation.
 #[derive(Debug)]
 pub(crate) struct Control {
-    /// Among the records of its block.
+    /// Its index among the records of its block.
     pub(crate) index: usize,
-    pub(crate) place: RecordHeader,
+    pub(crate) header: RecordHeader,
     /// Enough of its contents to decode a creation.
     pub(crate) front: Vec<u8>,
 }
 
-/// What looks like a block of another format version.
+/// Bytes that look like a block of another format version.
 #[derive(Debug)]
 pub(crate) struct UnknownBlock {
     pub(crate) version: u16,
@@ -72,6 +72,7 @@ pub(crate) struct UnknownBlock {
 }
 
 impl BlockIndex {
+    /// Indexes a journal that is in memory.
     pub(crate) fn of(file: &[u8]) -> BlockIndex {
         let file_bytes = without_trailer(file.len() as u64);
         let scan = |range: Range<u64>| {
@@ -83,7 +84,7 @@ impl BlockIndex {
             path: PathBuf::new(),
             file_bytes,
             regions: regions(file_bytes).map(scan).collect(),
-            is_given_up: false,
+            ignores_corruption: false,
         }
     }
 
@@ -100,9 +101,9 @@ impl BlockIndex {
         })
     }
 
-    /// Makes a replay pass over its corrupt blocks.
-    pub(crate) fn given_up(self) -> BlockIndex {
-        BlockIndex { is_given_up: true, ..self }
+    /// Makes a replay skip the corrupt blocks instead of failing.
+    pub(crate) fn ignoring_corruption(self) -> BlockIndex {
+        BlockIndex { ignores_corruption: true, ..self }
     }
 
     pub(crate) fn bytes_in_use(&self) -> u64 {
@@ -123,7 +124,7 @@ impl BlockIndex {
 
         let regions = regions(file_bytes).map(|range| Region::read(&file, range));
         let regions = side_by_side(JOURNAL_REGIONS / 2, regions).await.into_iter().collect::<io::Result<_>>()?;
-        Ok(BlockIndex { path: path.to_owned(), file_bytes, regions, is_given_up: false })
+        Ok(BlockIndex { path: path.to_owned(), file_bytes, regions, ignores_corruption: false })
     }
 }
 
@@ -149,7 +150,8 @@ impl Region {
         Ok(region)
     }
 
-    /// Takes the bytes from `self.scanned` on, and returns how many it is done with. It leaves a block whose end is yet to come.
+    /// Scans `bytes`, which start at `self.scanned`, and returns how many it has consumed. It leaves an incomplete
+    /// block at the end.
     fn scan(&mut self, bytes: &[u8]) -> usize {
         let mut done = 0;
         while done < bytes.len() {
@@ -160,15 +162,16 @@ impl Region {
                 break;
             }
 
-            let step = self.take(rest, len.and_then(|_| Block::open(rest))).min(rest.len() as u64);
+            let step = self.index_block(rest, len.and_then(|_| Block::open(rest))).min(rest.len() as u64);
             self.scanned += step;
             done += step as usize;
         }
         done
     }
 
-    /// Notes what begins at `self.scanned`, and returns the distance to the next place where a block may begin.
-    fn take(&mut self, bytes: &[u8], opened: Option<(Block, &[u8], u64)>) -> u64 {
+    /// Indexes whatever starts at `self.scanned`, and returns the distance to the next position at which a block may
+    /// start.
+    fn index_block(&mut self, bytes: &[u8], opened: Option<(Block, &[u8], u64)>) -> u64 {
         let Some((block, records, len)) = opened else {
             let starts_region = self.scanned == self.range.start;
             let unknown = Block::of_unknown_version(bytes);
@@ -176,20 +179,20 @@ impl Region {
             return BLOCK_BYTES;
         };
 
-        let joins = self.run.last().map_or(self.scanned == self.range.start, |last| {
+        let continues_run = self.run.last().map_or(self.scanned == self.range.start, |last| {
             last.range.end == self.scanned
                 && last.block.nonce == block.nonce
                 && last.block.sequence.checked_add(1) == Some(block.sequence)
         });
         let controls =
-            RecordHeader::records(records).enumerate().filter(|(_, (place, _))| place.kind != RecordKind::Batches);
-        let controls = controls.map(|(index, (place, bytes))| {
+            RecordHeader::records(records).enumerate().filter(|(_, (header, _))| header.kind != RecordKind::Batches);
+        let controls = controls.map(|(index, (header, bytes))| {
             let front = bytes[..bytes.len().min(CREATION_LEN_MAX)].to_vec();
-            Control { index, place, front }
+            Control { index, header, front }
         });
         let found = IndexedBlock { block, range: self.scanned..self.scanned + len, controls: controls.collect() };
-        if !joins {
-            self.strays.push(found);
+        if !continues_run {
+            self.detached.push(found);
             return BLOCK_BYTES;
         }
         self.run.push(found);
@@ -197,7 +200,7 @@ impl Region {
     }
 }
 
-/// The link that the file at `path` is, if it is one.
+/// Reads the file at `path` as a link. `None` if it is not one.
 pub(crate) async fn link(io: &Io, path: &Path) -> io::Result<Option<Link>> {
     if OpenFile::open(io, path, read_mode(io)).await?.len > LINK_BYTES_MAX {
         return Ok(None);
@@ -205,7 +208,7 @@ pub(crate) async fn link(io: &Io, path: &Path) -> io::Result<Option<Link>> {
     file_ops::read_whole(io, path, LINK_BYTES_MAX).await.map(|file| Link::decode(&file))
 }
 
-/// Shows `range`, which starts at a block boundary, to `visit` in order.
+/// Reads `range`, which starts at a block boundary, and passes it to `visit` piece by piece.
 pub(crate) async fn read_pieces(file: &OpenFile, range: Range<u64>, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
     for at in range.clone().step_by(READ_BYTES) {
         let wanted = READ_BYTES.min((range.end - at) as usize);

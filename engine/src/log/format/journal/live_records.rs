@@ -1,5 +1,5 @@
-//! Which records of a journal still count, in order, and whether a part of it was lost that should be there. The records are read
-//! a window of blocks at a time.
+//! Selects the records of a journal that have to be replayed, in order, and detects the loss of a block that was
+//! durable. The records are read one window of blocks at a time.
 
 use super::block::{Block, Creation, HEADER_LEN, RecordHeader, RecordKind};
 use super::block_index::{BlockIndex, IndexedBlock, read_pieces};
@@ -17,35 +17,35 @@ type LogKey = ([u8; 16], i32);
 /// The order of records: their block's sequence, and their index in it.
 type Ordinal = (u64, usize);
 
-/// What counts of a journal.
+/// The records of a journal that have to be replayed.
 #[derive(Debug)]
 pub(crate) struct LiveRecords<'a> {
     path: &'a Path,
     /// Oldest first.
     blocks: Vec<&'a IndexedBlock>,
-    /// The last void of each log.
-    voids: HashMap<LogKey, Ordinal>,
-    /// Those that are not confirmed, oldest first.
+    /// The last invalidation of each log.
+    invalidations: HashMap<LogKey, Ordinal>,
+    /// The creation records that are neither confirmed nor invalidated, oldest first.
     pub(crate) creations: Vec<(RecordHeader, Creation<'a>)>,
 }
 
 /// Consecutive live blocks, in memory and verified.
 pub(crate) struct Window {
     bytes: Vec<u8>,
-    /// The sequence of each, and where its records are in `bytes`.
+    /// The sequence number of each block, and the range of its records in `bytes`.
     blocks: Vec<(u64, Range<usize>)>,
 }
 
-/// A block is missing that was durable once.
+/// A block that was durable is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JournalDamage {
     /// Where it was expected.
     pub(crate) position: u64,
-    /// Its sequence.
+    /// Its sequence number.
     pub(crate) sequence: u64,
 }
 
-/// The version of a block that [`read_journal`] would take for the end, although it was written in a format unknown to it.
+/// The version of a block in an unknown format, which [`read_journal`] would mistake for the end of the journal.
 pub(crate) fn unknown_version(file: &BlockIndex) -> Option<u16> {
     let first_blocks = file.regions.iter().filter_map(|region| region.run.first());
     let nonces = Vec::from_iter(first_blocks.map(|found| found.block.nonce));
@@ -55,7 +55,8 @@ pub(crate) fn unknown_version(file: &BlockIndex) -> Option<u16> {
     unknown.find(|block| block.starts_region || nonces.contains(&block.nonce)).map(|block| block.version)
 }
 
-/// What counts of `file`. The walk ends at the first block that is missing; that is damage if a later one says that it was durable.
+/// The live records of `file`. They end at the first missing block, which is damage if a later block records it as
+/// durable.
 pub(crate) fn read_journal(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamage> {
     if !file.has_journal_length() {
         return Err(JournalDamage { position: file.file_bytes, sequence: 0 });
@@ -67,13 +68,14 @@ pub(crate) fn read_journal(file: &BlockIndex) -> Result<LiveRecords<'_>, Journal
     };
     runs.retain(|run| run[0].block.nonce == newest.nonce);
     runs.sort_by_key(|run| run[0].block.sequence);
-    let strays = file.regions.iter().flat_map(|region| &region.strays).map(|found| &found.block);
-    let strays = strays.filter(|block| block.nonce == newest.nonce);
+    let detached = file.regions.iter().flat_map(|region| &region.detached).map(|found| &found.block);
+    let detached = detached.filter(|block| block.nonce == newest.nonce);
 
+    // The newest blocks say where replay starts, and how far the journal must at least reach.
     let needed = runs.last().and_then(|run| run.last()).map_or(0, |found| found.block.needed);
-    let needed = strays.clone().map(|block| block.needed).fold(needed, u64::max);
+    let needed = detached.clone().map(|block| block.needed).fold(needed, u64::max);
     let in_runs = runs.iter().copied().flatten();
-    let durable = in_runs.clone().map(|found| &found.block).chain(strays).map(|block| block.durable).max();
+    let durable = in_runs.clone().map(|found| &found.block).chain(detached).map(|block| block.durable).max();
 
     let (mut blocks, mut next) = (Vec::new(), needed);
     for found in in_runs.filter(|found| found.block.sequence >= needed) {
@@ -92,7 +94,7 @@ pub(crate) fn read_journal(file: &BlockIndex) -> Result<LiveRecords<'_>, Journal
 /// The intact blocks of a corrupt journal that are still needed, also those after the damage.
 pub(crate) fn salvage(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamage> {
     let newest = file.regions.iter().flat_map(|region| &region.run).max_by_key(|found| found.block.sequence);
-    let all = file.regions.iter().flat_map(|region| region.run.iter().chain(&region.strays));
+    let all = file.regions.iter().flat_map(|region| region.run.iter().chain(&region.detached));
     let mut blocks = Vec::from_iter(all.filter(|found| newest.is_some_and(|it| it.block.nonce == found.block.nonce)));
 
     let needed = blocks.iter().map(|found| found.block.needed).max().unwrap_or(0);
@@ -103,44 +105,45 @@ pub(crate) fn salvage(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamag
 
 impl<'a> LiveRecords<'a> {
     fn of(path: &'a Path, blocks: Vec<&'a IndexedBlock>) -> Result<LiveRecords<'a>, JournalDamage> {
-        let (mut voids, mut creations, mut unconfirmed) = (HashMap::new(), Vec::new(), HashSet::new());
-        let segment_of = |place: &RecordHeader| (place.topic_id, place.partition, place.base);
+        let (mut invalidations, mut creations, mut unconfirmed) = (HashMap::new(), Vec::new(), HashSet::new());
+        let segment_of = |header: &RecordHeader| (header.topic_id, header.partition, header.base);
         for &found in &blocks {
             for control in &found.controls {
-                let (place, ordinal) = (control.place, (found.block.sequence, control.index));
-                match place.kind {
+                let (header, ordinal) = (control.header, (found.block.sequence, control.index));
+                match header.kind {
                     RecordKind::Batches => {}
                     RecordKind::Invalidation if marks::planted!("engine: forget what made the journal void") => {}
                     RecordKind::Invalidation => {
                         marks::reached!("engine: records of the journal were made void");
-                        voids.insert((place.topic_id, place.partition), ordinal);
+                        invalidations.insert((header.topic_id, header.partition), ordinal);
                     }
                     RecordKind::Creation => {
                         let damage = JournalDamage { position: found.range.end, sequence: found.block.sequence };
                         let (creation, _) = Creation::decode(&control.front).ok_or(damage)?;
-                        creations.push((ordinal, place, creation));
-                        unconfirmed.insert(segment_of(&place));
+                        creations.push((ordinal, header, creation));
+                        unconfirmed.insert(segment_of(&header));
                     }
-                    RecordKind::Confirmation => _ = unconfirmed.remove(&segment_of(&place)),
+                    RecordKind::Confirmation => _ = unconfirmed.remove(&segment_of(&header)),
                 }
             }
         }
 
-        let live = LiveRecords { path, blocks, voids, creations: Vec::new() };
-        creations
-            .retain(|(ordinal, place, _)| unconfirmed.contains(&segment_of(place)) && !live.is_void(place, *ordinal));
+        let live = LiveRecords { path, blocks, invalidations, creations: Vec::new() };
+        creations.retain(|(ordinal, header, _)| {
+            unconfirmed.contains(&segment_of(header)) && !live.is_invalidated(header, *ordinal)
+        });
         Ok(LiveRecords {
-            creations: creations.into_iter().map(|(_, place, creation)| (place, creation)).collect(),
+            creations: creations.into_iter().map(|(_, header, creation)| (header, creation)).collect(),
             ..live
         })
     }
 
-    /// The logs that it has batches of.
+    /// The logs that have live batches.
     pub(crate) async fn logs(&self, io: &Io) -> io::Result<BTreeSet<LogKey>> {
         let mut logs = BTreeSet::new();
         for blocks in self.windows(REPLAY_WINDOW_BYTES) {
             let window = self.read(io, blocks).await?;
-            logs.extend(self.records(&window).map(|(place, _)| (place.topic_id, place.partition)));
+            logs.extend(self.records(&window).map(|(header, _)| (header.topic_id, header.partition)));
         }
         Ok(logs)
     }
@@ -171,29 +174,29 @@ impl<'a> LiveRecords<'a> {
         Window::verified(blocks, bytes)
     }
 
-    /// The batches in `window` that count, and where they belong.
+    /// The live batches in `window`, each with the header that says where it belongs.
     pub(crate) fn records<'w>(&self, window: &'w Window) -> impl Iterator<Item = (RecordHeader, &'w [u8])> {
         window.blocks.iter().flat_map(move |(sequence, records)| {
             RecordHeader::records(&window.bytes[records.clone()]).enumerate().filter_map(
-                move |(index, (place, bytes))| {
-                    let batches = match place.kind {
+                move |(index, (header, bytes))| {
+                    let batches = match header.kind {
                         RecordKind::Batches => bytes,
                         RecordKind::Creation => Creation::decode(bytes)?.1,
                         RecordKind::Invalidation | RecordKind::Confirmation => return None,
                     };
-                    (!self.is_void(&place, (*sequence, index))).then_some((place, batches))
+                    (!self.is_invalidated(&header, (*sequence, index))).then_some((header, batches))
                 },
             )
         })
     }
 
-    fn is_void(&self, place: &RecordHeader, ordinal: Ordinal) -> bool {
-        self.voids.get(&(place.topic_id, place.partition)).is_some_and(|void| ordinal < *void)
+    fn is_invalidated(&self, header: &RecordHeader, ordinal: Ordinal) -> bool {
+        self.invalidations.get(&(header.topic_id, header.partition)).is_some_and(|invalidation| ordinal < *invalidation)
     }
 }
 
 impl Window {
-    /// `bytes` are those of `blocks`, back to back.
+    /// Verifies `bytes`, which are the concatenated `blocks`.
     fn verified(blocks: &[&IndexedBlock], bytes: Vec<u8>) -> io::Result<Window> {
         let (mut verified, mut at) = (Vec::with_capacity(blocks.len()), 0);
         for found in blocks {
@@ -209,14 +212,14 @@ impl Window {
     }
 }
 
-/// The records that count of a journal in memory.
+/// The live records of a journal in memory.
 #[cfg(test)]
 pub(crate) fn records_of(file: &[u8]) -> Result<Vec<(RecordHeader, Vec<u8>)>, JournalDamage> {
-    let outline = BlockIndex::of(file);
-    let live = read_journal(&outline)?;
+    let index = BlockIndex::of(file);
+    let live = read_journal(&index)?;
     let blocks = Vec::from_iter(live.blocks.iter().map(|it| &file[it.range.start as usize..it.range.end as usize]));
     let window = Window::verified(&live.blocks, blocks.concat()).unwrap();
-    let records = Vec::from_iter(live.records(&window).map(|(place, bytes)| (place, bytes.to_vec())));
+    let records = Vec::from_iter(live.records(&window).map(|(header, bytes)| (header, bytes.to_vec())));
     Ok(records)
 }
 
@@ -228,7 +231,7 @@ mod tests {
 
     const REGION: usize = 4 * BLOCK_BYTES as usize;
 
-    fn place(uid: u8, position: u64) -> RecordHeader {
+    fn header(uid: u8, position: u64) -> RecordHeader {
         RecordHeader { kind: RecordKind::Batches, topic_id: [uid; 16], partition: 0, base: 0, position }
     }
 
@@ -241,10 +244,10 @@ mod tests {
             File { bytes: vec![0; REGION * JOURNAL_REGIONS] }
         }
 
-        /// Writes block `sequence` as the n-th of a region; an empty text voids the log's earlier records.
+        /// Writes block `sequence` as the n-th of a region. An empty text makes its record an invalidation.
         fn put(&mut self, region: usize, n: usize, sequence: u64, needed: u64, text: &'static [u8]) -> &mut File {
             let block = Block { sequence, nonce: 9, needed, durable: sequence.saturating_sub(3) };
-            let sealed = block.seal([(place(1, sequence), &[Slice::from_static(text)][..])].into_iter());
+            let sealed = block.seal([(header(1, sequence), &[Slice::from_static(text)][..])].into_iter());
             let at = region * REGION + n * BLOCK_BYTES as usize;
             self.bytes[at..at + sealed.len()].copy_from_slice(&sealed);
             self
@@ -256,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_in_the_order_of_their_blocks_round_the_file() {
+    fn records_are_in_sequence_order_across_a_wraparound() {
         let mut file = File::new();
         file.put(7, 0, 1, 1, b"a").put(7, 1, 2, 1, b"b").put(0, 0, 3, 1, b"c").put(1, 0, 4, 1, b"d");
         assert_eq!(file.texts().as_deref(), Ok("abcd"));
@@ -264,14 +267,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_its_segment_already_is_passed_over() {
+    fn blocks_that_are_flushed_to_their_segments_are_skipped() {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"b").put(0, 2, 3, 3, b"c");
         assert_eq!(file.texts().as_deref(), Ok("c"));
     }
 
     #[test]
-    fn blocks_of_an_earlier_round_do_not_count() {
+    fn blocks_of_an_earlier_cycle_are_skipped() {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"b").put(1, 0, 3, 1, b"c");
         // The region is written again from its beginning.
@@ -280,10 +283,10 @@ mod tests {
     }
 
     #[test]
-    fn the_last_blocks_may_be_missing_because_nobody_was_told_of_them() {
+    fn unacknowledged_last_blocks_may_be_missing() {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a").put(0, 2, 3, 1, b"c");
-        assert_eq!(file.texts().as_deref(), Ok("a"), "3 was written beside 2, which never came");
+        assert_eq!(file.texts().as_deref(), Ok("a"), "block 3 was written concurrently with block 2, which was lost");
     }
 
     #[test]
@@ -302,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_record_voids_what_was_there_of_its_log() {
+    fn an_empty_record_invalidates_the_earlier_records_of_its_log() {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"").put(0, 2, 3, 1, b"c");
         assert_eq!(file.texts().as_deref(), Ok("c"));
@@ -346,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_are_read_without_harm() {
+    fn arbitrary_bytes_do_not_panic() {
         for len in [0, REGION * JOURNAL_REGIONS] {
             assert_eq!(records_of(&vec![0xff; len]), Ok(Vec::new()));
         }

@@ -50,7 +50,7 @@ pub(crate) async fn is_lost(io: &Io, path: &Path) -> io::Result<bool> {
 pub(crate) fn live_records<'a>(path: &Path, file: &'a BlockIndex) -> Result<LiveRecords<'a>, DataDirError> {
     let damaged =
         |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
-    let live = if file.is_given_up { salvage(file) } else { read_journal(file) };
+    let live = if file.ignores_corruption { salvage(file) } else { read_journal(file) };
     live.map_err(damaged)
 }
 

@@ -63,6 +63,7 @@ pub(crate) mod in_partition {
     }
 
     /// The per-partition requests and responses in a [`Message`](crate::Message).
+    #[deprecated(note = "the messages between shards are internal")]
     pub mod ask {
         pub use crate::partition::request::{
             Acks, ListOffsetsParams as ListAsk, ProduceError as Failure, ProduceResult as Produced, ReplicaFetch,

@@ -73,7 +73,31 @@ impl<S: Storage> Broker<S> {
         self.partitions.apply_baselines(&self.image);
         self.partitions.permits_expiry = self.image.permits_expiry();
         self.partitions.producer_memory.expiration_ms = self.image.layers().broker_parsed("producer.id.expiration.ms");
+        self.apply_partition_changes(&old, changes);
 
+        // Cluster-wide retention rules apply to unchanged partitions too.
+        if self.has_image && Retention::of(&self.image) != Retention::of(&old) {
+            for key in Vec::from_iter(self.partitions.keys().copied()) {
+                if let Some(topic) = self.image.topic_by_id(key.topic) {
+                    self.partitions.apply_topic_config(&self.image, key, topic);
+                }
+            }
+        }
+
+        self.apply_image_to_cluster(&old);
+        if !std::mem::replace(&mut self.has_image, true) {
+            self.partitions.store_mut().forget_absent_logs();
+            if self.shard == CONTROLLER {
+                warn_of_disabled_retention(&self.image);
+            }
+            // Without peers, no election or ISR change waits for the replica review, so the periodic one is enough.
+            self.partitions.needs_review &= self.partitions.has_peers;
+        }
+        self.drive_idle_fetches();
+    }
+
+    /// Opens, updates or removes this broker's replica of each changed partition.
+    fn apply_partition_changes(&mut self, old: &MetadataImage, changes: Vec<PartitionChange>) {
         // The changes are grouped by topic, so consecutive ones share a template.
         let mut last: Option<TopicTemplate> = None;
         for PartitionChange { topic, partition, what } in changes {
@@ -110,26 +134,6 @@ impl<S: Storage> Broker<S> {
             }
             self.drain_partitions();
         }
-
-        // Cluster-wide retention rules apply to unchanged partitions too.
-        if self.has_image && Retention::of(&self.image) != Retention::of(&old) {
-            for key in Vec::from_iter(self.partitions.keys().copied()) {
-                if let Some(topic) = self.image.topic_by_id(key.topic) {
-                    self.partitions.apply_topic_config(&self.image, key, topic);
-                }
-            }
-        }
-
-        self.apply_image_to_cluster(&old);
-        if !std::mem::replace(&mut self.has_image, true) {
-            self.partitions.store_mut().forget_absent_logs();
-            if self.shard == CONTROLLER {
-                warn_of_disabled_retention(&self.image);
-            }
-            // Without peers, no election or ISR change waits for the replica review, so the periodic one is enough.
-            self.partitions.needs_review &= self.partitions.has_peers;
-        }
-        self.drive_idle_fetches();
     }
 
     /// Applies `image` to this shard and sends it to all others. Each replies with `ImageApplied`.
@@ -168,7 +172,7 @@ impl<S: Storage> Broker<S> {
     /// Opens this broker's replica of a partition, with its recovered log or a new one.
     fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, template: &mut TopicTemplate) {
         let spec = &mut template.spec;
-        (spec.partition, spec.dir) = (key.index, self.home_of(key, &topic.name));
+        (spec.partition, spec.dir) = (key.index, self.choose_log_dir(key, &topic.name));
 
         // Storage reports a log that it once had as lost. That is wrong for a replica that was reassigned away and now
         // returns.
@@ -235,7 +239,7 @@ impl<S: Storage> Broker<S> {
 
     /// Chooses the log directory for a new log. A partition that existed at startup may be in an offline directory. It
     /// then stays offline, because an empty log in its place would look like the whole partition.
-    fn home_of(&mut self, key: PartitionKey, topic: &Arc<str>) -> DirChoice {
+    fn choose_log_dir(&mut self, key: PartitionKey, topic: &Arc<str>) -> DirChoice {
         let may_be_hidden = !self.has_image && self.settings.log_dirs.iter().any(|dir| dir.is_offline);
         let is_blocked = self.partitions.store().has_unreadable_dir(topic, key.index);
         if (may_be_hidden || is_blocked) && !self.partitions.has_recovered_log(&key) {

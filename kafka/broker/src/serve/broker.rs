@@ -52,7 +52,7 @@ use std::sync::Arc;
 ///
 /// 1. [`Broker::new`], [`Broker::adopt`] for each recovered log, then [`Broker::start`].
 /// 2. In each iteration of the event loop, [`Broker::handle`] for each input, then [`Broker::poll_shard_effect`] until
-/// it returns `None`.
+///    it returns `None`.
 /// 3. An [`Input::Tick`] no later than [`Broker::next_deadline`].
 ///
 /// Responses may complete out of order. The transport puts them back in request order, by `seq`.

@@ -20,7 +20,7 @@ use crate::partition::replica::{Health, Parked, Partition, PendingAppend, Role, 
 use crate::partition::request::{
     Acks, PartitionResponse, ProduceError, ProduceParams, ProduceResult, ReplyTo, TxnVerification,
 };
-use crate::partition::{PartitionKey, Partitions, produce::compressed, snapshot};
+use crate::partition::{PartitionKey, Partitions, snapshot};
 use crate::store::{AppendRefused, BatchMetadata, Chunk, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, ProducerBatch};

@@ -1,7 +1,37 @@
 //! Partition logs: append, read, flush, recovery, retention. `engine/FORMAT.md` specifies the files.
 //!
-//! [`LogSet`] holds all logs of one shard. Its owner decides offsets, leader epochs and producer state; nothing here
-//! knows a Kafka request. The modules are declared from the bottom up.
+//! [`LogSet`] holds all logs of one shard. Its owner, a broker's partitions or the embedded engine, decides offsets,
+//! leader epochs and producer state. Nothing here knows a Kafka request.
+//!
+//! The modules are layered. Each may use only those below it, which `cargo xtask check` enforces.
+//!
+//! | Layer | Job |
+//! |---|---|
+//! | `offline` | Tools for logs that are not open: dump, verify, accept data loss, hand back to Kafka |
+//! | `set` | [`LogSet`]: takes the owner's commands, submits the I/O, and reports [`LogEvent`]s |
+//! | `recovery` | Startup: replays the journal, scans segments, and truncates torn tails |
+//! | `maintenance` | Retention, compaction, scrubbing, repair, and moves between log directories |
+//! | `state` | One open log: its offsets, segments and health |
+//! | `read` | Fetches from segment files, with read-ahead and caches |
+//! | `device` | What the shards share of a disk: its journal, I/O budgets and free space |
+//! | `write` | The tail cache, the commit policy, segment writers and the journal |
+//! | `dirs` | Partition directories and `-stray` directories |
+//! | `kafka` | Kafka's files beside the segments |
+//! | `format` | Segments, indexes, checkpoints and the journal's file |
+//! | `disk` | File names, file operations, and the scheduling of background I/O |
+//! | `config`, `event` and others | Settings, results, errors and constants |
+//!
+//! Three paths cross these layers:
+//!
+//! * **Produce.** [`LogSet::append`] puts the batch into the tail cache. The commit policy sends it to the journal or
+//!   to the segment file, and [`LogEvent::Durable`] follows the flush.
+//! * **Fetch.** [`LogSet::read`] serves recent batches from the tail cache. For older ones it returns a [`ReadPlan`],
+//!   which [`LogSet::read_disk`] executes.
+//! * **Follower truncation.** [`LogSet::truncate_suffix`] waits for the writes in flight, invalidates the log's journal
+//!   records, lowers the checkpoint, and then shortens the segments.
+//!
+//! A *native* log was written entirely by Ringlog, and an *adopted* one was created by Kafka. A segment is *sealed*
+//! once it is rolled, flushed, trimmed to its batches, and has an index file.
 
 mod damage;
 mod limits;

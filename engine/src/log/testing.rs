@@ -1,5 +1,5 @@
-//! The parsers of this module's files, one function each, for the fuzz targets. Behind the feature `testing`; nothing that
-//! ships uses it. What the bytes mean is said where the parsers are.
+//! The parsers of the log's files, for the fuzz targets. They are behind the `testing` feature, and no shipped code
+//! uses them.
 
 #[doc(hidden)]
 pub use crate::compat::in_testing::*;
@@ -16,33 +16,33 @@ use crate::log::kafka::text_files;
 
 use std::path::Path;
 
-/// What stands at one position of a segment.
+/// The result of [`judge`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Judged {
-    /// A whole batch of so many bytes, whose checksum is right.
+    /// A whole batch of this size, with a valid CRC.
     Batch(usize),
-    /// A header whose batch needs so many bytes.
+    /// The header of an incomplete batch of this size.
     Partial(usize),
-    /// The end, and why.
+    /// No batch, for this reason.
     Bad(Stop),
 }
 
-/// A sealed index, read.
+/// Decodes an index file.
 pub fn index(file: &[u8]) -> Result<SegmentIndex, EnvelopeError> {
     SegmentIndex::from_file(file)
 }
 
-/// A sealed index, written; `None` where the archive cannot be made.
+/// Encodes an index file. `None` if serialization fails.
 pub fn index_file(index: &SegmentIndex) -> Option<Vec<u8>> {
     index.to_file().ok()
 }
 
-/// Where a reader of the indexed segment begins to look for an offset, and for a timestamp.
+/// The positions at which a read starts to scan for `offset`, and for `timestamp`.
 pub fn positions(index: &SegmentIndex, offset: i64, timestamp: i64) -> (u64, u64) {
     (index.start_before(offset).position, index.start_before_time(timestamp).position)
 }
 
-/// A checkpoint, written.
+/// Encodes a checkpoint file.
 pub fn checkpoint_file(checkpoint: &CheckpointFile) -> Vec<u8> {
     checkpoint.to_file()
 }
@@ -52,13 +52,13 @@ pub fn snapshot(file: &[u8]) -> Result<&[u8], EnvelopeError> {
     envelope::decode(Kind::Snapshot, file)
 }
 
-/// What seals a `partition.metadata`, read and written again; `None` in an empty file.
+/// Decodes and re-encodes a topic seal. `None` for an empty file.
 pub fn topic_seal(file: &[u8]) -> Result<Option<Vec<u8>>, EnvelopeError> {
     Ok(TopicSeal::from_file(file)?.map(TopicSeal::to_file))
 }
 
-/// An envelope that is right around a payload that may be anything: of an index, a snapshot, a checkpoint, a seal or a
-/// copy, in this kind's version or an older one.
+/// A valid envelope around an arbitrary payload. `kind` selects an index, snapshot, checkpoint, seal or copy, and
+/// `version` overrides the current one.
 pub fn sealed(kind: u8, version: Option<u16>, payload: &[u8]) -> Vec<u8> {
     let kinds = [Kind::Index, Kind::Snapshot, Kind::Checkpoint, Kind::Topic, Kind::Copy];
     let mut file = envelope::encode(kinds[usize::from(kind) % kinds.len()], payload);
@@ -88,7 +88,7 @@ pub fn starts(text: &str) -> Option<Vec<(String, i32, i64)>> {
     text_files::offsets(text)
 }
 
-/// The offset in a file's name, and the name that we give to a file of that kind and offset.
+/// The offset in a file's name, and the canonical name of a file of that kind and offset.
 pub fn named_offset(name: &str) -> Option<(i64, String)> {
     let (offset, path) = match FileKind::of(name) {
         FileKind::Segment(base) => (base, names::segment(Path::new(""), base)),
@@ -99,7 +99,7 @@ pub fn named_offset(name: &str) -> Option<(i64, String)> {
     Some((offset, path.display().to_string()))
 }
 
-/// Topic and partition in a folder's name.
+/// The topic and partition in a partition directory's name.
 pub fn topic_partition(folder: &str) -> Option<(&str, i32)> {
     names::parse_partition_dir(folder)
 }
@@ -107,10 +107,10 @@ pub fn topic_partition(folder: &str) -> Option<(&str, i32)> {
 /// Base offset, last offset, largest timestamp and bytes of the batch at the front, as the hot path reads them from
 /// batches that were validated before.
 pub fn peek(bytes: &[u8]) -> Option<(i64, i64, i64, usize)> {
-    StoredBatch::at(bytes).map(|peek| (peek.base_offset, peek.last_offset, peek.max_timestamp, peek.len))
+    StoredBatch::at(bytes).map(|batch| (batch.base_offset, batch.last_offset, batch.max_timestamp, batch.len))
 }
 
-/// What recovery takes the bytes for, `remaining` bytes before the end of the file.
+/// Parses a batch as recovery does, `remaining` bytes before the end of the file.
 pub fn judge(bytes: &[u8], remaining: u64, expected: i64, gaps: bool) -> Judged {
     match scan::parse_batch(bytes, remaining, expected, gaps) {
         Parsed::Batch(view) => Judged::Batch(view.size_bytes()),

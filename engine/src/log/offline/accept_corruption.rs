@@ -1,4 +1,5 @@
-//! Gives up the corrupt batches of a log that is not open and has no other replica, as a [salvage](crate::log::LogSet::salvage) does.
+//! Gives up the corrupt batches of a log that is not open and has no other replica, as a
+//! [salvage](crate::log::LogSet::salvage) does.
 
 use super::accept_loss;
 use super::verify::CheckpointState;
@@ -26,8 +27,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
-/// Rewrites the damaged segments of the log `uid` in `dir`, and returns the offsets that were given up. The originals are kept in
-/// `-stray` directories with `label`. Nothing else may use the log directory. A log with records in the journal is left as it is.
+/// Rewrites the damaged segments of the log `uid` in `dir`, and returns the offsets that were given up. The originals
+/// are kept in `-stray` directories with `label`. Nothing else may use the log directory. A log with records in the
+/// journal is left as it is.
 pub async fn accept_corruption(
     io: &Io,
     dir: &Path,
@@ -35,11 +37,11 @@ pub async fn accept_corruption(
     known: KnownTransactions,
     label: StrayLabel,
 ) -> io::Result<Vec<Range<i64>>> {
-    let promises = CheckpointState::load(io, names::parent(dir)).await?;
-    if promises.is_in_journal(uid, partition) {
+    let checkpoints = CheckpointState::load(io, names::parent(dir)).await?;
+    if checkpoints.is_in_journal(uid, partition) {
         return Ok(Vec::new());
     }
-    let (hints, known) = (promises.of(uid, partition), Rc::new(known));
+    let (hints, known) = (checkpoints.of(uid, partition), Rc::new(known));
     let entries = file_ops::if_exists(file_ops::list(io, dir).await)?.unwrap_or_default();
     let (bases, snapshots) =
         (names::offsets(&entries, FileKind::Segment), names::offsets(&entries, FileKind::Snapshot));
@@ -63,7 +65,7 @@ pub async fn accept_corruption(
         let job = SegmentRepair { salvage: Some(salvage), ..repair_job(io, dir, (&bases, at), &hints, epoch_before) };
         let rebuilt = Box::pin(job.run(io.clone(), unthrottled(io), drop)).await.map_err(io::Error::other)?;
         if let Some(mut rebuilt) = rebuilt {
-            place(io, &mut rebuilt).await?;
+            install(io, &mut rebuilt).await?;
             let last = rebuilt.indexes.last().and_then(|index| index.epochs.last());
             epoch_before = last.map(|&(epoch, _)| epoch).or(epoch_before);
             given_up.append(&mut rebuilt.given_up);
@@ -72,7 +74,8 @@ pub async fn accept_corruption(
     Ok(given_up)
 }
 
-/// The offsets that [`accept_corruption`] and then [`accept_loss`](crate::log::accept_loss) would give up. Changes nothing.
+/// The offsets that [`accept_corruption`] and then [`accept_loss`](crate::log::accept_loss) would give up. Changes
+/// nothing.
 pub async fn preview_corruption_and_loss(
     io: &Io,
     dir: &Path,
@@ -133,7 +136,8 @@ fn repair_job(
     }
 }
 
-/// `offsets` are those that the segment had when it was durable. Missing files and torn writes are no corruption.
+/// The index of a segment, unless it is corrupt. `offsets` are those that it had when it was durable. Missing files and
+/// torn writes do not count as corruption.
 async fn index_if_intact(io: &Io, dir: &Path, offsets: &Range<i64>) -> io::Result<Option<SegmentIndex>> {
     let file = OpenFile::open(io, &names::segment(dir, offsets.start), read_mode(io)).await?;
     let limits = ScanLimits { recovery_point: offsets.end, may_jump_recovery_point: true, ..ScanLimits::default() };
@@ -143,8 +147,9 @@ async fn index_if_intact(io: &Io, dir: &Path, offsets: &Range<i64>) -> io::Resul
     Ok((is_complete && scanned.damage.is_empty()).then_some(scanned.index))
 }
 
-/// Recovery must expect gaps before it can find the new files.
-async fn place(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
+/// Replaces the damaged segment. The cleaner checkpoint goes first, because recovery must expect gaps before it can
+/// find the new files.
+async fn install(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
     let known = cleaner_checkpoint::load(io, &rebuilt.dir)
         .await?
         .and_then(Result::ok)

@@ -1,7 +1,8 @@
-//! Giving up a journal that is lost or corrupt, because the operator says so.
+//! `ringlog accept-loss` for a journal that is lost or corrupt.
 //!
-//! Nothing says which logs it had records of, or how many: the checkpoint is seconds older. So every log skips more offsets than a
-//! journal can hold, by a batch without records, as in [`accept`](super::accept_loss). A consumer that has read the lost records then misses no new one.
+//! Nothing records which logs had records in it, or how many, because the checkpoint is seconds older. So every log
+//! skips more offsets than a journal can hold, with an empty batch as in [`accept_loss`](mod@super::accept_loss). A
+//! consumer that has read the lost records then misses no new one.
 
 use super::verify::CheckpointState;
 use crate::log::dirs::recover_hints::RecoverHints;
@@ -25,12 +26,13 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// Logs that are changed concurrently, so that their flushes can be merged.
-const LOGS_AT_ONCE: usize = 16;
+const LOG_CONCURRENCY: usize = 16;
 
-/// Removes the lost `journal` of a log directory that nothing else uses, and returns the offsets that each of `logs` has skipped.
+/// Removes the lost `journal` of a log directory that nothing else uses, and returns the offsets that each of `logs`
+/// has skipped.
 ///
-/// `logs` are the directory, topic id and partition of all that it may have had records of. A missing directory is created. If this is
-/// interrupted, the journal still prevents a start, and it can be repeated.
+/// `logs` are the directory, topic id and partition of all that it may have had records of. A missing directory is
+/// created. If this is interrupted, the journal still prevents a start, and it can be repeated.
 pub async fn accept_journal_loss(
     io: &Io,
     journal: &Path,
@@ -61,15 +63,15 @@ pub async fn accept_journal_loss(
         }
     }
 
-    let promises = &CheckpointState::of_checkpoints(io, names::parent(private)).await?;
+    let checkpoints = &CheckpointState::of_checkpoints(io, names::parent(private)).await?;
     let skips = logs.iter().map(|(dir, uid, partition)| async move {
         let skipped = async {
-            let plan = Plan::of(io, dir, *uid, *partition, &promises.of(*uid, *partition)).await?;
+            let plan = Plan::of(io, dir, *uid, *partition, &checkpoints.of(*uid, *partition)).await?;
             plan.apply(io, dir, *uid, *partition).await.map(|()| plan.skipped())
         };
         skipped.await.map_err(|error| in_dir(dir, &error))
     });
-    let skipped = side_by_side(LOGS_AT_ONCE, skips).await.into_iter().collect::<io::Result<_>>()?;
+    let skipped = side_by_side(LOG_CONCURRENCY, skips).await.into_iter().collect::<io::Result<_>>()?;
 
     for path in lost {
         file_ops::unlink(io, &path).await?;
@@ -78,19 +80,20 @@ pub async fn accept_journal_loss(
     Ok(skipped)
 }
 
-/// The offsets that [`accept_journal_loss`] would skip. Changes nothing, so records that a replay would restore count as lost.
+/// The offsets that [`accept_journal_loss`] would skip. Changes nothing, so records that a replay would restore count
+/// as lost.
 pub async fn preview_journal_loss(
     io: &Io,
     journal: &Path,
     logs: &[(PathBuf, [u8; 16], i32)],
 ) -> io::Result<Vec<Vec<Range<i64>>>> {
     check_lost(io, journal).await?;
-    let promises = &CheckpointState::of_checkpoints(io, names::parent(names::parent(journal))).await?;
+    let checkpoints = &CheckpointState::of_checkpoints(io, names::parent(names::parent(journal))).await?;
     let skips = logs.iter().map(|(dir, uid, partition)| async move {
-        let plan = Plan::of(io, dir, *uid, *partition, &promises.of(*uid, *partition)).await;
+        let plan = Plan::of(io, dir, *uid, *partition, &checkpoints.of(*uid, *partition)).await;
         plan.map(|plan| plan.skipped()).map_err(|error| in_dir(dir, &error))
     });
-    side_by_side(LOGS_AT_ONCE, skips).await.into_iter().collect()
+    side_by_side(LOG_CONCURRENCY, skips).await.into_iter().collect()
 }
 
 async fn check_lost(io: &Io, journal: &Path) -> io::Result<()> {
@@ -111,7 +114,8 @@ struct Plan {
     needs_dir: bool,
     /// The valid parts of its unsealed segments.
     truncations: Vec<SegmentIndex>,
-    /// The holes that the journal would have filled, and the offsets after the log's end that it may have had, with their leader epochs.
+    /// The holes that the journal would have filled, and the offsets after the log's end that it may have had, with
+    /// their leader epochs.
     fillers: Vec<(Range<i64>, i32)>,
     mark: Option<CleanerCheckpoint>,
 }
@@ -125,7 +129,8 @@ impl Plan {
         }
         let mut plan = Plan { needs_dir: owner.is_none(), ..Plan::default() };
 
-        // Whatever has the name of a directory that is to be created is set aside.
+        // A directory without an identity is renamed to `-stray` when the new one is created, so its contents are
+        // ignored.
         let (mut entries, mut known) = (Vec::new(), CleanerCheckpoint::default());
         if !plan.needs_dir {
             entries = file_ops::list(io, dir).await?;
@@ -183,7 +188,8 @@ impl Plan {
             write_filler(io, dir, offsets, *epoch).await?;
         }
 
-        // Last, because a repetition passes over what lies below it. From now on a start accepts other batches than the checkpoint knows.
+        // This comes last, because a repeated run skips the segments below the gap limit. It makes recovery accept
+        // batches that differ from the checkpointed header checksum.
         match &self.mark {
             Some(mark) => mark.write(io, dir).await,
             None => Ok(()),

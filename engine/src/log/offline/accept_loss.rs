@@ -1,5 +1,5 @@
-//! Going on with a log although acknowledged records of it are missing, because its owner says so: their offsets are filled with batches
-//! that hold no records, as compaction leaves them. Consumers pass over these, and no offset is given out again.
+//! `ringlog accept-loss`: lets a log continue although acknowledged records are missing. Their offsets are filled with
+//! empty batches, like those that compaction leaves. Consumers skip them, and no offset is assigned twice.
 
 use super::verify::CheckpointState;
 use crate::log::dirs::partition_dir;
@@ -16,19 +16,20 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-/// Fills what is missing of the log `uid` in the folder `dir`, which is made if it is missing as well, and returns the offsets that were
-/// given up. Nothing else may use the data folder. Bytes that are there and are not what was written are not dealt with.
+/// Fills the missing offsets of the log with the topic id `uid` in `dir`, and returns them. The directory is created if
+/// it is missing too. Nothing else may use the log directory. Corrupt data is not handled here.
 pub async fn accept_loss(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<Vec<Range<i64>>> {
     let (missing, epoch) = missing(io, dir, &load_hints(io, dir, uid, partition).await?, &[]).await?;
     let Some(end) = missing.last().map(|last| last.end) else { return Ok(missing) };
     partition_dir::create_partition_dir(io, dir, &uid, partition).await?;
-    // First of all: from then on a start believes that other batches may lie there than the checkpoint vouches for.
-    let known = cleaner_checkpoint::load(io, dir)
+    // This comes first, because it makes recovery accept batches there that differ from the checkpointed header
+    // checksum.
+    let previous = cleaner_checkpoint::load(io, dir)
         .await?
         .and_then(Result::ok)
         .map_or_else(CleanerCheckpoint::default, |found| found.checkpoint);
-    let first_dirty = missing.first().map_or(end, |first| first.start).min(known.first_dirty);
-    CleanerCheckpoint { gaps_below: known.gaps_below.max(end), first_dirty }.write(io, dir).await?;
+    let first_dirty = missing.first().map_or(end, |first| first.start).min(previous.first_dirty);
+    CleanerCheckpoint { gaps_below: previous.gaps_below.max(end), first_dirty }.write(io, dir).await?;
     for offsets in &missing {
         write_filler(io, dir, offsets, epoch).await?;
     }
@@ -42,16 +43,16 @@ pub async fn preview_loss(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) ->
 
 /// What the checkpoints say of a log. Fails if the journal has records that its segments may lack.
 pub(crate) async fn load_hints(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<RecoverHints> {
-    let promises = CheckpointState::load(io, names::parent(dir)).await?;
-    if promises.is_in_journal(uid, partition) {
+    let checkpoints = CheckpointState::load(io, names::parent(dir)).await?;
+    if checkpoints.is_in_journal(uid, partition) {
         let why = "its newest records are in the journal only: start the broker, stop it, and try again";
         return Err(io::Error::other(why));
     }
-    Ok(promises.of(uid, partition))
+    Ok(checkpoints.of(uid, partition))
 }
 
-/// The offsets that are in no segment, ascending, and the last leader epoch that is known. The segments with the base offsets
-/// `salvaged` count as complete.
+/// The offsets that are in no segment, ascending, and the last leader epoch that is known. The segments with the base
+/// offsets `salvaged` count as complete.
 pub(crate) async fn missing(
     io: &Io,
     dir: &Path,
@@ -63,7 +64,7 @@ pub(crate) async fn missing(
     let bases = names::offsets(&entries, FileKind::Segment);
     let (mut missing, mut epoch) = (Vec::new(), 0);
     for (at, &base) in bases.iter().enumerate().filter(|(_, base)| !salvaged.contains(base)) {
-        let index = walk(io, dir, base, hints).await?;
+        let index = index_segment(io, dir, base, hints).await?;
         epoch = index.epochs.last().map_or(epoch, |&(newest, _)| newest);
         let end = index.end_offset;
         missing.extend(match bases.get(at + 1) {
@@ -78,8 +79,8 @@ pub(crate) async fn missing(
     Ok((missing, epoch))
 }
 
-/// What a segment holds, to its last byte.
-async fn walk(io: &Io, dir: &Path, base: i64, hints: &RecoverHints) -> io::Result<SegmentIndex> {
+/// The index of a segment, which must be valid to its last byte.
+async fn index_segment(io: &Io, dir: &Path, base: i64, hints: &RecoverHints) -> io::Result<SegmentIndex> {
     let path = names::segment(dir, base);
     let file = OpenFile::open(io, &path, read_mode(io)).await?;
     let sealed = read_index(io, &names::index(dir, base)).await;

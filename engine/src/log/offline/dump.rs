@@ -1,12 +1,13 @@
-//! Showing what is in a file: for `ringlog dump-log` and for people with a broken disk. Plain blocking reads, because no
-//! shard is involved; nothing is changed and nothing is believed.
+//! Prints the contents of a file, for `ringlog dump-log`. It uses plain blocking reads, changes nothing, and validates
+//! everything.
 
-use crate::log::disk::names::FileKind;
+use crate::log::disk::names::{self, FileKind};
 use crate::log::format::checkpoint::CheckpointFile;
 use crate::log::format::cleaner_checkpoint::{CleanerCheckpoint, LoadedCheckpoint};
 use crate::log::format::envelope::{self, Kind};
 use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::{Parsed, Stop, parse_batch};
+use crate::log::kafka::text_files;
 use records::batch::message_set::{front_of_stored, messages};
 use records::batch::{BatchHeader, BatchView, Limits, ProducerBatch};
 use records::compress::Codec;
@@ -18,7 +19,7 @@ use std::path::Path;
 /// Bytes of one read of a segment; a larger batch is read whole.
 const WINDOW: usize = 1 << 20;
 
-/// What can be shown, for people who name something else.
+/// The supported file types, for an error message.
 pub const UNDERSTOOD: &str = "expected segments (.log, .log.deleted, .log.cleaned, .log.swap), sealed indexes (.ridx), \
                               snapshots (.rsnap), compaction state (ringlog.compacted) or \
                               durable-offset checkpoints (.rckp)";
@@ -26,31 +27,31 @@ pub const UNDERSTOOD: &str = "expected segments (.log, .log.deleted, .log.cleane
 /// How a dump ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DumpEnd {
-    /// The file is good to its last byte, or to the zeros that follow a log's end.
+    /// The file is valid to its last byte, or up to the zeros after a log's end.
     Good,
-    /// The first byte that cannot be right.
+    /// The file is invalid.
     Bad {
-        /// Where it is, in bytes from the start of the file.
+        /// The position of the first invalid byte.
         position: u64,
         /// What is wrong there.
         reason: String,
     },
 }
 
-/// Why a file was not shown.
+/// Why a file could not be dumped.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
-    /// It cannot be read, or what was found cannot be written.
+    /// Reading the file or writing the output failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The name says that it is something else.
+    /// The file's name is not that of a supported type.
     #[error("unknown file type; {UNDERSTOOD}")]
     UnknownKind,
 }
 
-/// Prints `path` to `out`: batches and, with `records`, their records for a `.log`; the entries of a `.ridx`; the logs of
-/// a checkpoint; the size of a snapshot. Which it is, the name says, as everywhere else. The last lines are the count of
-/// what was shown and the first bad byte, if there is one.
+/// Prints `path` to `out`: the batches of a segment, with their `records` if requested, the entries of an index, the
+/// logs of a checkpoint, or the size of a snapshot. The file's name determines its type. The output ends with a summary
+/// and the first invalid byte, if any.
 pub fn dump(path: &Path, records: bool, out: &mut dyn Write) -> Result<DumpEnd, DumpError> {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let mut out = BufWriter::new(out);
@@ -58,10 +59,10 @@ pub fn dump(path: &Path, records: bool, out: &mut dyn Write) -> Result<DumpEnd, 
         FileKind::Index(_) => dump_index(&std::fs::read(path)?, &mut out)?,
         FileKind::Snapshot(_) => dump_snapshot(&std::fs::read(path)?, &mut out)?,
         FileKind::Segment(base) => dump_segment(path, base, records, &mut out)?,
-        _ if name.ends_with(crate::log::disk::names::CHECKPOINT) => dump_checkpoint(&std::fs::read(path)?, &mut out)?,
+        _ if name.ends_with(names::CHECKPOINT) => dump_checkpoint(&std::fs::read(path)?, &mut out)?,
         // A copy under another name, or a segment that waits for its removal.
         FileKind::Swap(_) | FileKind::Cleaned(_) => dump_segment(path, i64::MIN, records, &mut out)?,
-        FileKind::Compacted => dump_mark(&std::fs::read(path)?, &mut out)?,
+        FileKind::Compacted => dump_cleaner_checkpoint(&std::fs::read(path)?, &mut out)?,
         _ if name.ends_with(".log") || name.ends_with(".log.deleted") => {
             dump_segment(path, i64::MIN, records, &mut out)?
         }
@@ -74,22 +75,22 @@ pub fn dump(path: &Path, records: bool, out: &mut dyn Write) -> Result<DumpEnd, 
     Ok(end)
 }
 
-/// What a walk over a segment has seen.
+/// The totals of a segment's dump.
 #[derive(Debug, Default)]
 struct Tally {
     batches: u64,
     records: u64,
     /// First offset, and the one past the last.
     offsets: Option<(i64, i64)>,
-    /// Bytes up to here are batches.
+    /// The position after the last valid batch.
     bytes: u64,
-    /// The first batch whose checksum is right and whose records are not.
+    /// The position and error of the first batch that has a valid CRC but invalid records.
     bad: Option<(u64, String)>,
 }
 
 impl Tally {
-    /// A batch, or a message of format 0 or 1, which counts as one record even if it is compressed.
-    fn note(&mut self, offsets: Range<i64>, records: i32, size_bytes: usize, printed: Result<(), String>) {
+    /// Counts a batch, or a message of format 0 or 1, which counts as one record even if it is compressed.
+    fn add(&mut self, offsets: Range<i64>, records: i32, size_bytes: usize, printed: Result<(), String>) {
         if let Err(reason) = printed {
             self.bad.get_or_insert((self.bytes, reason));
         }
@@ -131,7 +132,7 @@ fn dump_segment(path: &Path, base: i64, records: bool, out: &mut impl Write) -> 
                 };
                 let printed = print_message(message, tally.bytes, records, out)?;
                 expected = front.offset.saturating_add(1);
-                tally.note(front.offset..expected, 1, front.size_bytes, printed);
+                tally.add(front.offset..expected, 1, front.size_bytes, printed);
                 at += front.size_bytes;
                 continue;
             }
@@ -139,7 +140,7 @@ fn dump_segment(path: &Path, base: i64, records: bool, out: &mut impl Write) -> 
                 Parsed::Batch(view) => {
                     let printed = print_batch(&view, tally.bytes, records, out)?;
                     expected = view.next_offset();
-                    tally.note(view.base_offset()..expected, view.header().record_count, view.size_bytes(), printed);
+                    tally.add(view.base_offset()..expected, view.header().record_count, view.size_bytes(), printed);
                     at += view.size_bytes();
                 }
                 Parsed::Partial(needed) => {
@@ -159,7 +160,8 @@ fn dump_segment(path: &Path, base: i64, records: bool, out: &mut impl Write) -> 
     Ok(tally.bad.map_or(end, |(position, reason)| DumpEnd::Bad { position, reason }))
 }
 
-/// Zeros to the end of the file are space that was reserved; anything else is bad.
+/// Classifies what follows the last batch. Zeros up to the end of the file are preallocated space, and anything else is
+/// invalid.
 fn end_of_segment(file: &mut File, position: u64, len: u64, stop: &Stop, out: &mut impl Write) -> io::Result<DumpEnd> {
     match first_non_zero(file, position)? {
         None if position == len => Ok(DumpEnd::Good),
@@ -167,7 +169,7 @@ fn end_of_segment(file: &mut File, position: u64, len: u64, stop: &Stop, out: &m
             writeln!(out, "{} bytes of reserved space follow the last batch at {position}", len - position)?;
             Ok(DumpEnd::Good)
         }
-        // The first bad byte is where the batch that is missing would begin, not where the rest of it was left.
+        // The error is reported where the missing batch would start, not where its remains are.
         Some(at) if *stop == Stop::Zeros => {
             Ok(DumpEnd::Bad { position, reason: format!("zeros, but bytes again at {at}") })
         }
@@ -226,7 +228,8 @@ fn print_batch(
     if records { print_records(view, out) } else { Ok(Ok(())) }
 }
 
-/// One line for a message of format 0 or 1, as it lies there; the inner error says what is wrong with it.
+/// Prints one line for a message of format 0 or 1, without decompressing it. The inner error says what is wrong with
+/// it.
 fn print_message(bytes: &[u8], position: u64, records: bool, out: &mut impl Write) -> io::Result<Result<(), String>> {
     let message = match messages(bytes).next() {
         Some(Ok(message)) => message,
@@ -272,7 +275,7 @@ fn print_records(view: &BatchView<'_>, out: &mut impl Write) -> io::Result<Resul
     Ok(Ok(()))
 }
 
-/// Text as it is, but for what a terminal would obey; other bytes escaped.
+/// Formats a key or value. Control characters and bytes that are not UTF-8 are escaped.
 fn text(bytes: Option<&[u8]>) -> String {
     let Some(bytes) = bytes else { return "null".to_owned() };
     let Ok(text) = std::str::from_utf8(bytes) else { return bytes.escape_ascii().to_string() };
@@ -315,11 +318,11 @@ fn dump_snapshot(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
     }
 }
 
-fn dump_mark(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
+fn dump_cleaner_checkpoint(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
     match CleanerCheckpoint::from_file(file) {
-        Ok(LoadedCheckpoint { checkpoint: CleanerCheckpoint { gaps_below, first_dirty }, damage: wrong }) => {
+        Ok(LoadedCheckpoint { checkpoint: CleanerCheckpoint { gaps_below, first_dirty }, damage }) => {
             writeln!(out, "compacted below offset {first_dirty}; gaps between offsets only below {gaps_below}")?;
-            Ok(match wrong {
+            Ok(match damage {
                 None => DumpEnd::Good,
                 Some((at, reason)) => DumpEnd::Bad { position: at as u64, reason },
             })
@@ -329,13 +332,13 @@ fn dump_mark(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
 }
 
 fn dump_checkpoint(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
-    let (checkpoint, wrong) = match CheckpointFile::from_file(file) {
+    let (checkpoint, damage) = match CheckpointFile::from_file(file) {
         Ok(read) => read,
         Err(error) => return Ok(DumpEnd::Bad { position: 0, reason: error.to_string() }),
     };
     writeln!(out, "incarnation: {} clean: {}", checkpoint.incarnation, checkpoint.clean)?;
     for entry in &checkpoint.entries {
-        let topic = crate::log::kafka::text_files::base64_url(&entry.uid);
+        let topic = text_files::base64_url(&entry.uid);
         writeln!(
             out,
             "  topicId: {topic} partition: {} start: {} durable: {}",
@@ -343,7 +346,7 @@ fn dump_checkpoint(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
         )?;
     }
     writeln!(out, "{} logs", checkpoint.entries.len())?;
-    Ok(wrong.map_or(DumpEnd::Good, |(position, reason)| DumpEnd::Bad {
+    Ok(damage.map_or(DumpEnd::Good, |(position, reason)| DumpEnd::Bad {
         position: position as u64,
         reason: format!("one of the two copies: {reason}"),
     }))
@@ -355,8 +358,8 @@ mod tests {
     use crate::log::format::check::tests::batch;
 
     fn check(bytes: &[u8], expect: DumpEnd, lines: usize) {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("00000000000000000000.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("00000000000000000000.log");
         std::fs::write(&path, bytes).unwrap();
         let mut out = Vec::new();
         assert_eq!(dump(&path, true, &mut out).unwrap(), expect);
@@ -364,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_shown_up_to_the_first_bad_byte() {
+    fn batches_are_printed_up_to_the_first_bad_byte() {
         let mut bytes = [batch(0, 0, 0), batch(1, 0, 0)].concat();
         check(&bytes, DumpEnd::Good, 3);
         bytes.extend([0; 5000]);
@@ -378,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn text_stays_text() {
+    fn only_control_characters_and_binary_data_are_escaped() {
         for (bytes, expect) in [
             (&b"plain \"a\""[..], "plain \"a\""),
             ("na\u{ef}ve \u{d55c}".as_bytes(), "na\u{ef}ve \u{d55c}"),
@@ -391,13 +394,13 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_are_survived() {
-        let folder = tempfile::tempdir().unwrap();
+    fn arbitrary_bytes_do_not_panic() {
+        let dir = tempfile::tempdir().unwrap();
         for name in ["00000000000000000000.log", "00000000000000000000.ridx", "a.rckp", "00000000000000000000.rsnap"] {
             for seed in 0..50_u32 {
                 let bytes: Vec<u8> =
                     (0..seed * 7).map(|at| (at.wrapping_mul(2_654_435_761).wrapping_add(seed) >> 13) as u8).collect();
-                let path = folder.path().join(name);
+                let path = dir.path().join(name);
                 std::fs::write(&path, &bytes).unwrap();
                 dump(&path, true, &mut Vec::new()).unwrap();
             }

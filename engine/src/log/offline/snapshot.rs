@@ -1,4 +1,4 @@
-//! The owner's state of a log that is not open. Changes nothing.
+//! Reads the snapshot of a log that is not open, without changing anything.
 
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
@@ -8,7 +8,7 @@ use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// The newest snapshot in `dir` that can be believed: everything below the offset, and the owner's bytes.
+/// The offset and contents of the newest valid snapshot in `dir`.
 pub async fn read_snapshot(io: &Io, dir: &Path) -> io::Result<Option<(i64, Vec<u8>)>> {
     let entries = file_ops::list(io, dir).await?;
     let mut newest = None;

@@ -1,4 +1,5 @@
-//! What a data folder holds, and what its checkpoints promise.
+//! The first step of recovery: scans a log directory for partition directories, merges its checkpoints, and replays its
+//! journals.
 
 use super::Repair;
 use super::journal::orphans::{self, LogKey};
@@ -21,37 +22,38 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Folders that are asked side by side whose they are.
-const LOOKS_AT_ONCE: usize = 32;
+/// How many partition directories have their topic id read concurrently.
+const READ_CONCURRENCY: usize = 32;
 
-/// A data folder as found.
+/// The result of scanning a log directory.
 #[derive(Debug, Default)]
 pub struct DataDir {
-    /// The folder.
+    /// The log directory.
     pub path: PathBuf,
-    /// Number of this start of it, for [`ShardDir`](crate::log::ShardDir).
+    /// The number of this startup of the directory, for [`ShardDir`](crate::log::ShardDir).
     pub incarnation: u64,
-    /// The logs in it, by folder name.
+    /// Its logs, ordered by directory name.
     pub logs: Vec<FoundLog>,
-    /// Logs that were on their way here, by topic id and partition; what was copied of them is removed.
+    /// The topic id and partition of each log that was being moved here. The partial copies are removed.
     pub futures: Vec<([u8; 16], i32)>,
-    /// What has no folder here although a checkpoint promises records of it: deleted, moved to another data folder, or missing.
+    /// The logs that a checkpoint has records of, but that have no directory here. They were deleted, moved to another
+    /// log directory, or lost.
     pub unclaimed: Vec<CheckpointedLog>,
-    /// Files of the folder itself that could not be believed, and were made anew.
+    /// The log directory's own files that were invalid and have been rebuilt.
     pub report: Vec<Repair>,
 }
 
-/// What a checkpoint says of a log without a folder.
+/// The checkpoint entry of a log that has no partition directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointedLog {
-    /// The data folder with the checkpoint.
+    /// The log directory that has the checkpoint.
     pub data: PathBuf,
     /// Topic id.
     pub uid: [u8; 16],
     /// Partition.
     pub partition: i32,
-    /// First readable offset, and the exclusive end of what was durable. Where they are equal nothing is missing, and offsets go on
-    /// from there.
+    /// From the log start offset to the recovery point. If that is empty, no records are missing, and the log continues
+    /// at this offset.
     pub offsets: Range<i64>,
 }
 
@@ -63,45 +65,45 @@ impl CheckpointedLog {
     }
 }
 
-/// A log's folder, not yet opened.
+/// A partition directory that is yet to be recovered.
 #[derive(Clone, Debug)]
 pub struct FoundLog {
-    /// Where it lies.
+    /// Its path.
     pub name: LogName,
-    /// Topic name, from the folder's.
+    /// The topic, from the directory's name.
     pub topic: String,
-    /// Partition, from the folder's name.
+    /// The partition, from the directory's name.
     pub partition: i32,
     /// Topic id from `partition.metadata`, where there is one.
     pub uid: Option<[u8; 16]>,
-    /// Why the files could not be read that say the topic id.
+    /// The error, if its identity files could not be read.
     pub unreadable: Option<String>,
     /// For [`recover`](super::recover).
     pub hints: RecoverHints,
 }
 
-/// Why a data folder cannot be used.
+/// Why a log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The device or file system answered with an error.
+    /// An I/O error.
     #[error("{path}: {error}")]
     Io {
-        /// The folder, or a file in it.
+        /// The log directory, or a file in it.
         path: PathBuf,
         /// The system's error.
         error: io::Error,
     },
-    /// A log lies in two data folders, and neither is the copy of a move.
+    /// A partition exists in two log directories, and neither is the copy of a move.
     #[error(
         "{first} and {second} are the same partition of the same topic; the valid copy cannot be determined. Move the wrong one out of its log directory"
     )]
     Twice {
-        /// One folder.
+        /// One of the partition directories.
         first: PathBuf,
         /// The other.
         second: PathBuf,
     },
-    /// A part of a journal is not what was written.
+    /// A journal block that was durable is corrupt.
     #[error(
         "{path}: block {sequence} of the journal, at byte {position}, is corrupt; acknowledged records may exist \
          nowhere else. Restore the file, or give it up. A broker has `ringlog accept-loss` for that: see \"Lost journal \
@@ -112,17 +114,17 @@ pub enum DataDirError {
         path: PathBuf,
         /// Where the block was expected, in bytes.
         position: u64,
-        /// Number of the block.
+        /// The block's sequence number.
         sequence: u64,
     },
-    /// A journal has records that may belong into a folder whose log is unknown.
+    /// A journal has records that may belong to a partition directory whose topic id is unknown.
     #[error(
         "{dir}: its topic id cannot be read, and {journal} may hold its newest acknowledged records. Make the \
          directory and its partition.metadata readable and start again, or move the directory out of the log \
          directory to start without it"
     )]
     Unplaced {
-        /// The folder, or a link that leads nowhere.
+        /// The partition directory, or a dangling link.
         dir: PathBuf,
         /// The journal.
         journal: PathBuf,
@@ -135,21 +137,22 @@ impl DataDirError {
     }
 }
 
-/// Lists a data folder, removes what was abandoned, and takes the clean mark: a crash from here on is one.
+/// Scans a log directory: removes leftovers, replays its journals, and lists its logs. It also clears the clean
+/// shutdown flag, so that a later crash is detected.
 pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError> {
     scan_data_dir_within(io, path, REPLAY_WINDOW_BYTES).await
 }
 
-/// As [`scan_data_dir`], holding `window_bytes` of a journal at a time. The replay needs up to three times that much memory, and
-/// flushes less with more.
+/// As [`scan_data_dir`], holding `window_bytes` of a journal at a time. The replay needs up to three times that much
+/// memory, and flushes less with more.
 pub async fn scan_data_dir_within(io: &Io, path: &Path, window_bytes: usize) -> Result<DataDir, DataDirError> {
     scan_data_dir_keeping(io, path, window_bytes, async |_| Vec::new()).await
 }
 
 /// As [`scan_data_dir_within`], which drops the records of a journal whose directory or segment is missing.
 ///
-/// If there are such records, `choose` gets their logs. It returns those that should exist, each with its topic's name and a label.
-/// Their records are kept in `-stray` directories.
+/// If there are such records, `choose` gets their logs. It returns those that should exist, each with its topic's name
+/// and a label. Their records are kept in `-stray` directories.
 pub async fn scan_data_dir_keeping(
     io: &Io,
     path: &Path,
@@ -158,25 +161,31 @@ pub async fn scan_data_dir_keeping(
 ) -> Result<DataDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
     let mut entries = file_ops::list(io, path).await.map_err(failed)?;
-    let journals = journals(io, path).await?;
+    let journals = load_journals(io, path).await?;
     file_ops::make_dir(io, &names::private(path)).await.map_err(failed)?;
     file_ops::make_dir(io, &names::spares(path)).await.map_err(failed)?;
-    // The merge flushes the private directory, and does not depend on the flush of its parent.
+
+    // Merge the checkpoints. That flushes the private directory, and can overlap with the flush of its parent.
     let parent_flush = io.call(Op::SyncDir { path: path.to_owned() });
-    let checkpoints = Checkpoints::take(io, path).await;
+    let checkpoints = Checkpoints::load_and_merge(io, path).await;
     let mut checkpoints = parent_flush.await.result.and(checkpoints).map_err(failed)?;
+
     let closed_by_kafka = entries.iter().any(|entry| entry.name == names::KAFKA_CLEAN);
     if closed_by_kafka {
-        // Kafka's indexes do not follow what is appended here: coming back, it has to rebuild them.
+        // Ringlog does not update Kafka's indexes, so Kafka must rebuild them if it returns.
         file_ops::unlink(io, &path.join(names::KAFKA_CLEAN)).await.map_err(failed)?;
         file_ops::sync_dir(io, path).await.map_err(failed)?;
     }
     for spare in file_ops::list(io, &names::spares(path)).await.map_err(failed)? {
         file_ops::unlink(io, &names::spares(path).join(spare.name)).await.map_err(failed)?;
     }
+
+    // Restore the directories and segments whose creation is only in the journal, so that the listing includes them.
     if !marks::planted!("engine: forget the creations in the journal") && recreate(io, path, &journals).await? {
         entries = file_ops::list(io, path).await.map_err(failed)?;
     }
+
+    // List the partition directories, and remove those of deleted partitions and unfinished moves.
     let starts = kafka_offsets(io, &path.join(names::KAFKA_STARTS)).await;
     let cleaned = kafka_offsets(io, &path.join(names::KAFKA_CLEANED)).await;
     let (incarnation, report) = (checkpoints.incarnation + 1, checkpoints.report.clone());
@@ -210,9 +219,11 @@ pub async fn scan_data_dir_keeping(
         let (topic, hints) = (topic.to_owned(), RecoverHints { is_linked: entry.is_link, ..RecoverHints::default() });
         found.logs.push(FoundLog { topic, partition, uid: None, unreadable: None, hints, name: LogName { dir } });
     }
-    let uids = look_at_all(io, &found.logs).await;
+
+    // Identify each log, and look up what the checkpoints say about it.
+    let uids = read_identities(io, &found.logs).await;
     for (log, uid) in found.logs.iter_mut().zip(uids) {
-        // Unreadable is not missing: nothing may take its place.
+        // An unreadable log must not be treated as missing, or a new one would take its place.
         let (uid, origin) = uid.unwrap_or_else(|error| {
             log.unreadable = Some(format!("{}: {error}", log.name.dir.join(names::PARTITION_METADATA).display()));
             (None, None)
@@ -221,26 +232,30 @@ pub async fn scan_data_dir_keeping(
         let is_linked = log.hints.is_linked;
         log.hints = RecoverHints { origin, is_linked, ..checkpoints.hints(log.uid.unwrap_or_default(), log.partition) };
         log.hints.closed_by_kafka = closed_by_kafka;
-        // Kafka's lists have names, no ids, and stay as they were: a log that was made here took the place of the one they mean.
+        // Kafka's checkpoints identify logs by name, and are not updated. A native log has replaced the one that they
+        // describe.
         if log.hints.origin.is_none() || marks::planted!("engine: believe Kafka's offsets of a log with the same name")
         {
-            let place = (log.topic.clone(), log.partition);
-            log.hints.start = log.hints.start.or_else(|| starts.get(&place).copied());
-            log.hints.first_dirty = cleaned.get(&place).copied();
+            let key = (log.topic.clone(), log.partition);
+            log.hints.start = log.hints.start.or_else(|| starts.get(&key).copied());
+            log.hints.first_dirty = cleaned.get(&key).copied();
         }
     }
+
+    // Replay needs to know where each log is, and which unidentified directories could hold a journaled one.
     let logs: HashMap<_, _> =
         found.logs.iter().filter_map(|log| Some(((log.uid?, log.partition), log.name.dir.clone()))).collect();
     let may_be_journaled =
         |log: &&FoundLog| !journals.is_empty() && !log.name.dir.ends_with(super::moves::KAFKA_METADATA);
     for log in found.logs.iter().filter(|log| log.uid.is_none()).filter(may_be_journaled) {
-        // What a crash has left of a folder that was being made has no segment.
+        // A directory whose creation was interrupted has no segment.
         let is_segment = |entry: &DirEntry| matches!(names::FileKind::of(&entry.name), names::FileKind::Segment(_));
         if file_ops::list(io, &log.name.dir).await.map_or(true, |entries| entries.iter().any(is_segment)) {
             unknown.insert(log.partition, log.name.dir.clone());
         }
     }
 
+    // Records whose segment is missing are preserved in `-stray` directories before the journals are removed.
     let mut missing = replay(io, &journals, &logs, &unknown, window_bytes).await?;
     let affected = orphans::affected_logs(io, &mut missing, &logs).await?;
     if !affected.is_empty() {
@@ -252,28 +267,29 @@ pub async fn scan_data_dir_keeping(
         let ends = Box::pin(orphans::set_aside(io, &journals, &missing, &wanted, window_bytes)).await?;
         checkpoints.raise(io, &ends, &mut found).await.map_err(failed)?;
     }
+
     let unclaimed = checkpoints.entries.iter().filter(|(_, _, it)| !logs.contains_key(&(it.uid, it.partition)));
     found.unclaimed = unclaimed.filter_map(|(_, _, entry)| CheckpointedLog::of(path, entry)).collect();
     remove(io, journals).await?;
-    unfinished_journals(io, path).await.map_err(failed)?;
+    remove_unfinished_journals(io, path).await.map_err(failed)?;
     Ok(found)
 }
 
-/// A topic id, where a folder has one, and our sealed word about it.
-type Looked = io::Result<(Option<[u8; 16]>, Option<TopicSeal>)>;
+/// The topic id of a partition directory, if it has one, and the seal of a native log.
+type Identity = io::Result<(Option<[u8; 16]>, Option<TopicSeal>)>;
 
-/// Whose each log is, many asked side by side: a disk answers them in the time of one.
-async fn look_at_all(io: &Io, logs: &[FoundLog]) -> Vec<Looked> {
-    let look = async |log: &FoundLog| topic_file::read_topic_id(io, &log.name.dir, log.partition).await;
-    file_ops::for_each_file(io, LOOKS_AT_ONCE, logs, look, |error| Some(error)).await
+/// Reads the identities of all logs. The reads are concurrent, because a disk serves many in the time of one.
+async fn read_identities(io: &Io, logs: &[FoundLog]) -> Vec<Identity> {
+    let read = async |log: &FoundLog| topic_file::read_topic_id(io, &log.name.dir, log.partition).await;
+    file_ops::for_each_file(io, READ_CONCURRENCY, logs, read, |error| Some(error)).await
 }
 
 /// The directory's journal, or those that an earlier release wrote here, one per shard.
-async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, BlockIndex)>, DataDirError> {
+async fn load_journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, BlockIndex)>, DataDirError> {
     let private = names::private(data);
     let mut journals = Vec::new();
     let entries = match file_ops::list(io, &private).await {
-        // There is no such folder before the first start.
+        // The directory does not exist before the first startup.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         listed => listed.map_err(|error| DataDirError::Io { path: private.clone(), error })?,
     };
@@ -286,7 +302,7 @@ async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, BlockIndex)>, Da
 }
 
 /// Removes journals that were never complete.
-async fn unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
+async fn remove_unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
     let private = names::private(data);
     for entry in file_ops::list(io, &private).await?.into_iter().filter(|entry| entry.name.contains(names::JOURNAL)) {
         file_ops::unlink(io, &private.join(entry.name)).await?;
@@ -294,17 +310,19 @@ async fn unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Offsets by topic and partition, as far as there is such a file.
+/// The offsets in one of Kafka's checkpoint files, by topic and partition. Empty if it is missing or invalid.
 async fn kafka_offsets(io: &Io, path: &Path) -> HashMap<(String, i32), i64> {
     let text = file_ops::read_whole(io, path, STATE_BYTES_MAX).await;
     let offsets = text.ok().and_then(|text| text_files::offsets(&String::from_utf8(text).ok()?));
     offsets.into_iter().flatten().map(|(topic, partition, offset)| ((topic, partition), offset)).collect()
 }
 
-/// The checkpoints of all shards that ever wrote here, merged: the latest start of the folder wins.
+/// The merged checkpoints of all shards that have written to a log directory. For each log, the latest incarnation
+/// wins.
 struct Checkpoints {
     incarnation: u64,
-    /// With the incarnation and the clean mark of their files. After the merge: one for each log, by [`sort_key`].
+    /// Each entry with the incarnation and clean flag of its file. After the merge there is one per log, ordered by
+    /// [`sort_key`].
     entries: Vec<(u64, bool, CheckpointEntry)>,
     report: Vec<Repair>,
 }
@@ -315,8 +333,8 @@ fn sort_key(uid: [u8; 16], partition: i32) -> (u128, i32) {
 }
 
 impl Checkpoints {
-    /// Reads and merges them into one file without the clean mark.
-    async fn take(io: &Io, data: &Path) -> io::Result<Checkpoints> {
+    /// Reads all checkpoints, and replaces them with one merged file that has no clean flag.
+    async fn load_and_merge(io: &Io, data: &Path) -> io::Result<Checkpoints> {
         let dir = names::private(data);
         let mut checkpoints = Checkpoints { incarnation: 0, entries: Vec::new(), report: Vec::new() };
         let mut merged = Vec::new();
@@ -326,8 +344,8 @@ impl Checkpoints {
             let file = file_ops::read_whole(io, &path, STATE_BYTES_MAX).await?;
             check_version(&path, &file)?;
             match CheckpointFile::from_file(&file) {
-                Ok((file, wrong)) => {
-                    if let Some((at, reason)) = wrong {
+                Ok((file, damage)) => {
+                    if let Some((at, reason)) = damage {
                         tracing::warn!(file = %path.display(), at, reason, "checkpoint read from its other copy");
                         let reason = format!("checkpoint, byte {at}, {reason}: using its other copy");
                         checkpoints.report.push(Repair::rebuild(path.clone(), reason));
@@ -344,6 +362,7 @@ impl Checkpoints {
             }
             merged.push(path);
         }
+
         checkpoints.merge();
         checkpoints.write(io, data).await?;
         let path = names::merged_checkpoint(data);
@@ -356,13 +375,13 @@ impl Checkpoints {
 
     async fn write(&self, io: &Io, data: &Path) -> io::Result<()> {
         let entries = self.entries.iter().map(|&(_, _, entry)| CheckpointEntry { active_bytes: 0, ..entry }).collect();
-        // Not this start's number: what its shards write is newer than the merger.
+        // It keeps the previous incarnation, so that the checkpoints of this startup's shards supersede it.
         let file = CheckpointFile { incarnation: self.incarnation, clean: false, entries };
         file_ops::replace(io, &names::merged_checkpoint(data), file.to_file()).await
     }
 
-    /// Durably raises the recovery points of logs to these `ends`. Otherwise a log whose files are restored would reuse the offsets of
-    /// the records that were set aside.
+    /// Durably raises the recovery points of logs to these `ends`. Otherwise a log whose files are restored would reuse
+    /// the offsets of the records that were set aside.
     async fn raise(&mut self, io: &Io, ends: &[(LogKey, i64)], found: &mut DataDir) -> io::Result<()> {
         let mut raised = BTreeMap::new();
         for &((uid, partition), durable) in ends {
@@ -397,7 +416,7 @@ impl Checkpoints {
         self.entries.extend(file.entries.into_iter().map(|entry| (file.incarnation, file.clean, entry)));
     }
 
-    /// Keeps each log's entry of the latest start, and of those the one that was added last.
+    /// Keeps each log's entry with the highest incarnation, and of those the one that was added last.
     fn merge(&mut self) {
         self.entries.reverse();
         self.entries.sort_by_key(|(incarnation, _, it)| (sort_key(it.uid, it.partition), Reverse(*incarnation)));

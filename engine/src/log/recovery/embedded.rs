@@ -1,11 +1,12 @@
-//! What only the library API needs of a recovered log.
+//! The methods of a recovered log that only the embedded engine needs.
 
 use super::{RecoverError, RecoveredLog};
 use crate::log::disk::{file_ops, names};
 use crate::shard::Io;
 
 impl RecoveredLog {
-    /// Whether recovery removed data from the log's end. Unlike [`RecoveredLog::was_truncated`], it counts data that follows zeros.
+    /// Whether recovery removed data from the log's end. Unlike [`RecoveredLog::was_truncated`], it counts data that
+    /// follows zeros.
     pub(crate) fn has_dropped_tail(&self) -> bool {
         self.has_dropped_tail
     }

@@ -1,7 +1,9 @@
-//! Opening the segments of one log: which are believed, which are walked, and carrying out what the table decides.
+//! Recovers the segments of one log. It trusts those with a matching index, scans the others, and carries out the
+//! decisions of `table`.
 
+use super::listing::Listing;
 use super::table::{Action, Observed, decide, reason_of};
-use super::{Listing, RecoverError, Repair};
+use super::{RecoverError, Repair};
 use crate::log::config::LogName;
 use crate::log::damage::Damage;
 use crate::log::dirs::recover_hints::RecoverHints;
@@ -18,59 +20,67 @@ use records::batch::{BatchView, ProducerBatch};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// One segment that stays.
-pub(super) struct Found {
+/// A segment that remains part of the log.
+pub(super) struct RecoveredSegment {
     pub(super) path: PathBuf,
     pub(super) index: SegmentIndex,
     pub(super) has_index_file: bool,
-    /// Where the walk began; batches before it were not seen.
-    walked_from: u64,
-    /// The last segment's file, as it was found: see [`Writer::has_unverified_tail`](crate::log::write::writer::SegmentWriter).
+    /// The position at which the scan began. Earlier batches were not read.
+    scanned_from: u64,
+    /// Whether the file was left untruncated, so that leftover bytes may follow its end. See
+    /// [`SegmentWriter::has_unverified_tail`](crate::log::write::writer::SegmentWriter::has_unverified_tail).
     pub(super) has_unverified_tail: bool,
 }
 
-impl Found {
-    /// Stands for a segment that is not there and should have had these offsets.
-    pub(super) fn missing(name: &LogName, offsets: &Range<i64>) -> (Found, (PathBuf, Damage)) {
+impl RecoveredSegment {
+    /// A placeholder for a missing segment with these offsets, and the damage to report for it.
+    pub(super) fn missing(name: &LogName, offsets: &Range<i64>) -> (RecoveredSegment, (PathBuf, Damage)) {
         let &Range { start, end } = offsets;
         let path = names::segment(&name.dir, start);
         let index = SegmentIndex { end_offset: end, ..SegmentIndex::new(start) };
         let reason = format!("the records up to offset {} were acknowledged, and their segments are missing", end - 1);
         let damage = Damage { position: 0, bytes: 0, base_offset: start, end_offset: end, reason };
         (
-            Found { path: path.clone(), index, has_index_file: false, walked_from: 0, has_unverified_tail: false },
+            RecoveredSegment {
+                path: path.clone(),
+                index,
+                has_index_file: false,
+                scanned_from: 0,
+                has_unverified_tail: false,
+            },
             (path, damage),
         )
     }
 }
 
-/// All segments, and what was done to them.
+/// The segments of a log, and what recovery did to them.
 #[derive(Default)]
-pub(super) struct Opened {
-    pub(super) found: Vec<Found>,
-    /// The begun block of the last segment.
+pub(super) struct RecoveredSegments {
+    pub(super) found: Vec<RecoveredSegment>,
+    /// The partial last block of the last segment.
     pub(super) partial_block: Vec<u8>,
     pub(super) report: Vec<Repair>,
     pub(super) damage: Vec<(PathBuf, Damage)>,
     pub(super) read_only: bool,
     /// Data was removed from the end of the log.
     pub(super) has_dropped_tail: bool,
-    /// Some messages of an old format could not be converted.
+    /// Some messages of format 0 or 1 could not be converted.
     pub(super) has_old_messages: bool,
-    /// For no worse reason than a format that is not written any more.
+    /// The log is read-only solely because of such messages.
     pub(super) is_of_old_format: bool,
-    /// Batches of idempotent producers that the walks passed.
+    /// The batches with a producer id that the scans have seen.
     batches: Vec<ProducerBatch>,
 }
 
+/// Recovers all segments of `listing` into `opened`, oldest first.
 pub(super) async fn open_all(
     io: &Io,
     name: &LogName,
     listing: &Listing,
     hints: &RecoverHints,
-    opened: &mut Opened,
+    opened: &mut RecoveredSegments,
 ) -> Result<(), RecoverError> {
-    let wants_check = listing.wants_check(hints);
+    let needs_full_scan = listing.needs_full_scan(hints);
     let obsolete = remove_obsolete(io, name, listing, hints).await?;
     let mut rest = listing.segments.iter().enumerate().skip(obsolete);
     while let Some((at, &(base, len))) = rest.next() {
@@ -78,25 +88,25 @@ pub(super) async fn open_all(
         let path = names::segment(&name.dir, base);
         let failed = |error| RecoverError::Io { file: path.clone(), error };
         let has_index = listing.indexes.contains(&base);
-        let mut walk = Walk { io, name, listing, hints, base, len, next, has_index };
-        let action = walk.run(opened, wants_check).await.map_err(failed)?;
+        let mut recovery = SegmentRecovery { io, name, listing, hints, base, len, next, has_index };
+        let action = recovery.run(opened, needs_full_scan).await.map_err(failed)?;
         if action == Action::CutAndDropLater {
             for (_, &(later, _)) in rest.by_ref() {
-                let doomed = names::segment(&name.dir, later);
+                let later_path = names::segment(&name.dir, later);
                 file_ops::unlink(io, &names::index(&name.dir, later)).await.map_err(failed)?;
-                file_ops::unlink(io, &doomed).await.map_err(failed)?;
+                file_ops::unlink(io, &later_path).await.map_err(failed)?;
             }
             file_ops::sync_dir(io, &name.dir).await.map_err(failed)?;
         }
     }
     match opened.found.last().map(|last| last.index.end_offset) {
-        None => opened.note_missing(name, hints),
-        Some(end) => opened.leave_behind(io, name, hints, end).await?,
+        None => opened.report_missing(name, hints),
+        Some(end) => opened.remove_if_below_start(io, name, hints, end).await?,
     }
     Ok(())
 }
 
-/// Removes our own segments below the start: a removal was under way. Returns how many.
+/// Finishes an interrupted deletion: removes a native log's segments below the log start offset. Returns how many.
 async fn remove_obsolete(
     io: &Io,
     name: &LogName,
@@ -114,49 +124,54 @@ async fn remove_obsolete(
     Ok(obsolete)
 }
 
-/// One segment to look at.
-struct Walk<'a> {
+/// The recovery of one segment.
+struct SegmentRecovery<'a> {
     io: &'a Io,
     name: &'a LogName,
     listing: &'a Listing,
     hints: &'a RecoverHints,
     base: i64,
     len: u64,
-    /// Base offset of the segment behind it.
+    /// The base offset of the next segment.
     next: Option<i64>,
-    /// The folder lists an index of it.
+    /// The directory has an index file for it.
     has_index: bool,
 }
 
-impl Walk<'_> {
-    async fn run(&mut self, opened: &mut Opened, wants_check: bool) -> std::io::Result<Action> {
+impl SegmentRecovery<'_> {
+    async fn run(&mut self, opened: &mut RecoveredSegments, needs_full_scan: bool) -> std::io::Result<Action> {
         let path = names::segment(&self.name.dir, self.base);
-        let mut known = self.known_index(opened).await?;
-        if wants_check
-            && let Some(index) = &known
-            && self.look_behind(&path, index, opened).await?
+        let mut index_file = self.load_index(opened).await?;
+        if needs_full_scan
+            && let Some(index) = &index_file
+            && self.convert_if_legacy(&path, index, opened).await?
         {
-            known = None;
+            index_file = None;
         }
-        if let Some(index) = known.clone().filter(|index| self.is_sealed(index)) {
-            return self.believe(opened, path, index).await;
+        if let Some(index) = index_file.clone().filter(|index| self.is_sealed(index)) {
+            return self.accept_sealed(opened, path, index).await;
         }
-        let believed = known.filter(|index| index.bytes <= self.len);
-        if believed.is_none() && self.has_index {
-            // It must not come back to life once the segment has grown past what it says.
+
+        // The segment is not sealed. An index may still cover a prefix, which then needs no scan.
+        let trusted = index_file.filter(|index| index.bytes <= self.len);
+        if trusted.is_none() && self.has_index {
+            // An index that is too long must not become valid again when the segment grows.
             file_ops::unlink(self.io, &names::index(&self.name.dir, self.base)).await?;
             file_ops::sync_dir(self.io, &self.name.dir).await?;
         }
-        let start = believed.unwrap_or_else(|| SegmentIndex::new(self.base));
-        let mut walked_from = start.bytes;
+
+        let start = trusted.unwrap_or_else(|| SegmentIndex::new(self.base));
+        let mut scanned_from = start.bytes;
         let before = (opened.batches.len(), opened.damage.len());
         let mut scanned = self.scan(&path, start, opened).await?;
         if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native && self.convert(opened).await? {
             opened.batches.truncate(before.0);
             opened.damage.truncate(before.1);
-            walked_from = 0;
+            scanned_from = 0;
             scanned = self.scan(&path, SegmentIndex::new(self.base), opened).await?;
         }
+
+        // Decide what to do about the end of the valid part, and report it.
         let action = decide(Observed::of(&scanned, self.next, self.hints, self.listing.is_native));
         match action {
             Action::Cut => marks::reached!("engine: a torn tail was cut"),
@@ -167,15 +182,18 @@ impl Walk<'_> {
         self.report(opened, &path, &scanned, action);
         opened.has_dropped_tail |= action == Action::CutAndDropLater
             || (action == Action::Cut && self.next.is_none() && scanned.has_data_after);
-        let settled = self.is_settled(&scanned);
+
+        // Carry out the decision.
+        let needs_no_truncation = self.needs_no_truncation(&scanned);
         let mut index = scanned.index;
         match action {
-            // The log takes no appends; what lies behind is not served, and may be something all the same.
+            // The log is read-only. The bytes after the valid part are not served, but are kept because they may be
+            // records.
             Action::Keep if !scanned.damage.is_empty() => {}
-            // A segment of another format is served by its length: reads then say what it is.
+            // A segment with legacy messages keeps its full length, so that reads can report them.
             Action::Keep | Action::ReadOnly if index.bytes < self.len => index.bytes = self.len,
             Action::ReadOnly | Action::Rebuild => {}
-            Action::Keep | Action::Cut if settled => {}
+            Action::Keep | Action::Cut if needs_no_truncation => {}
             Action::Keep | Action::Cut | Action::CutAndDropLater => {
                 file_ops::truncate(self.io, &path, index.bytes).await?
             }
@@ -183,27 +201,34 @@ impl Walk<'_> {
         if action == Action::ReadOnly {
             opened.is_of_old_format = !opened.read_only && matches!(scanned.stop, Stop::OldFormat { .. });
             opened.read_only = true;
-            // What was promised stays addressable; reading it says what is wrong.
-            let promised = self.hints.recovery_point.unwrap_or(index.end_offset);
-            index.end_offset = index.end_offset.max(self.next.unwrap_or(promised));
+            // The offsets that were durable stay part of the log, and reading them reports the damage.
+            let recovery_point = self.hints.recovery_point.unwrap_or(index.end_offset);
+            index.end_offset = index.end_offset.max(self.next.unwrap_or(recovery_point));
         }
         if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native {
             index.end_offset = index.end_offset.max(self.next.unwrap_or(index.end_offset));
         }
+
+        // Seal the segment, unless it becomes the active one or the log is damaged.
         let last = self.next.is_none() || action == Action::CutAndDropLater;
         let has_index_file = !last && opened.damage.is_empty() && action != Action::ReadOnly;
         if has_index_file {
             file_ops::replace(self.io, &names::index(&self.name.dir, self.base), index.to_file()?).await?;
         }
         opened.partial_block = scanned.partial_block;
-        let has_unverified_tail = settled && scanned.stop == Stop::EndOfFile;
-        opened.found.push(Found { path, index, has_index_file, walked_from, has_unverified_tail });
+        let has_unverified_tail = needs_no_truncation && scanned.stop == Stop::EndOfFile;
+        opened.found.push(RecoveredSegment { path, index, has_index_file, scanned_from, has_unverified_tail });
         Ok(action)
     }
 
-    /// Looks into what an index covers. True when there were messages of an old format, for which older versions wrote an index all
-    /// the same: the segment has another file now, and no index.
-    async fn look_behind(&mut self, path: &Path, index: &SegmentIndex, opened: &mut Opened) -> std::io::Result<bool> {
+    /// Scans the part that an index covers for legacy messages, because older versions indexed those too. Returns true
+    /// if it has converted any, which replaces the file and removes its index.
+    async fn convert_if_legacy(
+        &mut self,
+        path: &Path,
+        index: &SegmentIndex,
+        opened: &mut RecoveredSegments,
+    ) -> std::io::Result<bool> {
         let file = OpenFile::open(self.io, path, read_mode(self.io)).await?;
         let limits = ScanLimits { recovery_point: i64::MAX, ..ScanLimits::default() };
         let scanned = scan_segment(self.io, &file, SegmentIndex::new(self.base), &limits, |_, _| {}).await?;
@@ -211,8 +236,8 @@ impl Walk<'_> {
         Ok(is_old && self.convert(opened).await?)
     }
 
-    /// Writes the segment anew in format 2; false where that cannot be done.
-    async fn convert(&mut self, opened: &mut Opened) -> std::io::Result<bool> {
+    /// Rewrites the segment in message format 2. Returns false if that is impossible.
+    async fn convert(&mut self, opened: &mut RecoveredSegments) -> std::io::Result<bool> {
         let (file, bytes_before) = (names::segment(&self.name.dir, self.base), self.len);
         let recovery_point = self.hints.recovery_point;
         let may_be_torn = self.next.is_none()
@@ -221,10 +246,10 @@ impl Walk<'_> {
         let interval_bytes = self.hints.index_interval_bytes;
         let replaced =
             legacy_messages::replace(self.io, &self.name.dir, self.base, may_be_torn, false, interval_bytes).await;
-        let named = |error: std::io::Error| {
+        let with_context = |error: std::io::Error| {
             std::io::Error::new(error.kind(), format!("its messages of format 0 or 1 cannot be converted: {error}"))
         };
-        match replaced.map_err(named)? {
+        match replaced.map_err(with_context)? {
             Ok(bytes) => {
                 (self.len, self.has_index) = (bytes, false);
                 tracing::info!(file = %file.display(), bytes_before, bytes, "messages of format 0 or 1 converted to format 2");
@@ -241,45 +266,59 @@ impl Walk<'_> {
         }
     }
 
-    /// True for a log that was idle when it was left: it ends where the checkpoint says that it was durable, so nothing has to be
-    /// flushed, and behind that there is nothing that could come back to life; or there may be within the last block only, which
-    /// is seen to before it is written again. Of thousands of logs that saves a start a flush for each.
-    fn is_settled(&self, scanned: &ScanResult) -> bool {
+    /// Whether the log was idle when the broker stopped, so that its last segment needs neither truncation nor a flush.
+    /// That saves a flush per log at startup.
+    ///
+    /// It ends at its recovery point, and no stale data follows that could later pass for a batch, except within the
+    /// last block, which is truncated before the next write.
+    fn needs_no_truncation(&self, scanned: &ScanResult) -> bool {
         let is_durable = self.hints.recovery_point == Some(scanned.index.end_offset);
-        let is_clear = match scanned.stop {
+        let is_zeroed = match scanned.stop {
             Stop::Zeros => scanned.is_zeroed_after,
             // A clean shutdown has flushed this length. Otherwise a truncation may have been killed before its flush.
             Stop::EndOfFile => self.has_index || self.hints.clean,
             _ => false,
         };
-        self.next.is_none() && self.listing.is_native && is_durable && is_clear && scanned.damage.is_empty()
+        self.next.is_none() && self.listing.is_native && is_durable && is_zeroed && scanned.damage.is_empty()
     }
 
-    /// True when the index covers the file and the next segment begins where it ends. An index may be an old one: it was
-    /// written by a clean stop, and what was appended later is lost while a later segment is there.
+    /// Whether the index covers the whole file, and the next segment begins at its end offset. The index may date from
+    /// a clean shutdown, with later appends lost although a later segment exists.
     fn is_sealed(&self, index: &SegmentIndex) -> bool {
-        let is_joined = match self.next {
+        let is_contiguous = match self.next {
             None => self.hints.clean && self.hints.missing_from(index.end_offset).is_none(),
             Some(next) => index.end_offset == next || (!self.listing.is_native && index.end_offset < next),
         };
-        index.bytes == self.len && is_joined
+        index.bytes == self.len && is_contiguous
     }
 
-    async fn believe(&self, opened: &mut Opened, path: PathBuf, index: SegmentIndex) -> std::io::Result<Action> {
+    /// Adds a segment whose index is trusted, without scanning it.
+    async fn accept_sealed(
+        &self,
+        opened: &mut RecoveredSegments,
+        path: PathBuf,
+        index: SegmentIndex,
+    ) -> std::io::Result<Action> {
         if self.next.is_none() {
             let file = OpenFile::open(self.io, &path, read_mode(self.io)).await?;
             opened.partial_block = read_partial_block(&file, index.bytes).await?;
-            // The end is where new batches go; the rest is read by the scrub.
+            // New batches go after the end, so that is verified now. The scrubber verifies the rest.
             let found = check_segment(self.io, &file, SegmentCheck::tail(&index), &mut Unthrottled).await?;
-            opened.note_damage(&path, found.unwrap_or_default());
+            opened.report_damage(&path, found.unwrap_or_default());
         }
-        let walked_from = index.bytes;
-        opened.found.push(Found { path, index, has_index_file: true, walked_from, has_unverified_tail: true });
+        let scanned_from = index.bytes;
+        opened.found.push(RecoveredSegment {
+            path,
+            index,
+            has_index_file: true,
+            scanned_from,
+            has_unverified_tail: true,
+        });
         Ok(Action::Keep)
     }
 
-    /// The segment's index file, if there is one that can be believed.
-    async fn known_index(&self, opened: &mut Opened) -> std::io::Result<Option<SegmentIndex>> {
+    /// Reads the segment's index file. An invalid one is reported, and `None` is returned.
+    async fn load_index(&self, opened: &mut RecoveredSegments) -> std::io::Result<Option<SegmentIndex>> {
         if !self.has_index {
             return Ok(None);
         }
@@ -288,7 +327,7 @@ impl Walk<'_> {
             Ok(None) => return Ok(None),
             Ok(Some(file)) => match SegmentIndex::from_file(&file) {
                 Ok(index) if index.base_offset == self.base => {
-                    return self.as_today(&path, &file, index).await.map(Some);
+                    return self.upgrade_index(&path, &file, index).await.map(Some);
                 }
                 Ok(index) => format!("index of the segment at {}: rebuilt", index.base_offset),
                 Err(error) => format!("index, {error}: rebuilt"),
@@ -300,8 +339,8 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    /// An index of an older version says less of our own segments than is known: they have no gaps.
-    async fn as_today(&self, path: &Path, file: &[u8], index: SegmentIndex) -> std::io::Result<SegmentIndex> {
+    /// Upgrades an index of an older version, which does not record that a native segment has no gaps.
+    async fn upgrade_index(&self, path: &Path, file: &[u8], index: SegmentIndex) -> std::io::Result<SegmentIndex> {
         if !self.listing.is_native || SegmentIndex::is_current_version(file) {
             return Ok(index);
         }
@@ -310,12 +349,18 @@ impl Walk<'_> {
         Ok(index)
     }
 
-    async fn scan(&self, path: &Path, start: SegmentIndex, opened: &mut Opened) -> std::io::Result<ScanResult> {
+    async fn scan(
+        &self,
+        path: &Path,
+        start: SegmentIndex,
+        opened: &mut RecoveredSegments,
+    ) -> std::io::Result<ScanResult> {
         let file = OpenFile::open(self.io, path, read_mode(self.io)).await?;
         let limits = ScanLimits {
             interval_bytes: self.hints.index_interval_bytes,
             recovery_point: self.hints.corruption_below(),
-            // Our own segments have none unless compaction left them; in a recycled file one would be somebody's old bytes.
+            // A native segment has gaps only after compaction. Elsewhere, a higher base offset would be a stale batch
+            // in a recycled file.
             gaps: self.listing.may_have_gaps(self.base),
             has_gaps_file: self.listing.has_gaps_file,
             expected_header_crc: self.hints.expected_header_crc(self.base, self.listing.gaps_below()),
@@ -328,20 +373,20 @@ impl Walk<'_> {
         Ok(scanned)
     }
 
-    /// Where the offsets end that a log misses which ends at `end` here.
-    fn lost_to(&self, end: i64) -> i64 {
+    /// The end of the lost offsets, for a segment whose valid part ends at `end`.
+    fn lost_end_offset(&self, end: i64) -> i64 {
         let recovery_point = self.hints.recovery_point.unwrap_or(end);
         recovery_point.max(self.next.unwrap_or(recovery_point))
     }
 
-    fn report(&self, opened: &mut Opened, path: &Path, scanned: &ScanResult, action: Action) {
+    fn report(&self, opened: &mut RecoveredSegments, path: &Path, scanned: &ScanResult, action: Action) {
         let position = scanned.index.bytes;
-        // Why messages of an old format are there still was said where they were not converted.
-        let is_said = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native;
-        if action != Action::Keep && !(action == Action::Cut && scanned.stop == Stop::Zeros) && !is_said {
+        // Legacy messages were already reported when their conversion failed.
+        let is_reported = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native;
+        if action != Action::Keep && !(action == Action::Cut && scanned.stop == Stop::Zeros) && !is_reported {
             let end = scanned.index.end_offset;
             let stop = match action {
-                Action::ReadOnly => reason_of(&scanned.stop, self.lost_to(end)),
+                Action::ReadOnly => reason_of(&scanned.stop, self.lost_end_offset(end)),
                 _ => scanned.stop.to_string(),
             };
             let reason = format!("byte {position}, offset {end}: {stop}");
@@ -352,40 +397,40 @@ impl Walk<'_> {
             let reason = format!("byte {position}, offset {base_offset}: {reason}");
             opened.report.push(Repair { file: path.to_owned(), action: Action::ReadOnly, reason });
         }
-        let is_promised = self.hints.recovery_point.is_some_and(|point| scanned.index.end_offset < point);
-        if action == Action::ReadOnly && is_promised {
+        let is_below_recovery_point = self.hints.recovery_point.is_some_and(|point| scanned.index.end_offset < point);
+        if action == Action::ReadOnly && is_below_recovery_point {
             let base_offset = scanned.index.end_offset;
-            let (bytes, end_offset) = (self.len - position, self.lost_to(base_offset));
+            let (bytes, end_offset) = (self.len - position, self.lost_end_offset(base_offset));
             let reason = reason_of(&scanned.stop, end_offset);
             opened.damage.push((path.to_owned(), Damage { position, bytes, base_offset, end_offset, reason }));
         }
     }
 }
 
-impl Opened {
-    /// A log without any segment, of which a checkpoint knows records.
-    fn note_missing(&mut self, name: &LogName, hints: &RecoverHints) {
+impl RecoveredSegments {
+    /// Reports a log that has no segment, although its checkpoint has records.
+    fn report_missing(&mut self, name: &LogName, hints: &RecoverHints) {
         let missing =
             hints.missing_from(0).filter(|_| !marks::planted!("engine: take a missing segment for the log's end"));
         let Some(offsets) = missing else { return };
-        let (lost, (file, damage)) = Found::missing(name, &offsets);
+        let (lost, (file, damage)) = RecoveredSegment::missing(name, &offsets);
         let reason = format!("offset {}: {}", offsets.start, damage.reason);
         self.report.push(Repair { file: file.clone(), action: Action::ReadOnly, reason });
         self.damage.push((file, damage));
         self.found.push(lost);
     }
 
-    /// Removes segments that end below the log's start. That is where a log stands of which the last ones were missing, after its
-    /// owner has given up everything below its end: it goes on from there.
-    async fn leave_behind(
+    /// Removes all segments if they end below the log start offset, where the log then continues. That happens if its
+    /// last segments were missing, and its owner has since moved the start past them.
+    async fn remove_if_below_start(
         &mut self,
         io: &Io,
         name: &LogName,
         hints: &RecoverHints,
         end: i64,
     ) -> Result<(), RecoverError> {
-        let is_behind = hints.recovery_point.and(hints.start).is_some_and(|start| end < start);
-        if !is_behind || self.read_only {
+        let is_below_start = hints.recovery_point.and(hints.start).is_some_and(|start| end < start);
+        if !is_below_start || self.read_only {
             return Ok(());
         }
         for found in self.found.drain(..) {
@@ -398,8 +443,8 @@ impl Opened {
         file_ops::sync_dir(io, &name.dir).await.map_err(failed)
     }
 
-    /// Bytes that are not what was written, in a segment whose index was believed. Known already or not.
-    fn note_damage(&mut self, path: &Path, found: Vec<Damage>) {
+    /// Reports corruption in a segment whose index was trusted, unless it is already known.
+    fn report_damage(&mut self, path: &Path, found: Vec<Damage>) {
         for damage in found {
             if self.damage.iter().any(|(file, known)| file == path && known.covers(damage.position)) {
                 continue;
@@ -411,9 +456,9 @@ impl Opened {
         }
     }
 
-    /// Every producer's batch that reaches `upto` or more. Segments that were believed are
-    /// walked now, from their index on.
-    pub(super) async fn batches_from(
+    /// The batches with a producer id that end at or after `upto`, in order. It scans the parts of segments that
+    /// recovery had trusted by their index.
+    pub(super) async fn producer_batches_from(
         &mut self,
         io: &Io,
         upto: i64,
@@ -422,31 +467,31 @@ impl Opened {
     ) -> Result<Vec<ProducerBatch>, RecoverError> {
         let mut batches = std::mem::take(&mut self.batches);
         let mut damage = Vec::new();
-        for found in self.found.iter().filter(|found| found.walked_from > 0 && found.index.end_offset > upto) {
+        for found in self.found.iter().filter(|found| found.scanned_from > 0 && found.index.end_offset > upto) {
             let base = found.index.base_offset;
             let failed = |error| RecoverError::Io { file: found.path.clone(), error };
             let file = OpenFile::open(io, &found.path, read_mode(io)).await.map_err(failed)?;
-            // All of it was believed, so a bad batch is rot: what is behind it still counts.
+            // The index covers all of this, so an invalid batch is corruption, and the batches after it still count.
             let interval_bytes = hints.index_interval_bytes;
             let (gaps, has_gaps_file) = (listing.may_have_gaps(base), listing.has_gaps_file);
             let limits =
                 ScanLimits { interval_bytes, recovery_point: i64::MAX, gaps, has_gaps_file, ..ScanLimits::default() };
             let mut seen = Vec::new();
             let scan = scan_segment(io, &file, SegmentIndex::new(base), &limits, |batch, position| {
-                if position < found.walked_from {
+                if position < found.scanned_from {
                     seen.extend(ProducerBatch::of(batch));
                 }
             });
             let scanned = scan.await.map_err(failed)?;
             batches.extend(seen);
-            if !scanned.damage.is_empty() || scanned.index.bytes < found.walked_from {
-                // The walk ends at a bad header; the index knows what is good behind it.
+            if !scanned.damage.is_empty() || scanned.index.bytes < found.scanned_from {
+                // A scan stops at a corrupt header, but with the index a check can find the valid batches after it.
                 let check = SegmentCheck::whole(&found.index);
                 let bad = check_segment(io, &file, check, &mut Unthrottled).await.map_err(failed)?;
                 damage.push((found.path.clone(), bad.unwrap_or_default()));
             }
         }
-        damage.into_iter().for_each(|(path, damage)| self.note_damage(&path, damage));
+        damage.into_iter().for_each(|(path, damage)| self.report_damage(&path, damage));
         batches.retain(|batch| batch.header.last_offset() >= upto);
         batches.sort_by_key(|batch| batch.header.base_offset);
         Ok(batches)

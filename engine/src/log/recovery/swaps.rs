@@ -1,7 +1,8 @@
-//! What a crash left of a compaction: the table decides, here it is carried out, before anybody looks at the segments.
+//! Finishes or undoes the compactions that a crash has interrupted, as `table` decides, before the segments are
+//! scanned.
 
 use super::Repair;
-use super::table::{Action, SwapSeen, decide_swap};
+use super::table::{Action, ObservedSwap, decide_swap};
 use crate::io::DirEntry;
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
@@ -14,26 +15,32 @@ use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// What there was to do.
-pub(super) enum Settled {
-    /// Nothing: the listing is what it was.
-    Same,
+/// The result of [`resolve`].
+pub(super) enum SwapOutcome {
+    /// No file was touched, so the directory listing is still valid.
+    Unchanged,
     /// Files were removed or renamed.
     Changed,
-    /// A compacted file is not what was written: nothing was touched, and nothing may be appended.
-    Refused,
+    /// A `.log.swap` file is corrupt. It is left as it is, and the log must not take appends.
+    Corrupt,
 }
 
-/// Finishes or undoes every replacement in the folder, oldest first.
-pub(super) async fn settle(io: &Io, dir: &Path, entries: &[DirEntry], report: &mut Vec<Repair>) -> io::Result<Settled> {
+/// Finishes or undoes every swap in the directory, oldest first.
+pub(super) async fn resolve(
+    io: &Io,
+    dir: &Path,
+    entries: &[DirEntry],
+    report: &mut Vec<Repair>,
+) -> io::Result<SwapOutcome> {
     let bases = |kind: fn(i64) -> FileKind| names::offsets(entries.iter().filter(|entry| !entry.is_dir), kind);
     let (swaps, segments) = (bases(FileKind::Swap), bases(FileKind::Segment));
     let cleaned = bases(FileKind::Cleaned).first().copied();
-    let mut settled = if cleaned.is_some() { Settled::Changed } else { Settled::Same };
+    let mut outcome = if cleaned.is_some() { SwapOutcome::Changed } else { SwapOutcome::Unchanged };
     for base in swaps {
         let path = names::swap(dir, base);
         let (end, stop) = range_end(io, &path, base).await?;
-        let seen = SwapSeen { is_whole: stop.is_none(), is_of_unfinished_split: cleaned.is_some_and(|c| c <= base) };
+        let seen =
+            ObservedSwap { is_whole: stop.is_none(), is_of_unfinished_split: cleaned.is_some_and(|c| c <= base) };
         let action = decide_swap(seen);
         let reason = match (&stop, action) {
             (Some(stop), _) => format!("offset {end}: {stop}"),
@@ -46,20 +53,20 @@ pub(super) async fn settle(io: &Io, dir: &Path, entries: &[DirEntry], report: &m
                 marks::reached!("engine: a start finished a compaction");
                 let others: Vec<_> = segments.iter().copied().filter(|other| (base + 1..end).contains(other)).collect();
                 swap::finish(io, dir, base, &others).await?;
-                settled = Settled::Changed;
+                outcome = SwapOutcome::Changed;
             }
             Action::Cut => {
                 file_ops::unlink(io, &path).await?;
                 file_ops::sync_dir(io, dir).await?;
-                settled = Settled::Changed;
+                outcome = SwapOutcome::Changed;
             }
-            _ => return Ok(Settled::Refused),
+            _ => return Ok(SwapOutcome::Corrupt),
         }
     }
-    Ok(settled)
+    Ok(outcome)
 }
 
-/// Where the range of a compacted file ends, and why the walk stopped before the file's end.
+/// The end offset of a `.log.swap` file, and why its scan stopped early, if it did.
 async fn range_end(io: &Io, path: &Path, base: i64) -> io::Result<(i64, Option<Stop>)> {
     let file = OpenFile::open(io, path, read_mode(io)).await?;
     let scanned = scan_segment(io, &file, SegmentIndex::new(base), &ScanLimits::default(), |_, _| {}).await?;
@@ -67,8 +74,9 @@ async fn range_end(io: &Io, path: &Path, base: i64) -> io::Result<(i64, Option<S
     Ok((end, (scanned.stop != Stop::EndOfFile).then_some(scanned.stop)))
 }
 
-/// What is remembered of the log's compaction. Of one that cannot be believed only the worst is: gaps may be anywhere.
-pub(super) async fn mark(
+/// Reads the log's cleaner checkpoint, and rewrites a damaged copy. If both are invalid, it assumes the worst: gaps may
+/// be anywhere, and nothing is compacted.
+pub(super) async fn load_cleaner_checkpoint(
     io: &Io,
     dir: &Path,
     exists: bool,

@@ -1,58 +1,60 @@
-//! What recovery does about what it sees: one table, tested over every input. The scan observes, this decides, and
-//! `recovery` carries it out.
+//! The decision tables of recovery, as pure functions that are tested over every input. A scan observes, this module
+//! decides, and `segments` and `swaps` act.
 //!
-//! | the valid part of a segment is followed by | last segment | earlier segment |
+//! | After a segment's valid part come | In the last segment | In an earlier segment |
 //! |---|---|---|
-//! | its end of file, and joins the next segment | keep | keep |
-//! | its end of file, below the recovery point | read-only: a segment is missing, or this one was cut short | – |
-//! | zeros, a torn or stale batch, and joins the next | – | cut: its seal was interrupted |
-//! | zeros, a torn or stale batch, at or above the recovery point | cut: a torn tail | cut, drop what follows: none of it was promised |
-//! | zeros, a torn or stale batch, below the recovery point | read-only: rot | read-only: rot |
-//! | a hole before the next segment, at or above the recovery point | – | drop what follows |
-//! | a hole before the next segment, below the recovery point | – | foreign: keep (compaction); ours: read-only |
-//! | what would be cut, behind rot that was passed over | keep | keep; later segments, too: read-only |
-//! | batches of an old format | read-only | keep: reads of it fail with the reason |
+//! | The end of the file, and no offset is missing | Keep | Keep |
+//! | The end of the file, below the recovery point | Read-only: a segment is missing or was truncated | – |
+//! | Zeros, a torn or a stale batch, and the next segment is contiguous | – | Truncate: sealing was interrupted |
+//! | The same, at or above the recovery point | Truncate the torn tail | Truncate, and drop the later segments |
+//! | The same, below the recovery point | Read-only: corruption | Read-only: corruption |
+//! | A gap before the next segment, at or above the recovery point | – | Drop the later segments |
+//! | A gap before the next segment, below the recovery point | – | Adopted log: keep (compacted). Native: read-only |
+//! | Bytes to truncate, after a corrupt batch was skipped | Keep | Keep. With later segments to drop: read-only |
+//! | Messages of format 0 or 1 | Read-only | Keep: reads of them fail with the reason |
 //!
-//! What compaction left half done is settled before that, so that these rows see segments only:
+//! Interrupted compactions are resolved first, so that those rows only see segments:
 //!
-//! | file | is | does |
+//! | File | State | Action |
 //! |---|---|---|
-//! | `.log.cleaned` | anything | cut (removed): nothing has relied on it |
-//! | `.log.swap` | whole, to its last byte | keep: it takes the place of every segment in its range |
-//! | `.log.swap` | at or behind a `.log.cleaned`, as only an unfinished split of Kafka's leaves it | cut (removed): the segments are all there |
-//! | `.log.swap` | anything else | read-only: it was flushed before it had that name, so this is rot |
+//! | `.log.cleaned` | Any | Remove: nothing depends on it |
+//! | `.log.swap` | Valid to its last byte | Keep: it replaces every segment in its range |
+//! | `.log.swap` | At or after a `.log.cleaned`, from Kafka's unfinished split | Remove: all segments still exist |
+//! | `.log.swap` | Anything else | Read-only: it was flushed before it was renamed, so it is corrupt |
 
 use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::format::scan::{ScanResult, Stop};
 
-/// What recovery knows when a segment's walk has ended.
+/// What recovery knows about a segment after scanning it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Observed {
     pub(super) end: End,
-    pub(super) place: Place,
-    /// The first offset behind the valid part is promised to be durable, or nothing but rot can be there.
+    pub(super) neighbor: Neighbor,
+    /// The offset after the valid part was durable, or Kafka shut down cleanly, so invalid data there is not a torn
+    /// write.
     pub(super) below_recovery_point: bool,
-    /// Ringlog wrote every byte of the log, so it has no gaps that compaction left.
+    /// Ringlog wrote the whole log, so there are no gaps between its segments.
     pub(super) is_native: bool,
-    /// A bad batch below the recovery point was passed over. Its own length said where to go on, so where the valid part ends is not known.
+    /// A corrupt batch below the recovery point was skipped. That relied on its own length field, so the end of the
+    /// valid part is uncertain.
     pub(super) is_damaged: bool,
 }
 
 impl Observed {
-    /// What a walk says, with the base offset of the segment behind it, where there is one, and what was promised.
+    /// Combines a scan's result with the base offset of the `next` segment, if any, and the checkpoint.
     pub(crate) fn of(scanned: &ScanResult, next: Option<i64>, hints: &RecoverHints, is_native: bool) -> Observed {
         let end = scanned.index.end_offset;
         Observed {
-            end: match end_of(&scanned.stop) {
-                // What looks like an old format in a log of ours is a torn or old block.
+            end: match classify(&scanned.stop) {
+                // In a native log, bytes that look like a legacy message are a torn or stale block.
                 End::OldFormat if is_native => End::Torn,
                 end => end,
             },
-            place: match next {
-                None => Place::Last,
-                Some(next) if next == end => Place::Joins,
-                Some(next) if next > end => Place::Hole,
-                Some(_) => Place::Overlaps,
+            neighbor: match next {
+                None => Neighbor::Last,
+                Some(next) if next == end => Neighbor::Contiguous,
+                Some(next) if next > end => Neighbor::Gap,
+                Some(_) => Neighbor::Overlaps,
             },
             below_recovery_point: hints.missing_from(end).is_some()
                 || (hints.closed_by_kafka && scanned.stop != Stop::EndOfFile),
@@ -66,40 +68,41 @@ impl Observed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     /// The end of the file.
-    Whole,
-    /// Zeros, a torn batch, or one that belonged to what was in the file before.
+    EndOfFile,
+    /// Zeros, a torn batch, or a stale batch in a recycled file.
     Torn,
     OldFormat,
 }
 
-/// Where the segment stands among the others.
+/// How the next segment relates to this one's end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Neighbor {
+    /// There is no next segment.
     Last,
     /// The next segment begins exactly where this one ends.
-    Joins,
+    Contiguous,
     /// Offsets are missing before the next segment.
-    Hole,
+    Gap,
     /// The next segment begins before this one ends.
     Overlaps,
 }
 
-/// What to do.
+/// What recovery does with a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Nothing.
+    /// Leave the file as it is.
     Keep,
-    /// Cut the file to its valid part.
+    /// Truncate the file to its valid part.
     Cut,
-    /// Cut the file and remove every later segment.
+    /// Truncate the file, and remove every later segment.
     CutAndDropLater,
-    /// Touch nothing, serve what is readable, accept no appends.
+    /// Modify nothing, serve what is readable, and reject appends.
     ReadOnly,
-    /// A small file that cannot be believed is derived again from others; the table never says this of a segment.
+    /// Rebuild an invalid auxiliary file from other files. This never applies to a segment.
     Rebuild,
 }
 
-/// Why a log is read-only behind what a walk found, up to offset `lost_to`.
+/// Why a log is read-only after a scan has ended with `stop`. Its offsets up to `lost_to` are lost.
 pub(crate) fn reason_of(stop: &Stop, lost_to: i64) -> String {
     match stop {
         Stop::EndOfFile => format!(
@@ -110,55 +113,56 @@ pub(crate) fn reason_of(stop: &Stop, lost_to: i64) -> String {
     }
 }
 
-fn end_of(stop: &Stop) -> End {
+fn classify(stop: &Stop) -> End {
     match stop {
-        Stop::EndOfFile | Stop::Limit => End::Whole,
+        Stop::EndOfFile | Stop::Limit => End::EndOfFile,
         Stop::OldFormat { .. } => End::OldFormat,
         Stop::Zeros | Stop::Short | Stop::BadHeader(_) | Stop::BadCrc | Stop::WrongOffset { .. } => End::Torn,
     }
 }
 
-pub(crate) fn decide(seen: Observed) -> Action {
-    match decide_by_place(seen) {
-        Action::Cut if seen.is_damaged => Action::Keep,
-        Action::CutAndDropLater if seen.is_damaged => Action::ReadOnly,
+/// The first table of the module's comment.
+pub(crate) fn decide(observed: Observed) -> Action {
+    match decide_by_neighbor(observed) {
+        Action::Cut if observed.is_damaged => Action::Keep,
+        Action::CutAndDropLater if observed.is_damaged => Action::ReadOnly,
         action => action,
     }
 }
 
-fn decide_by_place(mut seen: Observed) -> Action {
-    seen.below_recovery_point &= !marks::planted!("engine: cut rot like a torn tail");
-    match (seen.end, seen.place) {
-        (End::OldFormat, Place::Last) => Action::ReadOnly,
+fn decide_by_neighbor(mut observed: Observed) -> Action {
+    observed.below_recovery_point &= !marks::planted!("engine: cut rot like a torn tail");
+    match (observed.end, observed.neighbor) {
+        (End::OldFormat, Neighbor::Last) => Action::ReadOnly,
         (End::OldFormat, _) => Action::Keep,
-        (_, Place::Overlaps) => Action::ReadOnly,
-        (End::Whole, Place::Joins) => Action::Keep,
-        (End::Torn, Place::Joins) => Action::Cut,
-        (End::Whole, Place::Last) if marks::planted!("engine: take a missing segment for the log's end") => {
+        (_, Neighbor::Overlaps) => Action::ReadOnly,
+        (End::EndOfFile, Neighbor::Contiguous) => Action::Keep,
+        (End::Torn, Neighbor::Contiguous) => Action::Cut,
+        (End::EndOfFile, Neighbor::Last) if marks::planted!("engine: take a missing segment for the log's end") => {
             Action::Keep
         }
-        (End::Whole, Place::Last) if seen.below_recovery_point => Action::ReadOnly,
-        (End::Whole, Place::Last) => Action::Keep,
-        (End::Torn, Place::Last) if seen.below_recovery_point => Action::ReadOnly,
-        (End::Torn, Place::Last) => Action::Cut,
-        (End::Whole, Place::Hole) if !seen.is_native => Action::Keep,
-        (_, Place::Hole) if seen.below_recovery_point || !seen.is_native => Action::ReadOnly,
-        (_, Place::Hole) => Action::CutAndDropLater,
+        (End::EndOfFile, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,
+        (End::EndOfFile, Neighbor::Last) => Action::Keep,
+        (End::Torn, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,
+        (End::Torn, Neighbor::Last) => Action::Cut,
+        (End::EndOfFile, Neighbor::Gap) if !observed.is_native => Action::Keep,
+        (_, Neighbor::Gap) if observed.below_recovery_point || !observed.is_native => Action::ReadOnly,
+        (_, Neighbor::Gap) => Action::CutAndDropLater,
     }
 }
 
-/// What is seen of a `.log.swap`.
+/// What recovery knows about a `.log.swap` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SwapSeen {
-    /// Good batches up to its end.
+pub(super) struct ObservedSwap {
+    /// It has valid batches up to its end.
     pub(super) is_whole: bool,
-    /// A `.log.cleaned` lies at its base offset or below.
+    /// There is a `.log.cleaned` file at or below its base offset.
     pub(super) is_of_unfinished_split: bool,
 }
 
-/// Keep means that it takes its place, cut that it goes.
-pub(super) fn decide_swap(seen: SwapSeen) -> Action {
-    match (seen.is_of_unfinished_split, seen.is_whole) {
+/// The second table of the module's comment. `Keep` completes the swap, and `Cut` removes the file.
+pub(super) fn decide_swap(observed: ObservedSwap) -> Action {
+    match (observed.is_of_unfinished_split, observed.is_whole) {
         (true, _) => Action::Cut,
         (false, true) => Action::Keep,
         (false, false) => Action::ReadOnly,
@@ -171,27 +175,28 @@ mod tests {
 
     #[test]
     fn every_row_of_a_swap() {
-        let decided = |is_whole, is_of_unfinished_split| decide_swap(SwapSeen { is_whole, is_of_unfinished_split });
+        let decided = |is_whole, is_of_unfinished_split| decide_swap(ObservedSwap { is_whole, is_of_unfinished_split });
         assert_eq!(
             [decided(true, false), decided(false, false), decided(true, true), decided(false, true)],
             [Action::Keep, Action::ReadOnly, Action::Cut, Action::Cut]
         );
     }
 
-    /// Every input, in the order end, place, below_floor, ours. K keep, C cut, D cut and drop, R read-only.
+    /// Every input. K means keep, C truncate, D truncate and drop later segments, R read-only.
     #[test]
     fn every_row() {
-        let ends = [(End::Whole, "eof"), (End::Torn, "torn"), (End::OldFormat, "old")];
-        let places = [Place::Last, Place::Joins, Place::Hole, Place::Overlaps];
-        // A line an end; groups are places; in a group: above/foreign, above/ours, below/foreign, below/ours.
+        let ends = [(End::EndOfFile, "eof"), (End::Torn, "torn"), (End::OldFormat, "old")];
+        let neighbors = [Neighbor::Last, Neighbor::Contiguous, Neighbor::Gap, Neighbor::Overlaps];
+        // One string per `End`, with one group per `Neighbor`. Within a group: adopted and native above the recovery
+        // point, then both below it.
         let expected = ["KKRR KKKK KDKR RRRR", "CCRR CCCC RDRR RRRR", "RRRR KKKK KKKK KKKK"];
         for ((end, name), expected) in ends.into_iter().zip(expected) {
             let mut got = Vec::new();
-            for place in places {
+            for neighbor in neighbors {
                 let group = [(false, false), (false, true), (true, false), (true, true)].map(
                     |(below_recovery_point, is_native)| match decide(Observed {
                         end,
-                        place,
+                        neighbor,
                         below_recovery_point,
                         is_native,
                         is_damaged: false,
@@ -210,17 +215,17 @@ mod tests {
     }
 
     #[test]
-    fn nothing_promised_is_ever_cut() {
-        for end in [End::Whole, End::Torn, End::OldFormat] {
-            for place in [Place::Last, Place::Hole, Place::Overlaps] {
+    fn nothing_below_the_recovery_point_is_truncated() {
+        for end in [End::EndOfFile, End::Torn, End::OldFormat] {
+            for neighbor in [Neighbor::Last, Neighbor::Gap, Neighbor::Overlaps] {
                 let action =
-                    decide(Observed { end, place, below_recovery_point: true, is_native: true, is_damaged: false });
-                assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {place:?} {action:?}");
+                    decide(Observed { end, neighbor, below_recovery_point: true, is_native: true, is_damaged: false });
+                assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {neighbor:?} {action:?}");
             }
-            for place in [Place::Last, Place::Joins, Place::Hole, Place::Overlaps] {
+            for neighbor in [Neighbor::Last, Neighbor::Contiguous, Neighbor::Gap, Neighbor::Overlaps] {
                 let action =
-                    decide(Observed { end, place, below_recovery_point: false, is_native: true, is_damaged: true });
-                assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {place:?} {action:?}");
+                    decide(Observed { end, neighbor, below_recovery_point: false, is_native: true, is_damaged: true });
+                assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {neighbor:?} {action:?}");
             }
         }
     }

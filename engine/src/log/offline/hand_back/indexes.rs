@@ -1,10 +1,11 @@
-//! The two index files that Kafka keeps beside a segment, made from ours, so that it need not read the segment to make them.
+//! Builds Kafka's offset and time indexes of a segment from Ringlog's index, so that Kafka need not scan the segment.
 //!
 //! ```text
-//! .index      relative offset i32 · position i32        for as many batches as ours has, but for the first
-//! .timeindex  timestamp i64 · relative offset i32       a record with that timestamp or a later one is not before that offset
+//! .index      relative offset i32 · position i32        for every indexed batch but the first
+//! .timeindex  timestamp i64 · relative offset i32       no earlier offset has that timestamp or a later one
 //! ```
-//! Big-endian. Kafka takes the largest timestamp of a segment, and with it the segment's age, from the last entry of `.timeindex`.
+//! Big-endian. Kafka takes the largest timestamp of a segment, and with it the segment's age, from the last entry of
+//! `.timeindex`.
 
 use crate::log::format::index::SegmentIndex;
 
@@ -13,7 +14,7 @@ pub(super) fn offsets(index: &SegmentIndex) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(8 * index.entries.len());
     let mut last = 0;
     for entry in index.entries.iter().filter(|entry| entry.relative_offset > 0) {
-        // Offsets must rise; a batch without offsets of its own is found from the one before.
+        // Offsets must be strictly ascending. A batch that is skipped here is found from the previous entry.
         if entry.relative_offset > last {
             bytes.extend_from_slice(&entry.relative_offset.to_be_bytes());
             bytes.extend_from_slice(&entry.position.to_be_bytes());
@@ -32,7 +33,7 @@ pub(super) fn times(index: &SegmentIndex) -> Vec<u8> {
     };
     let (mut newest, mut before) = (-1, 0);
     for entry in &index.entries {
-        // It was reached for the first time between the entry before and this one.
+        // This timestamp first occurs between the previous entry and this one.
         if entry.max_timestamp_before > newest && entry.max_timestamp_before < index.max_timestamp {
             newest = entry.max_timestamp_before;
             add(newest, before);
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn no_time_points_behind_the_first_record_that_has_it() {
+    fn no_time_entry_points_past_the_first_record_with_its_timestamp() {
         for timestamps in [&[5, 6, 7][..], &[7, 7, 7], &[5, 9, 3, 9, 2], &[9, 1, 1], &[-1, -1], &[-1, 4, 4, 8, 8, 1]] {
             let entries = pairs(&times(&segment(timestamps)));
             assert!(entries.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1), "{entries:?}");

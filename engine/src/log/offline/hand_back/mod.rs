@@ -1,8 +1,8 @@
-//! Making a log that we served one that Kafka opens as its own.
+//! Hands a log back to Kafka.
 //!
-//! First everything is put beside the segments that Kafka wants to find there; none of it means anything to us, so a log stays ours,
-//! whatever happens meanwhile. Then our own files go, in an order that leaves a log which we open, too. Who decides that it is time, and
-//! what Kafka wants to know of all logs together, is the node's business.
+//! First, the files that Kafka expects are written beside the segments. Ringlog ignores them, so it can still open the
+//! log after any interruption. Then Ringlog's own files are removed, in an order that also keeps the log openable. The
+//! caller decides when to do this, and writes the files that cover all logs.
 
 mod indexes;
 mod repack;
@@ -19,25 +19,28 @@ use std::io;
 use std::path::Path;
 
 impl RecoveredLog {
-    /// Puts what Kafka expects beside the segments and cuts the last one to its length. `producers` is a snapshot in Kafka's format of
-    /// all producers at the end of the log; `aborted` has the entries of Kafka's `.txnindex` files, each behind the offset of its marker, in order.
+    /// Writes the files that Kafka expects beside the segments, and trims the last segment to its batches.
     ///
-    /// A log that takes no appends is left as it is: nothing was appended to it here.
+    /// `producers` is a producer state snapshot at the log end offset, in Kafka's format. `aborted` has the entries of
+    /// Kafka's `.txnindex` files, each with the offset of its abort marker, ascending.
+    ///
+    /// A read-only log is left as it is, because Ringlog has appended nothing to it.
     pub async fn write_for_kafka(&self, io: &Io, producers: Vec<u8>, aborted: &[(i64, Vec<u8>)]) -> io::Result<()> {
         if self.read_only {
             return Ok(());
         }
         let dir = &self.name.dir;
         if let Some((path, index)) = self.indexes().next_back() {
-            cut(io, path, index.bytes).await?;
+            trim(io, path, index.bytes).await?;
         }
         for (_, index) in self.indexes() {
-            // What Kafka left there speaks of the segment as it was: an aborted transaction whose marker was compacted away would hide
-            // what its producer committed later.
+            // Kafka's old indexes describe the segment before compaction. An aborted transaction whose marker has since
+            // been removed would hide what its producer committed later.
             for path in names::kafka_indexes(dir, index.base_offset) {
                 file_ops::unlink(io, &path).await?;
             }
-            // They cannot hold the offsets of a batch behind a very long gap. Without them Kafka goes through the segment.
+            // Kafka's indexes cannot hold the relative offset of a batch after a very long gap. Without them, Kafka
+            // scans the segment.
             if index.end_offset - 1 - index.base_offset > i64::from(i32::MAX) {
                 continue;
             }
@@ -50,7 +53,7 @@ impl RecoveredLog {
                 write(io, &path, aborted[from..upto].iter().flat_map(|(_, entry)| entry).copied().collect()).await?;
             }
         }
-        // Older ones know nothing of what was written since, and Kafka would send a repeated batch through.
+        // Older snapshots lack the batches that were appended since, so Kafka would accept duplicates of them.
         for entry in file_ops::list(io, dir).await?.iter().filter(|entry| names::is_kafka_snapshot(&entry.name)) {
             file_ops::unlink(io, &dir.join(&entry.name)).await?;
         }
@@ -61,8 +64,8 @@ impl RecoveredLog {
     }
 }
 
-/// Cuts a segment to its last batch. Kafka would take the zeros or old batches behind it for damage, or worse, for records.
-async fn cut(io: &Io, path: &Path, bytes: u64) -> io::Result<()> {
+/// Trims a segment to its last batch. Kafka would mistake zeros after it for corruption, and stale batches for records.
+async fn trim(io: &Io, path: &Path, bytes: u64) -> io::Result<()> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
     if file.len == bytes {
         return Ok(());
@@ -71,7 +74,8 @@ async fn cut(io: &Io, path: &Path, bytes: u64) -> io::Result<()> {
     file_ops::sync_data(io, &file).await
 }
 
-/// Writes a file, durably but for its name. Nobody looks at it before all of them are there, so it may be torn until then.
+/// Writes and flushes a file, but not its directory. It need not be atomic, because Kafka only starts once all files
+/// are written.
 async fn write(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
     file_ops::set_len(io, &file, 0).await?;
@@ -81,11 +85,11 @@ async fn write(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
     file_ops::sync_data(io, &file).await
 }
 
-/// Removes our files from the folder of a log. What says that we wrote all of it goes first: without `ringlog.compacted` such a log
-/// must have no gaps.
+/// Removes Ringlog's files from a partition directory. The identity file goes first, because a native log without
+/// `ringlog.compacted` must have no gaps.
 pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
     let entries = file_ops::list(io, dir).await?;
-    let is_native = |name: &str| match FileKind::of(name) {
+    let removal_round = |name: &str| match FileKind::of(name) {
         FileKind::Origin | FileKind::Adopted => Some(0),
         FileKind::Index(_)
         | FileKind::Snapshot(_)
@@ -96,8 +100,8 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
         FileKind::Leftover if names::is_temporary(name) => Some(1),
         _ => None,
     };
-    for turn in [0, 1] {
-        let names: Vec<_> = entries.iter().filter(|entry| is_native(&entry.name) == Some(turn)).collect();
+    for round in [0, 1] {
+        let names: Vec<_> = entries.iter().filter(|entry| removal_round(&entry.name) == Some(round)).collect();
         for entry in &names {
             file_ops::unlink(io, &dir.join(&entry.name)).await?;
         }
@@ -108,17 +112,17 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes our private folder from a data folder. One rename decides: before it the data folder is ours, after it Kafka's. The name that it
-/// gets is that of a deleted log, which Kafka and we remove at a start, should this end half way.
-pub async fn remove_private_dir(io: &Io, data: &Path) -> io::Result<()> {
-    remove_at_once(io, data, names::PRIVATE).await
+/// Removes `.ringlog` from a log directory, which makes it Kafka's, in one atomic rename. The new name is that of a
+/// deleted partition, so either broker finishes an interrupted removal at startup.
+pub async fn remove_private_dir(io: &Io, log_dir: &Path) -> io::Result<()> {
+    remove_at_once(io, log_dir, names::PRIVATE).await
 }
 
-/// Removes the folder `name` of a data folder in that way.
-pub async fn remove_at_once(io: &Io, data: &Path, name: &str) -> io::Result<()> {
+/// Atomically removes the directory `name` from a log directory, as [`remove_private_dir`] does.
+pub async fn remove_at_once(io: &Io, log_dir: &Path, name: &str) -> io::Result<()> {
     let id = io.with_driver(|driver| [driver.random(), driver.random()]).map(u64::to_be_bytes).concat();
-    let gone = data.join(format!("ringlog-0.{}{}", names::hex(&id), names::DELETE_SUFFIX));
-    file_ops::rename(io, &data.join(name), &gone).await?;
-    file_ops::sync_dir(io, data).await?;
-    file_ops::remove_dir_all(io, &gone).await
+    let deleted = log_dir.join(format!("ringlog-0.{}{}", names::hex(&id), names::DELETE_SUFFIX));
+    file_ops::rename(io, &log_dir.join(name), &deleted).await?;
+    file_ops::sync_dir(io, log_dir).await?;
+    file_ops::remove_dir_all(io, &deleted).await
 }

@@ -1,9 +1,10 @@
-//! Proves every byte that a data folder depends on, and changes nothing: what `ringlog verify` says, and what a start, a
-//! scrub and a read would find piece by piece. Batches with their offsets and headers, indexes, snapshots, checkpoints,
-//! and Kafka's small files against what we keep about them. Over the shard's `Io`, so the simulator runs it too.
+//! `ringlog verify`: checks everything that a log directory depends on, without changing it. That is what startup, the
+//! scrubber and reads would otherwise find over time: batches with their offsets and headers, indexes, snapshots,
+//! checkpoints, and Kafka's small files against Ringlog's checksums of them. It uses the shard's `Io`, so the simulator
+//! runs it too.
 //!
-//! Not looked at: space behind a log's end, files that nothing reads (spares, those that wait for their removal), and
-//! Kafka's own indexes and checkpoints, which have no checksum and are not read once a log is ours.
+//! It does not check the space after a log's end, spare and deleted files, or Kafka's indexes and checkpoints, which
+//! have no checksum and are not read once a log is adopted.
 
 mod data_dir;
 mod partition_dir;
@@ -18,14 +19,14 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use data_dir::CheckpointState;
 
-/// Bytes that are not what was written, or that cannot be read.
+/// Data that is corrupt or unreadable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The file.
     pub file: PathBuf,
-    /// Where in it the first bad bytes lie, as near as that is known.
+    /// The position of the first bad byte, as closely as it is known.
     pub position: u64,
-    /// Records that are lost with them; `None` where none are.
+    /// The offsets of the affected records, if any.
     pub offsets: Option<Range<i64>>,
     /// What is wrong.
     pub what: String,
@@ -36,17 +37,17 @@ pub struct Finding {
 /// What to do about a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
-    /// Records are lost here.
+    /// A segment has corrupt records.
     RestoreSegment,
-    /// Files with records are not there.
+    /// Segments are missing.
     RestoreMissing,
-    /// The file follows from others and is made anew.
+    /// The next startup rebuilds the file from others.
     NextStart,
-    /// It follows from nothing, but a copy is at hand.
+    /// The file cannot be rebuilt, but there is a checksummed copy.
     PutBackCopy,
-    /// It does not follow from anything.
+    /// The file cannot be rebuilt.
     RestoreFile,
-    /// The device or the file system refuses.
+    /// The device or the file system reports errors.
     CheckDevice,
 }
 
@@ -79,36 +80,36 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What was looked at, and what was found.
+/// The totals and findings of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
-    /// Everything that is wrong, in the order of the folder.
+    /// All findings, in directory order.
     pub findings: Vec<Finding>,
-    /// True when something could not be read, so that more may be wrong.
+    /// Whether anything could not be read, so that the findings may be incomplete.
     pub unreadable: bool,
-    /// Logs, the metadata's among them.
+    /// The number of logs, including the metadata log.
     pub logs: u64,
-    /// Files.
+    /// The number of files.
     pub files: u64,
-    /// Bytes read and proven or found wrong.
+    /// The number of bytes that were checked.
     pub bytes: u64,
-    /// Record batches.
+    /// The number of record batches.
     pub batches: u64,
-    /// What checkpoints promise of logs that have no folder there. Whether one is missing depends on the metadata: those of deleted
-    /// topics are gone for good, others were moved to another data folder.
+    /// The checkpointed logs that have no directory here. Only the metadata can tell whether one is lost, was deleted,
+    /// or has moved to another log directory.
     pub unclaimed: Vec<CheckpointedLog>,
 }
 
 impl Verified {
-    fn note(&mut self, file: &Path, what: impl Into<String>, advice: Advice) {
-        self.note_at(file, 0, what, advice);
+    fn report(&mut self, file: &Path, what: impl Into<String>, advice: Advice) {
+        self.report_at(file, 0, what, advice);
     }
 
-    fn note_at(&mut self, file: &Path, position: u64, what: impl Into<String>, advice: Advice) {
+    fn report_at(&mut self, file: &Path, position: u64, what: impl Into<String>, advice: Advice) {
         self.findings.push(Finding { file: file.to_owned(), position, offsets: None, what: what.into(), advice });
     }
 
-    fn note_damage(&mut self, file: &Path, damage: &Damage) {
+    fn report_damage(&mut self, file: &Path, damage: &Damage) {
         let Damage { position, bytes, base_offset, end_offset, reason } = damage;
         self.findings.push(Finding {
             file: file.to_owned(),
@@ -119,21 +120,21 @@ impl Verified {
         });
     }
 
-    fn note_unreadable(&mut self, file: &Path, error: &io::Error) {
+    fn report_unreadable(&mut self, file: &Path, error: &io::Error) {
         self.unreadable = true;
-        self.note(file, format!("cannot be read: {error}"), Advice::CheckDevice);
+        self.report(file, format!("cannot be read: {error}"), Advice::CheckDevice);
     }
 
-    fn note_read(&mut self, bytes: u64) {
+    fn count_read(&mut self, bytes: u64) {
         self.files += 1;
         self.bytes += bytes;
     }
 }
 
-/// Proves everything in a data folder that no process is using. Fails only where the folder cannot be listed; what else
-/// cannot be read is a finding.
-pub async fn verify(io: &Io, data: &Path) -> io::Result<Verified> {
+/// Verifies a log directory that no process is using. It fails only if the directory cannot be listed; any other read
+/// error is a finding.
+pub async fn verify(io: &Io, log_dir: &Path) -> io::Result<Verified> {
     let mut verified = Verified::default();
-    data_dir::verify(io, data, &mut verified).await?;
+    data_dir::verify(io, log_dir, &mut verified).await?;
     Ok(verified)
 }

@@ -1,7 +1,8 @@
-//! One log: whose it is, its segments against their indexes and against each other, its snapshots. Where a log ends, and
-//! whether that is a torn tail or rot, is decided by recovery's own table, so that both say the same.
+//! Verifies one log: its identity files, its segments against their indexes and each other, and its snapshots.
+//! Recovery's own table decides where the log ends, and whether what follows is a torn tail or corruption, so that both
+//! agree.
 
-use super::data_dir::{CheckpointState, of_known_version, whole};
+use super::data_dir::{CheckpointState, read_known_version, read_or_report};
 use super::{Advice, Finding, Verified};
 use crate::log::damage::Damage;
 use crate::log::dirs::recover_hints::RecoverHints;
@@ -22,16 +23,16 @@ use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// What the segments of a log are judged by.
-struct Facts {
+/// The properties of a log that the verification of its segments depends on.
+struct LogFacts {
     is_native: bool,
-    /// A log of another broker in which a version may have made indexes for messages that it did not know.
+    /// The log is adopted and not yet scanned in full, so an older version may have indexed legacy messages in it.
     may_hide_messages: bool,
     /// Below this offset compaction may have left gaps.
     gaps_below: i64,
     /// The log has `ringlog.gaps`.
     has_gaps_file: bool,
-    /// What the checkpoints promise.
+    /// The log's checkpoint entry.
     hints: RecoverHints,
 }
 
@@ -39,7 +40,7 @@ pub(crate) async fn verify(
     io: &Io,
     dir: &Path,
     partition: i32,
-    promises: &CheckpointState,
+    checkpoints: &CheckpointState,
     verified: &mut Verified,
 ) -> io::Result<Option<[u8; 16]>> {
     verified.logs += 1;
@@ -49,18 +50,18 @@ pub(crate) async fn verify(
     let sealed = is_native || kinds.contains(&FileKind::Adopted);
     let has_text = entries.iter().any(|entry| entry.name == names::PARTITION_METADATA);
     let uid = topic(io, dir, partition, has_text, sealed.then_some(is_native), verified).await;
-    let gaps_below = mark(io, dir, kinds.contains(&FileKind::Compacted), verified).await;
+    let gaps_below = cleaner_checkpoint(io, dir, kinds.contains(&FileKind::Compacted), verified).await;
     for swap in names::offsets(&entries, FileKind::Swap) {
-        verified.note(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
+        verified.report(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
     }
     let may_hide_messages = !is_native && !kinds.contains(&FileKind::Checked);
     let has_gaps_file = kinds.contains(&FileKind::Gaps);
-    let facts = Facts {
+    let facts = LogFacts {
         is_native,
         may_hide_messages,
         gaps_below,
         has_gaps_file,
-        hints: promises.of(uid.unwrap_or_default(), partition),
+        hints: checkpoints.of(uid.unwrap_or_default(), partition),
     };
     let bases = names::offsets(&entries, FileKind::Segment);
     let indexes = names::offsets(&entries, FileKind::Index);
@@ -80,7 +81,8 @@ pub(crate) async fn verify(
     Ok(uid)
 }
 
-/// The topic id. `exists` is about `partition.metadata`; `sealed` says by which file of ours, if there is one.
+/// Verifies the identity files, and returns the topic id. `exists` is whether there is a `partition.metadata`. `sealed`
+/// is `None` without a seal, and otherwise whether the log is native.
 async fn topic(
     io: &Io,
     dir: &Path,
@@ -91,52 +93,56 @@ async fn topic(
 ) -> Option<[u8; 16]> {
     let path = dir.join(names::PARTITION_METADATA);
     // A crash while a log is created can leave the seal alone. The next start restores the file from it.
-    let text = if exists || sealed.is_none() { whole(io, &path, STATE_BYTES_MAX, verified).await? } else { Vec::new() };
-    let said = std::str::from_utf8(&text).ok().and_then(text_files::topic_id);
+    let text = if exists || sealed.is_none() {
+        read_or_report(io, &path, STATE_BYTES_MAX, verified).await?
+    } else {
+        Vec::new()
+    };
+    let metadata_id = std::str::from_utf8(&text).ok().and_then(text_files::topic_id);
     let seal = match sealed {
         None => None,
         Some(is_native) => {
             let path = dir.join(if is_native { names::ORIGIN } else { names::ADOPTED });
-            let file = whole(io, &path, STATE_BYTES_MAX, verified).await?;
+            let file = read_or_report(io, &path, STATE_BYTES_MAX, verified).await?;
             match TopicSeal::from_file(&file) {
                 Ok(seal) => seal.filter(|seal| seal.partition == partition),
                 Err(error) => {
-                    verified.note(&path, format!("what is kept about the topic id: {error}"), Advice::NextStart);
+                    verified.report(&path, format!("what is kept about the topic id: {error}"), Advice::NextStart);
                     None
                 }
             }
         }
     };
     let Some(seal) = seal else {
-        if said.is_none() {
-            verified.note(&path, "no topic id can be read from it", Advice::RestoreFile);
+        if metadata_id.is_none() {
+            verified.report(&path, "no topic id can be read from it", Advice::RestoreFile);
         }
-        return said;
+        return metadata_id;
     };
     if !seal.matches(&text) {
-        let meant = text_files::partition_metadata(&seal.uid);
-        let at = first_difference(meant.as_bytes(), &text).unwrap_or_default();
-        verified.note_at(&path, at as u64, "not what was written", Advice::NextStart);
+        let expected = text_files::partition_metadata(&seal.uid);
+        let at = first_difference(expected.as_bytes(), &text).unwrap_or_default();
+        verified.report_at(&path, at as u64, "not what was written", Advice::NextStart);
     }
     Some(seal.uid)
 }
 
-/// The offset below which compaction may have left gaps.
-async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64 {
+/// Verifies the cleaner checkpoint, and returns the offset below which compaction may have left gaps.
+async fn cleaner_checkpoint(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64 {
     let path = dir.join(names::COMPACTED);
     if !exists {
         return i64::MIN;
     }
-    let Some(file) = of_known_version(io, &path, verified).await else { return i64::MAX };
+    let Some(file) = read_known_version(io, &path, verified).await else { return i64::MAX };
     match CleanerCheckpoint::from_file(&file) {
         Ok(found) => {
             if let Some((at, reason)) = found.damage {
-                verified.note_at(&path, at as u64, reason, Advice::NextStart);
+                verified.report_at(&path, at as u64, reason, Advice::NextStart);
             }
             found.checkpoint.gaps_below
         }
         Err(error) => {
-            verified.note(&path, error.to_string(), Advice::NextStart);
+            verified.report(&path, error.to_string(), Advice::NextStart);
             i64::MAX
         }
     }
@@ -144,21 +150,21 @@ async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64
 
 async fn snapshot(io: &Io, dir: &Path, upto: i64, verified: &mut Verified) {
     let path = names::snapshot(dir, upto);
-    let Some(file) = whole(io, &path, STATE_BYTES_MAX, verified).await else { return };
+    let Some(file) = read_or_report(io, &path, STATE_BYTES_MAX, verified).await else { return };
     match envelope::decode(Kind::Snapshot, &file).map(|payload| payload.first_chunk::<8>()) {
         Ok(Some(offset)) if i64::from_le_bytes(*offset) == upto => {}
-        Ok(_) => verified.note(&path, "a snapshot of another offset", Advice::NextStart),
-        Err(error) => verified.note(&path, format!("snapshot: {error}"), Advice::NextStart),
+        Ok(_) => verified.report(&path, "a snapshot of another offset", Advice::NextStart),
+        Err(error) => verified.report(&path, format!("snapshot: {error}"), Advice::NextStart),
     }
 }
 
-/// One segment, and what follows it.
+/// A segment to verify, with the base offset of the next.
 struct Segment<'a> {
     io: &'a Io,
     dir: &'a Path,
     base: i64,
     next: Option<i64>,
-    facts: &'a Facts,
+    facts: &'a LogFacts,
 }
 
 impl Segment<'_> {
@@ -167,42 +173,43 @@ impl Segment<'_> {
         let index = if is_indexed { self.index(verified).await } else { None };
         let file = match OpenFile::open(self.io, &path, read_mode(self.io)).await {
             Ok(file) => file,
-            Err(error) => return verified.note_unreadable(&path, &error),
+            Err(error) => return verified.report_unreadable(&path, &error),
         };
-        verified.note_read(file.len);
+        verified.count_read(file.len);
         let fits = index.filter(|index| {
             if index.bytes > file.len {
                 let what = format!("it covers {} bytes of a segment that has {}", index.bytes, file.len);
-                verified.note(&names::index(self.dir, self.base), what, Advice::NextStart);
+                verified.report(&names::index(self.dir, self.base), what, Advice::NextStart);
             }
             index.bytes <= file.len
         });
         if let Err(error) = self.batches(&path, &file, fits, verified).await {
-            verified.note_unreadable(&path, &error);
+            verified.report_unreadable(&path, &error);
         }
     }
 
-    /// The index, if it can be believed.
+    /// Reads the index. An invalid one is a finding.
     async fn index(&self, verified: &mut Verified) -> Option<SegmentIndex> {
         let path = names::index(self.dir, self.base);
-        let file = whole(self.io, &path, INDEX_BYTES_MAX, verified).await?;
+        let file = read_or_report(self.io, &path, INDEX_BYTES_MAX, verified).await?;
         let index = match SegmentIndex::from_file(&file) {
             Ok(index) => index,
             Err(error) => {
-                verified.note(&path, format!("index: {error}"), Advice::NextStart);
+                verified.report(&path, format!("index: {error}"), Advice::NextStart);
                 return None;
             }
         };
         if index.base_offset != self.base {
-            verified.note(&path, format!("index of the segment at {}", index.base_offset), Advice::NextStart);
+            verified.report(&path, format!("index of the segment at {}", index.base_offset), Advice::NextStart);
             return None;
         }
-        // As recovery: our own segments have no gaps, whatever version wrote the index.
+        // As in recovery, a native segment with an index of an older version has no gaps.
         let plain = index.plain || (self.facts.is_native && !SegmentIndex::is_current_version(&file));
         Some(SegmentIndex { plain, ..index })
     }
 
-    /// From `base_offset` on the segment has messages of format 0 or 1: a start converts them, if they are what was written.
+    /// Checks that the next startup can convert the messages of format 0 or 1 that the segment has from `base_offset`
+    /// on.
     async fn old_messages(
         &self,
         path: &Path,
@@ -212,12 +219,12 @@ impl Segment<'_> {
     ) -> io::Result<()> {
         if let Some(Unconverted { position, reason }) = legacy_messages::check(self.io, file, self.base).await? {
             let (bytes, end_offset) = (file.len - position, self.next.unwrap_or(base_offset + 1));
-            verified.note_damage(path, &Damage { position, bytes, base_offset, end_offset, reason });
+            verified.report_damage(path, &Damage { position, bytes, base_offset, end_offset, reason });
         }
         Ok(())
     }
 
-    /// What the index covers, then what comes behind it.
+    /// Verifies the batches that the index covers, and scans those after them.
     async fn batches(
         &self,
         path: &Path,
@@ -235,7 +242,7 @@ impl Segment<'_> {
         if let Some(index) = &index {
             verified.batches += index.batches;
             let found = check_segment(self.io, file, SegmentCheck::whole(index), &mut Unthrottled).await?;
-            found.iter().flatten().for_each(|damage| verified.note_damage(path, damage));
+            found.iter().flatten().for_each(|damage| verified.report_damage(path, damage));
         }
         let recovery_point = self.facts.hints.recovery_point;
         let limits = ScanLimits {
@@ -250,7 +257,7 @@ impl Segment<'_> {
         let known = start.batches;
         let scanned = scan_segment(self.io, file, start, &limits, |_, _| {}).await?;
         verified.batches += scanned.index.batches - known;
-        scanned.damage.iter().for_each(|damage| verified.note_damage(path, damage));
+        scanned.damage.iter().for_each(|damage| verified.report_damage(path, damage));
         let (position, base_offset) = (scanned.index.bytes, scanned.index.end_offset);
         if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.facts.is_native {
             return self.old_messages(path, file, base_offset, verified).await;
@@ -260,7 +267,7 @@ impl Segment<'_> {
         if action == Action::ReadOnly {
             let (bytes, end_offset) = (file.len - position, lost_to.max(base_offset + 1));
             let reason = reason_of(&scanned.stop, end_offset);
-            verified.note_damage(path, &Damage { position, bytes, base_offset, end_offset, reason });
+            verified.report_damage(path, &Damage { position, bytes, base_offset, end_offset, reason });
             if scanned.stop == Stop::EndOfFile {
                 let noted = verified.findings.last_mut();
                 noted.into_iter().for_each(|finding| finding.advice = Advice::RestoreMissing);

@@ -1,7 +1,8 @@
-//! Keeps the records of a journal whose segment is missing at startup, in `-stray` directories. They may exist nowhere else, even
-//! if the missing files are restored later.
+//! Keeps the records of a journal whose segment is missing at startup, in `-stray` directories. They may exist nowhere
+//! else, even if the missing files are restored later.
 //!
-//! Most such records are of deleted topics or expired segments. Only the log directory's owner knows which logs should exist.
+//! Most such records are of deleted topics or expired segments. Only the log directory's owner knows which logs should
+//! exist.
 
 use super::replay::live_records;
 use crate::io::{Op, OpenMode};
@@ -23,53 +24,54 @@ use std::path::PathBuf;
 pub type LogKey = ([u8; 16], i32);
 
 /// The missing segments that a journal has records of, by log and base offset.
-pub(crate) type Unplaced = BTreeSet<(LogKey, i64)>;
+pub(crate) type MissingSegments = BTreeSet<(LogKey, i64)>;
 
-/// The file in a `-stray` directory that takes the records of one missing segment.
-struct Kept {
+/// The file in a `-stray` directory that receives the records of one missing segment.
+struct StrayFile {
     path: PathBuf,
     len: u64,
     /// Batches that end at or below this offset are deleted, or are in the file already.
     next_offset: i64,
 }
 
-/// The logs that miss a segment for another reason than retention, which removes the oldest. Only those segments stay in `unplaced`.
+/// The logs that lack a segment for another reason than retention, which removes the oldest. Only those segments stay
+/// in `missing`.
 pub(crate) async fn affected_logs(
     io: &Io,
-    unplaced: &mut Unplaced,
+    missing: &mut MissingSegments,
     logs: &HashMap<LogKey, PathBuf>,
 ) -> Result<Vec<LogKey>, DataDirError> {
     let mut oldest = HashMap::new();
-    for (log, dir) in logs_of(unplaced).into_iter().filter_map(|log| Some((log, logs.get(&log)?))) {
+    for (log, dir) in logs_of(missing).into_iter().filter_map(|log| Some((log, logs.get(&log)?))) {
         let entries = file_ops::list(io, dir).await.map_err(|error| DataDirError::Io { path: dir.clone(), error })?;
         oldest.extend(names::offsets(&entries, FileKind::Segment).first().map(|base| (log, *base)));
     }
-    unplaced.retain(|(log, base)| oldest.get(log).is_none_or(|oldest| oldest < base));
-    Ok(logs_of(unplaced))
+    missing.retain(|(log, base)| oldest.get(log).is_none_or(|oldest| oldest < base));
+    Ok(logs_of(missing))
 }
 
-fn logs_of(unplaced: &Unplaced) -> Vec<LogKey> {
-    let mut logs = Vec::from_iter(unplaced.iter().map(|(log, _)| *log));
+fn logs_of(missing: &MissingSegments) -> Vec<LogKey> {
+    let mut logs = Vec::from_iter(missing.iter().map(|(log, _)| *log));
     logs.dedup();
     logs
 }
 
-/// Durably copies the `unplaced` batches of the `wanted` logs, from each one's start offset on. Returns where those of each
-/// segment end. A failure leaves no directory.
+/// Durably copies the batches of the `missing` segments of the `wanted` logs, from each log's start offset on. Returns
+/// the end offset of each segment's batches. A failure leaves no directory.
 ///
 /// `wanted` has the directory that a log should have, its start offset, and the label of its stray directory.
 pub(crate) async fn set_aside(
     io: &Io,
     journals: &[(PathBuf, BlockIndex)],
-    unplaced: &Unplaced,
+    missing: &MissingSegments,
     wanted: &BTreeMap<LogKey, (PathBuf, i64, StrayLabel)>,
     window_bytes: usize,
 ) -> Result<Vec<(LogKey, i64)>, DataDirError> {
     let (mut files, mut dirs) = (BTreeMap::new(), Vec::new());
     for (&log, (dir, start, label)) in wanted {
         let stray = strays::new_path(io, dir, Some(*label));
-        for &(_, base) in unplaced.range((log, i64::MIN)..=(log, i64::MAX)) {
-            files.insert((log, base), Kept { path: names::segment(&stray, base), len: 0, next_offset: *start });
+        for &(_, base) in missing.range((log, i64::MIN)..=(log, i64::MAX)) {
+            files.insert((log, base), StrayFile { path: names::segment(&stray, base), len: 0, next_offset: *start });
         }
         dirs.push(stray);
     }
@@ -85,21 +87,21 @@ pub(crate) async fn set_aside(
         return Err(error);
     }
 
-    files.retain(|_, kept| kept.len > 0);
-    for Kept { path, next_offset, .. } in files.values() {
+    files.retain(|_, stray_file| stray_file.len > 0);
+    for StrayFile { path, next_offset, .. } in files.values() {
         tracing::error!(
             "the journal has records up to offset {} whose segment is missing. They are set aside in {}",
             next_offset - 1,
             names::parent(path).display()
         );
     }
-    Ok(files.iter().map(|((log, _), kept)| (*log, kept.next_offset)).collect())
+    Ok(files.iter().map(|((log, _), stray_file)| (*log, stray_file.next_offset)).collect())
 }
 
 async fn copy(
     io: &Io,
     journals: &[(PathBuf, BlockIndex)],
-    files: &mut BTreeMap<(LogKey, i64), Kept>,
+    files: &mut BTreeMap<(LogKey, i64), StrayFile>,
     window_bytes: usize,
 ) -> Result<(), DataDirError> {
     for (path, journal) in journals {
@@ -107,28 +109,28 @@ async fn copy(
         for blocks in live.windows(window_bytes) {
             let window = live.read(io, blocks).await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
             let mut pending: BTreeMap<_, Vec<u8>> = BTreeMap::new();
-            for (place, bytes) in live.records(&window) {
-                let segment = ((place.topic_id, place.partition), place.base);
-                let Some(kept) = files.get_mut(&segment) else { continue };
+            for (header, bytes) in live.records(&window) {
+                let segment = ((header.topic_id, header.partition), header.base);
+                let Some(stray_file) = files.get_mut(&segment) else { continue };
                 for batch in iter_batches(bytes).map_while(Result::ok) {
-                    if batch.next_offset() > kept.next_offset {
-                        kept.next_offset = batch.next_offset();
+                    if batch.next_offset() > stray_file.next_offset {
+                        stray_file.next_offset = batch.next_offset();
                         pending.entry(segment).or_default().extend_from_slice(batch.bytes());
                     }
                 }
             }
 
-            for (segment, kept) in files.iter_mut() {
+            for (segment, stray_file) in files.iter_mut() {
                 let Some(bytes) = pending.remove(segment) else { continue };
-                let appended = kept.append(io, &bytes).await;
-                appended.map_err(|error| DataDirError::Io { path: kept.path.clone(), error })?;
+                let appended = stray_file.append(io, &bytes).await;
+                appended.map_err(|error| DataDirError::Io { path: stray_file.path.clone(), error })?;
             }
         }
     }
     Ok(())
 }
 
-impl Kept {
+impl StrayFile {
     async fn append(&mut self, io: &Io, bytes: &[u8]) -> io::Result<()> {
         let stray = names::parent(&self.path);
         file_ops::make_dir(io, stray).await?;

@@ -1,4 +1,5 @@
-//! At startup, creates the directories and segments whose creation a journal has, so that its batches can be replayed into them.
+//! Replays a journal's creation records at startup: it creates the directories and segment files that its batches
+//! belong in.
 
 use super::replay::live_records;
 use crate::io::OpenMode;
@@ -15,34 +16,38 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Logs that are created concurrently, so that their flushes can be merged.
-const CREATED_AT_ONCE: usize = 32;
+const CREATE_CONCURRENCY: usize = 32;
 
-/// Creates what is missing in the log directory `data`, durably, and removes nothing that has a name. Returns whether the journals had
-/// any creation record.
-pub(crate) async fn recreate(io: &Io, data: &Path, journals: &[(PathBuf, BlockIndex)]) -> Result<bool, DataDirError> {
+/// Durably creates what is missing in `log_dir`, and removes only temporary files. Returns whether the journals had any
+/// creation record.
+pub(crate) async fn recreate(
+    io: &Io,
+    log_dir: &Path,
+    journals: &[(PathBuf, BlockIndex)],
+) -> Result<bool, DataDirError> {
     // A later log with the same name replaces one that was deleted.
     let mut by_dir = BTreeMap::new();
     for (path, file) in journals {
         let creations = live_records(path, file)?.creations.into_iter();
-        by_dir.extend(creations.map(|(place, creation)| (data.join(creation.dir), (place, creation))));
+        by_dir.extend(creations.map(|(header, creation)| (log_dir.join(creation.dir), (header, creation))));
     }
 
-    let create = async |(dir, (place, creation)): &(PathBuf, (RecordHeader, Creation<'_>))| {
-        let created = create(io, dir, place, creation).await;
+    let create = async |(dir, (header, creation)): &(PathBuf, (RecordHeader, Creation<'_>))| {
+        let created = create(io, dir, header, creation).await;
         created.map_err(|error| DataDirError::Io { path: dir.clone(), error })
     };
     let creations = Vec::from_iter(by_dir);
-    let created = file_ops::for_each_file(io, CREATED_AT_ONCE, &creations, create, DataDirError::cause).await;
+    let created = file_ops::for_each_file(io, CREATE_CONCURRENCY, &creations, create, DataDirError::cause).await;
     created.into_iter().collect::<Result<(), _>>().map(|()| !creations.is_empty())
 }
 
-async fn create(io: &Io, dir: &Path, place: &RecordHeader, creation: &Creation<'_>) -> io::Result<()> {
-    let segment = names::segment(dir, place.base);
+async fn create(io: &Io, dir: &Path, header: &RecordHeader, creation: &Creation<'_>) -> io::Result<()> {
+    let segment = names::segment(dir, header.base);
     let exists = file_ops::if_exists(OpenFile::open(io, &segment, OpenMode::Read).await)?.is_some();
     // A first segment gets its name only after its log's identity files are durable.
     let needs_dir = creation.has_new_dir && !exists;
-    match topic_file::read_topic_id(io, dir, place.partition).await?.0 {
-        Some(uid) if uid != place.topic_id => return Ok(()),
+    match topic_file::read_topic_id(io, dir, header.partition).await?.0 {
+        Some(uid) if uid != header.topic_id => return Ok(()),
         // The log was deleted, or the replay reports a directory without an identity.
         None if !needs_dir => return Ok(()),
         Some(_) | None => {}
@@ -50,17 +55,17 @@ async fn create(io: &Io, dir: &Path, place: &RecordHeader, creation: &Creation<'
 
     if needs_dir {
         file_ops::unlink(io, &names::temporary(&segment)).await?;
-        partition_dir::create_partition_dir(io, dir, &place.topic_id, place.partition).await?;
+        partition_dir::create_partition_dir(io, dir, &header.topic_id, header.partition).await?;
     }
     if !exists {
         marks::reached!("engine: a segment was created from the journal");
         drop(OpenFile::open(io, &segment, OpenMode::Write).await?);
     }
-    // Also for one that exists: a killed process may not have flushed its name.
+    // An existing file is flushed too, because a killed process may not have made its directory entry durable.
     file_ops::sync_dir(io, dir).await?;
 
     let marker =
-        creation.has_marker.then(|| markers::path(names::parent(dir), place.topic_id, place.partition, place.base));
+        creation.has_marker.then(|| markers::path(names::parent(dir), header.topic_id, header.partition, header.base));
     markers::create(io, marker.as_deref()).await;
     Ok(())
 }

@@ -1,7 +1,9 @@
-//! At a start: puts what the journals hold into its segments, before anybody looks at these. Doing it twice does no harm: a
-//! record says which bytes lie where, and within the life of a log (see `Place`) no other bytes ever lie there.
+//! Replays the journals into the segments at startup, before the segments are scanned.
+//!
+//! Replay is idempotent. A record says which bytes belong at which position, and no other bytes are ever written there
+//! unless the record was invalidated first.
 
-use super::orphans::{LogKey, Unplaced};
+use super::orphans::{LogKey, MissingSegments};
 use crate::io::{Op, OpenMode};
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
@@ -19,13 +21,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Logs that are filled and flushed side by side: a disk flushes many in little more than the time of one.
-const FILLED_AT_ONCE: usize = 64;
+/// How many logs are written and flushed concurrently. A disk flushes many in little more than the time of one.
+const REPLAY_CONCURRENCY: usize = 64;
 
-/// Records of one segment, ascending in position unless a log was written anew from further down.
+/// The positions and batches of each segment's records, by base offset. The positions ascend, unless the log was
+/// truncated and rewritten.
 type Segments<'a> = BTreeMap<i64, Vec<(u64, &'a [u8])>>;
 
-/// Finds the blocks of a journal that can be replayed; nothing is changed yet.
+/// Indexes and verifies a journal, without changing anything.
 pub(crate) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, BlockIndex), DataDirError> {
     let file = BlockIndex::load(io, &path).await;
     let file = file.and_then(|file| check_journal_version(&path, &file).map(|()| file));
@@ -38,15 +41,16 @@ pub(crate) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, BlockIndex)
 pub(crate) async fn is_lost(io: &Io, path: &Path) -> io::Result<bool> {
     let target = link(io, path).await?.map(|link| link.target);
     // Another user, or a later attempt, may be able to read it.
-    let may_pass = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied || Shortage::of(error).is_some();
+    let is_transient =
+        |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied || Shortage::of(error).is_some();
     match (BlockIndex::read(io, target.as_deref().unwrap_or(path)).await, &target) {
         (Ok(file), _) => check_journal_version(path, &file).map(|()| read_journal(&file).is_err()),
-        (Err(error), Some(_)) if !may_pass(&error) => Ok(true),
+        (Err(error), Some(_)) if !is_transient(&error) => Ok(true),
         (Err(error), _) => Err(error),
     }
 }
 
-/// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.
+/// The records to replay. Fails for a corrupt journal, because the lost part may have held acknowledged records.
 pub(crate) fn live_records<'a>(path: &Path, file: &'a BlockIndex) -> Result<LiveRecords<'a>, DataDirError> {
     let damaged =
         |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
@@ -54,8 +58,8 @@ pub(crate) fn live_records<'a>(path: &Path, file: &'a BlockIndex) -> Result<Live
     live.map_err(damaged)
 }
 
-/// Fills the segments of `logs`, by topic id and partition, durably from `journals`, and returns the segments that are missing. It
-/// fails if one of the `unknown` directories, by partition, may be that of a missing log.
+/// Durably writes the records of `journals` to the segments of `logs`, and returns the segments that are missing. It
+/// fails if a record of a missing log could belong to one of the `unknown` directories, which are keyed by partition.
 ///
 /// It holds `window_bytes` of a journal at a time. Each window costs a flush of the segments that it has records for.
 pub(crate) async fn replay(
@@ -64,34 +68,40 @@ pub(crate) async fn replay(
     logs: &HashMap<([u8; 16], i32), PathBuf>,
     unknown: &HashMap<i32, PathBuf>,
     window_bytes: usize,
-) -> Result<Unplaced, DataDirError> {
-    let mut unplaced = Unplaced::new();
+) -> Result<MissingSegments, DataDirError> {
+    let mut missing_segments = MissingSegments::new();
     for (path, file) in journals {
         let live = live_records(path, file)?;
         let (mut records, mut placed) = (0_usize, 0);
         for blocks in live.windows(window_bytes) {
             let window = live.read(io, blocks).await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
             let mut by_log: BTreeMap<(&PathBuf, LogKey), Segments<'_>> = BTreeMap::new();
-            for (place, bytes) in live.records(&window) {
+            for (header, bytes) in live.records(&window) {
                 records += 1;
-                let log = (place.topic_id, place.partition);
+                let log = (header.topic_id, header.partition);
                 if let Some(dir) = logs.get(&log) {
-                    by_log.entry((dir, log)).or_default().entry(place.base).or_default().push((place.position, bytes));
-                } else if let Some(dir) = unknown.get(&place.partition) {
+                    by_log
+                        .entry((dir, log))
+                        .or_default()
+                        .entry(header.base)
+                        .or_default()
+                        .push((header.position, bytes));
+                } else if let Some(dir) = unknown.get(&header.partition) {
                     return Err(DataDirError::Unplaced { dir: dir.clone(), journal: path.clone() });
                 } else {
-                    unplaced.insert((log, place.base));
+                    missing_segments.insert((log, header.base));
                 }
             }
 
             let by_log = Vec::from_iter(by_log);
-            let fill =
-                async |((dir, _), segments): &((&PathBuf, LogKey), Segments<'_>)| fill_log(io, dir, segments).await;
-            let results = file_ops::for_each_file(io, FILLED_AT_ONCE, &by_log, fill, DataDirError::cause).await;
-            for (((_, log), _), filled) in by_log.iter().zip(results) {
-                let (count, missing) = filled?;
+            let replay_one =
+                async |((dir, _), segments): &((&PathBuf, LogKey), Segments<'_>)| replay_log(io, dir, segments).await;
+            let results =
+                file_ops::for_each_file(io, REPLAY_CONCURRENCY, &by_log, replay_one, DataDirError::cause).await;
+            for (((_, log), _), replayed) in by_log.iter().zip(results) {
+                let (count, missing) = replayed?;
                 placed += count;
-                unplaced.extend(missing.into_iter().map(|base| (*log, base)));
+                missing_segments.extend(missing.into_iter().map(|base| (*log, base)));
             }
         }
         if placed > 0 {
@@ -99,7 +109,7 @@ pub(crate) async fn replay(
         }
         tracing::info!(journal = %path.display(), records, placed, "journal replayed into segments");
     }
-    Ok(unplaced)
+    Ok(missing_segments)
 }
 
 /// Durably removes journals whose records are no longer needed.
@@ -114,16 +124,17 @@ pub(crate) async fn remove(io: &Io, journals: Vec<(PathBuf, BlockIndex)>) -> Res
     Ok(())
 }
 
-/// Puts the records of one log into its segments. Returns how many, and the base offsets of the segments that are missing.
-async fn fill_log(io: &Io, dir: &Path, segments: &Segments<'_>) -> Result<(usize, Vec<i64>), DataDirError> {
+/// Replays the records of one log. Returns how many were written, and the base offsets of the segments that are
+/// missing.
+async fn replay_log(io: &Io, dir: &Path, segments: &Segments<'_>) -> Result<(usize, Vec<i64>), DataDirError> {
     let compacted = compacted_below(io, dir).await;
     let compacted = compacted.map_err(|error| DataDirError::Io { path: dir.join(names::COMPACTED), error })?;
     let (mut placed, mut missing) = (0, Vec::new());
     for (&base, records) in segments {
         let records = Vec::from_iter(records.iter().copied().filter(|(_, bytes)| !is_below(bytes, compacted)));
         let segment = names::segment(dir, base);
-        let filled = fill(io, dir, base, &segment, &records).await;
-        match filled.map_err(|error| DataDirError::Io { path: segment, error })? {
+        let replayed = replay_segment(io, dir, base, &segment, &records).await;
+        match replayed.map_err(|error| DataDirError::Io { path: segment, error })? {
             Some(count) => placed += count,
             // Compaction has merged it into another.
             None if records.is_empty() => {}
@@ -133,9 +144,15 @@ async fn fill_log(io: &Io, dir: &Path, segments: &Segments<'_>) -> Result<(usize
     Ok((placed, missing))
 }
 
-/// Writes `records` into a segment, durably; says how many, or `None` if the segment is missing. What a sealed index covers is
-/// not written again.
-async fn fill(io: &Io, dir: &Path, base: i64, segment: &Path, records: &[(u64, &[u8])]) -> io::Result<Option<usize>> {
+/// Durably writes `records` to a segment, except those that its sealed index covers. Returns how many, or `None` if the
+/// segment is missing.
+async fn replay_segment(
+    io: &Io,
+    dir: &Path,
+    base: i64,
+    segment: &Path,
+    records: &[(u64, &[u8])],
+) -> io::Result<Option<usize>> {
     match OpenFile::open(io, segment, OpenMode::Read).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => drop(opened?),
@@ -147,7 +164,7 @@ async fn fill(io: &Io, dir: &Path, base: i64, segment: &Path, records: &[(u64, &
         return Ok(Some(0));
     }
     let file = OpenFile::open(io, segment, OpenMode::Write).await?;
-    for (at, bytes) in joined(&wanted) {
+    for (at, bytes) in merge_adjacent(&wanted) {
         io.call(Op::WriteV { file: file.id, at, bufs: vec![Slice::from(bytes)] }).await.result?;
     }
     if !marks::planted!("engine: remove the journal before its segments are flushed") {
@@ -156,13 +173,14 @@ async fn fill(io: &Io, dir: &Path, base: i64, segment: &Path, records: &[(u64, &
     Ok(Some(wanted.len()))
 }
 
-/// Below this offset everything was sealed before it was compacted: its places hold other bytes now.
+/// The offset below which the log was sealed and then compacted, so that the positions in journal records no longer
+/// apply.
 async fn compacted_below(io: &Io, dir: &Path) -> io::Result<i64> {
     let found = cleaner_checkpoint::load(io, dir).await?.and_then(Result::ok);
     Ok(found.map_or(i64::MIN, |found| found.checkpoint.gaps_below))
 }
 
-/// True when the batches of a record begin below `offset`.
+/// Whether the batches of a record start below `offset`.
 fn is_below(batches: &[u8], offset: i64) -> bool {
     if marks::planted!("engine: put the journal over what was compacted") {
         return false;
@@ -174,8 +192,8 @@ async fn sealed_bytes(io: &Io, index: &Path) -> u64 {
     read_index(io, index).await.map_or(0, |index| index.bytes)
 }
 
-/// Neighbours as one write each.
-fn joined(records: &[(u64, &[u8])]) -> Vec<(u64, Vec<u8>)> {
+/// Merges adjacent records into one write each.
+fn merge_adjacent(records: &[(u64, &[u8])]) -> Vec<(u64, Vec<u8>)> {
     let mut writes: Vec<(u64, Vec<u8>)> = Vec::new();
     for &(at, bytes) in records {
         match writes.last_mut() {
@@ -193,9 +211,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_become_one_write() {
+    fn adjacent_records_become_one_write() {
         let records: [(u64, &[u8]); 4] = [(0, b"ab"), (2, b"c"), (9, b"j"), (3, b"d")];
         let expected = [(0, b"abc".to_vec()), (9, b"j".to_vec()), (3, b"d".to_vec())];
-        assert_eq!(joined(&records), expected);
+        assert_eq!(merge_adjacent(&records), expected);
     }
 }

@@ -1,0 +1,130 @@
+//! Reads a partition directory for recovery, and removes the files that a crash has left in it.
+
+use super::swaps::{self, SwapOutcome};
+use super::{Repair, topic_id};
+use crate::log::config::LogName;
+use crate::log::dirs::recover_hints::RecoverHints;
+use crate::log::disk::file_ops;
+use crate::log::disk::names::FileKind;
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
+use crate::log::format::epochs::Epochs;
+use crate::log::kafka::checksum_files::TopicSeal;
+use crate::log::kafka::text_files;
+use crate::log::limits::STATE_BYTES_MAX;
+use crate::shard::Io;
+use records::btree::CollectBTree;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The contents of a partition directory.
+#[derive(Default)]
+pub(super) struct Listing {
+    /// The base offset and file length of each segment, ascending.
+    pub(super) segments: Vec<(i64, u64)>,
+    /// Base offsets of the indexes.
+    pub(super) indexes: BTreeSet<i64>,
+    pub(super) snapshots: Vec<i64>,
+    pub(super) uid: Option<[u8; 16]>,
+    pub(super) kafka_epochs: Epochs,
+    /// Ringlog wrote the whole log.
+    pub(super) is_native: bool,
+    pub(super) cleaner_checkpoint: Option<CleanerCheckpoint>,
+    /// It has `ringlog.gaps`.
+    pub(super) has_gaps_file: bool,
+    /// It has `ringlog.checked`.
+    pub(super) is_checked: bool,
+    /// A `.log.swap` file is corrupt, so the log must not take appends.
+    pub(super) has_corrupt_swap: bool,
+    /// What was wrong with files other than segments and indexes.
+    pub(super) report: Vec<Repair>,
+}
+
+impl Listing {
+    /// Whether the segment at `base` may have offset gaps.
+    pub(super) fn may_have_gaps(&self, base: i64) -> bool {
+        !self.is_native || base < self.gaps_below()
+    }
+
+    /// Whether this is an adopted log that was never scanned in full, or that no checkpoint has, because it may have
+    /// been on another broker again.
+    pub(super) fn needs_full_scan(&self, hints: &RecoverHints) -> bool {
+        !self.is_native && (hints.recovery_point.is_none() || !self.is_checked)
+    }
+
+    /// Compaction may have left gaps below this offset.
+    pub(super) fn gaps_below(&self) -> i64 {
+        self.cleaner_checkpoint.map_or(0, |checkpoint| checkpoint.gaps_below)
+    }
+
+    /// Lists the directory, finishes or undoes interrupted compactions, and removes leftover files.
+    pub(super) async fn read(io: &Io, name: &LogName, partition: i32, seal: Option<TopicSeal>) -> io::Result<Listing> {
+        let mut listing = Listing::default();
+        let mut entries = file_ops::list(io, &name.dir).await?;
+        match swaps::resolve(io, &name.dir, &entries, &mut listing.report).await? {
+            SwapOutcome::Unchanged => {}
+            SwapOutcome::Changed => entries = file_ops::list(io, &name.dir).await?,
+            SwapOutcome::Corrupt => listing.has_corrupt_swap = true,
+        }
+        let has_cleaner_checkpoint =
+            entries.iter().any(|entry| FileKind::segment_base(&entry.name) == FileKind::Compacted);
+        listing.cleaner_checkpoint =
+            swaps::load_cleaner_checkpoint(io, &name.dir, has_cleaner_checkpoint, &mut listing.report).await?;
+
+        let mut indexes = Vec::new();
+        for entry in entries.iter().filter(|entry| !entry.is_dir) {
+            let path = name.dir.join(&entry.name);
+            match FileKind::segment_base(&entry.name) {
+                FileKind::Segment(base) => listing.segments.push((base, entry.len)),
+                FileKind::Snapshot(upto) => listing.snapshots.push(upto),
+                FileKind::Leftover | FileKind::Cleaned(_) => file_ops::unlink(io, &path).await?,
+                FileKind::KafkaEpochs => {
+                    let epochs = read_text(io, &path).await?.as_deref().and_then(text_files::leader_epochs);
+                    listing.kafka_epochs = epochs.unwrap_or_default();
+                }
+                FileKind::Gaps => listing.has_gaps_file = true,
+                FileKind::Origin => listing.is_native = true,
+                FileKind::Index(base) => indexes.push((base, path)),
+                FileKind::Checked => listing.is_checked = true,
+                // `settle_moves` found no other directory of this log, so the copy is the log.
+                FileKind::Moved => {
+                    file_ops::unlink(io, &path).await?;
+                    file_ops::sync_dir(io, &name.dir).await?;
+                }
+                FileKind::Metadata | FileKind::Adopted | FileKind::Foreign => {}
+                FileKind::Swap(_) | FileKind::Compacted => {}
+            }
+        }
+
+        let seal = seal.filter(|_| listing.is_native);
+        listing.uid =
+            topic_id::reconcile(io, &name.dir, partition, listing.is_native, seal, &mut listing.report).await?;
+        listing.segments.sort_unstable();
+        listing.indexes = indexes.iter().map(|(base, _)| *base).collect_set();
+        remove_orphan_indexes(io, &name.dir, &listing.segments, indexes).await?;
+        listing.snapshots.sort_unstable();
+        Ok(listing)
+    }
+}
+
+/// Removes the indexes that have no segment. One could be mistaken for the index of a later segment with the same base
+/// offset.
+async fn remove_orphan_indexes(
+    io: &Io,
+    dir: &Path,
+    segments: &[(i64, u64)],
+    indexes: Vec<(i64, PathBuf)>,
+) -> io::Result<()> {
+    let has_segment = |base: i64| segments.binary_search_by_key(&base, |&(segment_base, _)| segment_base).is_ok();
+    let orphans: Vec<_> = indexes.into_iter().filter(|(base, _)| !has_segment(*base)).collect();
+    for (_, path) in &orphans {
+        file_ops::unlink(io, path).await?;
+    }
+    if orphans.is_empty() { Ok(()) } else { file_ops::sync_dir(io, dir).await }
+}
+
+/// Reads a small text file. `None` if it is not UTF-8.
+async fn read_text(io: &Io, path: &Path) -> io::Result<Option<String>> {
+    let bytes = file_ops::read_whole(io, path, STATE_BYTES_MAX).await?;
+    Ok(String::from_utf8(bytes).ok())
+}

@@ -32,7 +32,7 @@ TABLE = {
     "delete.retention.ms": (COMPACTION, "test_tombstones_go_after_their_retention"),
     "file.delete.delay.ms": (HERE, "test_files_of_deleted_segments_stay_for_the_delay"),
     "flush.messages": ("kafka/broker/src/config/durability.rs", "precedence"),
-    "flush.ms": (ENGINE + "life.rs", "weaker_durability_is_said_after_the_write"),
+    "flush.ms": (ENGINE + "basics.rs", "weaker_durability_is_reported_after_the_write"),
     # There is one broker, which has no followers: they are checked, kept and shown.
     "follower.replication.throttled.replicas": (HERE, "test_replication_has_nothing_to_throttle_and_nobody_to_elect"),
     "index.interval.bytes": (HERE, "test_a_full_index_closes_a_segment"),
@@ -45,7 +45,7 @@ TABLE = {
     "message.timestamp.before.max.ms": (HERE, "test_timestamps_lie_within_bounds"),
     "message.timestamp.type": (CONFIGS, "test_batches_are_rebuilt_as_the_topic_says"),
     "min.cleanable.dirty.ratio": ("engine/src/log/maintenance/compact/choose.rs", "how_far_a_pass_reaches"),
-    "min.compaction.lag.ms": (ENGINE + "compaction.rs", "what_is_younger_than_the_lag_stays"),
+    "min.compaction.lag.ms": (ENGINE + "compaction.rs", "records_within_the_min_compaction_lag_stay"),
     "min.insync.replicas": (HERE, "test_replication_has_nothing_to_throttle_and_nobody_to_elect"),
     "preallocate": (HERE, "test_preallocate_reserves_a_segment_and_gives_the_rest_back"),
     "remote.log.copy.disable": (HERE, "test_tiered_storage_is_refused_with_the_reason"),

@@ -1,6 +1,6 @@
-//! Transactions that a Kafka left in a compacted log: aborted records go and take nothing along, a marker goes once nothing of its
-//! transaction is there any more and the owner has forgotten it. Without it the last committed value of a key could go, or a reader
-//! pass over records that count.
+//! Compaction of the transactions that Kafka left in a log. Aborted records are removed and supersede nothing. A marker
+//! is removed once its transaction has no records and the owner no longer lists it. If this breaks, a key's last
+//! committed value could be lost, or a consumer could skip committed records.
 
 use crate::compaction::{append_key, boot, often, read_all};
 use crate::rig::{Rig, UID, world, write_topic_id};
@@ -49,7 +49,7 @@ fn markers(rig: &mut Rig, id: LogId, upto: i64) -> Vec<i64> {
 }
 
 #[test]
-fn markers_go_when_nothing_is_left_of_their_transactions() {
+fn markers_are_removed_once_their_transactions_have_no_records() {
     let world = world(3);
     kafka_folder(&world);
     let (mut rig, id) = boot(&world, often()).with_log("t-0");
@@ -81,7 +81,7 @@ fn markers_go_when_nothing_is_left_of_their_transactions() {
 }
 
 #[test]
-fn a_snapshot_from_before_the_log_was_read_whole_is_not_believed() {
+fn a_snapshot_from_before_the_full_scan_is_discarded() {
     let world = world(4);
     kafka_folder(&world);
     let after_a_snapshot = |is_checked: bool| {
@@ -103,7 +103,7 @@ fn a_snapshot_from_before_the_log_was_read_whole_is_not_believed() {
 
 /// An owner takes a number that has risen for a pass, and forgets what was aborted below it.
 #[test]
-fn kafkas_word_of_what_is_clean_does_not_rise_with_the_log() {
+fn kafkas_first_dirty_offset_does_not_rise_with_the_log() {
     let world = world(5);
     kafka_folder(&world);
     world.write_file("/data/cleaner-offset-checkpoint", b"0\n1\nt 0 1000\n").unwrap();

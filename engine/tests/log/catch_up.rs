@@ -1,4 +1,4 @@
-//! Consumers that lag behind memory: they get everything, and producers do not wait for them.
+//! Consumers that lag behind the tail cache get all records, and producers do not wait for them.
 
 use crate::rig::{limits, new_log, small};
 use engine::log::{LogConfig, LogLimits, Read};

@@ -1,5 +1,5 @@
-//! Compaction against a map of what was appended: the newest record of each key stays, where it was; nothing else comes
-//! back, whatever crashes when. Without it a key's last value could be lost, or a deleted one return.
+//! Compaction, compared with a map of what was appended: the latest record of each key keeps its offset, and no removed
+//! record reappears after any crash.
 
 use crate::rig::{Rig, limits, new_log, small, world};
 use engine::internal::RetentionHold;
@@ -240,7 +240,7 @@ fn run(seed: u64, turns: u64, kill: bool, limits: &LogLimits) -> Model {
 }
 
 #[test]
-fn a_crash_at_any_step_loses_no_last_value_and_brings_nothing_back() {
+fn a_crash_at_any_step_loses_no_latest_value_and_restores_no_deleted_one() {
     let (mut gone, mut buried) = (0, 0);
     for seed in 0..4 {
         for turns in (20..160).step_by(23).chain([300, 500]) {
@@ -252,7 +252,7 @@ fn a_crash_at_any_step_loses_no_last_value_and_brings_nothing_back() {
 }
 
 #[test]
-fn little_memory_for_keys_only_takes_more_passes() {
+fn a_small_key_map_only_takes_more_passes() {
     for seed in 50..53 {
         let limits = LogLimits { clean_keys_bytes: 0, ..often() };
         let model = run(seed, 600, false, &limits);
@@ -278,7 +278,7 @@ pub(crate) fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
 }
 
 #[test]
-fn below_the_active_segment_each_key_is_there_once_and_segments_are_few() {
+fn each_key_remains_once_and_segments_are_merged() {
     let (world, mut rig, id) = new_log(1, config(), often());
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 600, 20);
@@ -319,7 +319,7 @@ fn below_the_active_segment_each_key_is_there_once_and_segments_are_few() {
 }
 
 #[test]
-fn a_policy_that_changes_takes_effect_and_a_switched_off_cleaner_cleans_nothing() {
+fn a_changed_policy_takes_effect_and_a_disabled_cleaner_cleans_nothing() {
     let plain = LogConfig { compact_policy: false, ..config() };
     let (_world, mut rig, id) = new_log(2, plain, often());
     let mut model = Model::default();
@@ -333,7 +333,7 @@ fn a_policy_that_changes_takes_effect_and_a_switched_off_cleaner_cleans_nothing(
 }
 
 #[test]
-fn a_tombstone_stays_for_its_retention_after_the_pass_that_met_it() {
+fn a_tombstone_is_retained_from_the_first_pass_that_sees_it() {
     let (_world, mut rig, id) = new_log(4, LogConfig { delete_retention_ms: 2_000, ..config() }, often());
     let append = |rig: &mut Rig, key: &str, value: Option<&[u8]>| {
         let base = append_key(rig, id, key, value);
@@ -358,7 +358,7 @@ fn a_tombstone_stays_for_its_retention_after_the_pass_that_met_it() {
 }
 
 #[test]
-fn a_log_that_is_compacted_and_deleted_is_both() {
+fn compact_and_delete_policies_both_apply() {
     let both = LogConfig { delete_policy: true, retention_bytes: 20 << 10, ..config() };
     let (_world, mut rig, id) = new_log(5, both, often());
     let mut model = Model::default();
@@ -373,7 +373,7 @@ fn a_log_that_is_compacted_and_deleted_is_both() {
 }
 
 #[test]
-fn what_is_younger_than_the_lag_stays() {
+fn records_within_the_min_compaction_lag_stay() {
     let lag = LogConfig { min_compaction_lag_ms: 3_000, ..config() };
     let (_world, mut rig, id) = new_log(3, lag, often());
     let mut model = Model::default();
@@ -387,7 +387,7 @@ fn what_is_younger_than_the_lag_stays() {
 }
 
 #[test]
-fn its_pace_changes_at_run_time_also_of_a_pass_that_is_under_way() {
+fn a_changed_throttle_applies_to_a_running_pass() {
     // Nothing happens in an hour, and a byte takes a second.
     let limits = LogLimits { clean_backoff_ms: Some(3_600_000), clean_bytes_per_s: 1, ..often() };
     let (_world, mut rig, id) = new_log(5, config(), limits);
@@ -407,7 +407,7 @@ fn its_pace_changes_at_run_time_also_of_a_pass_that_is_under_way() {
 }
 
 #[test]
-fn a_truncation_and_a_deletion_end_a_pass() {
+fn a_truncation_or_a_deletion_aborts_a_pass() {
     for turns in 0..40 {
         let slow = LogLimits { clean_bytes_per_s: 200_000, ..often() };
         let (world, mut rig, id) = new_log(turns, config(), slow);
@@ -455,7 +455,7 @@ fn overwrite(rig: &mut Rig, id: LogId, count: usize) {
 }
 
 #[test]
-fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_committed() {
+fn a_replicated_log_keeps_each_epochs_first_batch_and_uncommitted_records() {
     let (_world, mut rig, id) = new_log(6, LogConfig { delete_policy: true, retention_bytes: 1, ..config() }, often());
     rig.set().mark_replicated(id);
     rig.set().set_retention_hold(id, RetentionHold::Replication, 0);
@@ -474,7 +474,7 @@ fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_com
 }
 
 #[test]
-fn tombstones_stay_beyond_their_retention_while_a_replica_is_away() {
+fn tombstones_stay_beyond_their_retention_while_a_replica_is_offline() {
     let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() }, often());
     let tombstone = append_key(&mut rig, id, "deleted", None);
     for is_away in [true, true, false] {

@@ -1,6 +1,6 @@
-//! Power cuts at every moment. A run appends, truncates, retains and recycles from a seed until the power fails; then the
-//! log is opened again and must hold a prefix of what was appended that covers everything durable, with nothing that was
-//! taken back. Then it goes on and fails again, because recovery's own leftovers are where phantoms come from.
+//! Power cuts at every moment. A seeded run appends, truncates, applies retention and recycles segments until the power
+//! fails. The recovered log must be a prefix of what was appended that includes every durable record and no truncated
+//! one. The run then continues and fails again, because recovery's own leftovers could bring removed records back.
 
 use crate::rig::{DATA, Rig, block_on, has_journal, limits, new_log, recover_all, small, verify, world};
 use engine::io::sim::{Rng, SimWorld};
@@ -169,7 +169,7 @@ pub(crate) fn run(seed: u64, turns: u64, logs: usize, limits: &LogLimits, end: f
 }
 
 #[test]
-fn a_power_cut_at_any_moment_leaves_what_was_durable_and_no_phantom() {
+fn a_power_cut_at_any_moment_keeps_durable_records_and_restores_no_removed_ones() {
     power_cuts(0..3);
 }
 
@@ -188,7 +188,7 @@ fn power_cuts(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn a_kill_at_any_moment_likewise() {
+fn a_kill_at_any_moment_keeps_durable_records_and_restores_no_removed_ones() {
     for seed in 100..104 {
         for turns in (1..120).step_by(7).chain([300]) {
             run(seed, turns, 1, &hot(), SimWorld::kill);
@@ -197,7 +197,7 @@ fn a_kill_at_any_moment_likewise() {
 }
 
 #[test]
-fn a_crash_while_recovering_is_one_crash_more() {
+fn a_crash_during_recovery_is_recovered_from() {
     for seed in 0..20 {
         let mut rng = Rng::new(seed);
         let config = config(&mut rng);
@@ -219,7 +219,7 @@ fn a_crash_while_recovering_is_one_crash_more() {
 
 /// The killed process has named a segment and not flushed its folder; the next one acknowledges a record in it.
 #[test]
-fn a_power_cut_after_a_kill_takes_no_segment_back() {
+fn a_power_cut_after_a_kill_loses_no_segment() {
     for seed in 0..80 {
         let (world, mut rig, id) = new_log(seed, small(), limits());
         rig.append(id, 1, 100).unwrap();

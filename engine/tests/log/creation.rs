@@ -79,7 +79,7 @@ fn a_crash_during_the_replay_loses_no_new_log() {
 }
 
 #[test]
-fn a_start_repeats_what_found_no_descriptor() {
+fn startup_retries_when_it_runs_out_of_file_descriptors() {
     // The first few files are opened one at a time.
     for nth in (20..1500).step_by(97) {
         let (world, rig) = after_first_writes(1);
@@ -120,7 +120,7 @@ fn a_repeated_recovery_still_reports_that_it_truncated_the_log() {
 }
 
 #[test]
-fn a_shutdown_repeats_what_found_no_descriptor() {
+fn shutdown_retries_when_it_runs_out_of_file_descriptors() {
     for nth in 1..10 {
         let (world, mut rig, _) = new_log(1, small(), quiet());
         for partition in 1..=5 {
@@ -133,7 +133,7 @@ fn a_shutdown_repeats_what_found_no_descriptor() {
 }
 
 #[test]
-fn a_shutdown_does_not_wait_for_space_to_name_a_log() {
+fn shutdown_does_not_wait_for_space_to_finish_creating_a_log() {
     let (world, mut rig) = after_first_writes(1);
     world.faults(|faults| faults.fail_nth(OpKind::Rename, 1, libc::ENOSPC));
     let deadline = rig.io.now().plus_millis(10_000);
@@ -154,7 +154,7 @@ fn a_log_that_cannot_write_its_identity_leaves_no_directory() {
 }
 
 #[test]
-fn a_clean_shutdown_names_every_new_log() {
+fn a_clean_shutdown_finishes_creating_every_new_log() {
     let (world, rig) = after_first_writes(1);
     rig.shutdown();
     assert!(!has_journal(&world) && (1..=100).all(|partition| is_named(&world, partition)));
@@ -210,7 +210,7 @@ fn a_deleted_log_does_not_come_back() {
 }
 
 #[test]
-fn deleted_logs_neither_wait_for_their_names_nor_for_the_room_that_they_take_in_the_journal() {
+fn deleting_new_logs_waits_neither_for_their_creation_nor_for_journal_space() {
     let (world, limits) = (world(1), LogLimits { journal_bytes: 128 << 10, ..limits() });
     let mut rig = Rig::simulated(&world, &small(), limits);
     warm_up(&mut rig);
@@ -252,7 +252,7 @@ fn a_lost_segment_is_not_replaced_by_the_part_that_the_journal_has() {
 }
 
 #[test]
-fn an_acknowledged_first_batch_survives_any_failure_to_name_its_log() {
+fn an_acknowledged_first_batch_survives_any_failure_to_create_its_log() {
     let faults = [
         (OpKind::Open, libc::EMFILE),
         (OpKind::Rename, libc::ENOSPC),

@@ -150,7 +150,7 @@ fn a_request_costs_the_same_few_writes_on_any_number_of_shards() {
 }
 
 #[test]
-fn logs_that_wait_for_the_window_gather_direct_commits() {
+fn logs_that_wait_for_the_journal_window_switch_to_direct_commits() {
     let mut process = Process::warmed_up(2, 200);
     (0..200).for_each(|partition| process.append(partition, 30_000));
     process.until("the window is full", |process| process.sum(|rig| rig.set().commit_stats().journal_waits) > 0);
@@ -196,7 +196,7 @@ fn large_journal_blocks_overlap_on_a_slow_disk() {
 }
 
 #[test]
-fn a_truncation_waits_for_a_failed_journal_to_go() {
+fn a_truncation_waits_for_the_removal_of_a_failed_journal() {
     let mut process = Process::warmed_up(2, 4);
     process.world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
     process.append(1, 100);
@@ -212,7 +212,7 @@ fn a_truncation_waits_for_a_failed_journal_to_go() {
 }
 
 #[test]
-fn a_busy_shard_makes_an_idle_one_flush_what_it_has_in_the_journal() {
+fn a_busy_shard_makes_an_idle_one_flush_its_journaled_batches() {
     let mut process = Process::warmed_up(2, 2);
     (0..1_000).for_each(|_| process.write(0, 10_000));
     assert_eq!(process.sum(|rig| rig.set().commit_stats().journal_refusals), 0);
@@ -245,7 +245,7 @@ fn a_failed_block_loses_no_shard_s_batches() {
 }
 
 #[test]
-fn the_journal_goes_with_the_last_shard_that_stops_cleanly() {
+fn the_last_shard_to_stop_cleanly_removes_the_journal() {
     let mut process = Process::warmed_up(2, 2);
     process.world.take_the_clock();
     let stop = |process: &mut Process| {
@@ -282,7 +282,7 @@ fn every_shard_releases_its_preallocated_space_before_an_append_is_refused() {
 }
 
 #[test]
-fn an_idle_log_gives_back_what_it_has_preallocated() {
+fn an_idle_log_releases_its_preallocated_space() {
     let mut process = Process::new(1, 1, &config(), &LogLimits { idle_ms: 100, ..limits() });
     (0..18).for_each(|_| process.write(0, 1_000_000));
     assert!(process.world.used_bytes() > 22_000_000);
@@ -405,7 +405,7 @@ fn give_up_journal(world: &SimWorld, turns: usize) -> Result<(), String> {
 }
 
 #[test]
-fn no_offset_is_reused_after_a_lost_journal_is_given_up_even_at_a_second_attempt() {
+fn accepting_a_lost_journal_reuses_no_offset_even_if_it_is_repeated() {
     for turns in (0..120).step_by(17) {
         let world = crashed_with_an_external_journal();
         assert!(give_up_journal(&world, 100_000).is_err_and(|error| error.contains("intact")));
@@ -430,7 +430,7 @@ fn no_offset_is_reused_after_a_lost_journal_is_given_up_even_at_a_second_attempt
 }
 
 #[test]
-fn a_journal_that_is_given_up_neither_destroys_other_batches_nor_stops_retention() {
+fn accepting_a_lost_journal_neither_destroys_other_batches_nor_stops_retention() {
     let world = crashed_with_an_external_journal();
     let is_ours = |path: &Path| path.to_string_lossy().starts_with("/journals/ours-");
     world.remove_file(world.fs_list().into_iter().find(|(path, _)| is_ours(path)).unwrap().0).unwrap();

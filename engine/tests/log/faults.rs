@@ -1,5 +1,5 @@
-//! Ops that fail. A failed write or flush must never be followed by a success that hides it, and a full disk must cost
-//! nothing that was acknowledged, touch no other log, and pass.
+//! Failing I/O operations. A later success must never hide a failed write or flush. A full disk must lose no
+//! acknowledged record, affect no other log, and be transient.
 
 use crate::rig::{Rig, limits, new_log, small, unscrubbed, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
@@ -51,7 +51,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
 }
 
 #[test]
-fn after_a_failed_flush_reads_stop_at_what_is_durable() {
+fn after_a_failed_flush_reads_stop_at_the_durable_offset() {
     for (synced_writes, kind) in [(false, OpKind::SyncData), (true, OpKind::WriteV)] {
         let (world, mut rig, id) = new_log(1, small(), LogLimits { synced_writes, ..unscrubbed() });
         fill(&mut rig, id, 20);
@@ -68,7 +68,7 @@ fn after_a_failed_flush_reads_stop_at_what_is_durable() {
 }
 
 #[test]
-fn a_full_disk_passes_without_a_restart() {
+fn a_log_resumes_after_a_full_disk_without_a_restart() {
     for seed in 0..8 {
         let world = world(seed);
         let mut rig = boot(&world);

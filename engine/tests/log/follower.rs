@@ -1,5 +1,6 @@
-//! What a follower does to a log: batches at their leader's offsets and epochs, cuts among gaps, and a new beginning. Without it a
-//! start could cut acknowledged batches behind a gap, give one another offset, or bring back what was cut.
+//! A follower's operations on a log: appends at the leader's offsets and epochs, truncation among offset gaps, and full
+//! truncation. If this breaks, recovery could drop acknowledged batches after a gap, give one the wrong offset, or
+//! restore truncated ones.
 
 use crate::rig::{Rig, UID, limits, on_a_new_log, small, world, write_topic_id};
 use engine::io::sim::{OpKind, SimWorld};
@@ -132,7 +133,7 @@ fn a_gap_costs_neither_a_segment_nor_a_flush() {
 }
 
 #[test]
-fn only_a_gap_leaves_a_trace_in_the_folder() {
+fn only_a_gap_creates_the_gaps_file() {
     let (world, mut rig, id) = log_of(1, &PLACES[..2]);
     assert!(world.read_file("/data/t-0/ringlog.gaps").is_err());
     follow(&mut rig, id, &PLACES[2..3]);
@@ -140,7 +141,7 @@ fn only_a_gap_leaves_a_trace_in_the_folder() {
 }
 
 #[test]
-fn bad_batches_are_refused_and_leave_nothing() {
+fn invalid_batches_are_rejected_without_effect() {
     let (_world, mut rig, id) = log_of(1, &PLACES[..4]);
     let mut spoilt = batch((30, 3), 200);
     spoilt[100] ^= 1;
@@ -158,7 +159,7 @@ fn bad_batches_are_refused_and_leave_nothing() {
 }
 
 #[test]
-fn a_torn_base_offset_is_never_believed() {
+fn a_torn_base_offset_is_never_accepted() {
     for seed in 0..100 {
         let (world, mut rig, id) = log_of(seed, &[(2, 1)]);
         // Seven bytes of the next base offset would lie in this sector, and 0x0107 without them is 7.
@@ -173,7 +174,7 @@ fn a_torn_base_offset_is_never_believed() {
 }
 
 #[test]
-fn a_base_offset_that_rots_below_the_checkpoint_is_not_served() {
+fn a_corrupt_base_offset_below_the_checkpoint_is_not_served() {
     let places = [(10, 1), (20, 1), (30, 1)];
     for (at, bit) in (0..3).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
         let (world, rig, _) = log_of(1, &places);
@@ -185,7 +186,7 @@ fn a_base_offset_that_rots_below_the_checkpoint_is_not_served() {
 }
 
 #[test]
-fn one_that_rots_out_of_its_gap_is_refused_by_the_read_and_so_is_a_rotten_epoch() {
+fn a_read_rejects_a_base_offset_outside_its_gap_and_a_corrupt_epoch() {
     // Offset 20 becomes 52, or 2^54 more; epoch 1 becomes 0, 5, or negative.
     for (byte, bit) in [(7, 5), (1, 6), (15, 0), (15, 2), (12, 7)] {
         let (world, mut rig, id) = log_of(1, &[(10, 1), (20, 1), (30, 1), (90, 1)]);
@@ -196,7 +197,7 @@ fn one_that_rots_out_of_its_gap_is_refused_by_the_read_and_so_is_a_rotten_epoch(
 }
 
 #[test]
-fn compaction_does_not_seal_a_rotten_header_anew() {
+fn compaction_does_not_checksum_a_corrupt_header_as_valid() {
     let (world, mut rig, id) = log_of(1, &[(10, 1), (20, 1), (31, 1), (1 << 40, 1)]);
     let path = "/data/t-0/00000000000000000000.log";
     // Offset 20 becomes 22, which fits its gap.
@@ -211,7 +212,7 @@ fn compaction_does_not_seal_a_rotten_header_anew() {
 }
 
 #[test]
-fn a_missing_segment_is_no_gap() {
+fn a_missing_segment_is_not_mistaken_for_a_gap() {
     let (world, rig, _) = log_of(1, &PLACES);
     world.remove_file("/data/t-0/00000000000000000002.log").unwrap();
     let (rig, _) = after_power_cut(&world, rig);
@@ -243,12 +244,12 @@ fn an_epoch_ends_where_either_log_says() {
 }
 
 #[test]
-fn a_cut_into_a_gap_bears_a_crash_at_every_step() {
+fn truncation_into_a_gap_survives_a_crash_at_every_step() {
     at_every_step(|seed| log_of(seed, &PLACES), |rig, id| rig.set().truncate_suffix(id, 25), 21, (0, 21));
 }
 
 #[test]
-fn emptying_bears_a_crash_at_every_step() {
+fn full_truncation_survives_a_crash_at_every_step() {
     let starting_in_a_gap = |seed| {
         let (world, mut rig, id) = log_of(seed, &PLACES[..6]);
         rig.set().advance_start(id, 15);
@@ -277,7 +278,7 @@ fn compacted(seed: u64) -> (SimWorld, Rig, LogId) {
 }
 
 #[test]
-fn a_cut_into_what_was_compacted_bears_a_crash_at_every_step() {
+fn truncation_into_a_compacted_range_survives_a_crash_at_every_step() {
     at_every_step(compacted, |rig, id| rig.set().truncate_suffix(id, 15), 12, (0, 12));
 }
 
@@ -293,7 +294,7 @@ fn kafkas_log(seed: u64) -> (SimWorld, Rig, LogId) {
 }
 
 #[test]
-fn a_power_cut_leaves_no_hole_in_a_log_that_was_kafkas() {
+fn a_power_cut_leaves_no_hole_in_an_adopted_log() {
     let places = [(0, 1), (50, 1), (51, 1), (60, 1)];
     for seed in 0..80 {
         let (world, mut rig, id) = kafkas_log(seed);
@@ -309,7 +310,7 @@ fn a_power_cut_leaves_no_hole_in_a_log_that_was_kafkas() {
 }
 
 #[test]
-fn a_cut_may_fall_between_two_of_kafkas_segments() {
+fn a_truncation_may_fall_between_two_of_kafkas_segments() {
     let (world, mut rig, id) = kafkas_log(1);
     rig.set().truncate_suffix(id, 30);
     rig.until_truncated();
@@ -319,7 +320,7 @@ fn a_cut_may_fall_between_two_of_kafkas_segments() {
 }
 
 #[test]
-fn emptying_outlasts_a_shortage_at_any_step() {
+fn full_truncation_completes_despite_a_shortage_at_any_step() {
     for (places, nth) in [&PLACES[..3], &[]].into_iter().flat_map(|places| (1..=4).map(move |nth| (places, nth))) {
         let (world, mut rig, id) = log_of(1, places);
         world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
@@ -333,7 +334,7 @@ fn emptying_outlasts_a_shortage_at_any_step() {
 }
 
 #[test]
-fn a_gap_outlasts_a_shortage_at_any_step() {
+fn an_append_after_a_gap_survives_a_shortage_at_any_step() {
     for nth in 1..=5 {
         let (world, mut rig, id) = log_of(1, &[]);
         world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::ENOSPC));
@@ -348,7 +349,7 @@ fn a_gap_outlasts_a_shortage_at_any_step() {
 
 /// As a recycled file may hold it, in the value of an old record.
 #[test]
-fn a_batch_behind_a_segment_that_began_without_a_gap_is_cut() {
+fn recovery_truncates_a_gap_in_a_segment_that_began_without_one() {
     let places = [(1 << 40, 1), ((1 << 40) + 1, 1)];
     let (world, rig, _) = log_of(1, &places);
     world.crash();

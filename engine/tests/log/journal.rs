@@ -1,5 +1,5 @@
-//! The journal: small batches of many logs become durable in one file, and nothing of them is lost, brought back or put in the
-//! wrong place by a crash at any moment, in the journal's life or in that of its logs.
+//! The journal: small batches of many logs become durable in one file. No crash loses a batch, restores a removed one,
+//! or replays one to the wrong position.
 
 use crate::crash::{hot, run};
 use crate::rig::{DATA, Rig, has_journal, limits, on_every_driver, small, world};
@@ -72,7 +72,7 @@ fn small_batches_of_many_logs_share_a_write() {
 }
 
 #[test]
-fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle() {
+fn journaled_batches_are_read_from_memory_and_written_back_when_the_log_is_idle() {
     let (_world, mut rig, ids) = warmed_up(2, &small(), journaling(limits()), 1);
     ids.iter().for_each(|&id| rig.check_whole(id));
     rig.pass(200);
@@ -81,7 +81,7 @@ fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle
 }
 
 #[test]
-fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
+fn a_recreated_log_gets_no_records_of_the_earlier_one() {
     for seed in 1..=8 {
         let config = LogConfig { preallocate: true, ..small() };
         let (world, mut rig, ids) = warmed_up(seed, &config, roomy(limits()), 1);
@@ -98,7 +98,7 @@ fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
 }
 
 #[test]
-fn a_log_that_gives_up_fsync_is_cut_while_the_journal_has_its_records() {
+fn a_log_that_switches_off_fsync_can_be_truncated_while_it_has_journal_records() {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
     let (_world, mut rig, ids) = warmed_up(1, &config, roomy(limits()), 3);
     rig.set().set_config(ids[0], LogConfig { durability: Durability::None, ..config });
@@ -126,7 +126,7 @@ fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&Si
 }
 
 #[test]
-fn a_start_that_cannot_read_something_keeps_the_journal_for_the_next() {
+fn a_read_error_at_startup_keeps_the_journal() {
     for nth in 1..=12 {
         check_spoilt_start(nth, |world| {
             world.faults(|faults| faults.fail_nth(OpKind::List, nth, libc::EIO));
@@ -140,7 +140,7 @@ fn a_start_that_cannot_read_something_keeps_the_journal_for_the_next() {
 }
 
 #[test]
-fn so_does_one_that_finds_a_folder_without_its_name() {
+fn a_directory_without_a_topic_id_at_startup_keeps_the_journal() {
     check_spoilt_start(1, |world| {
         let name = world.read_file("/data/t-1/partition.metadata").unwrap();
         world.remove_file("/data/t-1/partition.metadata").unwrap();
@@ -177,7 +177,7 @@ fn a_file_of_a_newer_release_is_refused_and_the_journal_is_kept() {
 }
 
 #[test]
-fn a_log_is_cut_after_its_journal_has_failed() {
+fn a_log_can_be_truncated_after_its_journal_has_failed() {
     let config = LogConfig { preallocate: true, ..small() };
     let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet()), 1);
     assert!(has_journal(&world));
@@ -222,7 +222,7 @@ fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
 }
 
 #[test]
-fn a_log_whose_deletion_a_clean_stop_cuts_short_is_found_whole() {
+fn a_log_whose_deletion_is_interrupted_by_a_clean_shutdown_is_intact() {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
     let (world, mut rig, ids) = warmed_up(1, &config, roomy(limits()), 3);
     world.faults(|faults| faults.fail_nth(OpKind::List, 1, libc::EMFILE));
@@ -251,7 +251,7 @@ fn a_clean_stop_leaves_no_journal() {
 }
 
 #[test]
-fn a_power_cut_at_any_moment_leaves_what_was_durable_and_no_phantom() {
+fn a_power_cut_at_any_moment_keeps_durable_records_and_restores_no_removed_ones() {
     let mut used = 0;
     for seed in 0..16 {
         for turns in (150..450).step_by(27).chain([900]) {
@@ -262,7 +262,7 @@ fn a_power_cut_at_any_moment_leaves_what_was_durable_and_no_phantom() {
 }
 
 #[test]
-fn a_kill_at_any_moment_likewise() {
+fn a_kill_at_any_moment_keeps_durable_records_and_restores_no_removed_ones() {
     for seed in 100..104 {
         for turns in (150..400).step_by(31) {
             run(seed, turns, LOGS, &journaling(hot()), SimWorld::kill);

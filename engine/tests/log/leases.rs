@@ -1,5 +1,5 @@
-//! Batches that are received where the log will have them: what fails here would let two writers at the same memory, leave a
-//! hole behind a client that died, or copy what need not be copied.
+//! Leases, with which a batch is received straight into the tail cache. If this breaks, two producers write to the same
+//! memory, a disconnected client leaves a hole, or batches are copied needlessly.
 
 use crate::rig::{Rig, batch, limits, on_every_driver, small};
 use engine::log::{AppendInfo, LeasedAppend, LogConfig, LogId};
@@ -67,7 +67,7 @@ fn one_producer_costs_no_copy() {
 }
 
 #[test]
-fn another_producer_revokes_and_pays_nothing() {
+fn another_producer_revokes_a_lease_at_no_cost() {
     on_a_log(|rig, id| {
         let mut first = lease(rig, id).unwrap();
         first.extend_from_slice(&batch(3, 2, LEN - 3, 1000)[..10_000]);
@@ -82,7 +82,7 @@ fn another_producer_revokes_and_pays_nothing() {
 }
 
 #[test]
-fn a_log_with_two_producers_stops_lending_for_a_while() {
+fn a_log_with_two_producers_pauses_its_leases() {
     on_a_log(|rig, id| {
         let revoked = lease(rig, id).unwrap();
         rig.append(id, 1, 100).unwrap();
@@ -97,7 +97,7 @@ fn a_log_with_two_producers_stops_lending_for_a_while() {
 }
 
 #[test]
-fn death_in_the_middle_leaves_no_hole() {
+fn an_abandoned_lease_leaves_no_hole() {
     on_a_log(|rig, id| {
         for appends in [0, 1] {
             let mut room = lease(rig, id).unwrap();
@@ -111,7 +111,7 @@ fn death_in_the_middle_leaves_no_hole() {
 }
 
 #[test]
-fn a_batch_for_the_next_segment_gets_no_room_in_this_one() {
+fn a_batch_that_would_roll_the_segment_gets_no_lease() {
     on_a_log(|rig, id| {
         while let Some(room) = lease(rig, id) {
             assert!(!arrive(rig, id, room).rolled);
@@ -134,7 +134,7 @@ fn a_segment_that_rolls_under_a_lease_takes_a_copy() {
 }
 
 #[test]
-fn a_truncated_log_forgets_what_it_lent() {
+fn a_truncation_revokes_a_lease() {
     on_a_log(|rig, id| {
         rig.write(id, 1, 5000);
         let room = lease(rig, id).unwrap();
@@ -145,7 +145,7 @@ fn a_truncated_log_forgets_what_it_lent() {
 }
 
 #[test]
-fn a_log_without_a_segment_or_a_service_lends_nothing() {
+fn a_log_that_is_empty_or_out_of_service_grants_no_lease() {
     on_a_log(|rig, id| {
         let fresh = rig.create("u-0", roomy());
         assert!(lease(rig, fresh).is_none());
@@ -158,7 +158,7 @@ fn a_log_without_a_segment_or_a_service_lends_nothing() {
 }
 
 #[test]
-fn an_idle_log_gives_its_memory_back_under_a_lease() {
+fn an_idle_log_frees_its_memory_despite_a_lease() {
     on_a_log(|rig, id| {
         rig.until_durable(id);
         let room = lease(rig, id).unwrap();

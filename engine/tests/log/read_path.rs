@@ -1,4 +1,5 @@
-//! Reads of records that have left the tail: what they ask of the disk, by counts, and that no cache serves what it must not.
+//! Reads of records that have left the tail cache: how many disk operations they take, and that no cache serves corrupt
+//! or truncated records.
 
 use crate::recorder::{Recorded, boot, quiet};
 use crate::rig::{Rig, verify};

@@ -198,7 +198,7 @@ fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_hole() {
 }
 
 #[test]
-fn a_salvage_gives_up_only_what_no_replica_has() {
+fn a_salvage_drops_only_batches_that_no_replica_has() {
     let world = stopped();
     world.remove_file(segment(65)).unwrap();
     let (mut rig, id) = boot(&world, &small()).with_log("t-0");

@@ -1,5 +1,5 @@
-//! The door to the log tests: a shard's loop over any driver, batches whose content follows from their offset and timestamp, and
-//! reading everything back from memory or disk.
+//! The harness of the log tests: a shard's event loop on any driver, batches whose contents follow from their offset
+//! and timestamp, and helpers that read everything back from memory or disk.
 
 use engine::internal::Devices;
 use engine::io::glommio::GlommioDriver;

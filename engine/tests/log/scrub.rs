@@ -1,6 +1,6 @@
-//! The scrub: what goes bad on the device while nobody reads it is found, reported with its records, and refused from then
-//! on. What is merely busy (appended, rolled, recycled, cut, removed meanwhile) is never called bad; every test of this
-//! folder checks that, because the rig scrubs without pause.
+//! The scrubber finds corruption in data that no consumer reads, reports the affected offsets, and keeps them from
+//! being served. It never reports a segment that is merely being appended to, rolled, recycled, truncated or deleted.
+//! Every log test checks that, because the harness scrubs continuously.
 
 use crate::rig::{Rig, limits, new_log, small, verify};
 use engine::io::sim::SimWorld;
@@ -34,7 +34,7 @@ fn found(rig: &Rig) -> Vec<(String, u64, std::ops::Range<i64>, String)> {
 }
 
 #[test]
-fn a_flipped_bit_is_found_reported_once_and_refused_for_good() {
+fn a_flipped_bit_is_reported_once_and_never_served_again() {
     for (path, at, position, offset) in [
         (SEALED, 30_500, 30_000, 30),
         (ACTIVE, 10_100, 10_000, 75),
@@ -60,7 +60,7 @@ fn a_flipped_bit_is_found_reported_once_and_refused_for_good() {
 }
 
 #[test]
-fn a_leader_epoch_and_files_beside_the_log_are_looked_at() {
+fn leader_epochs_and_auxiliary_files_are_verified() {
     for (path, at, said) in [
         (SEALED, 30_014, "leader epoch 263, expected 7"),
         ("/data/t-0/00000000000000000000.ridx", 50, "CRC-32C"),
@@ -78,7 +78,7 @@ fn a_leader_epoch_and_files_beside_the_log_are_looked_at() {
 }
 
 #[test]
-fn it_reads_no_faster_than_allowed_and_not_at_all_when_off() {
+fn the_scrubber_obeys_its_rate_limit_and_can_be_disabled() {
     let slow = LogLimits { scrub_bytes_per_s: 64 << 10, ..limits() };
     let (world, mut rig, _) = written(slow);
     // 100,000 bytes and a few files at 64 KiB/s: more than a second a pass.
@@ -99,7 +99,7 @@ fn it_reads_no_faster_than_allowed_and_not_at_all_when_off() {
 }
 
 #[test]
-fn a_stop_does_not_wait_for_it() {
+fn shutdown_does_not_wait_for_the_scrubber() {
     let (world, mut rig, _) = written(LogLimits { scrub_bytes_per_s: 1, ..limits() });
     rig.pass(1000);
     let begin = world.now();

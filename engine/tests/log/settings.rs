@@ -1,4 +1,4 @@
-//! What single settings of a topic do to the files of its log: what fails here is taken from an operator and not acted on.
+//! The effect of individual topic settings on a log's files. If this breaks, a setting is accepted and ignored.
 
 use crate::rig::{Rig, limits, new_log, on_every_driver, small};
 use engine::io::Op;
@@ -61,7 +61,7 @@ fn a_segment_is_rolled_when_an_index_of_kafkas_would_be_full() {
 }
 
 #[test]
-fn preallocate_gives_a_segment_its_space_with_its_first_batch_and_takes_the_rest_back() {
+fn preallocate_reserves_the_whole_segment_and_later_trims_it() {
     on_every_driver(|driver, data| {
         for durability in [Durability::Fsync, Durability::None] {
             let folder = if durability == Durability::Fsync { "t-0" } else { "u-0" };
@@ -89,7 +89,7 @@ fn preallocate_gives_a_segment_its_space_with_its_first_batch_and_takes_the_rest
 }
 
 #[test]
-fn preallocate_on_a_disk_without_the_room_goes_on_with_less() {
+fn preallocate_reserves_less_on_a_nearly_full_disk() {
     let config = LogConfig { segment_bytes: 64 << 20, preallocate: true, ..small() };
     let (world, mut rig, id) = new_log(3, config, LogLimits { journal_bytes: 0, ..limits() });
     world.faults(|faults| faults.capacity = 8 << 20);

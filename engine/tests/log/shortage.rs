@@ -1,5 +1,6 @@
-//! Errors that pass: no descriptors, inodes, room or memory for the moment. Whatever meets them refuses, no other log hears of it, and
-//! everything takes records again once they end, without a restart. A failed flush never passes, whatever its reason.
+//! Transient errors: running out of file descriptors, inodes, disk space or memory. The affected operation fails, other
+//! logs are unaffected, and every log resumes without a restart. A failed flush is never transient, whatever its error
+//! code.
 
 use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, verify, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
@@ -66,7 +67,7 @@ fn survives_a_crash(world: &SimWorld, mut rig: Rig, names: &[&str], case: &str) 
 }
 
 #[test]
-fn a_shortage_of_anything_passes_without_a_restart() {
+fn a_log_resumes_after_any_shortage_without_a_restart() {
     for code in PASSING {
         for journal_flushes_min in [2, u32::MAX] {
             let case = format!("errno {code}, journal from {journal_flushes_min} flushes on");
@@ -89,7 +90,7 @@ fn a_shortage_of_anything_passes_without_a_restart() {
 }
 
 #[test]
-fn any_single_op_may_meet_one() {
+fn any_single_operation_may_hit_a_shortage() {
     let kinds =
         [OpKind::Open, OpKind::Allocate, OpKind::Rename, OpKind::MakeDir, OpKind::SetLen, OpKind::Read, OpKind::List];
     for kind in kinds {
@@ -111,7 +112,7 @@ fn any_single_op_may_meet_one() {
 
 /// A prepared file is written while it gets its name, and may be full before that fails.
 #[test]
-fn a_full_segment_that_gets_no_name_is_dropped() {
+fn a_full_segment_whose_file_cannot_be_created_is_dropped() {
     for (kind, nth) in [OpKind::Open, OpKind::Rename].into_iter().flat_map(|kind| (1..=4).map(move |nth| (kind, nth))) {
         let (world, mut rig, id) = new_log(nth, small(), unscrubbed());
         let is_prepared = (0..1_000).any(|_| {
@@ -129,7 +130,7 @@ fn a_full_segment_that_gets_no_name_is_dropped() {
 
 /// A full disk is no excuse: what such a flush covered may be gone as well.
 #[test]
-fn a_failed_flush_does_not_pass() {
+fn a_failed_flush_is_not_transient() {
     for code in [ENOSPC, EDQUOT, ENOMEM] {
         let world = world(7);
         let mut rig = boot(&world, LogLimits { synced_writes: false, checkpoint_ms: 60_000, ..unscrubbed() });
@@ -156,7 +157,7 @@ fn a_failed_flush_does_not_pass() {
 
 /// ext3, NFS before 4.2, many file systems in user space.
 #[test]
-fn a_file_system_that_reserves_no_space_serves() {
+fn a_file_system_without_fallocate_works() {
     let world = world(5);
     world.faults(|faults| faults.is_without_allocate = true);
     let mut rig = boot(&world, LogLimits { journal_flushes_min: 2, journal_bytes: 128 << 10, ..unscrubbed() });
@@ -178,7 +179,7 @@ fn spares(world: &SimWorld) -> usize {
 
 /// Many segments go at once, of many logs that are all busy: a few files are kept for what comes next, the others leave the disk.
 #[test]
-fn retention_gives_the_room_back() {
+fn retention_frees_disk_space() {
     let world = world(6);
     let mut rig = boot(&world, LogLimits { spare_rate_min: 0, idle_ms: 2_000, ..unscrubbed() });
     let names: Vec<String> = (0..12).map(|n| format!("t-{n}")).collect();
@@ -198,7 +199,7 @@ fn retention_gives_the_room_back() {
 }
 
 #[test]
-fn offsets_go_on_after_retention_has_taken_everything_from_a_full_disk() {
+fn offsets_continue_after_retention_has_emptied_a_log_on_a_full_disk() {
     let (world, mut rig, id) = new_log(1, small(), LogLimits { retention_check_ms: 100, ..unscrubbed() });
     rig.write(id, 22, 3000);
     world.faults(|faults| faults.short_of = ENOSPC);
@@ -271,7 +272,7 @@ fn retention_makes_room_on_a_full_disk() {
 }
 
 #[test]
-fn a_cold_read_waits_for_a_descriptor() {
+fn a_disk_read_waits_for_a_file_descriptor() {
     let (world, mut rig, id) = new_log(1, small(), unscrubbed());
     rig.write_many(id, 100, 1, 1000);
     rig.pass(1_000);

@@ -1,4 +1,4 @@
-//! What the write path asks of the disk, by counts. If one of these breaks, produce latency or write amplification has grown.
+//! How many disk operations the write path takes. If this breaks, produce latency or write amplification has grown.
 
 use crate::recorder::{Recorded, boot, quiet};
 use crate::rig::Rig;

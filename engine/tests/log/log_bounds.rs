@@ -1,5 +1,5 @@
-//! Where a log starts and ends when cuts, raised starts, full disks and crashes meet. What would break without it: a
-//! record that was acknowledged lies below the start of the log that a crash leaves, or behind a hole.
+//! The log start and end offsets when truncation, DeleteRecords, full disks and crashes coincide. If this breaks, an
+//! acknowledged record ends up below the recovered log start offset, or after a hole.
 
 use crate::rig::{Rig, limits, new_log, small, stored_batch, world};
 use engine::io::sim::SimWorld;
@@ -20,7 +20,7 @@ fn at(start: i64, end: i64) -> LogOffsets {
 }
 
 #[test]
-fn the_start_does_not_rise_into_a_suffix_that_waits_to_be_cut() {
+fn the_log_start_does_not_advance_past_a_pending_truncation() {
     let (world, mut rig, id) = new_log(1, small(), recycling());
     rig.write_many(id, 20, 1, 4000);
     rig.append_many(id, 1, 1, 4000);
@@ -36,7 +36,7 @@ fn the_start_does_not_rise_into_a_suffix_that_waits_to_be_cut() {
 }
 
 #[test]
-fn a_start_inside_the_batch_that_is_cut_comes_down_for_good() {
+fn a_log_start_inside_a_truncated_batch_is_lowered_durably() {
     for seed in 0..8 {
         let (world, mut rig, id) = new_log(seed, small(), recycling());
         rig.write_many(id, 20, 3, 1000);
@@ -54,7 +54,7 @@ fn a_start_inside_the_batch_that_is_cut_comes_down_for_good() {
 }
 
 #[test]
-fn a_cut_that_a_crash_interrupts_leaves_a_log_that_starts_before_it_ends() {
+fn an_interrupted_truncation_leaves_the_log_start_at_or_below_the_end() {
     for turns in 0..40 {
         let (world, mut rig, id) = new_log(turns, small(), recycling());
         rig.write_many(id, 20, 3, 1000);
@@ -72,7 +72,7 @@ fn a_cut_that_a_crash_interrupts_leaves_a_log_that_starts_before_it_ends() {
 }
 
 #[test]
-fn what_follows_a_lost_end_is_dropped_though_an_old_index_fits_the_file() {
+fn segments_after_a_lost_tail_are_dropped_although_an_old_index_matches() {
     let (world, mut rig, id) = new_log(1, small(), recycling());
     rig.write_many(id, 10, 1, 1000);
     // The clean stop writes an index of the active segment.
@@ -89,7 +89,7 @@ fn what_follows_a_lost_end_is_dropped_though_an_old_index_fits_the_file() {
 }
 
 #[test]
-fn segments_get_their_names_in_order() {
+fn segment_files_are_created_in_order() {
     let config = LogConfig { segment_bytes: 16 << 10, ..small() };
     for turns in 0..60 {
         let (world, mut rig, id) = new_log(turns, config.clone(), recycling());
@@ -110,7 +110,7 @@ fn segments_get_their_names_in_order() {
 }
 
 #[test]
-fn what_a_full_disk_leaves_counts_as_durable_only_once_it_is_flushed() {
+fn batches_written_before_a_full_disk_are_durable_only_once_flushed() {
     for seed in 0..12 {
         let (world, mut rig, id) = new_log(seed, small(), recycling());
         rig.write(id, 1, 100);
@@ -130,7 +130,7 @@ fn what_a_full_disk_leaves_counts_as_durable_only_once_it_is_flushed() {
 }
 
 #[test]
-fn a_cut_leaves_older_segments_to_be_sealed() {
+fn older_segments_are_still_sealed_after_a_truncation() {
     for seed in 0..12 {
         let (_world, mut rig, id) = new_log(seed, small(), recycling());
         rig.append_many(id, 20, 1, 4000);
@@ -144,7 +144,7 @@ fn a_cut_leaves_older_segments_to_be_sealed() {
 }
 
 #[test]
-fn a_start_that_was_never_flushed_is_not_promised() {
+fn a_log_start_above_the_flushed_offset_is_not_checkpointed() {
     let config = LogConfig { durability: Durability::None, ..small() };
     for seed in 0..12 {
         let (world, mut rig, id) = new_log(seed, config.clone(), recycling());
@@ -160,7 +160,7 @@ fn a_start_that_was_never_flushed_is_not_promised() {
 }
 
 #[test]
-fn nothing_is_retained_beside_the_last_checkpoint_of_a_clean_stop() {
+fn retention_does_not_race_the_last_checkpoint_of_a_clean_shutdown() {
     for seed in 0..30 {
         let world = world(seed);
         world.faults(|faults| faults.disk_latency_ns = 100_000..20_000_000);
@@ -181,7 +181,7 @@ fn nothing_is_retained_beside_the_last_checkpoint_of_a_clean_stop() {
 }
 
 #[test]
-fn a_log_that_was_idle_keeps_its_space_at_a_start_unless_something_lies_in_it() {
+fn recovery_keeps_an_idle_logs_preallocated_space_if_it_is_zeroed() {
     let segment = Path::new("/data/t-0/00000000000000000000.log");
     let (world, mut rig, mut id) = new_log(3, small(), limits());
     let len = || world.fs_list().into_iter().find(|(path, _)| path == segment).map(|(_, len)| len);

@@ -1,4 +1,4 @@
-//! A log's ordinary life over every driver: what fails here would lose or invent records without any crash.
+//! A log's basic operations on every driver. If this breaks, records are lost or invented without any crash.
 
 use crate::rig::{
     Rig, UID, limits, new_log, on_a_log_with, on_a_new_log, on_every_driver, small, stored_batch, verify, world,
@@ -134,7 +134,7 @@ fn a_timestamp_finds_its_batch() {
 }
 
 #[test]
-fn a_suffix_is_removed_and_written_anew() {
+fn a_truncated_suffix_can_be_rewritten() {
     on_a_new_log(|mut rig, id, reboot| {
         for to in [250, 101, 37, 0] {
             while rig.set().offsets(id).end < 300 {
@@ -252,7 +252,7 @@ fn a_log_whose_records_are_all_old_keeps_its_end() {
 }
 
 #[test]
-fn a_deleted_log_goes_and_its_name_is_free_at_once() {
+fn a_deleted_log_frees_its_directory_name_at_once() {
     on_a_new_log(|mut rig, old, reboot| {
         rig.append_many(old, 40, 1, 5000);
         rig.turn();
@@ -268,7 +268,7 @@ fn a_deleted_log_goes_and_its_name_is_free_at_once() {
 }
 
 #[test]
-fn a_log_ends_in_the_directory_that_was_asked_for_last() {
+fn a_moved_log_ends_up_in_the_last_requested_directory() {
     let [here, there] = ["/data", "/data2"].map(Path::new);
     // The cancellation arrives at each step of the move, and a new move at some steps of the cancellation.
     for turns in 0..150 {
@@ -301,7 +301,7 @@ fn a_log_ends_in_the_directory_that_was_asked_for_last() {
 }
 
 #[test]
-fn snapshots_come_back_with_what_follows_them() {
+fn recovery_returns_a_snapshot_and_the_batches_after_it() {
     on_a_new_log(|mut rig, id, reboot| {
         for n in 0..60 {
             rig.append(id, 1, 4000).unwrap();
@@ -326,7 +326,7 @@ fn snapshots_come_back_with_what_follows_them() {
 
 /// State at an offset that retention has passed says nothing of what came after it.
 #[test]
-fn a_snapshot_that_the_log_has_left_behind_is_not_handed_back() {
+fn a_snapshot_below_the_first_segment_is_not_returned() {
     on_a_new_log(|mut rig, id, reboot| {
         for n in 0..60 {
             rig.append(id, 1, 4000).unwrap();
@@ -353,7 +353,7 @@ fn a_snapshot_that_the_log_has_left_behind_is_not_handed_back() {
 }
 
 #[test]
-fn epochs_are_known_and_survive() {
+fn leader_epochs_survive_a_restart() {
     on_a_new_log(|mut rig, id, reboot| {
         rig.write_many(id, 60, 1, 4000);
         assert_eq!(rig.set().end_offset_for_epoch(id, 9), Some((7, 60)));
@@ -365,7 +365,7 @@ fn epochs_are_known_and_survive() {
 }
 
 #[test]
-fn weaker_durability_is_said_after_the_write() {
+fn weaker_durability_is_reported_after_the_write() {
     on_every_driver(|driver, data| {
         for durability in [Durability::None, Durability::Interval { ms: 20 }] {
             let config = LogConfig { durability, ..small() };
@@ -415,7 +415,7 @@ fn files_are_what_kafka_reads() {
 }
 
 #[test]
-fn a_segment_that_somebody_put_back_is_not_replaced() {
+fn a_segment_that_an_operator_restored_is_not_overwritten() {
     let (world, mut rig, id) = new_log(3, small(), limits());
     let (segment, yesterday) = (format!("/data/t-0/{:020}.log", 0), b"records of yesterday");
     write_topic_id(&world, UID);

@@ -1,5 +1,6 @@
-//! What compaction puts in the place of segments, met by a start: half done, finished, with leftovers of an earlier pass, without its
-//! index, behind an older checkpoint. Without it a start could undo a replacement whose originals are gone, or serve half of one.
+//! Recovery of compaction's segment swaps: interrupted, finished, with leftovers of an earlier pass, without an index,
+//! and with an older checkpoint. If this breaks, recovery could undo a swap whose inputs are gone, or serve half of
+//! one.
 
 use crate::compaction::{Model, append_key, boot, config, often, read_all, settled};
 use crate::rig::{Rig, UID, new_log, world, write_topic_id};
@@ -40,7 +41,7 @@ fn offsets_after(world: &SimWorld) -> (Vec<i64>, Vec<String>, bool) {
 }
 
 #[test]
-fn what_kafka_left_half_done_is_finished_or_undone() {
+fn kafkas_interrupted_swap_is_finished_or_undone() {
     let with = |files: &[(&str, i64, Vec<u8>)]| {
         let world = world(6);
         kafka_folder(&world);
@@ -65,7 +66,7 @@ fn what_kafka_left_half_done_is_finished_or_undone() {
 }
 
 #[test]
-fn a_start_between_any_two_steps_of_a_replacement_finishes_it() {
+fn recovery_finishes_a_swap_that_was_interrupted_at_any_step() {
     let batches = kafka_folder(&world(7));
     let compacted = batches[5].clone();
     for gone in [false, true] {
@@ -96,7 +97,7 @@ fn append_pair(rig: &mut Rig, id: LogId, leader_epoch: i32) -> i64 {
 }
 
 #[test]
-fn epochs_are_known_after_a_pass_whatever_has_become_of_indexes() {
+fn leader_epochs_survive_a_pass_with_or_without_indexes() {
     // No scrub, which would make the lost index again.
     let limits = LogLimits { scrub_interval_ms: 1 << 40, ..often() };
     let (world, mut rig, id) = new_log(8, LogConfig { compact_policy: false, ..config() }, limits);
@@ -115,7 +116,7 @@ fn epochs_are_known_after_a_pass_whatever_has_become_of_indexes() {
 }
 
 #[test]
-fn what_an_earlier_pass_left_behind_does_not_undo_a_later_one() {
+fn leftovers_of_an_earlier_pass_do_not_undo_a_later_one() {
     for turns in 0..30 {
         let (world, mut rig, id) = new_log(9, LogConfig { compact_policy: false, ..config() }, often());
         let mut model = Model::default();
@@ -132,7 +133,7 @@ fn what_an_earlier_pass_left_behind_does_not_undo_a_later_one() {
 }
 
 #[test]
-fn a_checkpoint_that_is_older_than_a_pass_finds_no_fault_with_what_that_left() {
+fn a_checkpoint_from_before_a_pass_does_not_report_its_output_as_corrupt() {
     let mut finished = 0;
     for turns in 30..90 {
         let (world, mut rig, id) = new_log(10, config(), LogLimits { checkpoint_ms: 1_000, ..often() });

@@ -1,4 +1,4 @@
-//! A new log whose name is still that of a deleted topic's folder, which another shard takes away.
+//! Creating a log while a deleted topic's directory still has its name, and another shard is about to rename it.
 
 use crate::compaction::boot;
 use crate::rig::{limits, small, world, write_topic_id};
@@ -6,7 +6,7 @@ use engine::io::Op;
 use std::time::Duration;
 
 #[test]
-fn the_old_folder_may_leave_at_any_moment() {
+fn the_old_directory_may_be_renamed_at_any_moment() {
     for step in 0..300 {
         let world = world(step);
         let mut rig = boot(&world, limits());

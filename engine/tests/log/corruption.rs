@@ -1,5 +1,5 @@
-//! Bits that flip and files that are not ours. Rot below what was durable is reported with its place and never served,
-//! never cut; what Kafka left in a folder is tolerated.
+//! Flipped bits, and files that Ringlog did not write. Corruption below the recovery point is reported with its
+//! position, and is never served or truncated. Kafka's files in a partition directory are tolerated.
 
 use crate::rig::{DATA, Rig, UID, limits, new_log, small, stored_batch, verify, write_topic_id};
 use engine::io::sim::SimWorld;
@@ -60,7 +60,7 @@ fn a_flipped_bit_in_a_sealed_segment_is_found_by_the_read() {
 
 /// Base offset and leader epoch lie outside the batch's checksum; magic and length decide how it is read at all.
 #[test]
-fn no_bit_of_a_header_is_served_wrong() {
+fn no_flipped_header_bit_is_served() {
     let world = written(true);
     let sound = world.read_file("/data/t-0/00000000000000000000.log").unwrap();
     for bit in 0..17 * 8 {
@@ -96,7 +96,7 @@ fn adopted() -> SimWorld {
 
 /// One bit of a batch in the segment that a crash left open must not cost what is behind it, nor raise or lower the log's end.
 #[test]
-fn no_bit_of_a_header_below_the_recovery_point_takes_what_is_behind_it() {
+fn no_flipped_header_bit_below_the_recovery_point_truncates_later_batches() {
     for (at, (world, path, begins, count)) in [
         (written(false), "/data/t-0/00000000000000000065.log", 65, 35),
         (adopted(), "/data/t-0/00000000000000000000.log", 0, 20),
@@ -152,7 +152,7 @@ fn a_flipped_last_batch_is_found_at_a_clean_start() {
 
 /// Of a log whose records are all gone only the checkpoint knows where it ends.
 #[test]
-fn offsets_do_not_begin_again_when_a_checkpoint_rots() {
+fn offsets_are_not_reused_when_a_checkpoint_is_corrupt() {
     let world = written(false);
     let (mut rig, id) = boot(&world).with_log("t-0");
     let config = LogConfig { retention_ms: 0, ..small() };
@@ -172,7 +172,7 @@ fn offsets_do_not_begin_again_when_a_checkpoint_rots() {
 
 /// Until its segment has an index, only the checkpoint vouches for it.
 #[test]
-fn a_leader_epoch_that_rots_after_a_crash_is_found() {
+fn a_leader_epoch_that_is_corrupted_after_a_crash_is_detected() {
     let world = written(false);
     world.flip_bit("/data/t-0/00000000000000000065.log", 20_015, 3).unwrap();
     let io = engine::shard::Io::new(Box::new(world.restart()));
@@ -190,7 +190,7 @@ fn a_leader_epoch_that_rots_after_a_crash_is_found() {
 }
 
 #[test]
-fn whose_log_it_is_is_known_twice() {
+fn either_identity_file_restores_the_other() {
     for name in ["partition.metadata", "ringlog.origin"] {
         let world = written(true);
         let path = format!("/data/t-0/{name}");
@@ -209,7 +209,7 @@ fn whose_log_it_is_is_known_twice() {
 }
 
 #[test]
-fn what_older_versions_left_is_sealed_at_the_next_start() {
+fn files_of_older_versions_get_checksums_at_the_next_startup() {
     let world = written(true);
     world.write_file("/data/t-0/ringlog.origin", b"").unwrap();
     let rig = boot(&world);
@@ -232,7 +232,7 @@ fn a_bad_header_below_the_recovery_point_keeps_the_end() {
 }
 
 #[test]
-fn a_lost_or_rotten_index_is_rebuilt() {
+fn a_lost_or_corrupt_index_is_rebuilt() {
     for clean in [false, true] {
         let world = written(clean);
         world.flip_bit("/data/t-0/00000000000000000000.ridx", 40, 1).unwrap();
@@ -254,7 +254,7 @@ fn an_index_without_its_segment_is_removed() {
 }
 
 #[test]
-fn a_folder_that_kafka_wrote_opens_and_serves() {
+fn a_directory_that_kafka_wrote_opens_and_serves() {
     let world = SimWorld::new(6);
     let first: Vec<u8> = (0..10).flat_map(|base| stored_batch(base, 1, 900, 50)).collect();
     let second = stored_batch(20, 1, 900, 60);
@@ -290,7 +290,7 @@ fn a_folder_that_kafka_wrote_opens_and_serves() {
 }
 
 #[test]
-fn what_kafka_closed_cleanly_is_never_cut() {
+fn a_log_that_kafka_closed_cleanly_is_never_truncated() {
     let path = "/data/t-0/00000000000000000000.log";
     for (bit, is_closed) in [(8 * 500, true), (8 * 500, false), (8 * 4, true), (8 * 10 + 1, true), (8 * 11, true)] {
         let world = SimWorld::new(8);
@@ -315,7 +315,7 @@ fn what_kafka_closed_cleanly_is_never_cut() {
 }
 
 #[test]
-fn an_old_message_that_cannot_be_converted_is_named() {
+fn a_legacy_message_that_cannot_be_converted_is_reported() {
     let world = SimWorld::new(7);
     let mut old = vec![0; 100];
     old[16] = 1;
@@ -330,7 +330,7 @@ fn an_old_message_that_cannot_be_converted_is_named() {
 
 /// The end of a log that another broker began is where we reserve space, too.
 #[test]
-fn a_bit_behind_the_end_changes_nothing() {
+fn a_flipped_bit_after_the_log_end_changes_nothing() {
     let kept = stored_batch(0, 1, 900, 50);
     for bit in 0..70 * 8 {
         let world = SimWorld::new(9);
@@ -345,7 +345,7 @@ fn a_bit_behind_the_end_changes_nothing() {
 }
 
 #[test]
-fn a_journal_that_is_none_stops_the_start_untouched() {
+fn an_invalid_journal_fails_startup_and_is_not_modified() {
     let world = SimWorld::new(8);
     world.write_file("/data/.ringlog/journal-0.rjnl", b"records").unwrap();
     let before = world.fs_list();

@@ -1,5 +1,5 @@
-//! A clean end takes as long as its work does. What would break without it: a node that has much to flush ends like a killed one,
-//! or one whose disk is stuck never ends.
+//! A clean shutdown waits as long as it makes progress. If this breaks, a node with much to flush stops like a killed
+//! one, or one with a stuck disk never stops.
 
 use crate::rig::{Rig, limits, small, world};
 use engine::io::sim::SimFaults;
@@ -24,14 +24,14 @@ fn end(disk: impl FnOnce(&mut SimFaults)) -> (Result<(), ShutdownError>, u64) {
 }
 
 #[test]
-fn a_slow_disk_is_waited_for_while_it_gets_something_done() {
+fn shutdown_waits_for_a_slow_disk_while_it_makes_progress() {
     let (ended, took_ms) = end(|faults| faults.disk_latency_ns = 4_000_000..8_000_000);
     assert!(ended.is_ok(), "{ended:?} after {took_ms} ms");
     assert!(took_ms > 2 * PATIENCE_MS, "{took_ms} ms prove nothing");
 }
 
 #[test]
-fn a_stuck_disk_is_not() {
+fn shutdown_does_not_wait_for_a_stuck_disk() {
     let (ended, took_ms) = end(|faults| faults.disk_stuck_until = engine::time::Mono(u64::MAX / 2));
     assert!(matches!(ended, Err(ShutdownError::Stuck)), "{ended:?}");
     assert!((PATIENCE_MS..3 * PATIENCE_MS).contains(&took_ms), "{took_ms} ms");

@@ -1,5 +1,5 @@
-//! Finding records by time where batches say less of their records than is true, as some producers' do and the first release stored
-//! them. If this breaks, `offsetsForTimes` passes over records that are there.
+//! Timestamp lookups in batches whose header understates their max timestamp, as some producers send them and release
+//! 0.1 stored them. If this breaks, `offsetsForTimes` skips records.
 
 use crate::rig::{Rig, limits, on_a_log_with, small};
 use engine::log::{LogConfig, LogId, LogLimits};
@@ -20,7 +20,7 @@ fn append(rig: &mut Rig, id: LogId, first_ms: i64, claimed_ms: i64) {
 }
 
 #[test]
-fn a_time_is_found_whatever_the_batch_claims() {
+fn a_timestamp_is_found_whatever_the_batch_header_claims() {
     let little = LogLimits { tail_cache_bytes: 16 << 10, ..limits() };
     on_a_log_with(LogConfig { segment_ms: i64::MAX, ..small() }, little, |mut rig, id, _| {
         let first_ms = |batch: i64| 1_000_000 + 10 * batch;

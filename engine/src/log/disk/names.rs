@@ -289,7 +289,7 @@ pub(crate) fn checkpoint(log_dir: &Path, shard: u16) -> PathBuf {
     private(log_dir).join(format!("floor-{shard}{CHECKPOINT}"))
 }
 
-/// The checkpoints of all earlier shards, merged at a start.
+/// The checkpoints of all earlier shards, merged at startup.
 pub(crate) fn merged_checkpoint(log_dir: &Path) -> PathBuf {
     private(log_dir).join(format!("floor-merged{CHECKPOINT}"))
 }

@@ -35,7 +35,7 @@ const SLICE_BYTES_PER_US: usize = 128;
 /// Kinds of background work, each with its own credit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Background {
-    /// Reads for consumers and followers that lag behind memory.
+    /// Reads for consumers and followers that lag behind the tail cache.
     CatchUp,
     /// Compaction, scrubbing, repair, moves between log directories, and zeroing a journal.
     Maintenance,

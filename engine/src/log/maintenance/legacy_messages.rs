@@ -1,6 +1,8 @@
-//! Segments with messages of format 0 and 1, which a Kafka before 0.11 wrote and today's still reads. They are written anew, once,
-//! as batches of format 2 with the same offsets: so everything else here knows one format, and Kafka reads them as before. The new
-//! file takes the place of the old one in the steps of compaction, which a crash at any moment leaves whole.
+//! Converts segments with messages of format 0 and 1, which Kafka wrote before 0.11 and still reads.
+//!
+//! They are rewritten once, as batches of format 2 with the same offsets, so that the rest of the engine handles only
+//! one format and Kafka can still read them. The new file replaces the old one by compaction's swap, which is safe
+//! against a crash at any step.
 
 use super::compact::output::Output;
 use super::compact::pass::CleanError;
@@ -20,36 +22,36 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-/// Why a segment stays as it is.
+/// Why a segment cannot be converted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Unconverted {
-    /// Where it cannot be read, in bytes.
+    /// The byte position of the invalid data.
     pub(crate) position: u64,
     /// What is wrong there.
     pub(crate) reason: String,
 }
 
-/// A walk through a segment of any formats that makes batches of all it meets.
+/// Turns the messages and batches of a segment, in any format, into batches of format 2.
 struct Conversion {
     position: u64,
     len: u64,
     upgrade: Upgrade,
-    /// What follows the last whole batch is a torn tail, to be left out.
+    /// Invalid data after the last whole batch is a torn tail, and is dropped.
     may_be_torn: bool,
-    /// Batches that Kafka's consumers cannot read are packed anew.
+    /// Also recompress the batches that Kafka's consumers cannot read.
     for_kafka: bool,
 }
 
-/// What a walk wants next.
+/// The progress of a conversion.
 enum Step {
-    /// At least so many bytes from the position on.
+    /// It needs at least this many bytes from its position on.
     More(usize),
     Done,
 }
 
 impl Conversion {
-    /// Goes through the bytes at the position.
-    fn go(&mut self, mut bytes: &[u8], put: &mut dyn FnMut(&[u8])) -> Result<Step, String> {
+    /// Converts the `bytes` at the position, and passes each resulting batch to `put`.
+    fn convert_next(&mut self, mut bytes: &[u8], put: &mut dyn FnMut(&[u8])) -> Result<Step, String> {
         loop {
             let remaining = self.len - self.position;
             if (bytes.len() as u64) < remaining.min(HEADER_LEN as u64) {
@@ -87,7 +89,7 @@ impl Conversion {
     }
 }
 
-/// Goes through all of a segment, and puts it as batches of format 2 into `out`, where there is one.
+/// Converts a whole segment, and writes the batches to `out`, if there is one.
 async fn convert(
     io: &Io,
     file: &OpenFile,
@@ -96,17 +98,17 @@ async fn convert(
     for_kafka: bool,
     out: &mut Option<(Output, Throttle)>,
 ) -> io::Result<Option<Unconverted>> {
-    let mut walk = Conversion { position: 0, len: file.len, upgrade: Upgrade::new(base), may_be_torn, for_kafka };
+    let mut conversion = Conversion { position: 0, len: file.len, upgrade: Upgrade::new(base), may_be_torn, for_kafka };
     let mut wanted = READ_BYTES;
     loop {
-        let at = walk.position - walk.position % BLOCK_BYTES;
-        let skip = (walk.position - at) as usize;
+        let at = conversion.position - conversion.position % BLOCK_BYTES;
+        let skip = (conversion.position - at) as usize;
         let len = (skip + wanted).next_multiple_of(BLOCK_BYTES as usize);
         let buf = read_at(file, at, len).await?;
         let mut put = |batch: &[u8]| out.iter_mut().for_each(|(out, _)| out.append(batch));
-        let step = walk.go(buf.as_slice().get(skip..).unwrap_or_default(), &mut put);
+        let step = conversion.convert_next(buf.as_slice().get(skip..).unwrap_or_default(), &mut put);
         if let Ok(Step::Done) = step {
-            walk.upgrade.finish(&mut put);
+            conversion.upgrade.finish(&mut put);
         }
         if let Some((out, throttle)) = out {
             out.flush(io, throttle).await.map_err(into_io)?;
@@ -114,19 +116,21 @@ async fn convert(
         match step {
             Ok(Step::More(needed)) => wanted = needed.max(READ_BYTES),
             Ok(Step::Done) => return Ok(None),
-            Err(reason) => return Ok(Some(Unconverted { position: walk.position, reason })),
+            Err(reason) => return Ok(Some(Unconverted { position: conversion.position, reason })),
         }
         io.yield_now().await;
     }
 }
 
-/// Whether a segment could be converted; changes nothing.
+/// Checks whether a segment can be converted, without changing it.
 pub(crate) async fn check(io: &Io, file: &OpenFile, base: i64) -> io::Result<Option<Unconverted>> {
     convert(io, file, base, false, false, &mut None).await
 }
 
-/// Writes the segment at `base` anew in format 2. `may_be_torn` where a crash may have left half a batch at its end. What cannot be
-/// read stays as it was, all of it. With `for_kafka` batches that only we can read are packed anew, too.
+/// Rewrites the segment at `base` in format 2, and returns its new size. A segment with invalid data is left unchanged.
+///
+/// `may_be_torn` allows a partial batch at its end, as after a crash. `for_kafka` also recompresses the batches that
+/// Kafka's consumers cannot read.
 pub(crate) async fn replace(
     io: &Io,
     dir: &Path,
@@ -138,9 +142,10 @@ pub(crate) async fn replace(
     let path = names::segment(dir, base);
     let file = OpenFile::open(io, &path, read_mode(io)).await?;
     let cleaned = names::cleaned(dir, base);
-    // Nobody is served by this shard yet: there is nobody to wait for.
-    let (pace, go_on) = (Rc::new(Cell::new(u64::MAX)), Rc::new(Cell::new(false)));
-    let throttle = Throttle::new(io, Class::new(io, 1), DiskScheduler::default(), pace, Rc::clone(&go_on), go_on);
+    // The shard serves no clients yet, so the conversion is not throttled.
+    let (pace, never_set) = (Rc::new(Cell::new(u64::MAX)), Rc::new(Cell::new(false)));
+    let throttle =
+        Throttle::new(io, Class::new(io, 1), DiskScheduler::default(), pace, Rc::clone(&never_set), never_set);
     let out = Output::create(io, cleaned.clone(), base, interval_bytes).await.map_err(into_io)?;
     let mut out = Some((out, throttle));
     let unconverted = convert(io, &file, base, may_be_torn, for_kafka, &mut out).await;

@@ -32,7 +32,7 @@ const LOG_CONCURRENCY: usize = 16;
 /// has skipped.
 ///
 /// `logs` are the directory, topic id and partition of all that it may have had records of. A missing directory is
-/// created. If this is interrupted, the journal still prevents a start, and it can be repeated.
+/// created. If this is interrupted, the journal still makes startup fail, and the call can be repeated.
 pub async fn accept_journal_loss(
     io: &Io,
     journal: &Path,

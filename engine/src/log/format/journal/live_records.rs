@@ -50,7 +50,7 @@ pub(crate) fn unknown_version(file: &BlockIndex) -> Option<u16> {
     let first_blocks = file.regions.iter().filter_map(|region| region.run.first());
     let nonces = Vec::from_iter(first_blocks.map(|found| found.block.nonce));
 
-    // Inside a region, this could be a producer's bytes, which must not be able to prevent a start.
+    // Inside a region, this could be a producer's bytes, which must not be able to block startup.
     let mut unknown = file.regions.iter().flat_map(|region| &region.unknown);
     unknown.find(|block| block.starts_region || nonces.contains(&block.nonce)).map(|block| block.version)
 }

@@ -62,7 +62,7 @@ impl Location {
         if free / SPACE_SHARE >= bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
-    /// Removes the journal durably. A link goes first, because one without its journal prevents a start.
+    /// Removes the journal durably. A link goes first, because one without its journal makes startup fail.
     pub(crate) async fn remove(&self, io: &Io) -> io::Result<()> {
         file_ops::unlink(io, &self.entry).await?;
         file_ops::sync_dir(io, names::parent(&self.entry)).await?;

@@ -36,7 +36,7 @@ fn markers(rig: &mut Rig, id: LogId, upto: i64) -> Vec<i64> {
     let (mut at, mut found) = (0, Vec::new());
     while at < upto {
         let slices = match rig.fetch(id, at, 1 << 20) {
-            // A pass goes on while we look.
+            // A compaction pass may be running during the read.
             Err(ReadError::Gone) => continue,
             read => read.unwrap(),
         };
@@ -67,7 +67,7 @@ fn markers_are_removed_once_their_transactions_have_no_records() {
     (0..30).for_each(|_| churn(&mut rig));
     assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "another replica has compacted less");
     rig.set().set_peers_first_dirty(id, i64::MAX);
-    // Of the committed transaction a record is there, so its marker stays.
+    // A record of the committed transaction remains, so its marker stays.
     for round in 0.. {
         assert!(round < 200, "markers at {:?}", markers(&mut rig, id, 6));
         churn(&mut rig);
@@ -101,7 +101,7 @@ fn a_snapshot_from_before_the_full_scan_is_discarded() {
     assert_eq!(after_a_snapshot(false), (None, vec![0, 1, 2, 3, 4, 5]));
 }
 
-/// An owner takes a number that has risen for a pass, and forgets what was aborted below it.
+/// The owner takes a higher first dirty offset as evidence of a pass, and forgets the aborted transactions below it.
 #[test]
 fn kafkas_first_dirty_offset_does_not_rise_with_the_log() {
     let world = world(5);

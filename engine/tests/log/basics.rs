@@ -92,7 +92,7 @@ fn old_data_is_read_from_disk() {
             let (base, last) = verify(&slices)[0];
             assert!(base <= from && from <= last, "offset {from} is in {base}..={last}");
         }
-        // A batch that does not fit is not passed over for a smaller one, of the next segment least of all.
+        // A batch that does not fit is not skipped for a smaller one, least of all one in the next segment.
         for from in (0..550).step_by(7) {
             let Read::Disk(plan) = rig.set().read(id, from, 90, i64::MAX, false) else { continue };
             let task = rig.set().read_disk(plan);
@@ -103,7 +103,7 @@ fn old_data_is_read_from_disk() {
             let bases = verify(&found);
             assert!(bases.first().is_none_or(|(base, last)| (*base..=*last).contains(&from)), "{from}: {bases:?}");
         }
-        // An idle log holds no chunk at all, and goes on where it was.
+        // An idle log holds no chunk, and continues at its end.
         rig.until("the idle log to release its tail", |rig| rig.set().tail_cache_bytes() == 0);
         rig.write(id, 1, 700);
         rig.check_whole(id);
@@ -324,7 +324,7 @@ fn recovery_returns_a_snapshot_and_the_batches_after_it() {
     });
 }
 
-/// State at an offset that retention has passed says nothing of what came after it.
+/// A snapshot below the log start offset misses the batches that retention has deleted since.
 #[test]
 fn a_snapshot_below_the_first_segment_is_not_returned() {
     on_a_new_log(|mut rig, id, reboot| {

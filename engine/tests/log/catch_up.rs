@@ -5,8 +5,8 @@ use engine::log::{LogConfig, LogLimits, Read};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// Ten consumers that lag read from disk no faster than a few reads at a time, so that a producer's write never waits for
-/// more than these.
+/// Ten lagging consumers have only a few disk reads in flight at a time, so a producer's write never queues behind
+/// more.
 #[test]
 fn reads_of_lagging_consumers_take_turns() {
     let little = LogLimits { tail_cache_bytes: 16 << 10, scrub_interval_ms: 0, ..limits() };

@@ -66,7 +66,7 @@ pub(crate) fn read_all(rig: &mut Rig, id: LogId) -> Seen {
         let mut at = offsets.start;
         while at < offsets.end {
             match rig.fetch(id, at, 8 << 10) {
-                // A pass goes on while we look.
+                // A compaction pass may be running during the read.
                 Err(ReadError::Gone) => continue,
                 Err(error) => panic!("reading {at} of {offsets:?}: {error}: {:?}", rig.reports),
                 Ok(slices) => match seen.take(&slices) {
@@ -115,7 +115,7 @@ impl Model {
         self.producers.values().copied().collect()
     }
 
-    /// Holds what is read against what was appended; what a crash took is forgotten.
+    /// Compares the log with what was appended, ignoring the records that a crash has lost.
     pub(crate) fn check(&mut self, rig: &mut Rig, id: LogId, label: &str) {
         let offsets = rig.set().offsets(id);
         assert!(offsets.end >= self.durable, "{label}: durable {}, {offsets:?} {:?}", self.durable, rig.reports);
@@ -212,7 +212,8 @@ fn run(seed: u64, turns: u64, kill: bool, limits: &LogLimits) -> Model {
         let id = match rig.logs.get("t-0") {
             Some(&id) => {
                 let end = rig.set().offsets(id).end;
-                // What a crash took is no batch of anybody; its producer's last one before it may be gone by right.
+                // A batch that a crash lost is no producer's last one. The one before it may have been compacted
+                // legitimately.
                 model.producers.retain(|_, last| *last < end);
                 model.check(&mut rig, id, &label);
                 id
@@ -362,7 +363,8 @@ fn compact_and_delete_policies_both_apply() {
     let both = LogConfig { delete_policy: true, retention_bytes: 20 << 10, ..config() };
     let (_world, mut rig, id) = new_log(5, both, often());
     let mut model = Model::default();
-    // Few keys at first: they are compacted, and what is left of them goes with its segment once there is too much.
+    // There are few keys at first. They are compacted, and the remaining records are deleted with their segment once
+    // the log is too large.
     settled(&mut rig, id, &mut model, 100, 3);
     model.check(&mut rig, id, "compacted");
     assert!(model.gone > 100, "{}", model.gone);
@@ -388,7 +390,7 @@ fn records_within_the_min_compaction_lag_stay() {
 
 #[test]
 fn a_changed_throttle_applies_to_a_running_pass() {
-    // Nothing happens in an hour, and a byte takes a second.
+    // The backoff is an hour, and the throttle allows one byte per second.
     let limits = LogLimits { clean_backoff_ms: Some(3_600_000), clean_bytes_per_s: 1, ..often() };
     let (_world, mut rig, id) = new_log(5, config(), limits);
     let mut model = Model::default();

@@ -12,7 +12,8 @@ fn boot(world: &SimWorld) -> Rig {
     rig
 }
 
-/// A world with a log of 100 batches of 1,000 bytes, whose recovery point is known, stopped without a shutdown or with one.
+/// A world with a log of 100 batches of 1,000 bytes, whose recovery point is known, stopped without a shutdown or with
+/// one.
 fn written(clean: bool) -> SimWorld {
     let (world, mut rig, id) = new_log(5, small(), limits());
     rig.write_many(id, 100, 1, 1000);
@@ -72,7 +73,7 @@ fn no_flipped_header_bit_is_served() {
             match rig.fetch(id, at, 500) {
                 Ok(slices) => assert!(at != 30 && verify(&slices) == [(at, at)], "bit {bit}: {at}"),
                 Err(ReadError::Corrupt { .. }) if at > 35 => panic!("bit {bit}: {at} could be read"),
-                // What is behind it is found again by the next entry of the index, 4 KiB on.
+                // The batches after it are found through the next index entry, 4 KiB later.
                 Err(ReadError::Corrupt { position, .. }) => assert!(at >= 30 && position >= 30_000, "bit {bit}: {at}"),
                 Err(other) => panic!("bit {bit}: {other}"),
             }
@@ -81,7 +82,7 @@ fn no_flipped_header_bit_is_served() {
     }
 }
 
-/// A log of ten batches that Kafka wrote and ten of ours behind them in the same segment, stopped without a shutdown.
+/// A log with ten batches that Kafka wrote and ten of Ringlog's in the same segment, stopped without a shutdown.
 fn adopted() -> SimWorld {
     let world = SimWorld::new(7);
     let first: Vec<u8> = (0..10).flat_map(|base| stored_batch(base, 1, 1000, 1000)).collect();
@@ -94,7 +95,7 @@ fn adopted() -> SimWorld {
     world
 }
 
-/// One bit of a batch in the segment that a crash left open must not cost what is behind it, nor raise or lower the log's end.
+/// A flipped bit in the unsealed segment must neither lose the later batches nor change the log end offset.
 #[test]
 fn no_flipped_header_bit_below_the_recovery_point_truncates_later_batches() {
     for (at, (world, path, begins, count)) in [
@@ -122,7 +123,7 @@ fn no_flipped_header_bit_below_the_recovery_point_truncates_later_batches() {
                 for at in begins..end {
                     match rig.fetch(id, at, 500) {
                         Ok(slices) => assert!(at != bad && verify(&slices) == [(at, at)], "{label}: {at}"),
-                        // Of a leader epoch only the checkpoint knows that it is not what it was, not which.
+                        // Only the checkpoint can detect a corrupt leader epoch, and it cannot tell which batch has it.
                         Err(ReadError::Corrupt { .. }) => {
                             assert!(at >= bad || (12..16).contains(&(bit / 8)), "{label}: {at}");
                         }
@@ -150,7 +151,7 @@ fn a_flipped_last_batch_is_found_at_a_clean_start() {
     }
 }
 
-/// Of a log whose records are all gone only the checkpoint knows where it ends.
+/// Only the checkpoint has the end offset of a log without records.
 #[test]
 fn offsets_are_not_reused_when_a_checkpoint_is_corrupt() {
     let world = written(false);
@@ -170,7 +171,7 @@ fn offsets_are_not_reused_when_a_checkpoint_is_corrupt() {
     }
 }
 
-/// Until its segment has an index, only the checkpoint vouches for it.
+/// Until its segment has an index, only the checkpoint protects it.
 #[test]
 fn a_leader_epoch_that_is_corrupted_after_a_crash_is_detected() {
     let world = written(false);
@@ -242,7 +243,8 @@ fn a_lost_or_corrupt_index_is_rebuilt() {
     }
 }
 
-/// Found by a power cut in the middle of a truncation: the next segment that began at its offset was read by it.
+/// A power cut during a truncation can leave such an index, which would be applied to the next segment with its base
+/// offset.
 #[test]
 fn an_index_without_its_segment_is_removed() {
     let world = written(false);
@@ -328,7 +330,7 @@ fn a_legacy_message_that_cannot_be_converted_is_reported() {
     assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
 }
 
-/// The end of a log that another broker began is where we reserve space, too.
+/// An adopted log has preallocated space after its end, too.
 #[test]
 fn a_flipped_bit_after_the_log_end_changes_nothing() {
     let kept = stored_batch(0, 1, 900, 50);

@@ -13,13 +13,13 @@ struct Model {
     batches: Vec<(i64, i64, i64)>,
     durable: i64,
     start: i64,
-    /// A truncation that was asked for and is not yet said to be done.
+    /// A truncation that was requested and is not yet reported as complete.
     truncating: Option<i64>,
     serial: i64,
 }
 
 impl Model {
-    /// An empty log whose batches are told from those of this one.
+    /// An empty log whose batches can be distinguished from this one's.
     fn anew(&self) -> Model {
         Model { serial: self.serial, ..Model::default() }
     }
@@ -49,7 +49,7 @@ impl Model {
         }
     }
 
-    /// Checks a recovered log, and takes its end for the model's.
+    /// Checks a recovered log, and truncates the model to its end.
     fn check(&mut self, rig: &mut Rig, id: LogId, label: &str) {
         let offsets = rig.set().offsets(id);
         let promised = self.truncating.map_or(self.durable, |to| self.durable.min(to - 3));
@@ -59,7 +59,7 @@ impl Model {
         let mut at = offsets.start;
         while at < offsets.end {
             let slices = match rig.fetch(id, at, 64 << 10) {
-                // Retention goes on while we look.
+                // Retention may delete segments during the read.
                 Err(ReadError::Gone) => {
                     seen.clear();
                     at = rig.set().offsets(id).start;
@@ -118,7 +118,7 @@ fn act(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng) {
     for _ in 0..rng.below(4) {
         let most = if rng.below(5) == 0 { 9000 } else { 900 };
         let (records, bytes) = (1 + rng.below(3) as i32, 100 + rng.below(most));
-        // Ends on and near block boundaries are where old bytes could join.
+        // Stale bytes could complete a batch header if the log ends on or near a block boundary.
         let position = rig.set().segments(id).last().map_or(0, |last| last.2);
         let bytes = if rng.below(8) == 0 { (8192 - position % 4096 - rng.below(62)).max(100) } else { bytes };
         let base = rig.set().offsets(id).end;
@@ -217,7 +217,8 @@ fn a_crash_during_recovery_is_recovered_from() {
     }
 }
 
-/// The killed process has named a segment and not flushed its folder; the next one acknowledges a record in it.
+/// The killed process has created a segment without flushing its directory, and the next process acknowledges a record
+/// in it.
 #[test]
 fn a_power_cut_after_a_kill_loses_no_segment() {
     for seed in 0..80 {

@@ -10,7 +10,7 @@ fn boot(world: &SimWorld) -> Rig {
     Rig::simulated(world, &small(), unscrubbed())
 }
 
-/// Appends and turns until the log refuses or `appends` are in.
+/// Appends until the log rejects a batch, or `appends` times.
 fn fill(rig: &mut Rig, id: LogId, appends: usize) -> Option<AppendError> {
     for n in 0..appends {
         if let Err(refused) = rig.append(id, 1, 700 + n % 3000) {
@@ -36,7 +36,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             if fenced {
                 assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "{kind:?} {nth}");
             }
-            // What has not struck by now shall not strike the other log.
+            // A fault that has not been injected by now must not hit the other log.
             world.faults(|faults| *faults = SimFaults::default());
             rig.write(good, 1, 100);
             let mut rig = rig.restart_after(SimWorld::crash, &world);
@@ -82,7 +82,7 @@ fn a_log_resumes_after_a_full_disk_without_a_restart() {
         let offsets = rig.set().offsets(a);
         assert!(rig.events.contains(&LogEvent::Rejected { id: a, from: offsets.end, shortage: Shortage::Room }));
         rig.check_whole(a);
-        // Space that another log has already is still its own.
+        // The other log can still use the space that it has preallocated.
         rig.write(b, 1, 100);
         rig.pass(3000);
         assert_eq!(rig.append(a, 1, 100), Err(AppendError::Short(Shortage::Room)), "still full");

@@ -10,10 +10,10 @@ use records::batch::{BatchBuilder, BatchView};
 /// Offset and leader epoch of a batch of one record.
 type Place = (i64, i32);
 
-/// Gaps within a segment, across a power of 256, and beyond what an index counts.
+/// Gaps within a segment, across a power of 256, and beyond an index's relative offsets.
 const PLACES: [Place; 8] = [(0, 1), (1, 1), (10, 1), (20, 3), (30, 3), (300, 5), (3 << 30, 5), (1 << 62, 6)];
 
-/// A batch of `len` bytes, 200 at least. Keys repeat from ten to ten offsets.
+/// A batch of `len` bytes, at least 200. Keys repeat every ten offsets.
 fn batch((offset, epoch): Place, len: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new().position(offset, epoch);
     builder.append(1000, Some(&[(offset % 10) as u8]), Some(&vec![offset as u8 ^ epoch as u8; len - 71]), &[]);
@@ -31,7 +31,7 @@ fn follow(rig: &mut Rig, id: LogId, places: &[Place]) {
     rig.until_durable(id);
 }
 
-/// Every batch of the log, each held against the bytes that belong to its place.
+/// Every batch of the log, each compared with the bytes that its offset and epoch imply.
 fn held(rig: &mut Rig, id: LogId) -> Vec<Place> {
     rig.map_batches(id, |view| {
         let place = (view.base_offset(), view.leader_epoch());
@@ -47,7 +47,7 @@ fn boot(world: &SimWorld) -> (Rig, LogId) {
     (rig, id)
 }
 
-/// A log of these batches that a checkpoint vouches for.
+/// A log of these batches, all covered by a checkpoint.
 fn log_of(seed: u64, places: &[Place]) -> (SimWorld, Rig, LogId) {
     let world = world(seed);
     let (mut rig, id) = boot(&world);
@@ -67,8 +67,9 @@ fn findings(rig: &mut Rig) -> usize {
     rig.run(async move { engine::log::verify(&io, &data).await }).unwrap().findings.len()
 }
 
-/// Ends the life after each turn of `cut`, by a power cut and by a kill. The log is then a prefix of what it was, with at least
-/// what lies below `keeps`; or it has the start and end `done`. Other batches follow, and survive a power cut.
+/// Stops the process after each turn of `cut`, by a power cut and by a kill. The recovered log must be a prefix of the
+/// original that reaches at least `keeps`, or have the start and end `done`. Batches that are then appended must
+/// survive a power cut.
 fn at_every_step(
     make: impl Fn(u64) -> (SimWorld, Rig, LogId),
     cut: impl Fn(&mut Rig, LogId),
@@ -221,7 +222,7 @@ fn a_missing_segment_is_not_mistaken_for_a_gap() {
 
 #[test]
 fn an_epoch_ends_where_either_log_says() {
-    // Start of the log, epoch, told end; then start, end and last epoch.
+    // The log start, an epoch and its end offset on the leader; then the expected start, end and last epoch.
     for (start, epoch, told_end, expected) in [
         (0, 1, 999, (0, 11, Some(1))),
         (0, 2, 999, (0, 11, Some(1))),

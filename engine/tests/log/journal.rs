@@ -9,7 +9,7 @@ use std::path::Path;
 
 const LOGS: usize = 3;
 
-/// A journal from the second small flush on, so small that it goes round all the time.
+/// A journal that is created at the second small commit, and is so small that it wraps constantly.
 fn journaling(limits: LogLimits) -> LogLimits {
     LogLimits { journal_flushes_min: 2, journal_bytes: 128 << 10, ..limits }
 }
@@ -107,8 +107,8 @@ fn a_log_that_switches_off_fsync_can_be_truncated_while_it_has_journal_records()
     assert!(rig.has_truncated());
 }
 
-/// Cuts the power while the journal has records, and lets `spoil` make a start go wrong. What it returns mends that, and then a
-/// second start must find all records.
+/// Cuts the power while the journal has records, and lets `spoil` make the next startup fail. The function that it
+/// returns undoes that, and a second startup must then find all records.
 fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&SimWorld) -> Mend) {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
     let (world, _rig, _) = warmed_up(seed, &config, roomy(limits()), 3);

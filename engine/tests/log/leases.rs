@@ -32,7 +32,7 @@ fn lease(rig: &mut Rig, id: LogId) -> Option<Buf> {
     rig.set().lease(id, LEN).map(Lease::into_buf)
 }
 
-/// Receives a batch for the log's end as it is now, with a few bytes behind it, and appends it.
+/// Receives a batch into a lease at the log's end, followed by a few other bytes, and appends it.
 fn arrive(rig: &mut Rig, id: LogId, mut room: Buf) -> AppendInfo {
     let base_offset = rig.set().offsets(id).end;
     let have = room.len();

@@ -6,7 +6,7 @@ use engine::io::sim::SimWorld;
 use engine::log::{Durability, LogConfig, LogEvent, LogLimits, LogOffsets};
 use std::path::Path;
 
-/// Removed segments are written again, and no checkpoint comes just in time.
+/// Deleted segments are recycled, and no periodic checkpoint interferes.
 fn recycling() -> LogLimits {
     LogLimits { spare_rate_min: 0, checkpoint_ms: 60_000, ..limits() }
 }
@@ -41,7 +41,7 @@ fn a_log_start_inside_a_truncated_batch_is_lowered_durably() {
         let (world, mut rig, id) = new_log(seed, small(), recycling());
         rig.write_many(id, 20, 3, 1000);
         rig.set().advance_start(id, 58);
-        // The raised start reaches the disk.
+        // The new log start offset is checkpointed.
         rig.pass(50);
         rig.set().truncate_suffix(id, 59);
         rig.until_truncated();
@@ -169,7 +169,7 @@ fn retention_does_not_race_the_last_checkpoint_of_a_clean_shutdown() {
         let mut rig = Rig::simulated(&world, &config, limits);
         let id = rig.create("t-0", config.clone());
         rig.write_many(id, 40, 1, 4000);
-        // Due while the set stops.
+        // Retention becomes due during the shutdown.
         let old = rig.io.wall().0 - 1000 + seed as i64;
         rig.set().set_config(id, LogConfig { retention_ms: old, ..config.clone() });
         let before = rig.set().offsets(id);
@@ -198,13 +198,13 @@ fn recovery_keeps_an_idle_logs_preallocated_space_if_it_is_zeroed() {
         rig.write(id, 1, 100);
         rig.pass(100);
     }
-    // What no append of ours left there would be taken for its continuation.
+    // Foreign bytes there could be mistaken for the log's next batch.
     world.kill();
     world.flip_bit(segment, 8000, 3).unwrap();
     (rig, id) = start();
     assert_eq!(len(), Some(600), "it was cut");
     rig.check_whole(id);
-    // And one that a clean stop cut is cut once more, with what may lie in its last block, before it grows.
+    // A segment that a clean shutdown has trimmed is truncated again before it grows, which clears its last block.
     rig.shutdown();
     (rig, id) = start();
     assert_eq!(len(), Some(600));

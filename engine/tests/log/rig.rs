@@ -23,10 +23,10 @@ use std::path::{Path, PathBuf};
 pub(crate) const DATA: &str = "/data";
 pub(crate) const UID: [u8; 16] = *b"topic-id-16bytes";
 
-/// Turns before a wait is given up: far more than anything here needs.
+/// The turns after which a wait times out, far more than any test needs.
 const TURNS_MAX: usize = 200_000;
 
-/// Snapshot, and base offsets of the batches behind it.
+/// A snapshot, and the base offsets of the batches after it.
 pub(crate) type Recovered = (Option<(i64, Vec<u8>)>, Vec<i64>);
 
 pub(crate) struct Rig {
@@ -34,19 +34,19 @@ pub(crate) struct Rig {
     pub(crate) set: Option<LogSet>,
     pub(crate) events: Vec<LogEvent>,
     pub(crate) data: PathBuf,
-    /// Logs that were there at the start, by folder name.
+    /// The logs that were recovered at startup, by directory name.
     pub(crate) logs: BTreeMap<String, LogId>,
-    /// False while nobody has spoilt anything: then the scrub must find nothing.
+    /// Whether the test has corrupted a file. If not, the scrubber must find nothing.
     pub(crate) tolerates_damage: bool,
     /// What recovery said of each log.
     pub(crate) reports: Vec<String>,
-    /// Topic ids, by folder name.
+    /// Topic ids, by directory name.
     pub(crate) uids: BTreeMap<String, [u8; 16]>,
     /// Last offsets of batches that compaction leaves even without records.
     pub(crate) last_batches: Vec<i64>,
-    /// And of aborted transactions.
+    /// The last offsets of the batches of aborted transactions.
     pub(crate) aborted: Vec<AbortedTransaction>,
-    /// Snapshot and batches behind it that recovery handed back, by folder name.
+    /// The snapshot and later batches that recovery returned, by directory name.
     pub(crate) recovered: BTreeMap<String, Recovered>,
     /// What it was booted with, for a restart.
     settings: (LogConfig, LogLimits),
@@ -133,7 +133,7 @@ impl Rig {
         dirs.extend(empty.iter().map(|path| ShardDir { path: path.into(), incarnation: 1 }));
         let mut rig = Rig::empty(io.clone(), LogSet::new(io, limits.clone(), 0, dirs), data, config, limits);
 
-        // A folder that a crash left before it said whose it is: the node makes such a log anew.
+        // A crash has left this directory without a topic id. The node creates such a log again.
         let is_somebodys = |log: &RecoveredLog| log.uid != [0; 16] || !log.segments().is_empty();
         logs.into_iter().filter(is_somebodys).for_each(|log| rig.adopt(log, config));
         Ok(rig)
@@ -287,7 +287,8 @@ impl Rig {
         self.turn();
     }
 
-    /// Lets `ms` pass, then waits for the background work that began meanwhile, which a real disk can delay without bound.
+    /// Lets `ms` pass, then waits for the background work that began meanwhile, which a real disk can delay without
+    /// bound.
     pub(crate) fn pass_and_finish(&mut self, ms: u64) {
         self.pass(ms);
         self.until("background tasks", |rig| rig.io.tasks_running() == 0);
@@ -496,7 +497,7 @@ pub(crate) fn verify(slices: &[Slice]) -> Vec<(i64, i64)> {
     seen
 }
 
-/// Runs a test over every driver, each with an empty data folder.
+/// Runs a test on every driver, each with an empty log directory.
 pub(crate) fn on_every_driver(test: impl Fn(&dyn Fn() -> Box<dyn Driver>, &Path)) {
     let world = world(1);
     test(&|| Box::new(world.restart()), Path::new("/data"));
@@ -517,7 +518,8 @@ pub(crate) fn on_every_driver(test: impl Fn(&dyn Fn() -> Box<dyn Driver>, &Path)
     }
 }
 
-/// Runs a test on the empty log `t-0` over every driver. Its third argument boots again on the same directory, with [`small`].
+/// Runs a test on the empty log `t-0` over every driver. Its third argument boots again on the same directory, with
+/// [`small`].
 pub(crate) fn on_a_log_with(config: LogConfig, limits: LogLimits, test: impl Fn(Rig, LogId, &dyn Fn() -> Rig)) {
     on_every_driver(|driver, data| {
         let boot = || Rig::boot(driver(), data, &small(), limits.clone());

@@ -9,7 +9,7 @@ use engine::log::{LogEvent, LogId, LogLimits, ReadError};
 const SEALED: &str = "/data/t-0/00000000000000000000.log";
 const ACTIVE: &str = "/data/t-0/00000000000000000065.log";
 
-/// A log of 100 batches of 1,000 bytes with a snapshot, whose memory was given back.
+/// A log of 100 batches of 1,000 bytes with a snapshot, whose tail cache was evicted.
 fn written(limits: LogLimits) -> (SimWorld, Rig, LogId) {
     let (world, mut rig, id) = new_log(11, small(), limits);
     rig.tolerates_damage = true;
@@ -48,7 +48,7 @@ fn a_flipped_bit_is_reported_once_and_never_served_again() {
         let seen = found(&rig);
         let [(file, place, offsets, _)] = &seen[..] else { panic!("{seen:?}") };
         assert_eq!((file.as_str(), *place, offsets.clone()), (path, position, offset..offset + 1));
-        // A device that thinks better of it later is not believed.
+        // The range stays unreadable even if the device later returns the original bytes.
         world.flip_bit(path, at, 5).unwrap();
         match rig.fetch(id, offset, 500) {
             Err(ReadError::Corrupt { base_offset, .. }) => assert_eq!(base_offset, offset),

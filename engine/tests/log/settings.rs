@@ -32,7 +32,7 @@ fn fill(rig: &mut Rig, id: LogId, timestamp: impl Fn(i64) -> i64) {
 fn a_segment_is_rolled_when_an_index_of_kafkas_would_be_full() {
     on_every_driver(|driver, data| {
         let mut rig = Rig::boot(driver(), data, &small(), limits());
-        // 120 bytes are ten entries of times, one of them for the roll, and fifteen of offsets.
+        // 120 bytes hold ten time index entries, one of them reserved for the roll, or fifteen offset index entries.
         let config = LogConfig { segment_index_bytes: 120, index_interval_bytes: 900, segment_ms: i64::MAX, ..small() };
         let (rising, same) = (rig.create("rising-0", config.clone()), rig.create("same-0", config.clone()));
         let roomy = rig.create("roomy-0", LogConfig { segment_index_bytes: 10 << 20, ..config.clone() });

@@ -13,7 +13,7 @@ fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
     Rig::simulated(world, &small(), limits)
 }
 
-/// A log of the partition that its name says: what the journal holds is told apart by that.
+/// Creates a log with the partition number in its name, by which journal records are attributed.
 fn create(rig: &mut Rig, name: &str, config: LogConfig) -> LogId {
     let partition = name.rsplit('-').next().and_then(|number| number.parse().ok());
     let id = rig.create_partition(name, partition.unwrap(), config);
@@ -21,7 +21,7 @@ fn create(rig: &mut Rig, name: &str, config: LogConfig) -> LogId {
     id
 }
 
-/// Appends here and there, also past the ends of segments; refusals are fine.
+/// Appends to various logs, also past segment ends. Appends may be rejected.
 fn try_all(rig: &mut Rig, ids: &[LogId], rounds: usize) {
     for round in 0..rounds {
         for &id in ids {
@@ -34,9 +34,9 @@ fn try_all(rig: &mut Rig, ids: &[LogId], rounds: usize) {
     }
 }
 
-/// Every log takes records, is whole, and nobody went out of service.
+/// Checks that every log takes appends and is complete, and that none went offline.
 fn everything_works(rig: &mut Rig, ids: &[LogId], case: &str) {
-    // Nothing leaves while it is read.
+    // No segment is deleted during the read.
     ids.iter().for_each(|&id| rig.set().set_config(id, small()));
     rig.pass(5_000);
     for &id in ids {
@@ -51,7 +51,7 @@ fn everything_works(rig: &mut Rig, ids: &[LogId], case: &str) {
     assert_eq!(fenced, None, "{case}");
 }
 
-/// What was promised is there after a power cut.
+/// Every acknowledged record survives a power cut.
 fn survives_a_crash(world: &SimWorld, mut rig: Rig, names: &[&str], case: &str) {
     let ids: Vec<LogId> = names.iter().map(|name| rig.logs[*name]).collect();
     let ends: Vec<i64> = ids.iter().map(|&id| rig.set().offsets(id).durable).collect();
@@ -110,7 +110,7 @@ fn any_single_operation_may_hit_a_shortage() {
     }
 }
 
-/// A prepared file is written while it gets its name, and may be full before that fails.
+/// A spare file is written while it is being renamed, and may be full before the rename fails.
 #[test]
 fn a_full_segment_whose_file_cannot_be_created_is_dropped() {
     for (kind, nth) in [OpKind::Open, OpKind::Rename].into_iter().flat_map(|kind| (1..=4).map(move |nth| (kind, nth))) {
@@ -128,7 +128,7 @@ fn a_full_segment_whose_file_cannot_be_created_is_dropped() {
     }
 }
 
-/// A full disk is no excuse: what such a flush covered may be gone as well.
+/// This holds for `ENOSPC` too: the data that the flush covered may be lost.
 #[test]
 fn a_failed_flush_is_not_transient() {
     for code in [ENOSPC, EDQUOT, ENOMEM] {
@@ -165,7 +165,7 @@ fn a_file_system_without_fallocate_works() {
     try_all(&mut rig, &ids, 200);
     ids.iter().for_each(|id| rig.until_durable(*id));
     assert!(!has_journal(&world), "filling segments behind it could meet a full disk");
-    // There is no space of its own that a log could count on, so writes find the disk full.
+    // No space is preallocated, so it is the writes that find the disk full.
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, ENOSPC));
     try_all(&mut rig, &ids, 20);
     everything_works(&mut rig, &ids, "no allocate");
@@ -177,7 +177,7 @@ fn spares(world: &SimWorld) -> usize {
     files.iter().filter(|(path, _)| path.starts_with("/data/.ringlog/spare")).count()
 }
 
-/// Many segments go at once, of many logs that are all busy: a few files are kept for what comes next, the others leave the disk.
+/// Retention deletes many segments of many busy logs at once. A few files are recycled, and the others are removed.
 #[test]
 fn retention_frees_disk_space() {
     let world = world(6);
@@ -189,7 +189,7 @@ fn retention_frees_disk_space() {
     let before = world.used_bytes();
     ids.iter().for_each(|id| rig.set().set_config(*id, LogConfig { retention_bytes: 64 << 10, ..small() }));
     rig.pass(400);
-    // Eight for all of them, and what each has ready for its very next segment.
+    // Eight recycled files for all logs, plus each log's spare file for its next segment.
     let kept = spares(&world);
     assert!((1..=8 + ids.len()).contains(&kept), "{kept} files wait for later segments");
     assert!(world.used_bytes() < before / 3, "{} of {before} bytes are still there", world.used_bytes());
@@ -249,7 +249,7 @@ fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
     assert_eq!((found.start, found.end), (end - 1, end));
 }
 
-/// A disk that has no room left even for a checkpoint.
+/// A disk without space even for a checkpoint.
 #[test]
 fn retention_makes_room_on_a_full_disk() {
     let world = world(8);

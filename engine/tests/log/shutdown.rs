@@ -5,10 +5,10 @@ use crate::rig::{Rig, limits, small, world};
 use engine::io::sim::SimFaults;
 use engine::log::ShutdownError;
 
-/// What each step of the end may take.
+/// The timeout of each step of the shutdown.
 const PATIENCE_MS: u64 = 100;
 
-/// Ends a set of many written logs on such a disk: how, and after how many milliseconds.
+/// Shuts down a set of many written logs on such a disk. Returns the result and the duration in milliseconds.
 fn end(disk: impl FnOnce(&mut SimFaults)) -> (Result<(), ShutdownError>, u64) {
     let world = world(7);
     let mut rig = Rig::simulated(&world, &small(), limits());

@@ -8,7 +8,7 @@ use engine::io::sim::SimWorld;
 use engine::log::{LogConfig, LogId, LogLimits};
 use records::batch::BatchBuilder;
 
-/// A folder with four segments of two batches each, all of one key, as Kafka leaves it but for compaction.
+/// A partition directory as Kafka leaves it before compaction: four segments of two batches each, all with one key.
 fn kafka_folder(world: &SimWorld) -> Vec<Vec<u8>> {
     let batch = |offset: i64| {
         let mut builder = BatchBuilder::new().position(offset, 7);
@@ -78,7 +78,7 @@ fn recovery_finishes_a_swap_that_was_interrupted_at_any_step() {
         }
         let (seen, reports, read_only) = offsets_after(&world);
         assert_eq!((seen, read_only), (vec![0, 1, 5, 6, 7], false), "{gone}: {reports:?}");
-        // And a second start has nothing to do.
+        // A second startup has nothing to do.
         let (seen, reports, _) = offsets_after(&world);
         assert_eq!(seen, [0, 1, 5, 6, 7]);
         assert!(!reports.iter().any(|report| report.contains("finished")), "{reports:?}");
@@ -98,7 +98,7 @@ fn append_pair(rig: &mut Rig, id: LogId, leader_epoch: i32) -> i64 {
 
 #[test]
 fn leader_epochs_survive_a_pass_with_or_without_indexes() {
-    // No scrub, which would make the lost index again.
+    // Without the scrubber, which would rebuild the lost index.
     let limits = LogLimits { scrub_interval_ms: 1 << 40, ..often() };
     let (world, mut rig, id) = new_log(8, LogConfig { compact_policy: false, ..config() }, limits);
     for batch in 0..12 {
@@ -107,7 +107,7 @@ fn leader_epochs_survive_a_pass_with_or_without_indexes() {
     rig.pass(100);
     let segments = rig.set().segments(id);
     let lost = segments[1].0;
-    // As a disk leaves it that was full when the index was to be written.
+    // This is the state after a full disk has prevented writing the index.
     world.remove_file(format!("/data/t-0/{lost:020}.ridx")).unwrap();
     rig.set().set_config(id, config());
     rig.pass(300);
@@ -121,7 +121,8 @@ fn leftovers_of_an_earlier_pass_do_not_undo_a_later_one() {
         let (world, mut rig, id) = new_log(9, LogConfig { compact_policy: false, ..config() }, often());
         let mut model = Model::default();
         settled(&mut rig, id, &mut model, 120, 200);
-        // Its removal failed; only Kafka, when it splits a segment, leaves one below a replacement that is to be undone.
+        // Its removal failed. Only when Kafka splits a segment does such a file below a swap mean that the swap must be
+        // undone.
         world.write_file(segment(1, ".cleaned"), b"half").unwrap();
         rig.set().set_config(id, config());
         rig.pass(3);
@@ -141,7 +142,7 @@ fn a_checkpoint_from_before_a_pass_does_not_report_its_output_as_corrupt() {
             append_key(&mut rig, id, key, Some(&[1; 10]));
         }
         rig.until_durable(id);
-        // The checkpoint knows the headers up to here, where a batch ends that stays.
+        // The checkpoint has the header checksum up to here, the end of a batch that survives compaction.
         rig.pass(1_100);
         for _ in 0..4 {
             append_key(&mut rig, id, "old", Some(&[1; 5_000]));

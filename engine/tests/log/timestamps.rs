@@ -5,7 +5,7 @@ use crate::rig::{Rig, limits, on_a_log_with, small};
 use engine::log::{LogConfig, LogId, LogLimits};
 use records::batch::{BatchBuilder, patch, set_max_timestamp};
 
-/// Records of one batch: so many milliseconds behind its first.
+/// The records of one batch, as milliseconds after its first.
 const TIMES: [i64; 3] = [0, 7, 3];
 
 fn append(rig: &mut Rig, id: LogId, first_ms: i64, claimed_ms: i64) {
@@ -28,7 +28,7 @@ fn a_timestamp_is_found_whatever_the_batch_header_claims() {
             let claimed = [first_ms(batch) + 7, -1, 0, first_ms(batch)][(batch / 7 % 4) as usize];
             append(&mut rig, id, first_ms(batch), claimed);
         }
-        // Some of the last ones are in memory, where headers are right: what is appended there is checked.
+        // Some of the last batches are in the tail cache, whose headers are correct because appends are validated.
         for batch in 0..100 {
             for ms in [0, 7] {
                 let task = rig.set().lookup_time(id, first_ms(batch) + ms);

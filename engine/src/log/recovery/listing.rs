@@ -66,15 +66,14 @@ impl Listing {
             SwapOutcome::Changed => entries = file_ops::list(io, &name.dir).await?,
             SwapOutcome::Corrupt => listing.has_corrupt_swap = true,
         }
-        let has_cleaner_checkpoint =
-            entries.iter().any(|entry| FileKind::segment_base(&entry.name) == FileKind::Compacted);
+        let has_cleaner_checkpoint = entries.iter().any(|entry| FileKind::of(&entry.name) == FileKind::Compacted);
         listing.cleaner_checkpoint =
             swaps::load_cleaner_checkpoint(io, &name.dir, has_cleaner_checkpoint, &mut listing.report).await?;
 
         let mut indexes = Vec::new();
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
             let path = name.dir.join(&entry.name);
-            match FileKind::segment_base(&entry.name) {
+            match FileKind::of(&entry.name) {
                 FileKind::Segment(base) => listing.segments.push((base, entry.len)),
                 FileKind::Snapshot(upto) => listing.snapshots.push(upto),
                 FileKind::Leftover | FileKind::Cleaned(_) => file_ops::unlink(io, &path).await?,

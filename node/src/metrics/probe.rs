@@ -105,7 +105,7 @@ impl Probes {
         waker.wake();
     }
 
-    fn ask<T>(&self, shard: usize, probe: impl FnOnce(Sender<T>) -> Probe) -> Option<T> {
+    fn request<T>(&self, shard: usize, probe: impl FnOnce(Sender<T>) -> Probe) -> Option<T> {
         let (reply, response) = channel();
         self.send(shard, probe(reply));
         response.recv_timeout(REQUEST_TIMEOUT).ok()

@@ -1,4 +1,5 @@
-//! The configuration of logs: their directories, retention holds, and the limits of a shard. A topic's settings are [`LogConfig`].
+//! The configuration of logs: their directories, retention holds, and the limits of a shard. A topic's settings are
+//! [`LogConfig`].
 
 use crate::log::limits::{JOURNAL_BYTES_MAX, JOURNAL_BYTES_MIN, JOURNAL_UNIT};
 use log_types::Offset;
@@ -60,13 +61,15 @@ impl RetentionHolds {
     }
 }
 
-/// Limits for all logs of one shard. Those of the journal, the cleaner, the scrubber and moves are totals for all shards that share
-/// their [`Devices`](crate::internal::Devices).
+/// Limits for all logs of one shard. Those of the journal, the cleaner, the scrubber and moves are totals for all
+/// shards that share their [`Devices`](crate::internal::Devices).
 #[derive(Clone, Debug)]
 pub struct LogLimits {
-    /// The memory for recently appended batches. Unwritten batches may exceed it, and the read cache takes up to a quarter more.
+    /// The memory for recently appended batches. Unwritten batches may exceed it, and the read cache takes up to a
+    /// quarter more.
     pub tail_cache_bytes: usize,
-    /// With this many bytes appended but not yet written, appends fail with [`AppendError::Busy`](super::AppendError::Busy).
+    /// With this many bytes appended but not yet written, appends fail with
+    /// [`AppendError::Busy`](super::AppendError::Busy).
     pub unwritten_bytes_max: usize,
     /// The maximum size of one write.
     pub write_bytes_max: usize,
@@ -90,14 +93,15 @@ pub struct LogLimits {
     pub journal_flushes_min: u32,
     /// Flushes batches that await acknowledgement as part of their write, instead of with a separate fsync after it.
     pub synced_writes: bool,
-    /// The maximum number of disk reads in flight for lagging consumers. A producer's write queues behind no more than these.
+    /// The maximum number of disk reads in flight for lagging consumers. A producer's write queues behind no more than
+    /// these.
     pub catch_up_ops: usize,
     /// The maximum number of background operations in flight, for indexes, snapshots and checkpoints.
     pub background_ops: usize,
     /// The upper bound of every topic's `segment.bytes`.
     pub segment_bytes_max: u64,
-    /// The interval between the starts of two scrub passes, which read and verify all stored data (`log.scrub.interval.ms`).
-    /// 0 disables scrubbing.
+    /// The interval between the starts of two scrub passes, which read and verify all stored data
+    /// (`log.scrub.interval.ms`). 0 disables scrubbing.
     pub scrub_interval_ms: u64,
     /// The maximum read rate of the scrubber.
     pub scrub_bytes_per_s: u64,
@@ -112,8 +116,8 @@ pub struct LogLimits {
 }
 
 impl LogLimits {
-    /// The maximum size of a journal that `shards` shards share, or `None` if it would be too small to use. Recovery holds the
-    /// journal in memory, so it is no larger than their write buffers.
+    /// The maximum size of a journal that `shards` shards share, or `None` if it would be too small to use. Recovery
+    /// holds the journal in memory, so it is no larger than their write buffers.
     pub(crate) fn journal(&self, shards: usize) -> Option<u64> {
         let buffers = self.unwritten_bytes_max.saturating_mul(shards) as u64;
         let bytes = self.journal_bytes.min(buffers).min(JOURNAL_BYTES_MAX) / JOURNAL_UNIT * JOURNAL_UNIT;
@@ -126,7 +130,8 @@ impl LogLimits {
     }
 }
 
-/// The limits of a standalone engine, as in tests and benchmarks. The node overrides every limit that has a broker setting.
+/// The limits of a standalone engine, as in tests and benchmarks. The node overrides every limit that has a broker
+/// setting.
 impl Default for LogLimits {
     fn default() -> LogLimits {
         LogLimits {

@@ -1,4 +1,5 @@
-//! The arguments, results and errors of a [`LogSet`](super::LogSet)'s appends and reads, and the events that it reports.
+//! The arguments, results and errors of a [`LogSet`](super::LogSet)'s appends and reads, and the events that it
+//! reports.
 
 use crate::log::config::LogId;
 use crate::log::damage::Damage;
@@ -89,7 +90,8 @@ pub struct AppendInfo {
 /// Why an append or a truncation was rejected. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// The log is offline after a failed write or flush, or because recovery found corruption. A restart verifies it again.
+    /// The log is offline after a failed write or flush, or because recovery found corruption. A restart verifies it
+    /// again.
     #[error("the log was fenced after an I/O error")]
     Fenced,
     /// A system resource is exhausted. Appends resume once it is available.

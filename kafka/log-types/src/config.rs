@@ -47,11 +47,11 @@ pub struct LogConfig {
     pub durability: Durability,
     /// The delay between taking a file out of service and deleting it.
     pub file_delete_delay_ms: u64,
-    /// Allocates a whole segment at its first append, instead of in steps that follow the write rate. The unused space is
-    /// released when the segment is sealed.
+    /// Allocates a whole segment at its first append, instead of in steps that follow the write rate. The unused space
+    /// is released when the segment is sealed.
     pub preallocate: bool,
-    /// Lets small batches become durable in the journal first. If false, the segment files hold every durable batch, even
-    /// after a crash.
+    /// Lets small batches become durable in the journal first. If false, the segment files hold every durable batch,
+    /// even after a crash.
     pub may_journal: bool,
 }
 

@@ -11,8 +11,8 @@ use std::path::Path;
 pub enum RepairPolicy {
     /// Only the same bytes.
     Identical,
-    /// In a compacted log, also what another replica's compaction has left of them. No deleted key reappears, provided that
-    /// both replicas kept their tombstones from the other's first dirty offset on.
+    /// In a compacted log, also what another replica's compaction has left of them. No deleted key reappears, provided
+    /// that both replicas kept their tombstones from the other's first dirty offset on.
     AnyCompaction,
 }
 

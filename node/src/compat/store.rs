@@ -302,8 +302,8 @@ mod tests {
         assert_eq!(store.end_of_epoch(log, 7), Some((3, 1)));
     }
 
-    /// cargo-semver-checks does not see the types that moved to `log_types`. This stops compiling if one loses a path, or gains or
-    /// loses a field or variant.
+    /// cargo-semver-checks does not see the types that moved to `log_types`. This stops compiling if one loses a path,
+    /// or gains or loses a field or variant.
     #[expect(dead_code, reason = "it only has to compile")]
     fn the_shared_types_keep_their_released_shapes(
         of_broker: (LogId, LogOffsets, ReadRange, CompactionTerms, KnownTransactions),

@@ -1,6 +1,7 @@
 //! Creates the log of a partition that recovery did not find.
 //!
-//! The partition may be new, or its directory may have been lost. An empty log must never silently replace acknowledged records.
+//! The partition may be new, or its directory may have been lost. An empty log must never silently replace acknowledged
+//! records.
 
 use super::EngineStore;
 use broker::internal::{DirChoice, NewLog};
@@ -9,8 +10,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 impl EngineStore {
-    /// Records the checkpoint entries of logs that recovery did not find, and the partition directories without a valid topic id,
-    /// with whether each is unreadable. Such a log counts as lost only if the broker then creates it.
+    /// Records the checkpoint entries of logs that recovery did not find, and the partition directories without a valid
+    /// topic id, with whether each is unreadable. Such a log counts as lost only if the broker then creates it.
     pub(crate) fn set_missing_logs(
         &mut self,
         missing: Vec<CheckpointedLog>,
@@ -32,8 +33,8 @@ impl EngineStore {
             return id;
         }
 
-        // A replica that returns goes to its previous log directory. The removed log's directory may still exist there, and
-        // recovery could not choose between two.
+        // A replica that returns goes to its previous log directory. The removed log's directory may still exist there,
+        // and recovery could not choose between two.
         let key = (new.topic_id, new.partition);
         let previous_dir = self.removed_logs.get(&key).copied().flatten();
         let dir = match self.reuse_unidentified_dir(&dir_name).filter(|_| new.dir == DirChoice::Any) {
@@ -80,8 +81,8 @@ impl EngineStore {
         Some(self.logs.adopt(RecoveredLog::missing(name, uid, partition, offsets), new.config.clone()))
     }
 
-    /// Finds a directory of this name that a crash left without a topic id, and counts a log there. Creating the log elsewhere
-    /// would give the partition two directories.
+    /// Finds a directory of this name that a crash left without a topic id, and counts a log there. Creating the log
+    /// elsewhere would give the partition two directories.
     fn reuse_unidentified_dir(&mut self, dir_name: &str) -> Option<PathBuf> {
         let mut unidentified = self.unidentified_dirs.iter();
         let (dir, _) = unidentified.find(|(path, is_unreadable)| !**is_unreadable && path.ends_with(dir_name))?;

@@ -1,4 +1,5 @@
-//! Tracks how many of the shard's logs each log directory has, chooses the directory of a new log, and implements [`DirStorage`].
+//! Tracks how many of the shard's logs each log directory has, chooses the directory of a new log, and implements
+//! [`DirStorage`].
 
 use super::EngineStore;
 use broker::internal::{DirChoice, DirStorage, FutureReplica, LogLocation};

@@ -1,7 +1,8 @@
 //! Implements the broker's storage interface with the engine's logs.
 //!
-//! [`EngineStore`] passes most calls straight to its [`LogSet`]: `log`, `repair` and `dirs` implement one trait each. Its own job is
-//! to choose the log directory of a new log (`dirs`), and to notice a log that has vanished since the last run (`create`).
+//! [`EngineStore`] passes most calls straight to its [`LogSet`]: `log`, `repair` and `dirs` implement one trait each.
+//! Its own job is to choose the log directory of a new log (`dirs`), and to notice a log that has vanished since the
+//! last run (`create`).
 
 mod chunk;
 mod convert;
@@ -35,14 +36,15 @@ pub struct EngineStore {
     pub logs: LogSet,
     /// The directories of `log.dirs`, in order. Never empty.
     dirs: Vec<StoreDir>,
-    /// The directory that wins a tie for the fewest logs. It differs between shards, so that they do not all choose the same one.
+    /// The directory that wins a tie for the fewest logs. It differs between shards, so that they do not all choose the
+    /// same one.
     first_dir: usize,
     /// Placeholders for logs that may exist in a directory that cannot be read.
     offline_logs: BTreeSet<LogId>,
     /// The checkpoint entries of logs that recovery did not find.
     missing_logs: Vec<CheckpointedLog>,
-    /// The partitions, by topic id and index, whose log here was removed or lost, with its log directory. Such a replica may be
-    /// assigned to this node again.
+    /// The partitions, by topic id and index, whose log here was removed or lost, with its log directory. Such a
+    /// replica may be assigned to this node again.
     removed_logs: BTreeMap<([u8; 16], i32), Option<DirId>>,
     /// Partition directories without a valid topic id, and whether each is unreadable.
     unidentified_dirs: BTreeMap<PathBuf, bool>,

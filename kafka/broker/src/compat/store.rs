@@ -1,4 +1,5 @@
-//! The storage trait of release 0.3, and the types that only it uses. `store_adapter` runs the broker on an implementation of it.
+//! The storage trait of release 0.3, and the types that only it uses. `store_adapter` runs the broker on an
+//! implementation of it.
 
 use crate::config::{CleanerSettings, TopicSettings};
 use crate::log_dirs::DirId;
@@ -10,8 +11,9 @@ use protocol::batch::BatchView;
 
 pub use crate::store::dirs::{DirChoice as Home, FutureReplica as Future, LogLocation as LogPlace};
 
-/// Every `Store<()>` implements [`Storage`](crate::internal::Storage), so no type can implement both directly. A type that
-/// implements `Storage` itself keeps the released methods by implementing `Store` with another `Marker`, which calls infer.
+/// Every `Store<()>` implements [`Storage`](crate::internal::Storage), so no type can implement both directly. A type
+/// that implements `Storage` itself keeps the released methods by implementing `Store` with another `Marker`, which
+/// calls infer.
 #[doc(hidden)]
 #[deprecated(note = "the broker uses `broker::internal::Storage`, which may change in any release")]
 pub trait Store<Marker = ()> {

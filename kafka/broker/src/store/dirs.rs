@@ -1,5 +1,5 @@
-//! The storage operations on log directories (`log.dirs`): placing logs, moving them between directories (KIP-113), and keeping
-//! removed records in stray directories.
+//! The storage operations on log directories (`log.dirs`): placing logs, moving them between directories (KIP-113), and
+//! keeping removed records in stray directories.
 
 use crate::log_dirs::DirId;
 use log_types::LogId;
@@ -25,7 +25,8 @@ pub trait DirStorage {
 
     /// Moves the log to another log directory in the background, while appends and reads continue.
     ///
-    /// A move to a different directory that is in progress is cancelled. Naming the log's current directory only cancels it.
+    /// A move to a different directory that is in progress is cancelled. Naming the log's current directory only
+    /// cancels it.
     fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused>;
 
     /// Throttles the moves of all shards together. `None` restores the rate at startup.
@@ -37,8 +38,8 @@ pub trait DirStorage {
     /// [`StoreEvent::Left`](super::StoreEvent::Left) follows.
     fn rename_to_stray(&mut self, log: LogId);
 
-    /// Makes the truncation that was just requested move the removed records to a stray directory. Returns that directory, or
-    /// `None` if the truncation removes nothing.
+    /// Makes the truncation that was just requested move the removed records to a stray directory. Returns that
+    /// directory, or `None` if the truncation removes nothing.
     fn preserve_truncated(&mut self, log: LogId) -> Option<String>;
 
     /// Sets the cause and offset that this log's future stray directories are labelled with.
@@ -53,7 +54,8 @@ pub enum DirChoice {
     Any,
     /// This one, if it is online.
     Dir(DirId),
-    /// None: the log may already exist in a directory that cannot be read. The new log has no files and rejects appends.
+    /// None: the log may already exist in a directory that cannot be read. The new log has no files and rejects
+    /// appends.
     Offline,
 }
 

@@ -1,7 +1,7 @@
 //! The events that storage reports to the broker.
 //!
-//! They are the part of the engine's `LogEvent` that a partition acts on. File names and error texts stay with the host, which
-//! logs them.
+//! They are the part of the engine's `LogEvent` that a partition acts on. File names and error texts stay with the
+//! host, which logs them.
 
 use super::log::AppendRefused;
 use log_types::LogId;
@@ -21,7 +21,8 @@ pub enum StoreEvent {
         /// The log.
         log: LogId,
     },
-    /// A write ran out of disk space, file descriptors or memory, and the records that were not yet durable were dropped.
+    /// A write ran out of disk space, file descriptors or memory, and the records that were not yet durable were
+    /// dropped.
     Rejected {
         /// The log.
         log: LogId,

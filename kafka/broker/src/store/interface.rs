@@ -1,4 +1,5 @@
-//! The trait that joins the three parts of the storage interface, and the buffer type that storage shares with the broker.
+//! The trait that joins the three parts of the storage interface, and the buffer type that storage shares with the
+//! broker.
 
 use super::dirs::DirStorage;
 use super::log::LogStorage;

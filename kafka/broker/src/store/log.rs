@@ -15,20 +15,22 @@ pub trait LogStorage {
 
     /// Creates an empty log. Its directory and first segment appear with the first write.
     ///
-    /// If a checkpoint shows that an earlier run acknowledged records of this partition and its directory is gone, the log is
-    /// fenced instead, unless [`forget_lost_log`](Self::forget_lost_log) was called.
+    /// If a checkpoint shows that an earlier run acknowledged records of this partition and its directory is gone, the
+    /// log is fenced instead, unless [`forget_lost_log`](Self::forget_lost_log) was called.
     fn create(&mut self, log: &NewLog) -> LogId;
 
     /// Accepts that the log which an earlier run had for this partition is gone, so that it can be created empty.
     fn forget_lost_log(&mut self, log: &NewLog);
 
-    /// Drops what earlier runs recorded about logs that are not open. Called once all logs of the first metadata image are open.
+    /// Drops what earlier runs recorded about logs that are not open. Called once all logs of the first metadata image
+    /// are open.
     fn forget_absent_logs(&mut self);
 
     /// Applies a changed topic configuration.
     fn set_config(&mut self, log: LogId, config: &LogConfig);
 
-    /// Declares that other nodes may have replicas of the log, so that damage is repaired from them instead of fencing it.
+    /// Declares that other nodes may have replicas of the log, so that damage is repaired from them instead of fencing
+    /// it.
     fn mark_replicated(&mut self, log: LogId);
 
     /// Closes the log and deletes its files in the background. [`StoreEvent::Left`](super::StoreEvent::Left) follows.
@@ -44,7 +46,8 @@ pub trait LogStorage {
 
     /// Like [`append`](Self::append), for a batch that fills `records`.
     ///
-    /// Storage may take over the buffer instead of copying it, and then leaves `records` empty. After an error it is unchanged.
+    /// Storage may take over the buffer instead of copying it, and then leaves `records` empty. After an error it is
+    /// unchanged.
     fn append_chunk(
         &mut self,
         log: LogId,
@@ -52,7 +55,8 @@ pub trait LogStorage {
         batch: BatchMetadata,
     ) -> Result<(), AppendRefused>;
 
-    /// Appends a fetched batch with the offsets and leader epoch that it has. It must start at or above the log end offset.
+    /// Appends a fetched batch with the offsets and leader epoch that it has. It must start at or above the log end
+    /// offset.
     fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused>;
 
     /// Stores a producer state snapshot that covers the offsets below `upto`. Recovery returns the newest usable one.
@@ -66,7 +70,8 @@ pub trait LogStorage {
     /// The log's start, local start, durable end and end.
     fn offsets(&self, log: LogId) -> LogBounds;
 
-    /// The largest leader epoch up to `epoch` and its end offset, as in OffsetForLeaderEpoch. `None` if the log has no such epoch.
+    /// The largest leader epoch up to `epoch` and its end offset, as in OffsetForLeaderEpoch. `None` if the log has no
+    /// such epoch.
     fn end_offset_for_epoch(&self, log: LogId, epoch: i32) -> Option<(i32, i64)>;
 
     /// The largest timestamp in the log, and an offset in the batch that has it.
@@ -78,8 +83,8 @@ pub trait LogStorage {
     /// The size of the log on disk.
     fn size_bytes(&self, log: LogId) -> u64;
 
-    /// Wraps records that were converted for a client. They count in [`converted_bytes`](Self::converted_bytes) until the last
-    /// reference is dropped.
+    /// Wraps records that were converted for a client. They count in [`converted_bytes`](Self::converted_bytes) until
+    /// the last reference is dropped.
     fn track_converted(&mut self, bytes: Vec<u8>) -> Self::Chunk;
 
     /// The size of all converted records that are still referenced.
@@ -102,8 +107,8 @@ pub trait LogStorage {
 
     /// The log start offset that a crash would restore, or `None` once the current one is checkpointed.
     ///
-    /// The host calls [`Broker::handle_checkpointed_start`](crate::Broker::handle_checkpointed_start) when the result changes
-    /// through a checkpoint.
+    /// The host calls [`Broker::handle_checkpointed_start`](crate::Broker::handle_checkpointed_start) when the result
+    /// changes through a checkpoint.
     fn checkpointed_log_start(&self, log: LogId) -> Option<i64>;
 
     /// Keeps retention from deleting the records at and above `offset`, which replication still needs.
@@ -111,13 +116,15 @@ pub trait LogStorage {
 
     // Compaction
 
-    /// Starts a compaction pass in the background, in response to [`StoreEvent::Uncompacted`](super::StoreEvent::Uncompacted).
+    /// Starts a compaction pass in the background, in response to
+    /// [`StoreEvent::Uncompacted`](super::StoreEvent::Uncompacted).
     fn compact(&mut self, log: LogId, terms: CompactionTerms);
 
     /// The first offset that was never compacted. It rises once a pass is durable.
     fn first_dirty_offset(&self, log: LogId) -> i64;
 
-    /// Sets the lowest first dirty offset of the other replicas. The next pass keeps tombstones and markers from there on.
+    /// Sets the lowest first dirty offset of the other replicas. The next pass keeps tombstones and markers from there
+    /// on.
     fn set_peers_first_dirty_offset(&mut self, log: LogId, offset: i64);
 
     /// While `keep` is true, compaction keeps tombstones and markers beyond `delete.retention.ms`.

@@ -1,8 +1,9 @@
 //! The broker's interface to storage, and the types in it.
 //!
-//! The interface is synchronous and does no I/O: a call changes state in memory, and storage reports what has become durable later,
-//! as a [`StoreEvent`]. The `node` crate implements it with the engine's logs. It has three parts: `log` (appends, reads, truncation,
-//! retention and compaction), `repair` and `dirs` (log directories). The types that the engine also uses come from `log_types`.
+//! The interface is synchronous and does no I/O: a call changes state in memory, and storage reports what has become
+//! durable later, as a [`StoreEvent`]. The `node` crate implements it with the engine's logs. It has three parts: `log`
+//! (appends, reads, truncation, retention and compaction), `repair` and `dirs` (log directories). The types that the
+//! engine also uses come from `log_types`.
 
 pub(crate) mod dirs;
 mod event;

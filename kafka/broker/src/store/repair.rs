@@ -1,8 +1,8 @@
 //! The storage operations that find damage in a log and repair it with batches from other replicas.
 //!
-//! Kafka has no equivalent: it truncates a corrupt log. Here storage runs a *repair pass* over the damaged ranges and requests each
-//! with [`RepairEvent::Wanted`]; the broker fetches the batches and supplies them. A *salvage* is a pass that discards the ranges
-//! which no replica has, and keeps the records after them.
+//! Kafka has no equivalent: it truncates a corrupt log. Here storage runs a *repair pass* over the damaged ranges and
+//! requests each with [`RepairEvent::Wanted`]; the broker fetches the batches and supplies them. A *salvage* is a pass
+//! that discards the ranges which no replica has, and keeps the records after them.
 
 use log_types::{KnownTransactions, LogId, RepairEvent, RepairPolicy};
 use std::ops::Range;
@@ -11,7 +11,8 @@ use std::ops::Range;
 pub trait RepairStorage {
     // Finding damage
 
-    /// Reads and verifies all of the log's files in the background. Damage makes [`needs_repair`](Self::needs_repair) true.
+    /// Reads and verifies all of the log's files in the background. Damage makes [`needs_repair`](Self::needs_repair)
+    /// true.
     fn start_verification(&mut self, log: LogId);
 
     /// Whether the verification has finished. `None` if it has to be started again.
@@ -29,8 +30,8 @@ pub trait RepairStorage {
     /// How many offsets a salvage would discard. `None` if the log cannot be salvaged at present.
     fn unreadable_offsets(&self, log: LogId) -> Option<i64>;
 
-    /// The offset at which the log should start, if its oldest segment files are missing. It is kept across restarts until the log
-    /// start offset moves.
+    /// The offset at which the log should start, if its oldest segment files are missing. It is kept across restarts
+    /// until the log start offset moves.
     fn missing_start(&self, log: LogId) -> Option<i64>;
 
     /// Replaces [`missing_start`](Self::missing_start) with an offset below the log start offset, or clears it.
@@ -41,11 +42,12 @@ pub trait RepairStorage {
     /// Starts a repair pass in the background. It ends with [`RepairEvent::Ended`].
     fn start_repair(&mut self, log: LogId, policy: RepairPolicy);
 
-    /// Like [`start_repair`](Self::start_repair), but a log that has been fenced since startup discards the batches that are not
-    /// supplied.
+    /// Like [`start_repair`](Self::start_repair), but a log that has been fenced since startup discards the batches
+    /// that are not supplied.
     fn start_salvage(&mut self, log: LogId, known: KnownTransactions);
 
-    /// Like [`start_salvage`](Self::start_salvage), also for a log that is in service. It discards only offsets within `accepted`.
+    /// Like [`start_salvage`](Self::start_salvage), also for a log that is in service. It discards only offsets within
+    /// `accepted`.
     fn skip_damage(&mut self, log: LogId, known: KnownTransactions, accepted: &[Range<i64>]);
 
     // During a pass

@@ -1,7 +1,8 @@
-//! In-memory storage for tests. Appends become durable at [`Memory::flush`], and a test can inject a full disk, read errors and more.
+//! In-memory storage for tests. Appends become durable at [`Memory::flush`], and a test can inject a full disk, read
+//! errors and more.
 //!
-//! [`Memory`] implements release 0.3's `Store`, because code that is generic over that trait must accept it. So every test on it also
-//! covers the adapter in `compat`.
+//! [`Memory`] implements release 0.3's `Store`, because code that is generic over that trait must accept it. So every
+//! test on it also covers the adapter in `compat`.
 #![expect(deprecated, reason = "implements the released trait")]
 
 use crate::config::CleanerSettings;

@@ -76,6 +76,7 @@ pub use dirs::recover_hints::RecoverHints;
 #[cfg(feature = "embedded")]
 pub(crate) use disk::file_ops::free_bytes;
 pub use disk::file_ops::{read_through, read_whole, replace, unlink};
+#[cfg(feature = "embedded")]
 pub(crate) use disk::names;
 pub use disk::names::{CATALOG, COPY, is_partition_dir, parse_partition_dir, stray_dir};
 pub use event::{Append, AppendError, AppendInfo, LeasedAppend, LogEvent, LogOffsets, ReadError, VerbatimError};

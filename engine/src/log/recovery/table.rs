@@ -68,7 +68,7 @@ impl Observed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     /// The end of the file.
-    EndOfFile,
+    Clean,
     /// Zeros, a torn batch, or a stale batch in a recycled file.
     Torn,
     OldFormat,
@@ -115,7 +115,7 @@ pub(crate) fn reason_of(stop: &Stop, lost_to: i64) -> String {
 
 fn classify(stop: &Stop) -> End {
     match stop {
-        Stop::EndOfFile | Stop::Limit => End::EndOfFile,
+        Stop::EndOfFile | Stop::Limit => End::Clean,
         Stop::OldFormat { .. } => End::OldFormat,
         Stop::Zeros | Stop::Short | Stop::BadHeader(_) | Stop::BadCrc | Stop::WrongOffset { .. } => End::Torn,
     }
@@ -136,16 +136,16 @@ fn decide_by_neighbor(mut observed: Observed) -> Action {
         (End::OldFormat, Neighbor::Last) => Action::ReadOnly,
         (End::OldFormat, _) => Action::Keep,
         (_, Neighbor::Overlaps) => Action::ReadOnly,
-        (End::EndOfFile, Neighbor::Contiguous) => Action::Keep,
+        (End::Clean, Neighbor::Contiguous) => Action::Keep,
         (End::Torn, Neighbor::Contiguous) => Action::Cut,
-        (End::EndOfFile, Neighbor::Last) if marks::planted!("engine: take a missing segment for the log's end") => {
+        (End::Clean, Neighbor::Last) if marks::planted!("engine: take a missing segment for the log's end") => {
             Action::Keep
         }
-        (End::EndOfFile, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,
-        (End::EndOfFile, Neighbor::Last) => Action::Keep,
+        (End::Clean, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,
+        (End::Clean, Neighbor::Last) => Action::Keep,
         (End::Torn, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,
         (End::Torn, Neighbor::Last) => Action::Cut,
-        (End::EndOfFile, Neighbor::Gap) if !observed.is_native => Action::Keep,
+        (End::Clean, Neighbor::Gap) if !observed.is_native => Action::Keep,
         (_, Neighbor::Gap) if observed.below_recovery_point || !observed.is_native => Action::ReadOnly,
         (_, Neighbor::Gap) => Action::CutAndDropLater,
     }
@@ -185,7 +185,7 @@ mod tests {
     /// Every input. K means keep, C truncate, D truncate and drop later segments, R read-only.
     #[test]
     fn every_row() {
-        let ends = [(End::EndOfFile, "eof"), (End::Torn, "torn"), (End::OldFormat, "old")];
+        let ends = [(End::Clean, "eof"), (End::Torn, "torn"), (End::OldFormat, "old")];
         let neighbors = [Neighbor::Last, Neighbor::Contiguous, Neighbor::Gap, Neighbor::Overlaps];
         // One string per `End`, with one group per `Neighbor`. Within a group: adopted and native above the recovery
         // point, then both below it.
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn nothing_below_the_recovery_point_is_truncated() {
-        for end in [End::EndOfFile, End::Torn, End::OldFormat] {
+        for end in [End::Clean, End::Torn, End::OldFormat] {
             for neighbor in [Neighbor::Last, Neighbor::Gap, Neighbor::Overlaps] {
                 let action =
                     decide(Observed { end, neighbor, below_recovery_point: true, is_native: true, is_damaged: false });

@@ -7,7 +7,7 @@ use crate::io::{PartitionEpoch, Timer};
 use crate::limits::{CONTROLLER_RETRY_MS, REVIEW_MS};
 use crate::metadata::features::DIRECTORIES_SINCE;
 use crate::partition::Partitions;
-use crate::partition::replication::role::ReplicaActions;
+use crate::partition::replication::replacement::ReplicaActions;
 use crate::replication::report;
 use crate::replication::session::by_topic;
 use crate::settings::ClusterSettings;

@@ -3,14 +3,53 @@
 //! The released variants of [`Message`](crate::Message) carry the types of [`in_partition::ask`], so those convert from and to the
 //! types of `partition::request`.
 
+use crate::partition::producers::{BatchSequence, Producers};
 use crate::partition::request::{
     FetchClient, FetchParams, FetchResult, PartitionRequest, PartitionResponse, ProduceParams, ReplyTo, TxnVerification,
 };
+use crate::partition::transactions::Transactions;
 use in_partition::ask::{Ask, Enlisting, FetchAsk, Fetched, Fetcher, PartTicket, ProduceAsk, Tell};
+use protocol::batch::{AbortedTransaction, ProducerBatch};
+
+#[doc(hidden)]
+impl Producers {
+    /// Whether `batch` would overtake its producer's first batch.
+    #[deprecated(note = "producer state is internal to the broker")]
+    pub fn doubts(&self, batch: &BatchSequence) -> bool {
+        self.overtakes_first_batch(batch)
+    }
+
+    /// Applies the log's next batch.
+    #[deprecated(note = "use `broker::partition::lifecycle::recover_producers`")]
+    pub fn learn(&mut self, batch: &ProducerBatch, now_ms: i64) {
+        self.apply_batch(batch, now_ms);
+    }
+
+    /// Forgets the batches from offset `from` on.
+    #[deprecated(note = "producer state is internal to the broker")]
+    pub fn forget_from(&mut self, from: i64) {
+        self.truncate_to(from);
+    }
+}
+
+#[doc(hidden)]
+impl Transactions {
+    /// Makes the transactions whose markers are below the high watermark stable.
+    #[deprecated(note = "producer state is internal to the broker")]
+    pub fn settle(&mut self, high_watermark: i64) {
+        self.advance_high_watermark(high_watermark);
+    }
+
+    /// The aborted transactions that overlap the offsets `from..upto`.
+    #[deprecated(note = "use `Transactions::aborted_in_range`")]
+    pub fn touching(&self, from: i64, upto: i64) -> Vec<AbortedTransaction> {
+        self.aborted_in_range(from, upto)
+    }
+}
 
 pub(crate) mod in_producers {
     pub use crate::partition::producers::{
-        ActiveProducer as Active, BatchMetadata as Remembered, BatchSequence as Sequenced,
+        ActiveProducer as Active, BatchSequence as Sequenced, RetainedBatch as Remembered,
     };
 }
 
@@ -35,7 +74,7 @@ pub(crate) mod in_partition {
 
         use super::ask::Failure;
         use crate::partition::produce::validate::{Validation, validate};
-        use crate::partition::producers::{BatchMetadata, Producers};
+        use crate::partition::producers::{Producers, RetainedBatch};
         use protocol::batch::Depth;
 
         /// The result of validating a record set.
@@ -44,7 +83,7 @@ pub(crate) mod in_partition {
             /// It may be appended.
             Append(Accepted<'a>),
             /// It is a duplicate of this batch.
-            Repeated(BatchMetadata),
+            Repeated(RetainedBatch),
         }
 
         /// Validates `records` as of `now_ms`.

@@ -36,7 +36,7 @@ impl Fetchers {
 
         let region_queue = lane.queue();
         if region_queue.is_some() {
-            partitions.source_responded_ms = Some(cx.now.mono_ms);
+            partitions.record_source_response(Some(cx.now.mono_ms));
             self.needs_region_refresh |=
                 partition_data(response).any(|(_, data)| data.error_code != ErrorCode::None.code());
         }

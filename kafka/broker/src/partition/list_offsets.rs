@@ -1,325 +1,278 @@
-//! Finding offsets: by name, by time, by epoch; raising a log's start; telling of its producers.
+//! ListOffsets and OffsetForLeaderEpoch: finding an offset by sentinel, by timestamp or by leader epoch.
 
+use super::fetch::disk::{DiskRead, error_code};
+use super::replay::concat_chunks;
+use super::replica::Partition;
+use super::replica::purgatory::Waiter;
+use super::request::{ListOffsetsParams, PartitionResponse, ReplyTo, TimestampAndOffset};
+use super::{PartitionKey, Partitions};
 use crate::io::{Offset, ReadFault};
 use crate::limits::LOOKUP_BYTES;
 use crate::metadata::shadow::is_shadow_name;
-use crate::partition::fetch::disk::DiskWait;
-use crate::partition::fetch::{end_of_epoch, fault_code};
-use crate::partition::replay::joined;
-use crate::partition::replica::{Partition, Role, Waiter, wait};
-use crate::partition::request::{FetchClient, ListOffsetsParams, PartitionResponse, ReplyTo, TimestampAndOffset};
-use crate::partition::{PartitionKey, Partitions};
-use crate::store::{Chunk, LogOffsets, ReadRange, Storage, StoreRead};
+use crate::store::{Chunk, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
+use std::ops::Range;
 
-/// Kafka's sentinels for a timestamp (`ListOffsetsRequest`).
+// Kafka's sentinel timestamps (`ListOffsetsRequest`).
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const MAX_TIMESTAMP: i64 = -3;
 pub(crate) const EARLIEST_LOCAL: i64 = -4;
 pub(crate) const LATEST_TIERED: i64 = -5;
 pub(crate) const EARLIEST_PENDING_UPLOAD: i64 = -6;
-/// Ours, for a region failover: the log end, once replication is frozen and every in-sync replica ends there.
+
+/// Ringlog's sentinel for a region failover: the log end offset, once replication is frozen and every in-sync replica ends there.
 pub(crate) const FROZEN_END: i64 = -7_000;
 
-/// The replica id of a tool that may ask any replica.
+/// The replica id of a debugging tool, which may query any replica.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 
-/// What looking into one batch came to.
-enum Look {
-    Found(TimestampAndOffset),
-    /// Not in there, but maybe from this offset on.
-    Onward(i64),
+/// The result of searching one batch for a timestamp.
+enum Search {
+    Done(TimestampAndOffset),
+    ContinueAt(Offset),
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Finds an offset; the ticket is told.
-    pub(in crate::partition) fn list_offset(&mut self, ticket: ReplyTo, key: PartitionKey, ask: ListOffsetsParams) {
-        let known = self.partition(&key).and_then(|it| check_listing(it, &ask).map(|()| named(&self.store, it, &ask)));
-        match known.transpose() {
-            Some(listed) => self.tell(ticket, PartitionResponse::ListOffsets(listed)),
-            None => self.look_up(ticket, key, &ask),
-        }
-    }
-
-    /// Asks storage for the batch that a look-up needs.
-    fn look_up(&mut self, ticket: ReplyTo, key: PartitionKey, ask: &ListOffsetsParams) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        let log = partition.log;
-        if ask.timestamp >= 0 {
-            return self.find_time(log, ask.timestamp, DiskWait::Lookup { ticket, key, ask: *ask });
-        }
-        match self.store.max_timestamp(log) {
-            Some((_, offset)) if offset < partition.high_watermark => self.look_from(ticket, key, ask, offset),
-            // Under load that is the newest record, nearly always.
-            Some((_, offset)) if partition.is_replicated => {
-                wait(&mut partition.pending, offset + 1, Waiter::Lookup(ticket, *ask, offset))
-            }
-            Some(_) | None => self.tell(ticket, PartitionResponse::ListOffsets(Ok(TimestampAndOffset::NONE))),
-        }
-    }
-
-    /// Looks into the batches from `offset` on, one after the other, until the answer or the disk.
-    pub(in crate::partition) fn look_from(
-        &mut self,
-        ticket: ReplyTo,
-        key: PartitionKey,
-        ask: &ListOffsetsParams,
-        mut offset: i64,
-    ) {
-        loop {
-            let Some(partition) = self.by_key.get(&key) else {
-                return self.tell(ticket, PartitionResponse::ListOffsets(Err(self.absent())));
-            };
-            let upto = partition.readable_end(ask.read_committed);
-            let range = ReadRange { from: offset, upto, max_bytes: LOOKUP_BYTES, at_least_one: true };
-            let look = match self.store.read(partition.log, range) {
-                StoreRead::Bytes(pieces) => look_into(partition, ask, &pieces),
-                StoreRead::Disk => {
-                    return self.read_disk(partition.log, range, DiskWait::Lookup { ticket, key, ask: *ask });
-                }
-                // The log's start was raised while the disk looked.
-                StoreRead::OutOfRange if offset < partition.offsets.start => Ok(Look::Onward(partition.offsets.start)),
-                StoreRead::End | StoreRead::OutOfRange => Ok(Look::Found(TimestampAndOffset::NONE)),
-            };
-            match look {
-                Ok(Look::Onward(next)) => offset = next,
-                Ok(Look::Found(listed)) => return self.tell(ticket, PartitionResponse::ListOffsets(Ok(listed))),
-                Err(code) => return self.tell(ticket, PartitionResponse::ListOffsets(Err(code))),
-            }
-        }
-    }
-
-    /// The disk answered a look-up.
-    pub(in crate::partition) fn looked_up(
-        &mut self,
-        ticket: ReplyTo,
-        key: PartitionKey,
-        ask: &ListOffsetsParams,
-        result: Result<Vec<S::Chunk>, ReadFault>,
-    ) {
-        let pieces = result.map_err(|fault| fault_code(&fault));
-        let look = self.partition(&key).and_then(|partition| look_into(partition, ask, &pieces?));
-        match look {
-            Ok(Look::Onward(next)) => self.look_from(ticket, key, ask, next),
-            Ok(Look::Found(listed)) => self.tell(ticket, PartitionResponse::ListOffsets(Ok(listed))),
-            Err(code) => self.tell(ticket, PartitionResponse::ListOffsets(Err(code))),
-        }
-    }
-
-    /// Lists where segments begin that had begun by a time, newest first, the end of what may be read as the newest of all.
-    pub(in crate::partition) fn list_segments(
-        &mut self,
-        ticket: ReplyTo,
-        key: PartitionKey,
-        timestamp: i64,
-        count_max: usize,
-    ) {
-        let listed = self.led(&key, -1).map(|partition| {
-            let offsets = LogOffsets { durable: partition.high_watermark, ..partition.offsets };
-            segment_offsets(offsets, &self.store.segment_timestamps(partition.log), timestamp, count_max)
+    pub(super) fn list_offsets(&mut self, reply_to: ReplyTo, key: PartitionKey, params: &ListOffsetsParams) {
+        let known = self.partition(&key).and_then(|partition| {
+            check_can_list(partition, params)?;
+            Ok(offset_without_reading(&self.store, partition, params))
         });
-        self.tell(ticket, PartitionResponse::ListSegments(listed));
-    }
-
-    /// Raises the log's start; the ticket is told when all replicas in sync have, durably.
-    pub(in crate::partition) fn delete_records(&mut self, ticket: ReplyTo, key: PartitionKey, offset: i64) {
-        let Some(partition) = self.by_key.get_mut(&key) else {
-            return self.tell(ticket, PartitionResponse::DeleteRecords(Err(self.absent())));
-        };
-        let to = if offset == -1 { partition.high_watermark } else { offset };
-        let out_of_range = (to < 0 || to > partition.high_watermark).then_some(ErrorCode::OffsetOutOfRange);
-        // After a promotion the other region would take over this start.
-        let is_copy = partition.is_read_only.then_some(ErrorCode::PolicyViolation);
-        if let Some(code) = partition.check_leader(-1).err().or(is_copy).or(out_of_range) {
-            return self.tell(ticket, PartitionResponse::DeleteRecords(Err(code)));
+        match known.transpose() {
+            Some(result) => self.respond(reply_to, PartitionResponse::ListOffsets(result)),
+            None => self.start_timestamp_search(reply_to, key, params),
         }
-        let to = self.deletable_end(key, to);
-        if let Some(partition) = self.by_key.get_mut(&key) {
-            partition.deleting.push((ticket, to));
-        }
-        self.advance_log_start(key, to);
     }
 
-    /// The high watermark; 0 for a partition that is not here.
-    pub(crate) fn high_watermark(&self, key: &PartitionKey) -> i64 {
-        self.by_key.get(key).map_or(0, |partition| partition.high_watermark)
+    /// ListOffsets version 0.
+    pub(super) fn list_segments(&mut self, reply_to: ReplyTo, key: PartitionKey, timestamp: i64, count_max: usize) {
+        let offsets = self.led_partition(&key, -1).map(|partition| {
+            let committed = partition.positions.log_start().0..partition.positions.high_watermark().0;
+            segment_offsets(committed, &self.store.segment_timestamps(partition.log), timestamp, count_max)
+        });
+        self.respond(reply_to, PartitionResponse::ListSegments(offsets));
     }
 
-    /// Deletes a leader's records below `to`.
-    pub(crate) fn advance_log_start(&mut self, key: PartitionKey, to: i64) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        if to > partition.intended_start() {
-            self.store.advance_log_start(partition.log, to);
-            partition.offsets.start = partition.offsets.start.max(to);
-            // Followers that wait are answered as for a new high watermark, and so hear of the start.
-            for ask in partition.watches.values_mut() {
-                if let FetchClient::Follower(fetch) = &mut ask.client {
-                    fetch.high_watermark = -1;
-                }
-            }
-        }
-        self.raise_missing_start(key, to);
-        self.commit(key);
-        self.wake(key);
-    }
-
-    /// A higher start is durable now, which DeleteRecords may be waiting for, here or at the leader.
-    pub(crate) fn handle_log_start_checkpointed(&mut self, key: PartitionKey) {
-        if self.by_key.get_mut(&key).is_some_and(|partition| matches!(partition.role, Role::Follower(_))) {
-            self.progressed_followers.insert(key);
-        }
-        self.commit(key);
-    }
-
-    /// Finds where an epoch ended.
-    pub(in crate::partition) fn epoch_end(
+    pub(super) fn offset_for_leader_epoch(
         &mut self,
-        ticket: ReplyTo,
+        reply_to: ReplyTo,
         key: PartitionKey,
         current_epoch: i32,
         epoch: i32,
     ) {
-        let result = self.led(&key, current_epoch).map(|partition| {
-            if epoch == partition.leader_epoch {
-                (epoch, partition.offsets.end)
-            } else if epoch > partition.leader_epoch || epoch < 0 {
+        let result = self.led_partition(&key, current_epoch).map(|partition| {
+            // The current epoch need not have a batch in the log yet.
+            let leader_epoch = partition.metadata.leader_epoch().0;
+            if epoch == leader_epoch {
+                (epoch, partition.positions.log_end().0)
+            } else if epoch > leader_epoch || epoch < 0 {
                 (-1, -1)
             } else {
-                end_of_epoch(&self.store, partition, epoch)
+                partition.end_offset_for_epoch(&self.store, epoch)
             }
         });
-        self.tell(ticket, PartitionResponse::OffsetForLeaderEpoch(result));
+        self.respond(reply_to, PartitionResponse::OffsetForLeaderEpoch(result));
     }
 
-    /// Says what is remembered of a partition's producers.
-    pub(in crate::partition) fn describe_producers(&mut self, ticket: ReplyTo, key: PartitionKey) {
-        let told = self.partition(&key).and_then(|it| it.check_online().map(|()| it.producers.active().collect()));
-        self.tell(ticket, PartitionResponse::DescribeProducers(told));
+    /// Locates the batch that has the requested timestamp, or the largest one.
+    fn start_timestamp_search(&mut self, reply_to: ReplyTo, key: PartitionKey, params: &ListOffsetsParams) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let log = partition.log;
+        if params.timestamp >= 0 {
+            let read = DiskRead::ListOffsets { reply_to, key, params: *params };
+            return self.start_timestamp_lookup(log, params.timestamp, read);
+        }
+
+        match self.store.max_timestamp(log).map(|(_, offset)| Offset(offset)) {
+            Some(offset) if offset < partition.positions.high_watermark() => {
+                self.search_timestamp_from(reply_to, key, params, offset);
+            }
+            // Under load the largest timestamp is nearly always in the newest batch, so the request waits for its commit.
+            Some(offset) if partition.metadata.is_replicated() => {
+                partition.purgatory.await_commit(Offset(offset.0 + 1), Waiter::ListOffsets(reply_to, *params, offset));
+            }
+            Some(_) | None => self.respond(reply_to, PartitionResponse::ListOffsets(Ok(TimestampAndOffset::NONE))),
+        }
+    }
+
+    /// Searches the batches from `offset` on, one at a time, until it has the result or needs a disk read.
+    pub(super) fn search_timestamp_from(
+        &mut self,
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: &ListOffsetsParams,
+        mut offset: Offset,
+    ) {
+        let result = loop {
+            let Some(partition) = self.table.get(&key) else { break Err(self.not_open_error()) };
+            let (log, log_start) = (partition.log, partition.positions.log_start());
+            let Offset(upto) = partition.readable_end(params.read_committed);
+            let range = ReadRange { from: offset.0, upto, max_bytes: LOOKUP_BYTES, at_least_one: true };
+
+            let search = match self.store.read(log, range) {
+                StoreRead::Bytes(chunks) => search_batch(partition, params, &chunks),
+                StoreRead::Disk => {
+                    return self.start_disk_read(log, range, DiskRead::ListOffsets { reply_to, key, params: *params });
+                }
+                // The log start offset has advanced during an earlier read.
+                StoreRead::OutOfRange if offset < log_start => Ok(Search::ContinueAt(log_start)),
+                StoreRead::End | StoreRead::OutOfRange => Ok(Search::Done(TimestampAndOffset::NONE)),
+            };
+            match search {
+                Ok(Search::ContinueAt(next)) => offset = next,
+                Ok(Search::Done(found)) => break Ok(found),
+                Err(code) => break Err(code),
+            }
+        };
+        self.respond(reply_to, PartitionResponse::ListOffsets(result));
+    }
+
+    /// Searches a batch that was read from disk.
+    pub(super) fn continue_timestamp_search(
+        &mut self,
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: &ListOffsetsParams,
+        read: Result<Vec<S::Chunk>, ReadFault>,
+    ) {
+        let chunks = read.map_err(|fault| error_code(&fault));
+        match self.partition(&key).and_then(|partition| search_batch(partition, params, &chunks?)) {
+            Ok(Search::ContinueAt(next)) => self.search_timestamp_from(reply_to, key, params, next),
+            Ok(Search::Done(found)) => self.respond(reply_to, PartitionResponse::ListOffsets(Ok(found))),
+            Err(code) => self.respond(reply_to, PartitionResponse::ListOffsets(Err(code))),
+        }
     }
 }
 
-/// A new leader tells consumers no end that may be below what the last leader told (KIP-207).
-fn check_listing<C>(partition: &Partition<C>, ask: &ListOffsetsParams) -> Result<(), ErrorCode> {
-    if ask.timestamp == FROZEN_END {
-        let (leader, end) = (partition.check_leader(ask.current_epoch)?, partition.offsets.end);
-        let is_level = partition.high_watermark == end
-            && leader.committed_offset(Offset(end), u64::MAX).is_none_or(|it| it.0 == end);
-        // Nothing is revoked in a partition without transactions, so its high watermark will do.
-        let is_plain = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
-        return match (
-            partition.is_frozen(),
-            is_level || (is_plain && partition.high_watermark >= leader.epoch_start_offset().0),
-        ) {
-            (false, _) => Err(ErrorCode::OffsetNotAvailable),
-            (true, false) => Err(ErrorCode::NotEnoughReplicas),
-            (true, true) => Ok(()),
-        };
-    } else if ask.replica_id == DEBUGGING_REPLICA {
-        return partition.check_epoch(ask.current_epoch);
+fn check_can_list<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Result<(), ErrorCode> {
+    if params.timestamp == FROZEN_END {
+        return check_frozen(partition, params);
+    } else if params.replica_id == DEBUGGING_REPLICA {
+        return partition.check_epoch(params.current_epoch);
     }
-    let is_behind = partition.high_watermark < partition.check_leader(ask.current_epoch)?.epoch_start_offset().0;
-    if is_behind && ask.replica_id < 0 && !matches!(ask.timestamp, EARLIEST | EARLIEST_LOCAL) {
+
+    // A new leader must not give consumers a lower end offset than its predecessor may have (KIP-207).
+    let leader = partition.check_leader(params.current_epoch)?;
+    let is_behind = partition.positions.high_watermark() < leader.epoch_start_offset();
+    if is_behind && params.replica_id < 0 && !matches!(params.timestamp, EARLIEST | EARLIEST_LOCAL) {
         Err(ErrorCode::OffsetNotAvailable)
     } else {
         Ok(())
     }
 }
 
-/// The answers that need no batch.
-fn named<S: Storage>(
+/// Checks that the end of the log can no longer change, which [`FROZEN_END`] requires.
+fn check_frozen<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Result<(), ErrorCode> {
+    let leader = partition.check_leader(params.current_epoch)?;
+    if !partition.region.is_frozen() {
+        return Err(ErrorCode::OffsetNotAvailable);
+    }
+
+    let (high_watermark, log_end) = (partition.positions.high_watermark(), partition.positions.log_end());
+    let is_isr_at_end =
+        high_watermark == log_end && leader.committed_offset(log_end, u64::MAX).is_none_or(|offset| offset == log_end);
+    // Nothing is revoked in a partition without transactions, so its high watermark will do.
+    let is_plain = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
+    if is_isr_at_end || (is_plain && high_watermark >= leader.epoch_start_offset()) {
+        Ok(())
+    } else {
+        Err(ErrorCode::NotEnoughReplicas)
+    }
+}
+
+/// The result, if it is known without reading a batch.
+fn offset_without_reading<S: Storage>(
     store: &S,
     partition: &Partition<S::Chunk>,
-    ask: &ListOffsetsParams,
+    params: &ListOffsetsParams,
 ) -> Option<TimestampAndOffset> {
-    let offsets = partition.offsets;
-    match ask.timestamp {
-        LATEST if ask.replica_id >= 0 || ask.replica_id == DEBUGGING_REPLICA => {
-            Some(TimestampAndOffset { timestamp: -1, offset: offsets.end, epoch: partition.leader_epoch })
+    let (positions, leader_epoch) = (&partition.positions, partition.metadata.leader_epoch().0);
+    let at = |Offset(offset), epoch| Some(TimestampAndOffset { timestamp: -1, offset, epoch });
+    match params.timestamp {
+        LATEST if params.replica_id >= 0 || params.replica_id == DEBUGGING_REPLICA => {
+            at(positions.log_end(), leader_epoch)
         }
-        LATEST | FROZEN_END => Some(TimestampAndOffset {
-            timestamp: -1,
-            offset: partition.readable_end(ask.read_committed),
-            epoch: partition.leader_epoch,
-        }),
-        EARLIEST | EARLIEST_LOCAL if partition.awaits_start() => {
-            Some(TimestampAndOffset { offset: partition.intended_start(), ..TimestampAndOffset::NONE })
-        }
-        EARLIEST | EARLIEST_LOCAL => {
-            let epoch = epoch_at(store, partition, offsets.start);
-            Some(TimestampAndOffset { timestamp: -1, offset: offsets.start, epoch })
-        }
+        LATEST | FROZEN_END => at(partition.readable_end(params.read_committed), leader_epoch),
+        EARLIEST | EARLIEST_LOCAL if partition.may_restore_start() => at(positions.intended_start(), -1),
+        EARLIEST => at(positions.log_start(), epoch_at(store, partition, positions.log_start())),
+        EARLIEST_LOCAL => at(positions.local_start(), epoch_at(store, partition, positions.local_start())),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Some(TimestampAndOffset::NONE),
-        _ if offsets.start >= partition.high_watermark => Some(TimestampAndOffset::NONE),
+        _ if positions.log_start() >= positions.high_watermark() => Some(TimestampAndOffset::NONE),
         _ => None,
     }
 }
 
-/// The answer of ListOffsets 0. Kafka tells a segment's age by its file's time of modification; here it is its largest
-/// timestamp, which survives a copy.
-fn segment_offsets(offsets: LogOffsets, segments: &[(i64, i64)], timestamp: i64, count_max: usize) -> Vec<i64> {
-    let LogOffsets { start, durable, .. } = offsets;
+/// The base offsets of the segments that are no newer than `timestamp`, newest first. For [`LATEST`], the high watermark precedes
+/// them. Kafka takes a segment's age from its file's modification time; this uses its largest timestamp, which survives a copy.
+fn segment_offsets(committed: Range<i64>, segments: &[(i64, i64)], timestamp: i64, count_max: usize) -> Vec<i64> {
     let mut all: Vec<(i64, i64)> = segments
         .iter()
-        .map(|(base, newest_ms)| ((*base).max(start), *newest_ms))
-        .filter(|(base, _)| *base < durable)
+        .map(|(base, newest_ms)| ((*base).max(committed.start), *newest_ms))
+        .filter(|(base, _)| *base < committed.end)
         .collect();
     all.dedup_by_key(|(base, _)| *base);
-    // An empty log has one offset, which is start and end.
+    // An empty log has one offset, which is both its start and its end.
     if all.is_empty() && timestamp == EARLIEST {
-        return vec![start; 1.min(count_max)];
+        return vec![committed.start; 1.min(count_max)];
     }
-    let upto = match timestamp {
+
+    let count = match timestamp {
         LATEST => all.len(),
         EARLIEST => 1,
-        wanted => all.partition_point(|(_, newest_ms)| *newest_ms <= wanted),
+        _ => all.partition_point(|(_, newest_ms)| *newest_ms <= timestamp),
     };
-    let end = (timestamp == LATEST).then_some(durable);
-    end.into_iter().chain(all[..upto.min(all.len())].iter().rev().map(|(base, _)| *base)).take(count_max).collect()
+    let end = (timestamp == LATEST).then_some(committed.end);
+    end.into_iter().chain(all[..count.min(all.len())].iter().rev().map(|(base, _)| *base)).take(count_max).collect()
 }
 
-/// The epoch of the record at `offset`: the first one that ends behind it.
-fn epoch_at<S: Storage>(store: &S, partition: &Partition<S::Chunk>, offset: i64) -> i32 {
-    let mut low = 0;
-    let mut high = partition.leader_epoch;
+/// The leader epoch of the record at `offset`: by binary search, the first epoch that ends above it.
+fn epoch_at<S: Storage>(store: &S, partition: &Partition<S::Chunk>, offset: Offset) -> i32 {
+    let (mut low, mut high) = (0, partition.metadata.leader_epoch().0);
     while low < high {
         let middle = low + (high - low) / 2;
         match store.end_offset_for_epoch(partition.log, middle) {
-            Some((_, end)) if end > offset => high = middle,
+            Some((_, end)) if end > offset.0 => high = middle,
             _ => low = middle + 1,
         }
     }
     low
 }
 
-fn look_into<C: Chunk>(partition: &Partition<C>, ask: &ListOffsetsParams, pieces: &[C]) -> Result<Look, ErrorCode> {
-    if pieces.is_empty() {
-        return Ok(Look::Found(TimestampAndOffset::NONE));
+/// Searches the first batch in `chunks`, among the records that the client may read.
+fn search_batch<C: Chunk>(
+    partition: &Partition<C>,
+    params: &ListOffsetsParams,
+    chunks: &[C],
+) -> Result<Search, ErrorCode> {
+    if chunks.is_empty() {
+        return Ok(Search::Done(TimestampAndOffset::NONE));
     }
-    let bytes = joined(pieces);
-    let damaged = |_| ErrorCode::CorruptMessage;
-    let (batch, _) = BatchView::parse(&bytes).map_err(damaged)?;
-    let offsets = batch.base_offset().max(partition.offsets.start)..batch.next_offset();
-    let (mut best, end) = (None::<TimestampAndOffset>, partition.readable_end(ask.read_committed));
+    let bytes = concat_chunks(chunks);
+    let corrupt = |_| ErrorCode::CorruptMessage;
+    let (batch, _) = BatchView::parse(&bytes).map_err(corrupt)?;
+
+    let Offset(readable_end) = partition.readable_end(params.read_committed);
+    let readable = batch.base_offset().max(partition.positions.log_start().0)..batch.next_offset().min(readable_end);
+    let mut best = None::<TimestampAndOffset>;
     batch
         .each_timestamp(&Limits::default(), |offset, timestamp| {
-            if !offsets.contains(&offset) || offset >= end {
-                return;
-            }
-            let is_better = match ask.timestamp {
+            let is_better = match params.timestamp {
                 MAX_TIMESTAMP => best.is_none_or(|best| best.timestamp < timestamp),
-                wanted => best.is_none() && timestamp >= wanted,
+                target => best.is_none() && timestamp >= target,
             };
-            if is_better {
+            if is_better && readable.contains(&offset) {
                 best = Some(TimestampAndOffset { timestamp, offset, epoch: batch.leader_epoch() });
             }
         })
-        .map_err(damaged)?;
-    let next = batch.next_offset();
-    match best {
-        Some(best) => Ok(Look::Found(best)),
-        None if ask.timestamp >= 0 && next < end => Ok(Look::Onward(next)),
-        None => Ok(Look::Found(TimestampAndOffset::NONE)),
-    }
+        .map_err(corrupt)?;
+
+    Ok(match best {
+        Some(best) => Search::Done(best),
+        None if params.timestamp >= 0 && batch.next_offset() < readable_end => {
+            Search::ContinueAt(Offset(batch.next_offset()))
+        }
+        None => Search::Done(TimestampAndOffset::NONE),
+    })
 }

@@ -1,157 +1,177 @@
-//! Reading an internal log from start to end, batch by batch, so that its owner can rebuild what it knows. While that runs, the
-//! owner is loading and says so to its clients.
+//! Reads an internal topic's partition from start to end, so that its coordinator can rebuild its state. Meanwhile the coordinator
+//! returns COORDINATOR_LOAD_IN_PROGRESS.
 
-use crate::io::{Now, ReadFault};
+use super::fetch::disk::DiskRead;
+use super::replica::purgatory::Waiter;
+use super::replica::status::Health;
+use super::{PartitionKey, PartitionOutput, Partitions};
+use crate::io::{Now, Offset, ReadFault};
 use crate::limits::{REPLAY_RETRIES_MAX, REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
 use crate::metadata::Coordinated;
-use crate::partition::fetch::disk::DiskWait;
-use crate::partition::replica::{Health, Role, Waiter, wait};
-use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
 use protocol::batch::iter_batches;
+use std::collections::BTreeMap;
 
-/// Whose state a replay rebuilds.
+/// The owner of the state that a replay rebuilds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayOf {
     /// Unused: the quorum replays the metadata log.
     Controller,
-    /// A coordinator's, from this partition of its topic.
+    /// A coordinator, and the partition of its topic.
     Coordinator(Coordinated, i32),
 }
 
-/// One replay under way.
+/// The running replays of one shard.
+#[derive(Debug, Default)]
+pub(super) struct Replays(BTreeMap<LogId, Replay>);
+
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Replay {
-    of: ReplayOf,
-    /// The next offset to read.
-    next: i64,
-    /// Where the log ended when the replay began.
-    end: i64,
-    /// When a read that the system failed is repeated, in monotonic milliseconds.
-    pub(in crate::partition) retry_at_ms: Option<u64>,
+struct Replay {
+    owner: ReplayOf,
+    next_offset: Offset,
+    /// The log end offset when the replay began.
+    end_offset: Offset,
+    /// When a read that failed with an I/O error is retried, in monotonic milliseconds.
+    retry_at_ms: Option<u64>,
     retry_count: u32,
 }
 
+impl Replays {
+    pub(super) fn is_running(&self, log: LogId) -> bool {
+        self.0.contains_key(&log)
+    }
+
+    /// Returns whether the log had a replay.
+    pub(super) fn cancel(&mut self, log: LogId) -> bool {
+        self.0.remove(&log).is_some()
+    }
+
+    pub(super) fn retry_times(&self) -> impl Iterator<Item = u64> {
+        self.0.values().filter_map(|replay| replay.retry_at_ms)
+    }
+}
+
 impl<S: Storage> Partitions<S> {
-    /// Begins to replay a log from offset `from` on, or from its start if that is later. Its owner gets the batches by
-    /// [`PartitionOutput::Replay`], and [`PartitionOutput::ReplayDone`] at the end.
-    pub(crate) fn start_replay(&mut self, key: PartitionKey, of: ReplayOf, from: i64) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
+    /// Replays a log from offset `from`, or from its start if that is higher. The owner gets the batches through
+    /// [`PartitionOutput::Replay`], and then [`PartitionOutput::ReplayDone`].
+    pub(crate) fn start_replay(&mut self, key: PartitionKey, owner: ReplayOf, from: i64) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let (log, positions, health) = (partition.log, partition.positions, partition.status.health());
+
+        // The coordinator must load exactly what any later leader will have. So the replay waits until the log is complete and
+        // fully committed, and is attempted again whenever the high watermark advances.
         let awaits_salvage =
-            partition.is_replicated && partition.health == Health::Fenced && partition.repair.is_some();
-        if partition.is_truncating
-            || partition.awaits_start()
+            partition.metadata.is_replicated() && health == Health::Fenced && partition.repair.is_scheduled();
+        if partition.status.is_truncating()
+            || partition.may_restore_start()
             || awaits_salvage
-            || partition.high_watermark < partition.offsets.end
+            || positions.high_watermark() < positions.log_end()
         {
-            // Another leader may do without what is not committed. This is looked at again whenever more is.
-            return wait(&mut partition.pending, partition.high_watermark + 1, Waiter::Replay(of));
+            return partition.purgatory.await_commit(Offset(positions.high_watermark().0 + 1), Waiter::Replay(owner));
         }
-        if partition.is_offline {
+        if health == Health::Offline {
             let fault = ReadFault::Io("its log could not be read at the start".to_owned());
-            return self.outputs.push_back(PartitionOutput::ReplayDone(of, Err(fault)));
+            return self.outputs.push_back(PartitionOutput::ReplayDone(owner, Err(fault)));
         }
-        let log = partition.log;
-        let offsets = partition.offsets;
-        self.replays.insert(
-            log,
-            Replay { of, next: offsets.start.max(from), end: offsets.end, retry_at_ms: None, retry_count: 0 },
-        );
-        self.replay(log);
+
+        let (next_offset, end_offset) = (positions.log_start().max(Offset(from)), positions.log_end());
+        self.replays.0.insert(log, Replay { owner, next_offset, end_offset, retry_at_ms: None, retry_count: 0 });
+        self.continue_replay(log);
     }
 
-    /// Reads on until the end or the disk.
-    fn replay(&mut self, log: LogId) {
-        while let Some(replay) = self.replays.get(&log).copied() {
-            if replay.next >= replay.end {
-                return self.replay_ends(log, Ok(()));
-            }
-            let range =
-                ReadRange { from: replay.next, upto: replay.end, max_bytes: REPLAY_STEP_BYTES, at_least_one: true };
-            match self.store.read(log, range) {
-                StoreRead::Bytes(pieces) => self.replay_pieces(log, &pieces),
-                StoreRead::Disk => return self.read_disk(log, range, DiskWait::Replay(log)),
-                StoreRead::End => return self.replay_ends(log, Ok(())),
-                StoreRead::OutOfRange => return self.replay_ends(log, Err(ReadFault::Gone)),
-            }
+    /// Retries the failed reads that are due.
+    pub(crate) fn retry_replays(&mut self, now: Now) {
+        let due = |(log, it): (&LogId, &mut Replay)| it.retry_at_ms.take_if(|ms| *ms <= now.mono_ms).map(|_| *log);
+        for log in Vec::from_iter(self.replays.0.iter_mut().filter_map(due)) {
+            self.continue_replay(log);
         }
     }
 
-    /// The disk answered a replay.
-    pub(in crate::partition) fn replay_read(&mut self, log: LogId, result: Result<Vec<S::Chunk>, ReadFault>) {
-        let Some(replay) = self.replays.get_mut(&log) else { return };
-        match result {
-            Ok(pieces) if pieces.is_empty() => self.replay_ends(log, Ok(())),
-            Ok(pieces) => {
-                self.replay_pieces(log, &pieces);
-                self.replay(log);
+    /// Handles the completion of a replay's disk read.
+    pub(super) fn handle_replay_read(&mut self, log: LogId, read: Result<Vec<S::Chunk>, ReadFault>) {
+        let Some(replay) = self.replays.0.get_mut(&log) else { return };
+        match read {
+            Ok(chunks) if chunks.is_empty() => self.finish_replay(log, Ok(())),
+            Ok(chunks) => {
+                self.deliver_replayed(log, &chunks);
+                self.continue_replay(log);
             }
-            // The system may only be short of memory or descriptors, and there may be no other replica.
+            // The system may only be short of memory or file descriptors, and there may be no other replica.
             Err(ReadFault::Io(_)) if replay.retry_count < REPLAY_RETRIES_MAX => {
                 replay.retry_at_ms = Some(self.now_ms + REPLAY_RETRY_MS);
                 replay.retry_count += 1;
-                self.review_replay(log, false);
+                self.record_replay_result(log, false);
             }
-            Err(fault) => self.replay_ends(log, Err(fault)),
+            Err(fault) => self.finish_replay(log, Err(fault)),
         }
     }
 
-    /// Repeats the failed reads that are due.
-    pub(crate) fn retry_replays(&mut self, now: Now) {
-        let due = |(log, it): (&LogId, &mut Replay)| it.retry_at_ms.take_if(|ms| *ms <= now.mono_ms).map(|_| *log);
-        for log in Vec::from_iter(self.replays.iter_mut().filter_map(due)) {
-            self.replay(log);
+    /// Reads until the end, or until it needs a disk read.
+    fn continue_replay(&mut self, log: LogId) {
+        while let Some(Replay { next_offset: Offset(from), end_offset: Offset(upto), .. }) =
+            self.replays.0.get(&log).copied()
+        {
+            if from >= upto {
+                return self.finish_replay(log, Ok(()));
+            }
+            let range = ReadRange { from, upto, max_bytes: REPLAY_STEP_BYTES, at_least_one: true };
+            match self.store.read(log, range) {
+                StoreRead::Bytes(chunks) => self.deliver_replayed(log, &chunks),
+                StoreRead::Disk => return self.start_disk_read(log, range, DiskRead::Replay(log)),
+                StoreRead::End => return self.finish_replay(log, Ok(())),
+                StoreRead::OutOfRange => return self.finish_replay(log, Err(ReadFault::Gone)),
+            }
         }
     }
 
-    /// Hands the whole batches in `pieces` to their owner.
-    fn replay_pieces(&mut self, log: LogId, pieces: &[S::Chunk]) {
-        let Some(replay) = self.replays.get_mut(&log) else { return };
-        let bytes = joined(pieces);
+    /// Passes the whole batches in `chunks` to the owner. The replay fails if they are corrupt, or make no progress.
+    fn deliver_replayed(&mut self, log: LogId, chunks: &[S::Chunk]) {
+        let Some(replay) = self.replays.0.get_mut(&log) else { return };
+        let (bytes, from) = (concat_chunks(chunks), replay.next_offset);
         let mut batches = iter_batches(&bytes);
-        let mut damage = None;
-        let from = replay.next;
+        let mut corruption = None;
         for batch in batches.by_ref() {
             match batch {
-                Ok(batch) => replay.next = batch.next_offset(),
-                Err(error) => damage = Some(error.to_string()),
+                Ok(batch) => replay.next_offset = Offset(batch.next_offset()),
+                Err(error) => corruption = Some(error.to_string()),
             }
         }
-        let whole = batches.position();
-        if whole > 0 {
-            self.outputs.push_back(PartitionOutput::Replay(replay.of, bytes.slice(0..whole)));
+
+        let valid_bytes = batches.position();
+        if valid_bytes > 0 {
+            self.outputs.push_back(PartitionOutput::Replay(replay.owner, bytes.slice(0..valid_bytes)));
         }
-        if damage.is_none() && replay.next <= from {
-            damage = Some(format!("no batch at offset {from}"));
+        if corruption.is_none() && replay.next_offset <= from {
+            corruption = Some(format!("no batch at offset {from}"));
         }
-        if let Some(damage) = damage {
-            self.replay_ends(log, Err(ReadFault::Corrupt(damage)));
+        if let Some(corruption) = corruption {
+            self.finish_replay(log, Err(ReadFault::Corrupt(corruption)));
         }
     }
 
-    fn replay_ends(&mut self, log: LogId, result: Result<(), ReadFault>) {
-        let Some(replay) = self.replays.remove(&log) else { return };
-        self.review_replay(log, result.is_ok());
-        self.outputs.push_back(PartitionOutput::ReplayDone(replay.of, result));
+    fn finish_replay(&mut self, log: LogId, result: Result<(), ReadFault>) {
+        let Some(replay) = self.replays.0.remove(&log) else { return };
+        self.record_replay_result(log, result.is_ok());
+        self.outputs.push_back(PartitionOutput::ReplayDone(replay.owner, result));
     }
 
-    /// If this replica cannot be read, it gives up the lead as soon as another one is in sync.
-    fn review_replay(&mut self, log: LogId, is_readable: bool) {
+    /// A leader whose log cannot be loaded gives up leadership as soon as another replica is in sync.
+    fn record_replay_result(&mut self, log: LogId, is_readable: bool) {
         let Some(key) = self.key_of(log) else { return };
-        if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role) {
+        if let Some(leader) = self.table.get_mut(&key).and_then(|partition| partition.status.as_leader_mut()) {
             leader.wants_successor =
                 !is_readable && !marks::planted!("leader: keep a log that its coordinator cannot read");
         }
         if !is_readable {
-            self.note_damage(key);
+            self.handle_damage(key);
         }
     }
 }
 
-/// The bytes of all pieces, copied only where there are several.
-pub(in crate::partition) fn joined<C: Chunk>(pieces: &[C]) -> C {
-    match pieces {
+/// The chunks as one. It copies only if there are several.
+pub(super) fn concat_chunks<C: Chunk>(chunks: &[C]) -> C {
+    match chunks {
         [one] => one.clone(),
-        several => C::from_vec(several.iter().map(|piece| &piece[..]).collect::<Vec<_>>().concat()),
+        several => C::from_vec(several.iter().map(|chunk| &chunk[..]).collect::<Vec<_>>().concat()),
     }
 }

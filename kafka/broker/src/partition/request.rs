@@ -7,6 +7,7 @@ use super::PartitionKey;
 use super::producers::ActiveProducer;
 use crate::io::ShardId;
 use crate::log_dirs::DirId;
+use crate::replication::repair::REPAIRING_REPLICA;
 use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::batch::{AbortedTransaction, Marker};
@@ -166,6 +167,13 @@ pub struct ProduceError {
     pub records: Vec<(i32, String)>,
 }
 
+impl ProduceError {
+    #[cold]
+    pub(crate) fn new(code: ErrorCode, message: String) -> Self {
+        ProduceError { code, message: Some(message), records: Vec::new() }
+    }
+}
+
 impl From<ErrorCode> for ProduceError {
     fn from(code: ErrorCode) -> Self {
         ProduceError { code, message: None, records: Vec::new() }
@@ -193,6 +201,22 @@ pub(crate) struct FetchParams {
     /// The isolation level is `read_committed`.
     pub(crate) read_committed: bool,
     pub(crate) client: FetchClient,
+}
+
+impl FetchParams {
+    pub(super) fn is_from_follower(&self) -> bool {
+        matches!(self.client, FetchClient::Follower(_))
+    }
+
+    /// Whether the records count against `leader.replication.throttled.rate`.
+    pub(super) fn is_throttled(&self) -> bool {
+        matches!(self.client, FetchClient::Follower(fetch) if fetch.is_throttled)
+    }
+
+    /// Whether another replica sends it to [repair](super::repair) its log.
+    pub(super) fn is_for_repair(&self) -> bool {
+        matches!(self.client, FetchClient::Follower(fetch) if fetch.id == REPAIRING_REPLICA)
+    }
 }
 
 /// The kind of client that fetches, which decides the replicas that may serve it and how far it may read.

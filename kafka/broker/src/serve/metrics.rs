@@ -47,7 +47,7 @@ impl<S: Storage> Broker<S> {
         let mut counters = self.counters.clone();
         self.fetch_sessions.fetch_counts().for_each(|(topic, count)| counters.add_fetches(topic, count));
         Counters {
-            appended: self.partitions.appended_total,
+            appended: self.partitions.counters.appended,
             denials: self.audit.denials(),
             unclean_elections: self.controller_host.controller.as_ref().map_or(0, |it| it.unclean_elections()),
             ..counters
@@ -77,7 +77,7 @@ impl<S: Storage> Broker<S> {
 
     /// Records that the primary deleted before this shard had replicated them.
     pub fn region_skipped_records(&self) -> u64 {
-        self.partitions.region_skipped_records
+        self.partitions.counters.region_skipped_records
     }
 
     /// On the active controller: this region's report if it is a follower, else those of its followers.
@@ -93,7 +93,7 @@ impl<S: Storage> Broker<S> {
 
     /// How often this shard has repaired a replica, or verified it after a failed read.
     pub fn repairs_completed(&self) -> u64 {
-        self.partitions.repairs_completed
+        self.partitions.counters.repairs_completed
     }
 
     /// The state of this shard's replica of a partition, if it has one.
@@ -113,7 +113,7 @@ impl<S: Storage> Broker<S> {
 
     /// Records that this shard's replicas have set aside because their leaders lacked them.
     pub fn records_set_aside(&self) -> u64 {
-        self.partitions.records_set_aside
+        self.partitions.counters.records_set_aside
     }
 
     /// The state of the metadata quorum. On shard 0.

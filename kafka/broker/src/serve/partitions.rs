@@ -37,7 +37,7 @@ impl<S: Storage> Broker<S> {
     /// its end. Call it before [`Broker::start`].
     #[doc(hidden)]
     pub fn note_crash(&mut self) {
-        self.partitions.has_crashed = !marks::planted!("follower: trust a log after a crash");
+        self.partitions.mark_all_logs_suspect();
     }
 
     /// Adds a log that recovery could not read. Until a restart can read it, its clients get KAFKA_STORAGE_ERROR, as

@@ -314,7 +314,7 @@ impl Run {
 /// Takes the committed records from `from` on out of an answer, as Kafka's consumer does.
 fn as_client(transactions: &Transactions, batches: &[BatchView<'_>], from: i64, read: &mut BTreeMap<i64, Record>) {
     let end = batches.last().map_or(from, BatchView::next_offset);
-    let mut told = transactions.touching(from, end).into_iter().peekable();
+    let mut told = transactions.aborted_in_range(from, end).into_iter().peekable();
     let mut aborting = BTreeSet::new();
     for batch in batches {
         while let Some(transaction) = told.next_if(|transaction| transaction.first <= batch.last_offset()) {

@@ -1,58 +1,69 @@
-//! Reads that are out at the disk, and who wants them.
+//! Tracks the disk reads in flight, and routes each completion to the fetch, ListOffsets request or replay that needs it.
 
 use crate::io::ReadFault;
 use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::{LogId, ReadRange, Storage};
+use protocol::ErrorCode;
 use rustc_hash::FxHashMap;
 
-/// Who wants what was read.
+/// Clients retry a failed read many times per second. So a shard logs each error once per interval, and only so many different ones.
+const ERROR_INTERVAL_MS: u64 = 60_000;
+const ERRORS_LOGGED_MAX: usize = 100;
+
+/// The operation that waits for a disk read.
 #[derive(Clone, Debug)]
-pub(crate) enum DiskWait<C> {
-    /// A part of a fetch; the answer but for its pieces.
-    Fetch { ticket: ReplyTo, key: PartitionKey, ask: FetchParams, fetched: FetchResult<C>, is_optional: bool },
-    /// A look-up of an offset that needs one batch.
-    Lookup { ticket: ReplyTo, key: PartitionKey, ask: ListOffsetsParams },
-    /// The replay of an internal log.
+pub(in crate::partition) enum DiskRead<C> {
+    Fetch {
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: FetchParams,
+        /// Complete except for its records.
+        result: FetchResult<C>,
+        /// See [`Broker::is_read_optional`](crate::Broker::is_read_optional).
+        is_optional: bool,
+    },
+    ListOffsets {
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: ListOffsetsParams,
+    },
     Replay(LogId),
 }
 
-/// Clients retry a failed read many times per second. A shard logs each error once in this time, and only so many different ones.
-const ERROR_QUIET_MS: u64 = 60_000;
-const ERRORS_LOGGED_MAX: usize = 100;
-
-/// The reads of one shard, by a number that is never reused.
+/// The disk reads of one shard.
 #[derive(Debug)]
-pub(crate) struct Disk<C> {
-    waits: FxHashMap<u64, DiskWait<C>>,
-    next: u64,
-    /// The errors that are not logged again before `quiet_until_ms`.
-    logged: Vec<String>,
-    quiet_until_ms: u64,
+pub(in crate::partition) struct DiskReads<C> {
+    /// By ticket, a number that is never reused.
+    in_flight: FxHashMap<u64, DiskRead<C>>,
+    next_ticket: u64,
+    /// The errors that are not logged again before `logged_until_ms`.
+    logged_errors: Vec<String>,
+    logged_until_ms: u64,
 }
 
-impl<C> Disk<C> {
+impl<C> DiskReads<C> {
     pub(in crate::partition) fn new() -> Self {
-        Disk { waits: FxHashMap::default(), next: 0, logged: Vec::new(), quiet_until_ms: 0 }
+        DiskReads { in_flight: FxHashMap::default(), next_ticket: 0, logged_errors: Vec::new(), logged_until_ms: 0 }
     }
 
-    fn open(&mut self, wait: DiskWait<C>) -> u64 {
-        let ticket = self.next;
-        self.next += 1;
-        self.waits.insert(ticket, wait);
+    /// Makes the completion of a replay's read a no-op.
+    pub(in crate::partition) fn cancel_replay(&mut self, log: LogId) {
+        self.in_flight.retain(|_, read| !matches!(read, DiskRead::Replay(of) if *of == log));
+    }
+
+    /// Whether a `read_committed` fetch waits for a read of the partition.
+    pub(in crate::partition) fn has_read_committed_fetch(&self, partition: PartitionKey) -> bool {
+        self.in_flight.values().any(
+            |read| matches!(read, DiskRead::Fetch { key, params, .. } if *key == partition && params.read_committed),
+        )
+    }
+
+    fn insert(&mut self, read: DiskRead<C>) -> u64 {
+        let ticket = self.next_ticket;
+        self.next_ticket += 1;
+        self.in_flight.insert(ticket, read);
         ticket
-    }
-
-    /// What is being read for the replay of a log is not wanted any more.
-    pub(in crate::partition) fn forget_replay(&mut self, log: LogId) {
-        self.waits.retain(|_, wait| !matches!(wait, DiskWait::Replay(of) if *of == log));
-    }
-
-    /// Whether a fetch of committed records waits for a read of that partition.
-    pub(in crate::partition) fn is_fetching(&self, partition: PartitionKey) -> bool {
-        self.waits
-            .values()
-            .any(|wait| matches!(wait, DiskWait::Fetch { key, ask, .. } if *key == partition && ask.read_committed))
     }
 
     fn log_error(&mut self, fault: &ReadFault, now_ms: u64) {
@@ -61,51 +72,69 @@ impl<C> Disk<C> {
             ReadFault::Corrupt(error) => format!("stored records are damaged: {error}"),
             ReadFault::Io(error) => format!("cannot read: {error}"),
         };
-        if now_ms >= self.quiet_until_ms {
-            (self.logged, self.quiet_until_ms) = (Vec::new(), now_ms + ERROR_QUIET_MS);
+
+        if now_ms >= self.logged_until_ms {
+            (self.logged_errors, self.logged_until_ms) = (Vec::new(), now_ms + ERROR_INTERVAL_MS);
         }
-        if self.logged.len() < ERRORS_LOGGED_MAX && !self.logged.contains(&message) {
+        if self.logged_errors.len() < ERRORS_LOGGED_MAX && !self.logged_errors.contains(&message) {
             tracing::error!("{message}");
-            self.logged.push(message);
+            self.logged_errors.push(message);
         }
     }
 }
 
 impl<S: Storage> Partitions<S> {
-    pub(in crate::partition) fn read_disk(&mut self, log: LogId, range: ReadRange, wait: DiskWait<S::Chunk>) {
-        let may_be_empty = matches!(wait, DiskWait::Fetch { .. });
-        let ticket = self.disk.open(wait);
+    pub(in crate::partition) fn start_disk_read(&mut self, log: LogId, range: ReadRange, read: DiskRead<S::Chunk>) {
+        // A client fetches again after an empty result, so that read may be abandoned for lack of memory.
+        let may_be_empty = matches!(read, DiskRead::Fetch { .. });
+        let ticket = self.disk_reads.insert(read);
         self.outputs.push_back(PartitionOutput::ReadDisk { ticket, log, range, may_be_empty });
+    }
+
+    pub(in crate::partition) fn start_timestamp_lookup(
+        &mut self,
+        log: LogId,
+        timestamp: i64,
+        read: DiskRead<S::Chunk>,
+    ) {
+        let ticket = self.disk_reads.insert(read);
+        self.outputs.push_back(PartitionOutput::FindTime { ticket, log, timestamp });
     }
 
     /// See [`Broker::is_read_optional`](crate::Broker::is_read_optional).
     pub(crate) fn is_read_optional(&self, ticket: u64) -> bool {
-        matches!(self.disk.waits.get(&ticket), Some(DiskWait::Fetch { is_optional: true, .. }))
+        matches!(self.disk_reads.in_flight.get(&ticket), Some(DiskRead::Fetch { is_optional: true, .. }))
     }
 
-    pub(in crate::partition) fn find_time(&mut self, log: LogId, timestamp: i64, wait: DiskWait<S::Chunk>) {
-        let ticket = self.disk.open(wait);
-        self.outputs.push_back(PartitionOutput::FindTime { ticket, log, timestamp });
-    }
-
-    /// The disk answered [`PartitionOutput::ReadDisk`].
-    pub(crate) fn handle_disk_read(&mut self, ticket: u64, result: Result<Vec<S::Chunk>, ReadFault>) {
-        let result = result.inspect_err(|fault| self.disk.log_error(fault, self.now_ms));
-        match self.disk.waits.remove(&ticket) {
-            Some(DiskWait::Fetch { ticket, key, ask, fetched, .. }) => {
-                self.fetched_from_disk(ticket, key, &ask, fetched, result);
+    /// Handles the completion of [`PartitionOutput::ReadDisk`].
+    pub(crate) fn handle_disk_read(&mut self, ticket: u64, read: Result<Vec<S::Chunk>, ReadFault>) {
+        let read = read.inspect_err(|fault| self.disk_reads.log_error(fault, self.now_ms));
+        match self.disk_reads.in_flight.remove(&ticket) {
+            Some(DiskRead::Fetch { reply_to, key, params, result, .. }) => {
+                self.complete_fetch_from_disk(reply_to, key, &params, result, read);
             }
-            Some(DiskWait::Lookup { ticket, key, ask }) => self.looked_up(ticket, key, &ask, result),
-            Some(DiskWait::Replay(log)) => self.replay_read(log, result),
+            Some(DiskRead::ListOffsets { reply_to, key, params }) => {
+                self.continue_timestamp_search(reply_to, key, &params, read);
+            }
+            Some(DiskRead::Replay(log)) => self.handle_replay_read(log, read),
             None => {}
         }
     }
 
-    /// The disk answered [`PartitionOutput::FindTime`].
-    pub(crate) fn handle_timestamp_lookup(&mut self, ticket: u64, result: Result<Option<S::Chunk>, ReadFault>) {
-        let result = result.inspect_err(|fault| self.disk.log_error(fault, self.now_ms));
-        if let Some(DiskWait::Lookup { ticket, key, ask }) = self.disk.waits.remove(&ticket) {
-            self.looked_up(ticket, key, &ask, result.map(|batch| batch.into_iter().collect()));
+    /// Handles the completion of [`PartitionOutput::FindTime`].
+    pub(crate) fn handle_timestamp_lookup(&mut self, ticket: u64, batch: Result<Option<S::Chunk>, ReadFault>) {
+        let batch = batch.inspect_err(|fault| self.disk_reads.log_error(fault, self.now_ms));
+        if let Some(DiskRead::ListOffsets { reply_to, key, params }) = self.disk_reads.in_flight.remove(&ticket) {
+            self.continue_timestamp_search(reply_to, key, &params, batch.map(|batch| batch.into_iter().collect()));
         }
+    }
+}
+
+/// The error that a client gets for a failed read.
+pub(in crate::partition) fn error_code(fault: &ReadFault) -> ErrorCode {
+    match fault {
+        ReadFault::Corrupt(_) => ErrorCode::CorruptMessage,
+        ReadFault::Io(_) => ErrorCode::KafkaStorageError,
+        ReadFault::Gone => ErrorCode::OffsetOutOfRange,
     }
 }

@@ -1,4 +1,4 @@
-//! What share groups need of a partition. Their own state is in `share`.
+//! The reads and notifications that share groups need from a partition. Their own state is in `crate::share`.
 
 use crate::partition::legacy::recompress::recompress_for_consumers;
 use crate::partition::request::{FetchClient, FetchParams, FetchResult};
@@ -8,11 +8,11 @@ use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 
-/// The offsets of a partition that this broker leads.
+/// The leader epoch and offsets of a partition that this broker leads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaderView {
     pub(crate) epoch: i32,
-    /// Records below it are gone for good.
+    /// The log start offset. The records below it will not be restored.
     pub(crate) start: i64,
     pub(crate) high_watermark: i64,
     last_stable_offset: i64,
@@ -20,14 +20,14 @@ pub(crate) struct LeaderView {
 }
 
 impl LeaderView {
-    /// Exclusive end of what a consumer may get.
+    /// The offset up to which a consumer may read, by its isolation level.
     pub(crate) fn end(&self, read_committed: bool) -> i64 {
         if read_committed { self.last_stable_offset } else { self.high_watermark }
     }
 }
 
 impl FetchParams {
-    /// A consumer's read of at least one batch, which does not wait for records.
+    /// A consumer's read from the leader. It returns at least one batch if there is one, and is never delayed.
     pub(crate) fn of_leader(offset: i64, bytes_max: usize, read_committed: bool) -> FetchParams {
         FetchParams {
             offset,
@@ -45,53 +45,54 @@ impl FetchParams {
 
 impl<S: Storage> Partitions<S> {
     pub(crate) fn leader_view(&self, key: PartitionKey) -> Result<LeaderView, ErrorCode> {
-        let partition = self.led(&key, -1)?;
+        let partition = self.led_partition(&key, -1)?;
         Ok(LeaderView {
-            epoch: partition.leader_epoch,
-            start: partition.visible_start(),
-            high_watermark: partition.high_watermark,
-            last_stable_offset: partition.last_stable_offset(),
-            log_end: partition.offsets.end,
+            epoch: partition.metadata.leader_epoch().0,
+            start: partition.visible_log_start().0,
+            high_watermark: partition.positions.high_watermark().0,
+            last_stable_offset: partition.last_stable_offset().0,
+            log_end: partition.positions.log_end().0,
         })
     }
 
     /// The first offset that a leader after `epoch` has written, or else the log end offset.
     pub(crate) fn first_offset_after_epoch(&self, key: PartitionKey, epoch: i32) -> Option<i64> {
-        let partition = self.by_key.get(&key)?;
+        let partition = self.table.get(&key)?;
         let end_of = |epoch| self.store.end_offset_for_epoch(partition.log, epoch).map(|(_, end)| end);
-        // A log of converted messages has no epochs at all.
-        let unknown = || if end_of(i32::MAX).is_some() { partition.offsets.start } else { partition.offsets.end };
-        Some(end_of(epoch).unwrap_or_else(unknown))
+        // Either the whole log is newer than `epoch`, or it consists of converted messages and has no epochs at all.
+        let positions = &partition.positions;
+        let fallback = || if end_of(i32::MAX).is_some() { positions.log_start().0 } else { positions.log_end().0 };
+        Some(end_of(epoch).unwrap_or_else(fallback))
     }
 
-    /// Restores the batches that clients cannot read, and gives the aborted transactions their exact ranges.
+    /// Recompresses the batches that clients cannot read, and gives the aborted transactions their exact ranges.
     pub(crate) fn prepare_for_sharing(
         &mut self,
         key: PartitionKey,
-        ask: &FetchParams,
-        fetched: &mut FetchResult<S::Chunk>,
+        params: &FetchParams,
+        result: &mut FetchResult<S::Chunk>,
     ) {
-        let mut records = [std::mem::take(&mut fetched.chunks)];
-        recompress_for_consumers(&mut self.store, &self.settings, &[&*fetched], &mut records);
-        [fetched.chunks] = records;
+        let mut records = [std::mem::take(&mut result.chunks)];
+        recompress_for_consumers(&mut self.store, &self.settings, &[&*result], &mut records);
+        [result.chunks] = records;
 
-        if !fetched.aborted.is_empty()
-            && let Some(partition) = self.by_key.get(&key)
-            && let Some(last) = fetched.chunks.last().and_then(|piece| iter_batches(piece).flatten().last())
+        if !result.aborted.is_empty()
+            && let Some(partition) = self.table.get(&key)
+            && let Some(last) = result.chunks.last().and_then(|chunk| iter_batches(chunk).flatten().last())
         {
-            fetched.aborted = partition.producers.transactions.touching(ask.offset, last.next_offset());
+            result.aborted = partition.producers.transactions.aborted_in_range(params.offset, last.next_offset());
         }
     }
 
-    /// The partition's next change comes out of [`Partitions::poll_changed_for_sharing`].
+    /// Makes [`Partitions::poll_changed_for_sharing`] return the partition after its next change.
     pub(crate) fn watch_for_sharing(&mut self, key: PartitionKey) {
         // Subscribing would discard a change that other groups have not seen.
-        if !self.by_key.changed(Subscriber::Shares).contains(&key) {
-            self.by_key.subscribe(Subscriber::Shares, &key);
+        if !self.table.changed(Subscriber::Shares).contains(&key) {
+            self.table.subscribe(Subscriber::Shares, &key);
         }
     }
 
     pub(crate) fn poll_changed_for_sharing(&mut self) -> Option<PartitionKey> {
-        self.by_key.pop_changed(Subscriber::Shares)
+        self.table.pop_changed(Subscriber::Shares)
     }
 }

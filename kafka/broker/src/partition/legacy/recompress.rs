@@ -1,60 +1,62 @@
-//! Batches that Kafka's consumers cannot read: lz4 whose blocks refer to each other, or in several frames. The first release took
-//! them from producers and consumers never got past them. They are refused now; those that are stored are compressed anew each
-//! time they are fetched, within the budget for [conversions](crate::partition::legacy::convert). What this process appended is not looked at.
+//! Recompresses the stored lz4 batches that Kafka's consumers cannot read: those with dependent blocks, or with several frames.
+//!
+//! Release 0.1 accepted such batches from producers, and consumers then got stuck at them. Produce rejects them now, so only records
+//! from before this process started are checked. They are recompressed for each fetch, within the budget for
+//! [conversions](super::convert).
 
 use crate::limits::RESTORED_BYTES_MAX;
-use crate::partition::legacy::convert::room;
+use crate::partition::legacy::convert::conversion_budget;
 use crate::partition::request::FetchResult;
 use crate::settings::BrokerSettings;
 use crate::store::{Chunk, Storage};
 use protocol::batch::{BatchView, Limits, for_consumers};
 
-/// Restores what is to be told of each partition. Where that would take too long or too much memory the records end there, and
-/// the client asks for the rest.
+/// Recompresses each partition's `records` where necessary. If that would take too long or too much memory, the records end there,
+/// and the client fetches the rest later.
 pub(crate) fn recompress_for_consumers<S: Storage>(
     store: &mut S,
     settings: &BrokerSettings,
-    fetched: &[&FetchResult<S::Chunk>],
+    results: &[&FetchResult<S::Chunk>],
     records: &mut [Vec<S::Chunk>],
 ) {
-    let mut left = RESTORED_BYTES_MAX;
-    for (_, pieces) in fetched.iter().zip(records).filter(|(fetched, _)| fetched.may_need_recompression) {
-        *pieces = restore_all(store, settings, std::mem::take(pieces), &mut left);
+    let mut bytes_left = RESTORED_BYTES_MAX;
+    for (_, chunks) in results.iter().zip(records).filter(|(result, _)| result.may_need_recompression) {
+        *chunks = recompress_chunks(store, settings, std::mem::take(chunks), &mut bytes_left);
     }
 }
 
-fn restore_all<S: Storage>(
+fn recompress_chunks<S: Storage>(
     store: &mut S,
     settings: &BrokerSettings,
-    pieces: Vec<S::Chunk>,
-    left: &mut usize,
+    chunks: Vec<S::Chunk>,
+    bytes_left: &mut usize,
 ) -> Vec<S::Chunk> {
-    let mut told = Vec::with_capacity(pieces.len());
-    for piece in pieces {
-        let mut begin = 0;
-        let mut at = 0;
-        while let Ok((batch, rest)) = BatchView::parse(&piece[at..]) {
-            let end = piece.len() - rest.len();
-            // What cannot be read at all goes out as it is: the client then says what is wrong, and where.
-            if let Ok(Some(restored)) = for_consumers(&batch, &Limits::default()) {
+    let mut output = Vec::with_capacity(chunks.len());
+    for chunk in chunks {
+        // The bytes from `begin` to `at` need no change, and have not been added to the output yet.
+        let (mut begin, mut at) = (0, 0);
+        while let Ok((batch, rest)) = BatchView::parse(&chunk[at..]) {
+            let end = chunk.len() - rest.len();
+            // A batch that cannot be decompressed at all is sent unchanged, so that the client reports the error and its offset.
+            if let Ok(Some(recompressed)) = for_consumers(&batch, &Limits::default()) {
                 if begin < at {
-                    told.push(piece.slice(begin..at));
+                    output.push(chunk.slice(begin..at));
                 }
-                let has_room = store.converted_bytes() == 0 || room(store, settings) >= restored.len();
-                if *left == 0 || !has_room {
-                    return told;
+                let has_room = store.converted_bytes() == 0 || conversion_budget(store, settings) >= recompressed.len();
+                if *bytes_left == 0 || !has_room {
+                    return output;
                 }
-                *left = left.saturating_sub(restored.len());
-                told.push(store.track_converted(restored));
+                *bytes_left = bytes_left.saturating_sub(recompressed.len());
+                output.push(store.track_converted(recompressed));
                 begin = end;
             }
             at = end;
         }
         if begin == 0 {
-            told.push(piece);
-        } else if begin < piece.len() {
-            told.push(piece.slice(begin..piece.len()));
+            output.push(chunk);
+        } else if begin < chunk.len() {
+            output.push(chunk.slice(begin..chunk.len()));
         }
     }
-    told
+    output
 }

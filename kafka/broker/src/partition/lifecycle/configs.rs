@@ -1,4 +1,4 @@
-//! Applies the metadata image to open partitions and to storage. `serve::apply_metadata` decides which partitions are opened.
+//! Applies the topic and broker configuration in the metadata image to open partitions and to storage.
 
 use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
 use crate::config::{CleanerSettings, cordon};
@@ -11,32 +11,28 @@ use crate::partition::{PartitionKey, Partitions};
 use crate::store::{LogConfig, Storage};
 
 impl<S: Storage> Partitions<S> {
-    /// Whether this broker is to have a replica of the partition.
+    /// Whether the metadata assigns a replica of the partition to this broker.
     pub(crate) fn is_assigned(&self, topic: &TopicImage, index: i32) -> bool {
         topic.partition(index).is_some_and(|state| state.replicas.contains(&self.settings.node_id))
     }
 
-    /// Gives an open partition the settings of its topic.
     pub(crate) fn apply_topic_config(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
-        self.configure(&key, &log_config(image, topic), AppendRules::of(&topic.settings));
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        partition.rules = AppendRules::of(&topic.settings);
+        if !marks::planted!("broker: keep the settings of logs as they were") {
+            self.store.set_config(partition.log, &log_config(image, topic));
+        }
     }
 
-    /// Removes a partition that was deleted or reassigned.
-    pub(crate) fn apply_removal(&mut self, image: &MetadataImage, key: PartitionKey) {
-        match image.partition(key) {
-            Some(state) => self.remove_reassigned(key, state.leader_epoch),
-            None => self.remove(&key),
-        };
-    }
-
-    /// The broker configuration of `image` differs from that of `old`.
+    /// Call it when the dynamic broker configuration of `image` differs from that of `old`.
     pub(crate) fn apply_broker_configs(&mut self, old: &MetadataImage, image: &MetadataImage) {
         self.configure_log_dirs(image);
-        self.take_region(image);
+        self.apply_region_role(image);
+
         let limit = MAX_DECOMPRESSED_MESSAGE_BYTES.name;
         if image.layers().dynamic(limit) != old.layers().dynamic(limit) {
             for key in Vec::from_iter(self.keys().copied()) {
-                if let (Some(partition), Some(topic)) = (self.by_key.get_mut(&key), image.topic_by_id(key.topic)) {
+                if let (Some(partition), Some(topic)) = (self.table.get_mut(&key), image.topic_by_id(key.topic)) {
                     partition.compressed = CompressedRules::of(image, topic);
                 }
             }
@@ -44,30 +40,33 @@ impl<S: Storage> Partitions<S> {
         self.store.set_cleaner_settings(&CleanerSettings::resolve(image.layers()));
     }
 
-    /// Passes the dynamic settings and the health of log directories on to storage, which places and moves the logs.
+    /// Passes the dynamic settings and the health of the log directories to storage, which chooses directories and moves logs.
     pub(crate) fn configure_log_dirs(&mut self, image: &MetadataImage) {
         let rate = image.layers().dynamic("replica.alter.log.dirs.io.max.bytes.per.second");
         self.store.set_move_rate(rate.and_then(|rate| rate.parse().ok()));
 
+        // New logs avoid the directories that are cordoned, unhealthy, or much fuller than the others.
         let (dirs, health) = ((0..).map(DirId).take(self.settings.log_dirs.len()), image.health());
         let mut cordoned: Vec<DirId> =
             dirs.clone().filter(|dir| self.is_cordoned(image, *dir) || health.of(*dir) != DirHealth::Healthy).collect();
-        let open = dirs.clone().filter(|dir| self.settings.is_for_partitions(dir.0.into()) && !cordoned.contains(dir));
-        let open = Vec::from_iter(open);
-        cordoned.extend(health.crowded(&open));
+        let usable =
+            dirs.clone().filter(|dir| self.settings.is_for_partitions(dir.0.into()) && !cordoned.contains(dir));
+        let usable = Vec::from_iter(usable);
+        cordoned.extend(health.crowded(&usable));
+
         for dir in dirs.filter(|dir| health.of(*dir) == DirHealth::Failed) {
             self.store.mark_dir_offline(dir);
         }
         self.store.set_cordoned_dirs(&cordoned);
     }
 
-    /// Whether new partitions keep away from a directory (`cordoned.log.dirs`, a list of paths or `*`).
+    /// Whether `cordoned.log.dirs` includes the directory.
     pub(crate) fn is_cordoned(&self, image: &MetadataImage, dir: DirId) -> bool {
         self.settings.log_dirs.get(usize::from(dir.0)).is_some_and(|dir| cordon::is_cordoned(image.layers(), &dir.path))
     }
 }
 
-/// What restricts the retention of all topics on this node.
+/// Which kinds of retention the cluster's state allows, for all topics.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Retention {
     /// A read-only region applies none, since its settings may be stale. It follows the primary's log start offsets instead.
@@ -86,12 +85,13 @@ impl Retention {
     }
 }
 
+/// The topic's log configuration, without the retention limits that [`Retention`] suspends.
 pub(crate) fn log_config(image: &MetadataImage, topic: &TopicImage) -> LogConfig {
-    let (settings, retention) = (topic.settings.log_config(), Retention::of(image));
+    let (config, retention) = (topic.settings.log_config(), Retention::of(image));
     let applies = topic.internal || !retention.is_read_only;
     LogConfig {
-        retention_ms: if applies && retention.by_time { settings.retention_ms } else { -1 },
-        retention_bytes: if applies && retention.by_size { settings.retention_bytes } else { -1 },
-        ..settings
+        retention_ms: if applies && retention.by_time { config.retention_ms } else { -1 },
+        retention_bytes: if applies && retention.by_size { config.retention_bytes } else { -1 },
+        ..config
     }
 }

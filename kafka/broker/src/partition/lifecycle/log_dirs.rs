@@ -1,4 +1,4 @@
-//! Where the logs of partitions lie, and moving them to other directories.
+//! DescribeLogDirs and AlterReplicaLogDirs for the replicas of one shard.
 
 use crate::log_dirs::{DirId, Replica, Wanted};
 use crate::partition::request::{PartitionResponse, ReplyTo};
@@ -8,16 +8,17 @@ use protocol::ErrorCode;
 use std::sync::Arc;
 
 impl<S: Storage> Partitions<S> {
-    /// What lies where, of the partitions that are wanted.
-    pub(crate) fn describe_log_dirs(&self, wanted: &Wanted) -> Vec<Replica> {
-        let mut found = Vec::new();
-        for (key, partition) in self.by_key.iter() {
-            let is_wanted = wanted.as_ref().is_none_or(|topics| {
+    /// The directory and size of each requested replica, and of its future replica while it is being moved.
+    pub(crate) fn describe_log_dirs(&self, requested: &Wanted) -> Vec<Replica> {
+        let mut replicas = Vec::new();
+        for (key, partition) in self.table.iter() {
+            let is_requested = requested.as_ref().is_none_or(|topics| {
                 topics.get(&*partition.name).is_some_and(|partitions| partitions.contains(&key.index))
             });
-            if !is_wanted {
+            if !is_requested {
                 continue;
             }
+
             let LogLocation { dir, future } = self.store.location(partition.log);
             let replica = |dir, size_bytes, offset_lag, is_future| Replica {
                 topic: Arc::clone(&partition.name),
@@ -26,27 +27,27 @@ impl<S: Storage> Partitions<S> {
                 size_bytes,
                 offset_lag,
                 is_future,
-                observed: self.observed(partition).filter(|_| !is_future),
+                observed: self.describe_observer(partition).filter(|_| !is_future),
             };
-            found.extend(dir.map(|dir| replica(dir, self.store.size_bytes(partition.log), 0, false)));
-            found.extend(future.map(|future| {
-                let lag = (partition.offsets.end - future.end).max(0);
+            replicas.extend(dir.map(|dir| replica(dir, self.store.size_bytes(partition.log), 0, false)));
+            replicas.extend(future.map(|future| {
+                let lag = (partition.positions.log_end().0 - future.end).max(0);
                 replica(future.dir, future.size_bytes, lag, true)
             }));
         }
-        found
+        replicas
     }
 
-    /// Begins to move a partition's log; the ticket is told that it has begun.
-    pub(in crate::partition) fn move_replica(&mut self, ticket: ReplyTo, key: PartitionKey, to: DirId) {
-        self.note_moving(&key);
-        let told = match self.by_key.get(&key) {
-            None => Err(self.absent()),
-            // A copy made by an earlier start may lie in the directory that cannot be read: there must not be two.
+    /// Starts moving a replica's log to `dir`, and responds at once.
+    pub(in crate::partition) fn alter_replica_log_dir(&mut self, reply_to: ReplyTo, key: PartitionKey, dir: DirId) {
+        self.record_move(&key);
+        let log = match self.table.get(&key) {
+            None => Err(self.not_open_error()),
+            // An offline directory may hold a future log from an earlier run, and there must not be two.
             Some(_) if self.settings.log_dirs.iter().any(|dir| dir.is_offline) => Err(ErrorCode::KafkaStorageError),
             Some(partition) => partition.check_online().map(|()| partition.log),
         };
-        let told = told.and_then(|log| self.store.move_log(log, to).map_err(|_| ErrorCode::KafkaStorageError));
-        self.tell(ticket, PartitionResponse::AlterReplicaLogDir(told));
+        let result = log.and_then(|log| self.store.move_log(log, dir).map_err(|_| ErrorCode::KafkaStorageError));
+        self.respond(reply_to, PartitionResponse::AlterReplicaLogDir(result));
     }
 }

@@ -1,11 +1,11 @@
-//! How far Produce looks into a compressed batch: `compression.validate` and `max.decompressed.message.bytes`.
+//! How thoroughly Produce validates a compressed batch: `compression.validate` and `max.decompressed.message.bytes`.
 //!
 //! Unlike Kafka, only Produce enforces that limit on a record. Compaction and timestamp lookups bound their memory without it, and keep
 //! working after it is lowered.
 
 use crate::config::topic::{COMPRESSION_VALIDATE, MAX_DECOMPRESSED_MESSAGE_BYTES};
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::produce::validate::{AppendRules, failure};
+use crate::partition::produce::validate::AppendRules;
 use crate::partition::request::ProduceError;
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Depth, Limits};
@@ -15,8 +15,10 @@ use std::io::{self, BufReader, Read};
 /// A topic's rules for compressed batches.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CompressedRules {
-    /// The check decompresses a second time, so there is none where the bound on the whole batch is stricter.
-    pub(in crate::partition) record_bytes_max: Option<u32>,
+    /// `max.decompressed.message.bytes`. The check decompresses the batch a second time, so this is `None` if the limit on a whole
+    /// decompressed batch is stricter anyway.
+    record_bytes_max: Option<u32>,
+    /// `compression.validate` is false.
     trusts_producers: bool,
 }
 
@@ -28,13 +30,18 @@ impl CompressedRules {
         let validates = topic.overrides.get(COMPRESSION_VALIDATE);
         CompressedRules {
             record_bytes_max: record_bytes_max.filter(|bytes| (*bytes as usize) < limits.decompressed_bytes_max),
-            trusts_producers: validates.is_some_and(|word| word.trim().eq_ignore_ascii_case("false")),
+            trusts_producers: validates.is_some_and(|value| value.trim().eq_ignore_ascii_case("false")),
         }
     }
 
-    /// How far `records` are validated.
     #[inline]
-    pub(in crate::partition) fn depth(self, records: &[u8], rules: &AppendRules) -> Depth {
+    pub(super) fn record_bytes_max(self) -> Option<u32> {
+        self.record_bytes_max
+    }
+
+    /// Whether validation must decompress `records`.
+    #[inline]
+    pub(super) fn depth(self, records: &[u8], rules: &AppendRules) -> Depth {
         let is_trusted =
             self.trusts_producers && BatchView::parse(records).is_ok_and(|it| is_stored_as_is(&it.0, rules));
         if is_trusted { Depth::Shallow } else { Depth::Deep }
@@ -51,16 +58,16 @@ fn is_stored_as_is(batch: &BatchView<'_>, rules: &AppendRules) -> bool {
         && usize::try_from(batch.record_count()).is_ok_and(|records| records <= batch.size_bytes())
 }
 
-/// Rejects a compressed batch with a larger record. Every other flaw is left to [`validate`](super::validate::validate).
+/// Rejects a compressed batch with a record above `record_bytes_max`. Every other defect is left to [`validate`](super::validate::validate).
 #[inline(never)]
-pub(in crate::partition) fn check_sizes(
+pub(super) fn check_record_sizes(
     records: &[u8],
     record_bytes_max: u32,
     rules: &AppendRules,
 ) -> Result<(), ProduceError> {
     let Some(size) = first_oversized(records, record_bytes_max.into(), rules) else { return Ok(()) };
     let message = format!("a record of {size} bytes exceeds max.decompressed.message.bytes={record_bytes_max}");
-    Err(failure(ErrorCode::InvalidRecord, message))
+    Err(ProduceError::new(ErrorCode::InvalidRecord, message))
 }
 
 fn first_oversized(records: &[u8], record_bytes_max: u64, rules: &AppendRules) -> Option<u64> {
@@ -68,22 +75,22 @@ fn first_oversized(records: &[u8], record_bytes_max: u64, rules: &AppendRules) -
     batch.check_crc().ok()?;
 
     let cap_bytes = Limits::for_batches_of(rules.batch_bytes_max).decompressed_bytes_max;
-    let mut plain = BufReader::new(Decoder::for_consumers(batch.codec(), batch.body(), cap_bytes).ok()?);
+    let mut decompressed = BufReader::new(Decoder::for_consumers(batch.codec(), batch.body(), cap_bytes).ok()?);
     for _ in 0..batch.record_count() {
-        let size = read_size(&mut plain)?;
+        let size = read_size(&mut decompressed)?;
         if size > record_bytes_max {
             return Some(size);
         }
-        io::copy(&mut plain.by_ref().take(size), &mut io::sink()).ok()?;
+        io::copy(&mut decompressed.by_ref().take(size), &mut io::sink()).ok()?;
     }
     None
 }
 
-/// The zigzag varint before a record, if it is positive.
-fn read_size(plain: &mut impl Read) -> Option<u64> {
+/// Reads the zigzag varint that gives a record's size. `None` unless it is positive.
+fn read_size(decompressed: &mut impl Read) -> Option<u64> {
     let (mut zigzag, mut byte) = (0_u32, [0]);
     for shift in [0, 7, 14, 21, 28] {
-        plain.read_exact(&mut byte).ok()?;
+        decompressed.read_exact(&mut byte).ok()?;
         zigzag |= u32::from(byte[0] & 0x7f) << shift;
         if byte[0] < 0x80 {
             return (zigzag > 0 && zigzag & 1 == 0).then_some(u64::from(zigzag >> 1));

@@ -2,17 +2,18 @@
 //!
 //! A client can learn of a new partition before its leader does. The first batch is then rejected, and the partition has no record of
 //! it. If the next batch in flight were appended, the retry of the first would be out of order forever (KAFKA-15591). So a batch that
-//! directly follows such an early batch is rejected too. Once the partition is open, [`Producers::doubts`] keeps the order.
+//! directly follows such an early batch is rejected too. Once the partition is open,
+//! [`Producers::overtakes_first_batch`] keeps the order.
 //!
-//! [`Producers::doubts`]: crate::partition::producers::Producers::doubts
+//! [`Producers::overtakes_first_batch`]: crate::partition::producers::Producers::overtakes_first_batch
 
 use crate::limits::{EARLY_BATCH_MS, EARLY_BATCHES_MAX};
-use crate::partition::producers::{BatchSequence, next};
+use crate::partition::producers::{BatchSequence, next_sequence};
 use rustc_hash::FxBuildHasher;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash};
 
-/// The early batches of one shard.
+/// The batches that one shard has rejected because it did not know their partitions or topics yet.
 ///
 /// A `route` identifies the partition and a path to it that keeps batches in order. Only its hash is stored, because it may contain
 /// a topic name of any length. A collision costs one retry.
@@ -44,13 +45,16 @@ impl EarlyBatches {
     pub(crate) fn insert(&mut self, route: impl Hash, batch: &BatchSequence, now_ms: u64) {
         self.expire(now_ms);
         if self.successors.len() < EARLY_BATCHES_MAX {
-            let successor =
-                Successor { epoch: batch.epoch, sequence: next(batch.last), until_ms: now_ms + EARLY_BATCH_MS };
+            let successor = Successor {
+                epoch: batch.epoch,
+                sequence: next_sequence(batch.last),
+                until_ms: now_ms + EARLY_BATCH_MS,
+            };
             self.successors.insert((FxBuildHasher.hash_one(route), batch.producer_id), successor);
         }
     }
 
-    /// Takes a batch for a known partition, and returns whether it must be rejected. Any other batch ends the rejections, since the
+    /// Returns whether a batch for a known partition directly follows a rejected one. Any other batch ends the rejections, since the
     /// producer is retrying then.
     #[cold]
     pub(crate) fn rejects(&mut self, route: impl Hash, batch: &BatchSequence, now_ms: u64) -> bool {

@@ -1,66 +1,105 @@
-//! Appends of the broker's own: records of coordinators and of the metadata, followed by a call back once they are durable.
+//! Appends of batches that the broker builds itself, such as a coordinator's records. They always wait for the high watermark.
 
-use crate::io::Now;
-use crate::partition::replica::{Parked, Waiter};
-use crate::partition::request::{PartitionResponse, TxnVerification};
+use super::Attempt;
+use crate::io::{Now, Offset};
+use crate::partition::replica::purgatory::{QueuedAppend, Waiter};
+use crate::partition::request::{Acks, ProduceError, TxnVerification};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Storage;
+use crate::store::{AppendRefused, BatchMetadata, Storage};
 use protocol::ErrorCode;
+use protocol::batch::{BatchView, ProducerBatch};
 
-/// Whom to tell once an internal append is durable or has failed; the number is the asker's own.
+/// The component that is notified when an internal append is committed or has failed. The number is that component's token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendCallback {
     /// This shard's group coordinator.
     Group(u64),
-    /// The same, of a marker in one of its partitions.
+    /// The group coordinator, about a transaction marker in one of its partitions.
     Marker {
-        /// Of `__consumer_offsets`.
+        /// The partition of `__consumer_offsets`.
         partition: i32,
-        /// Whose transaction has ended.
+        /// The producer whose transaction has ended.
         producer_id: i64,
-        /// Its offsets count.
+        /// The transaction's offset commits take effect.
         is_commit: bool,
     },
     /// This shard's transaction coordinator.
     Transaction(u64),
-    /// Unused: the controller appends to the quorum.
+    /// Unused: the controller appends through the quorum.
     Controller(u64),
     /// This shard's share coordinator.
     ShareState(u64),
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Appends one batch of our own. Offsets are assigned here; `then` comes out of [`Partitions::poll_internal_append`] exactly once.
+    /// Appends one batch, and assigns its offsets. [`Partitions::poll_internal_append`] returns `callback` exactly once.
     pub(crate) fn append_internal(
         &mut self,
         now: Now,
-        target: PartitionKey,
+        key: PartitionKey,
         batch: Vec<u8>,
         txn_verification: Option<TxnVerification>,
-        then: AppendCallback,
+        callback: AppendCallback,
     ) {
-        self.submit(now, target, Parked::Own(batch, txn_verification, then));
+        self.submit_append(now, key, QueuedAppend::Internal(batch, txn_verification, callback));
     }
 
-    /// Tells a waiter that its records are as safe as it wanted them.
-    pub(in crate::partition) fn release(&mut self, key: PartitionKey, waiter: Waiter) {
-        match waiter {
-            Waiter::Produce(ticket, produced) => self.tell_produced(ticket, Ok(produced)),
-            Waiter::Marker(ticket) => self.tell(ticket, PartitionResponse::WriteTxnMarker(Ok(()))),
-            Waiter::CallBack(then) => self.appended.push_back((then, Ok(()))),
-            Waiter::Replay(of) => self.start_replay(key, of, 0),
-            Waiter::Lookup(ticket, ask, offset) => self.look_from(ticket, key, &ask, offset),
-        }
+    /// The next internal append that is committed or has failed.
+    pub(crate) fn poll_internal_append(&mut self) -> Option<(AppendCallback, Result<(), ErrorCode>)> {
+        self.appends.internal_results.pop_front()
     }
 
-    pub(in crate::partition) fn fail_waiter(&mut self, waiter: Waiter, code: ErrorCode) {
-        match waiter {
-            Waiter::Produce(ticket, _) => self.tell_produced(ticket, Err(code.into())),
-            Waiter::Marker(ticket) => self.tell(ticket, PartitionResponse::WriteTxnMarker(Err(code))),
-            Waiter::CallBack(then) => self.appended.push_back((then, Err(code))),
-            // The next leader reads the log.
-            Waiter::Replay(_) => {}
-            Waiter::Lookup(ticket, ..) => self.tell(ticket, PartitionResponse::ListOffsets(Err(code))),
+    pub(super) fn try_append_internal(
+        &mut self,
+        key: PartitionKey,
+        bytes: &[u8],
+        callback: AppendCallback,
+    ) -> Result<Attempt, ProduceError> {
+        let partition = self.table.get(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        partition.check_can_append(Acks::All)?;
+        // A transactional offset commit carries its producer's id and epoch.
+        let (batch, _) = BatchView::parse(bytes).map_err(|_| ErrorCode::UnknownServerError)?;
+        if partition.producers.is_fenced(batch.producer_id(), batch.producer_epoch()) {
+            return Err(ErrorCode::InvalidProducerEpoch.into());
         }
+
+        let attempt = self.append_unvalidated(key, bytes)?;
+        if attempt == Attempt::Done
+            && let Some(partition) = self.table.get_mut(&key)
+        {
+            partition.purgatory.await_commit(partition.positions.log_end(), Waiter::Internal(callback));
+        }
+        Ok(attempt)
+    }
+
+    /// Appends a batch that this broker has built. The caller has checked that this replica is the leader.
+    pub(in crate::partition) fn append_unvalidated(
+        &mut self,
+        key: PartitionKey,
+        bytes: &[u8],
+    ) -> Result<Attempt, ErrorCode> {
+        let partition = self.table.get_mut(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let (batch, _) = BatchView::parse(bytes).map_err(|_| ErrorCode::UnknownServerError)?;
+
+        let Offset(base_offset) = partition.positions.log_end();
+        let last_offset = base_offset + i64::from(batch.last_offset_delta());
+        let (leader_epoch, max_timestamp) = (partition.metadata.leader_epoch().0, batch.max_timestamp());
+        let metadata = BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp };
+        match self.store.append(partition.log, metadata.with_bytes(bytes)) {
+            Ok(()) => partition.positions.advance_log_end(Offset(last_offset + 1)),
+            Err(AppendRefused::Busy) => return Ok(Attempt::Blocked),
+            Err(AppendRefused::Fenced | AppendRefused::Full | AppendRefused::NoFiles | AppendRefused::NoMemory) => {
+                return Err(ErrorCode::KafkaStorageError);
+            }
+        }
+
+        if let Some(mut producer_batch) = ProducerBatch::of(&batch) {
+            producer_batch.header.base_offset = base_offset;
+            partition.apply_producer_batch(&producer_batch, bytes.len(), max_timestamp);
+        }
+        if partition.metadata.is_replicated() {
+            self.unsent.insert(key);
+        }
+        Ok(Attempt::Done)
     }
 }

@@ -1,11 +1,11 @@
-//! Appends of `ringlog mirror`: batches of another cluster, which keep their offsets, gaps, timestamps and markers. They are believed as
-//! a follower believes its leader, so they need CLUSTER_ACTION.
+//! Appends by `ringlog mirror`: batches of another cluster, which keep their offsets, gaps, timestamps and transaction markers. They
+//! are trusted as a follower trusts its leader, so the request needs the CLUSTER_ACTION permission.
 //!
-//! A request says where the log has to end. So none is taken twice or behind one that was lost, however many mirrors run.
+//! Each request states the log end offset that it expects. So no batch is appended twice, or behind a lost one, however many mirror
+//! processes run.
 
-use crate::io::Now;
-use crate::partition::produce::validate::failure;
-use crate::partition::produce::{Outcome, storage_failure};
+use super::{Attempt, storage_error};
+use crate::io::{Now, Offset};
 use crate::partition::replica::Partition;
 use crate::partition::request::{ProduceError, ProduceParams, ProduceResult, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
@@ -13,82 +13,89 @@ use crate::store::{AppendRefused, Chunk, Storage, VerbatimRefused};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, NO_TIMESTAMP, ProducerBatch};
 
-/// No mirrored batch begins above this, which leaves producers room behind it.
+/// The highest base offset of a mirrored batch. It leaves room for producers after the cutover.
 const OFFSET_MAX: i64 = 1 << 62;
 
 impl<S: Storage> Partitions<S> {
-    /// Appends to a log that takes appends. Where memory runs out, `ask` keeps what is left.
-    pub(in crate::partition) fn try_mirror(
+    /// The caller has checked that the partition accepts appends. If the attempt is blocked, `params` keeps the remaining batches.
+    pub(super) fn try_append_mirrored(
         &mut self,
         now: Now,
-        ticket: ReplyTo,
+        reply_to: ReplyTo,
         key: PartitionKey,
-        ask: &mut ProduceParams<S::Chunk>,
-    ) -> Result<Outcome, ProduceError> {
-        let Some(partition) = self.by_key.get_mut(&key) else { return Ok(Outcome::Settled) };
-        if partition.is_replicated {
+        params: &mut ProduceParams<S::Chunk>,
+    ) -> Result<Attempt, ProduceError> {
+        let Some(partition) = self.table.get_mut(&key) else { return Ok(Attempt::Done) };
+        if partition.metadata.is_replicated() {
             self.unsent.insert(key);
         }
-        let (base_offset, log_start) = (partition.offsets.end, partition.offsets.start);
-        let outcome = append(&mut self.store, partition, ask, now)?;
-        if let Outcome::Settled = outcome {
-            let produced = ProduceResult { base_offset, append_time_ms: NO_TIMESTAMP, log_start };
-            partition.acknowledge(ticket, ask.acks, partition.offsets.end, produced, &mut self.acknowledged);
+        check_end_offset(partition, params.mirror_end_offset)?;
+
+        let (base_offset, log_start) = (partition.positions.log_end().0, partition.positions.log_start().0);
+        let attempt = append_batches(&mut self.store, partition, params, now)?;
+        if attempt == Attempt::Done {
+            let result = ProduceResult { base_offset, append_time_ms: NO_TIMESTAMP, log_start };
+            let end = partition.positions.log_end();
+            self.appends.acknowledge_or_delay(partition, reply_to, params.acks, end, result);
         }
-        Ok(outcome)
+        Ok(attempt)
     }
 }
 
-fn append<S: Storage>(
+/// Checks that both the request and the topic are a mirror's, and that they agree on the log end offset.
+fn check_end_offset<C>(partition: &Partition<C>, expected: Option<i64>) -> Result<(), ProduceError> {
+    let Offset(log_end) = partition.positions.log_end();
+    match expected {
+        None => reject(
+            ErrorCode::PolicyViolation,
+            "this topic mirrors another, and is read-only until `ringlog mirror cutover`",
+        ),
+        Some(_) if !partition.rules.is_mirrored => {
+            reject(ErrorCode::PolicyViolation, "this topic is not a mirror, or has been cut over")
+        }
+        Some(expected) if expected != log_end => {
+            reject(ErrorCode::OffsetOutOfRange, &format!("the copy ends at offset {log_end}, not {expected}"))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+fn append_batches<S: Storage>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
-    ask: &mut ProduceParams<S::Chunk>,
+    params: &mut ProduceParams<S::Chunk>,
     now: Now,
-) -> Result<Outcome, ProduceError> {
-    let refuse = |code, why: &str| Err(failure(code, why.to_owned()));
-    match ask.mirror_end_offset {
-        None => {
-            return refuse(
-                ErrorCode::PolicyViolation,
-                "this topic mirrors another, and is read-only until `ringlog mirror cutover`",
-            );
-        }
-        Some(_) if !partition.rules.is_mirrored => {
-            return refuse(ErrorCode::PolicyViolation, "this topic is not a mirror, or has been cut over");
-        }
-        Some(at) if at != partition.offsets.end => {
-            return refuse(
-                ErrorCode::OffsetOutOfRange,
-                &format!("the copy ends at offset {}, not {at}", partition.offsets.end),
-            );
-        }
-        Some(_) => {}
-    }
-    let mut rest = &ask.records[..];
+) -> Result<Attempt, ProduceError> {
+    let mut rest = &params.records[..];
     while !rest.is_empty() {
         let (batch, after) =
-            BatchView::parse(rest).map_err(|error| failure(ErrorCode::CorruptMessage, error.to_string()))?;
-        if batch.leader_epoch() != partition.leader_epoch {
-            return refuse(ErrorCode::FencedLeaderEpoch, "the batch is for another epoch of this leader");
+            BatchView::parse(rest).map_err(|error| ProduceError::new(ErrorCode::CorruptMessage, error.to_string()))?;
+        if batch.leader_epoch() != partition.metadata.leader_epoch().0 {
+            return reject(ErrorCode::FencedLeaderEpoch, "the batch is for another epoch of this leader");
         } else if batch.base_offset() > OFFSET_MAX {
-            return refuse(ErrorCode::CorruptMessage, &format!("no log reaches offset {}", batch.base_offset()));
+            return reject(ErrorCode::CorruptMessage, &format!("no log reaches offset {}", batch.base_offset()));
         }
+
         match store.append_as_follower(partition.log, &batch) {
-            Ok(()) => {}
+            Ok(()) => partition.positions.advance_log_end(Offset(batch.next_offset())),
             Err(VerbatimRefused::Log(AppendRefused::Busy)) => {
-                let left = ask.records.len() - rest.len()..ask.records.len();
-                (ask.records, ask.mirror_end_offset) = (ask.records.slice(left), Some(partition.offsets.end));
-                return Ok(Outcome::Busy);
+                let remaining = params.records.len() - rest.len()..params.records.len();
+                params.records = params.records.slice(remaining);
+                params.mirror_end_offset = Some(partition.positions.log_end().0);
+                return Ok(Attempt::Blocked);
             }
-            Err(VerbatimRefused::Log(refused)) => return Err(storage_failure(refused)),
-            Err(VerbatimRefused::Batch(why)) => return refuse(ErrorCode::CorruptMessage, &why),
+            Err(VerbatimRefused::Log(refused)) => return Err(storage_error(refused)),
+            Err(VerbatimRefused::Batch(reason)) => return reject(ErrorCode::CorruptMessage, &reason),
         }
-        partition.offsets.end = batch.next_offset();
-        if let Some(noted) = ProducerBatch::of(&batch) {
-            partition.producers.learn(&noted, now.wall_ms);
-            partition.count_for_snapshot(batch.size_bytes());
+
+        if let Some(producer_batch) = ProducerBatch::of(&batch) {
+            partition.apply_producer_batch(&producer_batch, batch.size_bytes(), now.wall_ms);
         }
         rest = after;
     }
-    Ok(Outcome::Settled)
+    Ok(Attempt::Done)
+}
+
+fn reject<T>(code: ErrorCode, message: &str) -> Result<T, ProduceError> {
+    Err(ProduceError::new(code, message.to_owned()))
 }

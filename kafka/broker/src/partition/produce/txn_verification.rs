@@ -1,131 +1,146 @@
-//! A transaction's first batch in a partition waits until its coordinator says that the partition is in it (KIP-890). Otherwise no
-//! marker would ever come, and readers of committed records would wait for ever. The producer's later batches wait behind it, in order.
+//! Transaction verification (KIP-890). A transaction's first batch in a partition waits until the coordinator confirms that the
+//! partition belongs to the transaction. Otherwise no marker would ever arrive, and the hanging transaction would block
+//! `read_committed` consumers. The producer's later batches wait behind it, in order.
 
 use crate::io::Now;
 use crate::limits::{OPEN_TRANSACTIONS_MAX, UNVERIFIED_BATCHES_MAX};
 use crate::partition::producers::BatchSequence;
-use crate::partition::replica::Parked;
-use crate::partition::request::{TxnVerification, VerificationRequest};
+use crate::partition::replica::purgatory::QueuedAppend;
+use crate::partition::request::{TxnMarkerParams, TxnVerification, VerificationRequest};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::{Chunk, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{Attributes, BatchHeader};
+use std::collections::BTreeMap;
 
-/// One producer's batches that wait for a coordinator.
+/// The verifications in flight for one partition, by producer id.
 #[derive(Debug)]
-pub(crate) struct Verifying<C> {
-    /// Of the question.
+pub(crate) struct PendingVerifications<C>(BTreeMap<i64, PendingVerification<C>>);
+
+#[derive(Debug)]
+struct PendingVerification<C> {
+    /// The token of the request to the coordinator.
     token: u64,
-    /// Which the question is about.
-    pub(in crate::partition) epoch: i16,
-    /// A marker has come meanwhile, and a "yes" may be about the transaction that it ended.
-    pub(in crate::partition) is_overtaken: bool,
-    pub(in crate::partition) waiting: Vec<Parked<C>>,
+    /// The producer epoch that is being verified.
+    epoch: i16,
+    /// A marker was appended after the request was sent, so a positive response may concern the transaction that it ended.
+    is_stale: bool,
+    appends: Vec<QueuedAppend<C>>,
 }
 
-impl<C: Chunk> Parked<C> {
-    /// The header of a transaction's batch, as far as one can be believed before it is checked.
-    fn transactional_header(&self) -> Option<BatchHeader> {
-        let bytes = match self {
-            Parked::Produce(_, ask) if ask.txn_verification.is_some() => &ask.records[..],
-            Parked::Own(batch, Some(_), _) => batch,
-            _ => return None,
-        };
-        let header = BatchHeader::decode(bytes.first_chunk()?);
-        (header.attributes.has(Attributes::TRANSACTIONAL) && header.producer_id >= 0).then_some(header)
+impl<C> PendingVerifications<C> {
+    pub(crate) fn new() -> Self {
+        PendingVerifications(BTreeMap::new())
     }
 
-    fn txn_verification(&mut self) -> Option<&mut TxnVerification> {
-        match self {
-            Parked::Produce(_, ask) => ask.txn_verification.as_mut(),
-            Parked::Own(_, txn_verification, _) => txn_verification.as_mut(),
-            Parked::Marker(..) => None,
+    /// Abandons all verifications, and returns the appends that waited for them.
+    pub(crate) fn take_all(&mut self) -> Vec<QueuedAppend<C>> {
+        std::mem::take(&mut self.0).into_values().flat_map(|pending| pending.appends).collect()
+    }
+
+    /// A marker was appended. It invalidates its producer's verification, like Kafka's `VerificationGuard`.
+    pub(super) fn handle_marker(&mut self, marker: &TxnMarkerParams) {
+        if let Some(pending) = self.0.get_mut(&marker.producer_id) {
+            // A marker that bumps the epoch carries the epoch of the next transaction, whose verification stays valid.
+            pending.is_stale |= !(marker.bumps_epoch && pending.epoch == marker.epoch);
         }
     }
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Takes an append that has to wait for a coordinator, and gives back any other.
-    pub(in crate::partition) fn unless_unverified(
+    /// Takes an append that must wait for verification. Returns any other.
+    pub(super) fn hold_for_verification(
         &mut self,
         key: PartitionKey,
-        mut append: Parked<S::Chunk>,
-    ) -> Option<Parked<S::Chunk>> {
+        mut append: QueuedAppend<S::Chunk>,
+    ) -> Option<QueuedAppend<S::Chunk>> {
         let Some(header) = append.transactional_header() else { return Some(append) };
-        let (Some(partition), Some(txn_verification)) = (self.by_key.get_mut(&key), append.txn_verification()) else {
+        let (Some(partition), Some(verification)) = (self.table.get_mut(&key), append.verification_mut()) else {
             return Some(append);
         };
-        if txn_verification.is_verified || partition.leader().is_err() {
+        if verification.is_verified || partition.leader().is_err() {
             return Some(append);
         }
-        let (producer_id, epoch, txn_verification) =
-            (header.producer_id, header.producer_epoch, txn_verification.clone());
-        let is_asked = partition.verifying.contains_key(&producer_id);
-        let is_refused_or_repeated = match &append {
-            Parked::Produce(..) => {
-                BatchSequence::of(&header).is_none_or(|batch| partition.producers.check(&batch) != Ok(None))
+        let (producer_id, epoch, txn_verification) = (header.producer_id, header.producer_epoch, verification.clone());
+
+        // A batch that will be rejected, is a duplicate, or continues an open transaction needs no verification. It must still
+        // wait behind its producer's earlier batches.
+        let (producers, PendingVerifications(pending)) =
+            (&partition.producers, partition.purgatory.verifications_mut());
+        let is_in_flight = pending.contains_key(&producer_id);
+        let is_rejected_or_duplicate = match &append {
+            QueuedAppend::Produce(..) => {
+                BatchSequence::of(&header).is_none_or(|batch| producers.check(&batch) != Ok(None))
             }
-            _ => partition.producers.is_fenced(producer_id, epoch),
+            _ => producers.is_fenced(producer_id, epoch),
         };
-        if !is_asked && (is_refused_or_repeated || partition.producers.is_in_transaction(producer_id, epoch)) {
+        if !is_in_flight && (is_rejected_or_duplicate || producers.is_in_transaction(producer_id, epoch)) {
             return Some(append);
         }
-        let is_full = match partition.verifying.get(&producer_id) {
-            Some(verifying) => verifying.waiting.len() >= UNVERIFIED_BATCHES_MAX,
-            None => partition.verifying.len() + partition.producers.transactions.open().len() >= OPEN_TRANSACTIONS_MAX,
+
+        let is_at_limit = match pending.get(&producer_id) {
+            Some(in_flight) => in_flight.appends.len() >= UNVERIFIED_BATCHES_MAX,
+            None => pending.len() + producers.transactions.open().len() >= OPEN_TRANSACTIONS_MAX,
         };
-        if is_full {
-            self.refuse_unverified(append, ErrorCode::CoordinatorNotAvailable);
+        if is_at_limit {
+            self.fail_unverified(append, ErrorCode::CoordinatorNotAvailable);
             return None;
         }
-        if !is_asked {
-            self.questions += 1;
-            let question = VerificationRequest { key, token: self.questions, producer_id, epoch, txn_verification };
-            self.outputs.push_back(PartitionOutput::VerifyTransaction(question));
-        }
-        let new = Verifying { token: self.questions, epoch, is_overtaken: false, waiting: Vec::new() };
-        partition.verifying.entry(producer_id).or_insert(new).waiting.push(append.kept());
+
+        let in_flight = pending.entry(producer_id).or_insert_with(|| {
+            self.appends.verification_token += 1;
+            let token = self.appends.verification_token;
+            let request = VerificationRequest { key, token, producer_id, epoch, txn_verification };
+            self.outputs.push_back(PartitionOutput::VerifyTransaction(request));
+            PendingVerification { token, epoch, is_stale: false, appends: Vec::new() }
+        });
+        in_flight.appends.push(append.detach());
         None
     }
 
-    /// A coordinator has answered [`PartitionOutput::VerifyTransaction`], or none will.
+    /// Handles the coordinator's response to [`PartitionOutput::VerifyTransaction`], or the failure to get one.
     pub(crate) fn handle_verification(
         &mut self,
         now: Now,
-        question: &VerificationRequest,
-        answer: Result<(), ErrorCode>,
+        request: &VerificationRequest,
+        result: Result<(), ErrorCode>,
     ) {
-        let VerificationRequest { key, producer_id, token, .. } = *question;
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        if partition.verifying.get(&producer_id).is_none_or(|verifying| verifying.token != token) {
+        let VerificationRequest { key, producer_id, token, .. } = *request;
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let PendingVerifications(pending) = partition.purgatory.verifications_mut();
+        if pending.get(&producer_id).is_none_or(|in_flight| in_flight.token != token) {
             return;
         }
-        let Some(Verifying { epoch, is_overtaken, mut waiting, .. }) = partition.verifying.remove(&producer_id) else {
+        let Some(PendingVerification { epoch, is_stale, mut appends, .. }) = pending.remove(&producer_id) else {
             return;
         };
-        let is_meant =
-            |append: &Parked<S::Chunk>| append.transactional_header().is_some_and(|it| it.producer_epoch == epoch);
-        let mut refused = Vec::new();
-        match answer {
-            Ok(()) if is_overtaken && !marks::planted!("partition: believe a coordinator after a marker") => {
+
+        // The result applies only to the batches of the verified epoch. The others start a new verification when they are retried.
+        let is_covered = |append: &QueuedAppend<S::Chunk>| {
+            append.transactional_header().is_some_and(|header| header.producer_epoch == epoch)
+        };
+        let mut failed = Vec::new();
+        match result {
+            Ok(()) if is_stale && !marks::planted!("partition: believe a coordinator after a marker") => {
                 marks::reached!("partition: a marker overtook a coordinator's answer");
             }
             Ok(()) => {
-                let meant = waiting.iter_mut().filter(|append| is_meant(append));
-                meant
-                    .filter_map(Parked::txn_verification)
-                    .for_each(|txn_verification| txn_verification.is_verified = true);
+                let covered = appends.iter_mut().filter(|append| is_covered(append));
+                covered.filter_map(QueuedAppend::verification_mut).for_each(|it| it.is_verified = true);
             }
-            Err(code) => refused.extend(waiting.extract_if(.., |append| is_meant(append)).map(|append| (append, code))),
+            Err(code) => {
+                failed.extend(appends.extract_if(.., |append| is_covered(append)).map(|append| (append, code)))
+            }
         }
-        // Before any marker that waits for memory.
-        waiting.into_iter().rev().for_each(|append| partition.parked.push_front(append));
-        refused.into_iter().for_each(|(append, code)| self.refuse_unverified(append, code));
-        self.retry_parked_of(now, key);
+
+        // These appends must precede any marker that is blocked on memory.
+        appends.into_iter().rev().for_each(|append| partition.purgatory.push_blocked_append_front(append));
+        failed.into_iter().for_each(|(append, code)| self.fail_unverified(append, code));
+        self.retry_blocked_appends_of(now, key);
     }
 
-    /// Tells a producer what its coordinator said, in the words that it expects of a partition.
-    fn refuse_unverified(&mut self, append: Parked<S::Chunk>, code: ErrorCode) {
+    /// Translates a coordinator's error into one that producers expect in a Produce response.
+    fn fail_unverified(&mut self, append: QueuedAppend<S::Chunk>, code: ErrorCode) {
         let code = match code {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
             ErrorCode::InvalidProducerEpoch
@@ -135,6 +150,27 @@ impl<S: Storage> Partitions<S> {
             | ErrorCode::InvalidRequest => code,
             _ => ErrorCode::NotEnoughReplicas,
         };
-        self.fail_parked(append, code.into());
+        self.fail_queued_append(append, code.into());
+    }
+}
+
+impl<C: Chunk> QueuedAppend<C> {
+    /// The batch header, if the batch is transactional. It has not been validated.
+    fn transactional_header(&self) -> Option<BatchHeader> {
+        let bytes = match self {
+            QueuedAppend::Produce(_, params) if params.txn_verification.is_some() => &params.records[..],
+            QueuedAppend::Internal(batch, Some(_), _) => batch,
+            _ => return None,
+        };
+        let header = BatchHeader::decode(bytes.first_chunk()?);
+        (header.attributes.has(Attributes::TRANSACTIONAL) && header.producer_id >= 0).then_some(header)
+    }
+
+    fn verification_mut(&mut self) -> Option<&mut TxnVerification> {
+        match self {
+            QueuedAppend::Produce(_, params) => params.txn_verification.as_mut(),
+            QueuedAppend::Internal(_, verification, _) => verification.as_mut(),
+            QueuedAppend::TxnMarker(..) => None,
+        }
     }
 }

@@ -1,13 +1,14 @@
-//! Whether a partition takes a record set, and as which bytes: a pure decision, nothing is stored here.
+//! Validates a produced record set, like Kafka's `LogValidator`. This is a pure function: nothing is stored here.
 //!
-//! A batch goes into the log as it came, but for three named exceptions, each a copy: `message.timestamp.type` = LogAppendTime and
-//! a largest timestamp that is not the records' (a field of the header, and the checksum), and a `compression.type` that is not
-//! the producer's.
+//! A batch is appended as it was received, with three exceptions, each of which copies it:
+//! - `message.timestamp.type` is LogAppendTime;
+//! - the largest timestamp in its header is not that of its records;
+//! - `compression.type` differs from the producer's codec.
 
 use crate::config::TopicSettings;
 use crate::config::topic_settings::{CompressionType, TimestampType};
 use crate::limits::REFUSED_RECORDS_MAX;
-use crate::partition::producers::{BatchMetadata, BatchSequence, Producers, SequenceError};
+use crate::partition::producers::{BatchSequence, Producers, RetainedBatch, SequenceError};
 use crate::partition::request::ProduceError;
 use protocol::ErrorCode;
 use protocol::batch::{
@@ -17,7 +18,7 @@ use protocol::batch::{
 use protocol::compress::Codec;
 use std::borrow::Cow;
 
-/// What a topic's configuration says about appends.
+/// The topic configuration that applies to appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendRules {
     /// `max.message.bytes`.
@@ -32,16 +33,15 @@ pub struct AppendRules {
     pub log_append_time: bool,
     /// Every record needs a key: the topic is compacted.
     pub keys_required: bool,
-    /// `delete.retention.ms`: so long, at least, a leader keeps what a follower must not miss.
+    /// `delete.retention.ms`: the minimum time for which compaction keeps tombstones and transaction markers.
     pub delete_retention_ms: i64,
     /// Recompress to this codec and level; `None` keeps the producer's.
     pub codec: Option<(Codec, Option<i32>)>,
-    /// It takes batches of a mirror, and none of producers.
+    /// The topic accepts batches only from `ringlog mirror`, not from producers.
     pub is_mirrored: bool,
 }
 
 impl AppendRules {
-    /// What appends need of a topic's settings.
     pub(crate) fn of(settings: &TopicSettings) -> AppendRules {
         let codec = match settings.compression_type {
             CompressionType::Producer => None,
@@ -86,30 +86,29 @@ impl Default for AppendRules {
 /// A record set that may be appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidatedBatch<'a> {
-    /// One batch, base offset still 0.
+    /// Exactly one batch, whose base offset is not assigned yet.
     pub bytes: Cow<'a, [u8]>,
-    /// Offset of the last record less that of the first.
+    /// The last record's offset, relative to the base offset.
     pub last_offset_delta: i32,
-    /// Largest timestamp, milliseconds.
+    /// The largest timestamp, in milliseconds.
     pub max_timestamp: i64,
-    /// The broker's time where the topic uses it, else -1.
+    /// The log append time if the topic uses it, otherwise -1.
     pub append_time_ms: i64,
-    /// The idempotent producer's fields.
+    /// The producer id, epoch and sequence numbers, if the producer is idempotent.
     pub sequenced: Option<BatchSequence>,
-    /// It belongs to a transaction.
+    /// The batch belongs to a transaction.
     pub is_transactional: bool,
 }
 
-/// What becomes of a record set.
+/// The result for a valid record set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Validation<'a> {
-    /// Append it.
     Append(ValidatedBatch<'a>),
-    /// The producer sent it before; it is in the log already.
-    Duplicate(BatchMetadata),
+    /// The producer has retried this batch, which is already in the log.
+    Duplicate(RetainedBatch),
 }
 
-/// Validates `records` as of `now_ms`.
+/// Checks the batch's format, checksum, size, timestamps and sequence numbers. `depth` says whether compressed records are checked too.
 #[inline]
 pub(crate) fn validate<'a>(
     records: &'a [u8],
@@ -126,19 +125,21 @@ pub(crate) fn validate<'a>(
         zstd_allowed,
         ..ProduceRules::new(rules.batch_bytes_max, depth)
     };
-    let valid = validate_produce(records, &checks).map_err(|error| located(records, &error, &checks))?;
+    let valid = validate_produce(records, &checks).map_err(|error| error_with_records(records, &error, &checks))?;
     let batch = valid.batch;
     if batch.size_bytes() > rules.segment_bytes {
         let message = format!("a batch of {} bytes exceeds a segment of {}", batch.size_bytes(), rules.segment_bytes);
-        return Err(failure(ErrorCode::RecordListTooLarge, message));
+        return Err(ProduceError::new(ErrorCode::RecordListTooLarge, message));
     }
+
     let sequenced = batch_sequence(&batch);
     if let Some(sequenced) = &sequenced
-        && let Some(earlier) = producers.check(sequenced).map_err(|error| misplaced(&error))?
+        && let Some(original) = producers.check(sequenced).map_err(|error| sequence_error(&error))?
     {
-        return Ok(Validation::Duplicate(earlier));
+        return Ok(Validation::Duplicate(original));
     }
-    let bytes = rebuilt(&batch, rules, valid.max_timestamp, now_ms)?;
+
+    let bytes = bytes_to_append(&batch, rules, valid.max_timestamp, now_ms)?;
     let append_time_ms = if rules.log_append_time { now_ms } else { NO_TIMESTAMP };
     Ok(Validation::Append(ValidatedBatch {
         bytes,
@@ -150,7 +151,7 @@ pub(crate) fn validate<'a>(
     }))
 }
 
-/// The producer fields of a batch, if it has them.
+/// The producer id, epoch and sequence numbers of a batch, if it has a producer id.
 #[inline]
 pub fn batch_sequence(batch: &BatchView<'_>) -> Option<BatchSequence> {
     batch.has_producer_id().then(|| BatchSequence {
@@ -161,9 +162,9 @@ pub fn batch_sequence(batch: &BatchView<'_>) -> Option<BatchSequence> {
     })
 }
 
-/// The bytes to store: the producer's own wherever the topic allows.
+/// The producer's own bytes, unless one of the module's three exceptions applies.
 #[inline]
-fn rebuilt<'a>(
+fn bytes_to_append<'a>(
     batch: &BatchView<'a>,
     rules: &AppendRules,
     max_timestamp: i64,
@@ -172,11 +173,13 @@ fn rebuilt<'a>(
     let mut bytes = match rules.codec {
         Some((codec, level)) if codec != batch.codec() => {
             let limits = Limits::for_batches_of(rules.batch_bytes_max);
-            let rebuilt = recompress(batch, codec, level, max_timestamp, rules.batch_bytes_max, &limits);
-            Cow::Owned(rebuilt.map_err(|error| invalid(&error))?)
+            let recompressed = recompress(batch, codec, level, max_timestamp, rules.batch_bytes_max, &limits);
+            Cow::Owned(recompressed.map_err(|error| batch_error(&error))?)
         }
         _ => Cow::Borrowed(batch.bytes()),
     };
+
+    // Recompression has already corrected the largest timestamp.
     if rules.log_append_time {
         set_log_append_time(bytes.to_mut(), now_ms);
     } else if batch.max_timestamp() != max_timestamp
@@ -189,12 +192,7 @@ fn rebuilt<'a>(
 }
 
 #[cold]
-pub(in crate::partition) fn failure(code: ErrorCode, message: String) -> ProduceError {
-    ProduceError { code, message: Some(message), records: Vec::new() }
-}
-
-#[cold]
-fn invalid(error: &BatchError) -> ProduceError {
+fn batch_error(error: &BatchError) -> ProduceError {
     let code = ErrorCode::try_from(error.kafka_error()).unwrap_or(ErrorCode::CorruptMessage);
     let records = match error {
         BatchError::Record { index, .. } => vec![(*index, error.to_string())],
@@ -203,28 +201,29 @@ fn invalid(error: &BatchError) -> ProduceError {
     ProduceError { code, message: Some(error.to_string()), records }
 }
 
-/// As [`invalid`], and names all records that the topic does not take. If it is for its timestamp with one of them, that is the
-/// code, as in Kafka.
+/// Like [`batch_error`], but lists every record that breaks the topic's rules (KIP-467). As in Kafka, an invalid timestamp in any of
+/// them decides the error code.
 #[cold]
-fn located(records: &[u8], error: &BatchError, checks: &ProduceRules) -> ProduceError {
+fn error_with_records(records: &[u8], error: &BatchError, checks: &ProduceRules) -> ProduceError {
     if !matches!(error, BatchError::Timestamp { .. } | BatchError::KeyMissing { .. }) {
-        return invalid(error);
+        return batch_error(error);
     }
     let refused = refused_records(records, checks, REFUSED_RECORDS_MAX);
-    let by_time = refused.iter().map(|(_, error)| error).find(|error| matches!(error, BatchError::Timestamp { .. }));
-    let mut failure = invalid(by_time.unwrap_or(error));
-    failure.records = refused.iter().map(|(index, error)| (*index, error.to_string())).collect();
-    failure
+    let timestamp_error =
+        refused.iter().map(|(_, error)| error).find(|error| matches!(error, BatchError::Timestamp { .. }));
+    let mut rejection = batch_error(timestamp_error.unwrap_or(error));
+    rejection.records = refused.iter().map(|(index, error)| (*index, error.to_string())).collect();
+    rejection
 }
 
 #[cold]
-pub(in crate::partition) fn misplaced(error: &SequenceError) -> ProduceError {
+pub(super) fn sequence_error(error: &SequenceError) -> ProduceError {
     let code = match error {
         SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         // Never DUPLICATE_SEQUENCE_NUMBER: clients report it as success, and some reuse sequences for new records.
         SequenceError::OutOfOrder { .. } | SequenceError::Forgotten { .. } => ErrorCode::OutOfOrderSequenceNumber,
     };
-    failure(code, error.to_string())
+    ProduceError::new(code, error.to_string())
 }
 
 #[cfg(test)]
@@ -244,7 +243,7 @@ mod tests {
     }
 
     fn check(bytes: &[u8], rules: AppendRules) -> Result<Validation<'_>, ErrorCode> {
-        validate(bytes, Depth::Deep, true, &rules, &Producers::default(), NOW_MS).map_err(|failure| failure.code)
+        validate(bytes, Depth::Deep, true, &rules, &Producers::default(), NOW_MS).map_err(|rejection| rejection.code)
     }
 
     fn accepted(bytes: &[u8], rules: AppendRules) -> ValidatedBatch<'_> {
@@ -255,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_stored_as_it_came() {
+    fn a_batch_is_stored_unmodified() {
         let bytes = batch(&[NOW_MS - 5, NOW_MS], Codec::Lz4);
         let accepted = accepted(&bytes, AppendRules::default());
         assert!(matches!(accepted.bytes, Cow::Borrowed(_)));
@@ -263,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_timestamp_is_the_records_whatever_the_producer_says() {
+    fn a_wrong_largest_timestamp_is_corrected() {
         for codec in [Codec::None, Codec::Lz4] {
             for claimed in [NO_TIMESTAMP, 0, NOW_MS - 7_200_000, NOW_MS - 4, i64::MAX] {
                 let mut bytes = batch(&[NOW_MS - 5, NOW_MS, NOW_MS - 3], codec);
@@ -278,21 +277,22 @@ mod tests {
     }
 
     #[test]
-    fn every_record_that_is_refused_is_named() {
+    fn every_invalid_record_is_listed() {
         let late = NOW_MS + 3_600_001;
         let bytes = batch(&[NOW_MS, late, NOW_MS, late + 1], Codec::Zstd);
-        let failure =
+        let rejection =
             validate(&bytes, Depth::Deep, true, &AppendRules::default(), &Producers::default(), NOW_MS).unwrap_err();
-        let named: Vec<i32> = failure.records.iter().map(|(index, _)| *index).collect();
-        assert_eq!((failure.code, named), (ErrorCode::InvalidTimestamp, vec![1, 3]));
+        let indexes: Vec<i32> = rejection.records.iter().map(|(index, _)| *index).collect();
+        assert_eq!((rejection.code, indexes), (ErrorCode::InvalidTimestamp, vec![1, 3]));
         let mut builder = BatchBuilder::new();
         [(NOW_MS, None), (NOW_MS, Some(&b"k"[..])), (late, Some(b"k"))].into_iter().for_each(|(timestamp, key)| {
             builder.append(timestamp, key, Some(b"v"), &[]);
         });
         let rules = AppendRules { keys_required: true, ..AppendRules::default() };
-        let failure = validate(&builder.build(), Depth::Deep, true, &rules, &Producers::default(), NOW_MS).unwrap_err();
-        let named: Vec<i32> = failure.records.iter().map(|(index, _)| *index).collect();
-        assert_eq!((failure.code, named), (ErrorCode::InvalidTimestamp, vec![0, 2]));
+        let rejection =
+            validate(&builder.build(), Depth::Deep, true, &rules, &Producers::default(), NOW_MS).unwrap_err();
+        let indexes: Vec<i32> = rejection.records.iter().map(|(index, _)| *index).collect();
+        assert_eq!((rejection.code, indexes), (ErrorCode::InvalidTimestamp, vec![0, 2]));
     }
 
     #[test]
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused() {
+    fn invalid_batches_are_rejected() {
         let good = batch(&[NOW_MS], Codec::None);
         let size = good.len();
         let mut crc = good.clone();

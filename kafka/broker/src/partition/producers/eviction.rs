@@ -1,17 +1,17 @@
-//! What a partition's producers cost, and which of them it forgets.
+//! Memory accounting, expiration and eviction of one partition's producers.
 
 use super::{LastMarker, Producer, Producers};
 use crate::limits::{ABORTED_BYTES, PRODUCER_BYTES, PRODUCER_NOTE_BYTES, PRODUCERS_PER_PARTITION_MAX};
 use crate::memory::Pool;
 use protocol::btree::CollectBTree;
 
-/// Which producers may be forgotten for their memory, in wall clock milliseconds.
+/// A producer may be evicted if it was last seen at or before its cutoff, in wall clock milliseconds.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::partition) struct Cutoffs {
-    /// For those that have expired.
-    pub(in crate::partition) expired_ms: i64,
-    /// For those whose last marker began a new epoch. They have no sequence to lose, and their coordinator fences the old epoch.
-    pub(in crate::partition) fenced_ms: i64,
+pub(super) struct Cutoffs {
+    /// For producers with batches, which must have expired.
+    pub(super) expired_ms: i64,
+    /// For producers whose last marker began a new epoch. They have no sequence to lose, and their coordinator fences the old epoch.
+    pub(super) fenced_ms: i64,
 }
 
 impl Producers {
@@ -31,7 +31,7 @@ impl Producers {
 
     /// The time of the last append and the id of each producer that can be forgotten without storing a retry twice. A region failover
     /// depends on the partition's newest marker and on revocations, so their producers are left out.
-    pub(in crate::partition) fn evictable(&self, cutoffs: Cutoffs) -> impl Iterator<Item = (i64, i64)> + '_ {
+    pub(super) fn evictable(&self, cutoffs: Cutoffs) -> impl Iterator<Item = (i64, i64)> + '_ {
         let newest = self.by_id.values().filter_map(|it| Some(it.marker?.offset)).max();
         let is_needed = move |it: LastMarker| Some(it.offset) == newest || it.revoked_from().is_some();
         self.iter()
@@ -72,19 +72,21 @@ impl Producers {
         self.recharge();
     }
 
-    /// Takes the state of `other`, and stays charged to the same pool.
+    /// Replaces the state with `other`, and stays charged to the same pool.
     pub(in crate::partition) fn replace(&mut self, other: Producers) {
         let charge = std::mem::take(&mut self.charge);
         *self = Producers { charge, ..other };
         self.recharge();
     }
 
+    /// Updates the charge after the size of a map has changed.
     pub(super) fn recharge(&mut self) {
         let bytes = self.by_id.len() * PRODUCER_BYTES + self.note_count() * PRODUCER_NOTE_BYTES;
         self.charge.resize(bytes + self.transactions.aborted.len() * ABORTED_BYTES);
     }
 
-    pub(in crate::partition) fn put(&mut self, id: i64, producer: Producer) {
+    /// Inserts a producer, and evicts others if the partition is at its limit.
+    pub(super) fn put(&mut self, id: i64, producer: Producer) {
         self.take(id);
         while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX
             && let Some(oldest) = self.next_to_evict()

@@ -9,17 +9,18 @@
 //!
 //! An unknown producer may start at any sequence. So one whose retry could be stored twice is never evicted: see [`Cutoffs`].
 
+use super::BatchSequence;
+use super::eviction::Cutoffs;
 use crate::io::Now;
 use crate::limits::{FEW_ABORTED_MAX, PRODUCER_BYTES, PRODUCER_EVICTION_MS, PRODUCER_IDLE_MS};
 use crate::memory::{MemoryLimit, Pool};
-use crate::partition::produce::validate::failure;
-use crate::partition::producers::{BatchSequence, Cutoffs};
-use crate::partition::replica::Parked;
-use crate::partition::request::{ProduceParams, ReplyTo};
+use crate::partition::replica::purgatory::QueuedAppend;
+use crate::partition::request::{ProduceError, ProduceParams, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
 use protocol::ErrorCode;
 
+/// The memory of the producer state of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerMemory {
     pub(crate) pool: Pool,
@@ -51,22 +52,23 @@ impl ProducerMemory {
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Appends a batch unless it needs memory that is used up. The error is fatal, because room may be hours away.
+    /// Continues [`Partitions::produce`] at the limit, and rejects a batch that needs more memory.
+    /// The error is fatal, because room may be hours away.
     #[cold]
-    pub(in crate::partition) fn produce_at_limit(
+    pub(in crate::partition) fn produce_at_memory_limit(
         &mut self,
         now: Now,
-        ticket: ReplyTo,
+        reply_to: ReplyTo,
         key: PartitionKey,
-        ask: ProduceParams<S::Chunk>,
+        params: ProduceParams<S::Chunk>,
         batch: &BatchSequence,
     ) {
-        let Some(partition) = self.by_key.get_mut(&key) else { unreachable!("the caller has found the partition") };
+        let Some(partition) = self.table.get_mut(&key) else { unreachable!("the caller has found the partition") };
         let (producers, memory) = (&mut partition.producers, &mut self.producer_memory);
 
         let is_new = !producers.knows(batch.producer_id);
         let may_abort_more = producers.transactions.aborted.len() <= FEW_ABORTED_MAX || memory.pool.has_reserve(1);
-        let begins_transaction = ask.txn_verification.is_some()
+        let begins_transaction = params.txn_verification.is_some()
             && producers.transactions.open_of(batch.producer_id).is_none()
             && producers.check(batch) == Ok(None);
         let message = if is_new {
@@ -79,27 +81,27 @@ impl<S: Storage> Partitions<S> {
              producer.state.bytes.max"
         } else {
             producers.note_arrival(batch);
-            return self.submit(now, key, Parked::Produce(ticket, ask));
+            return self.submit_append(now, key, QueuedAppend::Produce(reply_to, params));
         };
 
-        // Another broker may be the leader, and have room.
-        let refusal = partition.check_appends(ask.acks);
-        if refusal.is_err() {
-            // The batches in flight behind it must not overtake its retry.
-            self.early_batches.insert(key, batch, now.mono_ms);
-        }
-        self.tell_produced(
-            ticket,
-            Err(refusal.err().unwrap_or_else(|| failure(ErrorCode::PolicyViolation, message.to_owned()))),
-        );
+        // A retriable error comes first, because another broker may be the leader, and have room.
+        let error = match partition.check_can_append(params.acks) {
+            Ok(()) => ProduceError::new(ErrorCode::PolicyViolation, message.to_owned()),
+            Err(error) => {
+                // The batches in flight behind this one must not overtake its retry.
+                self.early_batches.insert(key, batch, now.mono_ms);
+                error
+            }
+        };
+        self.fail_produce(reply_to, error);
     }
 
-    /// Nothing counts as expired while the clock is in doubt, or was set within the expiration time.
+    /// No producer counts as expired while the clock is in doubt, or has jumped within the expiration time.
     fn cutoffs(&mut self, now: Now) -> Cutoffs {
-        let jump_age_ms = self.clock_jumps.note(now);
+        let jump_age_ms = self.producer_expiration.clock_jump_age_ms(now);
         let is_trusted = |ms: &i64| {
             self.permits_expiry
-                && self.baselines.permits_expiry()
+                && self.region.permits_producer_expiry()
                 && jump_age_ms.is_none_or(|age_ms| age_ms >= ms.unsigned_abs())
         };
         let expiration_ms = self.producer_memory.expiration_ms.filter(is_trusted);
@@ -121,7 +123,7 @@ impl<S: Storage> Partitions<S> {
 
         let mut candidates = Vec::new();
         let mut with_notes = Vec::new();
-        for (key, partition) in self.by_key.iter() {
+        for (key, partition) in self.table.iter() {
             candidates.extend(partition.producers.evictable(cutoffs).map(|(seen_ms, id)| (seen_ms, id, *key)));
             with_notes.extend(partition.producers.has_notes().then_some(*key));
         }
@@ -132,10 +134,10 @@ impl<S: Storage> Partitions<S> {
         }
 
         for (_, id, key) in candidates {
-            self.by_key.get_mut(&key).into_iter().for_each(|partition| partition.producers.evict(id));
+            self.table.get_mut(&key).into_iter().for_each(|partition| partition.producers.evict(id));
         }
         for key in with_notes {
-            let Some(partition) = self.by_key.get_mut(&key) else { continue };
+            let Some(partition) = self.table.get_mut(&key) else { continue };
             partition.producers.expire_notes(now.wall_ms, PRODUCER_IDLE_MS);
         }
 

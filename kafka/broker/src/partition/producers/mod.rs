@@ -1,9 +1,12 @@
-//! What a partition remembers of its idempotent producers: the epoch, and the last five batches with their offsets.
+//! A partition's producer state, like Kafka's `ProducerStateManager`: each idempotent producer's epoch and last five batches.
 //!
-//! Here: telling a new batch from a repeated, an old and a misplaced one. Sequences count records and wrap from 2^31 - 1 to 0.
-//! The bytes of a snapshot are in `snapshot`, and the limit for all partitions is in `producer_memory`.
+//! This file classifies a batch as new, duplicate, fenced or out of order. Sequence numbers count records, and wrap from 2^31 - 1 to 0.
+//! [`transactions`] tracks open and aborted transactions, [`snapshot`] is the state's format on disk, and `memory` enforces the limit
+//! for all partitions of a shard.
 
+mod describe;
 mod eviction;
+pub(super) mod expiration;
 pub mod kafka_snapshot;
 pub(crate) mod memory;
 mod retries;
@@ -12,31 +15,30 @@ pub mod transactions;
 
 #[doc(hidden)]
 pub use crate::compat::partition::in_producers::*;
-pub(in crate::partition) use eviction::Cutoffs;
 
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
 use crate::memory::Charge;
 use crate::partition::transactions::Transactions;
 use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch};
 use protocol::region::revoked_from;
-use retries::FirstBatch;
+use retries::{DroppedBatch, FirstBatch};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The producer fields of one batch.
+/// The producer id, producer epoch and sequence numbers of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchSequence {
-    /// Producer id, 0 or more.
+    /// The producer id, which is not negative.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i16,
-    /// Sequence of the first record.
+    /// The sequence number of the first record.
     pub first: i32,
-    /// Sequence of the last record.
+    /// The sequence number of the last record.
     pub last: i32,
 }
 
 impl BatchSequence {
-    /// Those of a batch that is stored; `None` unless its producer is idempotent.
+    /// Reads a batch's header. `None` unless its producer is idempotent.
     pub fn of(header: &BatchHeader) -> Option<BatchSequence> {
         (header.producer_id != NO_PRODUCER_ID && header.base_sequence >= 0).then(|| BatchSequence {
             producer_id: header.producer_id,
@@ -46,88 +48,88 @@ impl BatchSequence {
         })
     }
 
-    /// Those of a record set that has not been validated yet.
+    /// Reads the header of a record set that has not been validated yet.
     #[inline(always)]
     pub(crate) fn peek(records: &[u8]) -> Option<BatchSequence> {
-        // An old message set has no producer, and other bytes in its place.
+        // A legacy message set has other fields at the position of the producer id.
         let header = records.first_chunk().map(BatchHeader::decode).filter(|header| header.magic == 2)?;
         BatchSequence::of(&header)
     }
 }
 
-/// A batch that was appended.
+/// One of a producer's last batches, which is retained to recognize a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BatchMetadata {
-    /// Sequence of the first record.
+pub struct RetainedBatch {
+    /// The sequence number of the first record.
     pub first: i32,
-    /// Sequence of the last record.
+    /// The sequence number of the last record.
     pub last: i32,
-    /// Offset of the first record.
+    /// The offset of the first record.
     pub base_offset: i64,
-    /// Offset of the last record.
+    /// The offset of the last record.
     pub last_offset: i64,
-    /// Largest timestamp, milliseconds: the append time where the topic says so.
+    /// The largest timestamp in milliseconds, or the log append time if the topic uses it.
     pub timestamp: i64,
 }
 
-/// What a client may know of a producer.
+/// One producer in a DescribeProducers response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// The producer.
+    /// The producer id.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i16,
-    /// Sequence of its last record.
+    /// The sequence number of its last record.
     pub last_sequence: i32,
-    /// Largest timestamp of its last batch, milliseconds.
+    /// The largest timestamp of its last batch, in milliseconds.
     pub last_timestamp: i64,
-    /// Of its last marker, -1 before the first.
+    /// The coordinator epoch of its last marker, or -1.
     pub coordinator_epoch: i32,
-    /// First offset of its open transaction, -1 without one.
+    /// The first offset of its open transaction, or -1.
     pub transaction_start: i64,
 }
 
-/// Why a sequenced batch is not appended.
+/// Why an idempotent producer's batch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
-    /// A newer incarnation of the producer wrote already (INVALID_PRODUCER_EPOCH).
+    /// The producer is fenced by a newer epoch (INVALID_PRODUCER_EPOCH).
     #[error("producer {producer_id} has epoch {current}, got {got}")]
     StaleEpoch {
-        /// The producer.
+        /// The producer id.
         producer_id: i64,
-        /// The partition's epoch for it.
+        /// The producer's current epoch.
         current: i16,
-        /// The batch's.
+        /// The batch's epoch.
         got: i16,
     },
-    /// The batch is neither the next one nor a remembered one (OUT_OF_ORDER_SEQUENCE_NUMBER).
+    /// The batch is neither the next one nor a retained one (OUT_OF_ORDER_SEQUENCE_NUMBER).
     #[error("producer {producer_id}: expected sequence {expected}, got {got}")]
     OutOfOrder {
-        /// The producer.
+        /// The producer id.
         producer_id: i64,
-        /// The sequence that comes next.
+        /// The next sequence number.
         expected: i32,
-        /// The batch's first.
+        /// The batch's first sequence number.
         got: i32,
     },
-    /// Never returned. A sequence below the remembered batches is [`SequenceError::OutOfOrder`], since its records may be new.
+    /// Never returned. A sequence below the retained batches is [`SequenceError::OutOfOrder`], since its records may be new.
     #[error("producer {producer_id}: sequence {got} was appended before, its offset is no longer known")]
     Forgotten {
-        /// The producer.
+        /// The producer id.
         producer_id: i64,
         /// The batch's first sequence.
         got: i32,
     },
 }
 
-/// One producer.
+/// The state of one producer id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::partition) struct Producer {
     pub(in crate::partition) epoch: i16,
-    /// Wall clock of the last append, milliseconds.
+    /// The wall clock time of its last append, in milliseconds.
     pub(in crate::partition) seen_ms: i64,
-    /// Of that epoch, oldest first. Empty only beside a marker.
-    pub(in crate::partition) batches: VecDeque<BatchMetadata>,
+    /// Its last batches in `epoch`, oldest first. It is empty only if there is a marker.
+    pub(in crate::partition) batches: VecDeque<RetainedBatch>,
     pub(in crate::partition) marker: Option<LastMarker>,
 }
 
@@ -153,18 +155,17 @@ pub struct Producers {
     /// The eviction order: (`seen_ms`, producer id) for every entry of `by_id`. It would change with nearly every batch, so it is
     /// built only when the table is full.
     by_age: Option<BTreeSet<(i64, i64)>>,
-    /// Producers of which storage dropped everything that was remembered: when they were seen, their epoch, and the sequence
-    /// of the first batch dropped. What comes behind it must not be taken before it.
-    dropped: BTreeMap<i64, (i64, i16, i32)>,
-    /// Of producers without an appended batch.
+    /// The producers whose retained batches storage has all dropped.
+    dropped: BTreeMap<i64, DroppedBatch>,
+    /// The first batch of each producer that has none in the log.
     first_batches: BTreeMap<i64, FirstBatch>,
-    /// Producers that were told to retry a batch, with how many more of their batches may have been in flight behind it.
+    /// The producers that got a retriable error, each with the number of further batches that may have been in flight.
     retrying: BTreeMap<i64, usize>,
-    /// Batches below this offset may have been learned long after their append, so their producers are older than `seen_ms` says.
+    /// Batches below this offset may have been applied long after their append, so their producers are older than `seen_ms`.
     history_end: i64,
-    /// What they have begun and ended.
+    /// The producers' open and aborted transactions.
     pub transactions: Transactions,
-    /// Follows the sizes of the maps. A known producer's batch does not touch it.
+    /// The memory of the maps, as charged to the shard's pool. A known producer's batch does not change it.
     charge: Charge,
 }
 
@@ -186,11 +187,11 @@ impl PartialEq for Producers {
 }
 
 /// The sequence after `last`.
-pub(in crate::partition) fn next(last: i32) -> i32 {
+pub(in crate::partition) fn next_sequence(last: i32) -> i32 {
     if last == i32::MAX { 0 } else { last + 1 }
 }
 
-/// How far `to` lies behind `from` on the ring of 2^31 sequences.
+/// The number of steps from `from` to `to` on the ring of 2^31 sequence numbers.
 fn distance(from: i32, to: i32) -> i32 {
     to.wrapping_sub(from) & i32::MAX
 }
@@ -211,11 +212,11 @@ impl Producers {
         self.by_id.is_empty()
     }
 
-    /// Looks whether `batch` may be appended. `Some` is the earlier append of the very same batch.
+    /// Checks a batch's epoch and sequence numbers. For a duplicate, it returns the original.
     ///
     /// An unknown producer may start at any sequence: its state may have expired or been deleted with its records
     /// (`ProducerAppendInfo.checkSequence` of Kafka 4.3.1).
-    pub fn check(&self, batch: &BatchSequence) -> Result<Option<BatchMetadata>, SequenceError> {
+    pub fn check(&self, batch: &BatchSequence) -> Result<Option<RetainedBatch>, SequenceError> {
         let producer_id = batch.producer_id;
         let Some(known) = self.by_id.get(&producer_id) else { return self.check_dropped(batch).map(|()| None) };
         if batch.epoch < known.epoch {
@@ -239,7 +240,7 @@ impl Producers {
         known.check_next(batch).map(|()| None)
     }
 
-    /// Whether it is known which sequence a producer has to go on with.
+    /// Whether the producer's next sequence number is known.
     pub(in crate::partition) fn has_batches(&self, producer_id: i64) -> bool {
         self.by_id.get(&producer_id).is_some_and(|known| !known.batches.is_empty())
     }
@@ -254,7 +255,7 @@ impl Producers {
         self.transactions.open_of(producer_id).is_some_and(|open| open.epoch == epoch)
     }
 
-    /// That of a producer's last marker, -1 before the first.
+    /// The coordinator epoch of a producer's last marker, or -1.
     pub(in crate::partition) fn coordinator_epoch(&self, producer_id: i64) -> i32 {
         self.by_id.get(&producer_id).and_then(|known| known.marker).map_or(-1, |marker| marker.coordinator_epoch)
     }
@@ -264,14 +265,14 @@ impl Producers {
         !self.transactions.is_empty() || self.by_id.values().any(|producer| producer.marker.is_some())
     }
 
-    /// The first offset that a region failover has revoked of a known producer.
+    /// The lowest offset that a region failover has revoked, among the known producers.
     pub(in crate::partition) fn first_revoked(&self) -> Option<i64> {
         self.by_id.values().filter_map(|producer| producer.marker?.revoked_from()).min()
     }
 
-    /// Remembers an appended batch.
+    /// Records an appended batch.
     pub fn record(&mut self, batch: &BatchSequence, base_offset: i64, timestamp: i64, now_ms: i64) {
-        let remembered = BatchMetadata {
+        let retained = RetainedBatch {
             first: batch.first,
             last: batch.last,
             base_offset,
@@ -282,14 +283,15 @@ impl Producers {
             if producer.batches.len() == PRODUCER_BATCHES_MAX {
                 producer.batches.pop_front();
             }
-            producer.batches.push_back(remembered);
+            producer.batches.push_back(retained);
         });
     }
 
-    /// Takes in the log's next batch, of whatever kind.
-    pub fn learn(&mut self, batch: &ProducerBatch, now_ms: i64) {
+    /// Applies the log's next data batch or transaction marker, without validating it.
+    pub(crate) fn apply_batch(&mut self, batch: &ProducerBatch, now_ms: i64) {
         let BatchHeader { producer_id, producer_epoch: epoch, base_offset: offset, max_timestamp: timestamp, .. } =
             batch.header;
+        // With this marker a mirror skips records that its source has deleted. It ends every open transaction.
         if batch.marker.is_some() && producer_id == Marker::GAP_PRODUCER_ID {
             let open: Vec<i64> = self.transactions.open().map(|(id, _)| id).collect();
             return open.into_iter().for_each(|id| self.transactions.end(id, offset, true));
@@ -324,7 +326,10 @@ impl Producers {
         } else if known.epoch != epoch {
             known.batches.clear();
         }
-        debug_assert!(!self.dropped.contains_key(&id) && !self.first_batches.contains_key(&id), "only without batches");
+        debug_assert!(
+            !self.dropped.contains_key(&id) && !self.first_batches.contains_key(&id),
+            "a producer with batches has a note"
+        );
 
         if let Some(by_age) = &mut self.by_age {
             by_age.remove(&(known.seen_ms, id));
@@ -337,15 +342,16 @@ impl Producers {
         }
     }
 
-    /// Forgets the batches from offset `from` on: storage dropped them before they were acknowledged.
-    pub fn forget_from(&mut self, from: i64) {
-        self.transactions.cut(from);
+    /// Forgets the batches from offset `from` on, which storage has truncated or dropped.
+    pub(crate) fn truncate_to(&mut self, from: i64) {
+        self.transactions.truncate_to(from);
         self.history_end = self.history_end.min(from);
         for (id, producer) in &mut self.by_id {
             let Some(oldest) = producer.batches.front().map(|batch| batch.first) else { continue };
             producer.batches.retain(|batch| batch.base_offset < from);
             if producer.batches.is_empty() && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX {
-                self.dropped.insert(*id, (producer.seen_ms, producer.epoch, oldest));
+                self.dropped
+                    .insert(*id, DroppedBatch { seen_ms: producer.seen_ms, epoch: producer.epoch, sequence: oldest });
             }
         }
         self.by_id.retain(|_, producer| !producer.batches.is_empty() || producer.marker.is_some());
@@ -358,12 +364,12 @@ impl Producers {
         self.by_id.contains_key(&producer_id) || self.first_batches.contains_key(&producer_id)
     }
 
-    /// Wall clock of a producer's last append, in milliseconds.
+    /// The wall clock time of a producer's last append, in milliseconds.
     pub(in crate::partition) fn seen_ms(&self, producer_id: i64) -> Option<i64> {
         self.by_id.get(&producer_id).map(|producer| producer.seen_ms)
     }
 
-    /// Every producer, by id.
+    /// Every known producer in order of id, then those of which only an open transaction is known.
     pub fn active(&self) -> impl Iterator<Item = ActiveProducer> + '_ {
         let known = self.iter().map(|(producer_id, producer)| ActiveProducer {
             producer_id,
@@ -384,13 +390,13 @@ impl Producers {
         }))
     }
 
-    /// Last offset of each producer's last batch, or of its last marker where it has none.
+    /// The last offset of each producer's last batch, or of its last marker if it has no batch.
     pub fn last_offsets(&self) -> impl Iterator<Item = i64> + '_ {
         let of_marker = |producer: &Producer| producer.marker.map(|marker| marker.offset);
         self.by_id.values().filter_map(move |it| it.batches.back().map(|batch| batch.last_offset).or(of_marker(it)))
     }
 
-    pub(in crate::partition) fn last_batch(&self, producer_id: i64) -> Option<BatchMetadata> {
+    pub(in crate::partition) fn last_batch(&self, producer_id: i64) -> Option<RetainedBatch> {
         self.by_id.get(&producer_id)?.batches.back().copied()
     }
 
@@ -398,24 +404,24 @@ impl Producers {
         self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
-    /// The highest of their ids.
+    /// The highest producer id.
     pub fn highest_id(&self) -> Option<i64> {
         self.iter().map(|(id, _)| id).max()
     }
 }
 
 impl Producer {
-    /// Offset and timestamp of its last batch or marker.
+    /// The offset and timestamp of its last batch or marker.
     fn last(&self) -> Option<(i64, i64)> {
         let batch = self.batches.back().map(|batch| (batch.last_offset, batch.timestamp));
         batch.max(self.marker.map(|marker| (marker.offset, marker.timestamp)))
     }
 
-    /// Whether `batch`, of this epoch and none of the remembered ones, comes next.
+    /// Checks that `batch`, which has this epoch and is no duplicate, has the next sequence number.
     fn check_next(&self, batch: &BatchSequence) -> Result<(), SequenceError> {
         let producer_id = batch.producer_id;
         let Some(newest) = self.batches.back() else { return Ok(()) };
-        let expected = next(newest.last);
+        let expected = next_sequence(newest.last);
         if batch.first == expected {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Notes about batches that arrived and were not appended. They keep the batches in flight behind one from overtaking its retry.
+//! Notes on batches that arrived but were not appended. They keep a producer's later batches from overtaking the retry.
 
 use super::{BatchSequence, Producers, SequenceError, is_after};
 use crate::limits::{OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
@@ -11,10 +11,19 @@ pub(super) const FIRST_BATCH_WAIT_MS: i64 = 300_000;
 pub(super) struct FirstBatch {
     epoch: i16,
     sequence: i32,
-    /// Later batches that have arrived since this one last did.
+    /// The number of later batches that have arrived since this one last did.
     overtaking_count: usize,
     /// The first expiration check since it last arrived, in wall clock milliseconds.
     checked_ms: Option<i64>,
+}
+
+/// A producer's first batch that storage has dropped or refused. Its later batches must not be appended before the retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct DroppedBatch {
+    /// When the producer was last seen, in wall clock milliseconds.
+    pub(super) seen_ms: i64,
+    pub(super) epoch: i16,
+    pub(super) sequence: i32,
 }
 
 impl Producers {
@@ -22,7 +31,7 @@ impl Producers {
     ///
     /// An unknown producer may start at any sequence, so the retry of that first batch would be out of order forever. A client that does
     /// not pipeline is unaffected if it retries the batch, reuses its sequence (KafkaJS) or bumps its epoch (sarama).
-    pub fn doubts(&self, batch: &BatchSequence) -> bool {
+    pub(crate) fn overtakes_first_batch(&self, batch: &BatchSequence) -> bool {
         if marks::planted!("partition: doubt every unknown producer") && !self.has_batches(batch.producer_id) {
             return batch.first > 0;
         }
@@ -30,7 +39,7 @@ impl Producers {
         first.is_some_and(|first| first.epoch == batch.epoch && is_after(batch.first, first.sequence))
     }
 
-    /// Call it for every batch before it is validated, so that [`Producers::doubts`] knows which one is a producer's first.
+    /// Call it for every batch before it is validated, so that [`Producers::overtakes_first_batch`] knows which one is a producer's first.
     pub fn note_arrival(&mut self, batch: &BatchSequence) {
         if self.has_batches(batch.producer_id) {
             return;
@@ -67,7 +76,7 @@ impl Producers {
         self.expect_retry(batch.producer_id);
         if batch.first == 0 && !self.has_batches(batch.producer_id) && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX
         {
-            self.dropped.insert(batch.producer_id, (now_ms, batch.epoch, 0));
+            self.dropped.insert(batch.producer_id, DroppedBatch { seen_ms: now_ms, epoch: batch.epoch, sequence: 0 });
             self.recharge();
         }
     }
@@ -81,10 +90,10 @@ impl Producers {
         self.recharge();
     }
 
-    /// Whether that explains a gap before `batch`. Each call counts, so a real gap is reported after a few retries.
+    /// Whether an expected retry explains the sequence gap before `batch`. Each call counts, so a real gap is reported after a few retries.
     ///
-    /// A reused sequence is never excused: KafkaJS would retry its records on another partition instead of reporting the error.
-    pub(in crate::partition) fn excuse_gap(&mut self, batch: &BatchSequence) -> bool {
+    /// A reused sequence is never tolerated: KafkaJS would retry its records on another partition instead of reporting the error.
+    pub(in crate::partition) fn tolerate_gap(&mut self, batch: &BatchSequence) -> bool {
         let producer_id = batch.producer_id;
         if !matches!(self.check(batch), Err(SequenceError::OutOfOrder { expected, got, .. }) if is_after(got, expected))
         {
@@ -101,24 +110,26 @@ impl Producers {
     pub(super) fn check_dropped(&self, batch: &BatchSequence) -> Result<(), SequenceError> {
         let BatchSequence { producer_id, epoch, first: got, .. } = *batch;
         match self.dropped.get(&producer_id) {
-            Some(&(_, of, expected)) if of == epoch && is_after(got, expected) => {
+            Some(&DroppedBatch { epoch: dropped_epoch, sequence: expected, .. })
+                if dropped_epoch == epoch && is_after(got, expected) =>
+            {
                 Err(SequenceError::OutOfOrder { producer_id, expected, got })
             }
             _ => Ok(()),
         }
     }
 
-    /// Whether anything is remembered of batches that were not appended.
+    /// Whether there are notes on batches that were not appended.
     pub(in crate::partition) fn has_notes(&self) -> bool {
         self.note_count() > 0
     }
 
-    /// Forgets what is remembered of such batches after its time.
+    /// Removes the notes that have expired.
     pub(in crate::partition) fn expire_notes(&mut self, now_ms: i64, expiration_ms: i64) {
         self.first_batches
             .retain(|_, first| now_ms.saturating_sub(*first.checked_ms.get_or_insert(now_ms)) < FIRST_BATCH_WAIT_MS);
         self.retrying.retain(|id, _| self.by_id.contains_key(id));
-        self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
+        self.dropped.retain(|_, dropped| now_ms.saturating_sub(dropped.seen_ms) < expiration_ms);
         self.recharge();
     }
 

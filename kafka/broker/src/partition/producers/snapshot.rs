@@ -1,4 +1,4 @@
-//! Producer state as bytes, so that recovery reads the log from the last snapshot on instead of from its start.
+//! The format of a producer snapshot. With it, recovery reads the log only from the last snapshot on.
 //!
 //! ```text
 //! version u8 · count u32 · count × { producer id i64 · epoch i16 · last append ms i64 · n u8 ·
@@ -9,10 +9,10 @@
 //!     ended:   count u32 · count × { producer id i64 · epoch i16 · first offset i64 · offset of the marker i64 } ·
 //!     aborted: count u32 · count × { producer id i64 · first offset i64 · offset of the marker i64 · lowest first offset from here on i64 }
 //! ```
-//! All integers are big-endian. Version 1 is written while a log knows of no transaction. Checksum and file belong to storage.
+//! All integers are big-endian. Version 1 is written while a log knows of no transaction. Storage adds a checksum and writes the file.
 
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
-use crate::partition::producers::{BatchMetadata, LastMarker, Producer, Producers};
+use crate::partition::producers::{LastMarker, Producer, Producers, RetainedBatch};
 use crate::partition::transactions::{Ended, OpenTransaction, Transactions};
 use protocol::Reader;
 use protocol::batch::AbortedTransaction;
@@ -23,24 +23,24 @@ const WITHOUT_TRANSACTIONS: u8 = 1;
 const PRODUCER_BYTES: usize = 8 + 2 + 8 + 1;
 const BATCH_BYTES: usize = 4 + 4 + 8 + 8;
 
-/// Why bytes are no snapshot.
+/// Why a snapshot cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// Written by a version of this program that is not known here.
+    /// Its format version is unknown.
     #[error("producer snapshot version {got}, only those up to {VERSION} are known")]
     Version {
         /// The first byte.
         got: u8,
     },
-    /// The bytes end early or late, or a count is beyond its limit.
+    /// It is too short or too long, or a count exceeds its limit.
     #[error("producer snapshot of {len} bytes is malformed")]
     Malformed {
-        /// Length of the bytes.
+        /// Its size in bytes.
         len: usize,
     },
 }
 
-/// The bytes of `producers`.
+/// Encodes a snapshot.
 pub fn encode(producers: &Producers) -> Vec<u8> {
     let mut out = Vec::with_capacity(5 + producers.len() * (PRODUCER_BYTES + BATCH_BYTES));
     let has_transactions = !producers.transactions.is_empty() || producers.iter().any(|(_, it)| it.marker.is_some());
@@ -80,7 +80,7 @@ fn encode_transactions(transactions: &Transactions, out: &mut Vec<u8>) {
     transactions.open().for_each(|(producer_id, open)| put_open(out, producer_id, open));
     out.extend_from_slice(&(transactions.ended().len() as u32).to_be_bytes());
     for ended in transactions.ended() {
-        put_open(out, ended.producer_id, ended.was);
+        put_open(out, ended.producer_id, ended.txn);
         out.extend_from_slice(&ended.last.to_be_bytes());
     }
     out.extend_from_slice(&(transactions.aborted.len() as u32).to_be_bytes());
@@ -89,7 +89,7 @@ fn encode_transactions(transactions: &Transactions, out: &mut Vec<u8>) {
     }
 }
 
-/// The producers that `bytes` hold.
+/// Decodes a snapshot.
 pub fn decode(bytes: &[u8]) -> Result<Producers, SnapshotError> {
     let malformed = SnapshotError::Malformed { len: bytes.len() };
     let (version, rest) = bytes.split_first().ok_or(malformed)?;
@@ -122,8 +122,8 @@ fn decode_transactions(reader: &mut Reader<'_>) -> Option<Transactions> {
         transactions.add(producer_id, open.epoch, open.first);
     }
     for _ in 0..reader.i32().ok()?.cast_unsigned() {
-        let (producer_id, was) = open(reader)?;
-        transactions.put_ended(Ended { producer_id, was, last: reader.i64().ok()? });
+        let (producer_id, txn) = open(reader)?;
+        transactions.put_ended(Ended { producer_id, txn, last: reader.i64().ok()? });
     }
     for _ in 0..reader.i32().ok()?.cast_unsigned() {
         let aborted =
@@ -154,13 +154,13 @@ fn decode_producer(reader: &mut Reader<'_>, version: u8) -> Option<(i64, Produce
     Some((id, Producer { epoch, seen_ms, batches, marker }))
 }
 
-fn decode_batch(reader: &mut Reader<'_>) -> Option<BatchMetadata> {
+fn decode_batch(reader: &mut Reader<'_>) -> Option<RetainedBatch> {
     let first = reader.i32().ok()?;
     let last = reader.i32().ok()?;
     let base_offset = reader.i64().ok()?;
     let timestamp = reader.i64().ok()?;
     let last_offset = base_offset.checked_add(i64::from(last.wrapping_sub(first) & i32::MAX))?;
-    (first >= 0 && last >= 0 && base_offset >= 0).then_some(BatchMetadata {
+    (first >= 0 && last >= 0 && base_offset >= 0).then_some(RetainedBatch {
         first,
         last,
         base_offset,
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_an_extra_byte_are_refused() {
+    fn every_prefix_and_an_extra_byte_are_rejected() {
         let bytes = encode(&sample());
         for len in 0..bytes.len() {
             assert_eq!(decode(&bytes[..len]), Err(SnapshotError::Malformed { len }));

@@ -1,5 +1,6 @@
 //! Sequences, retries and eviction in one partition.
 
+use super::eviction::Cutoffs;
 use super::retries::FIRST_BATCH_WAIT_MS;
 use super::*;
 
@@ -25,11 +26,11 @@ fn an_old_message_set_has_no_sequence() {
 }
 
 #[test]
-fn a_batch_that_storage_refused_excuses_the_gap_behind_it() {
+fn the_gap_behind_a_refused_batch_is_tolerated() {
     let mut producers = after(1);
-    assert!(!producers.excuse_gap(&seq(0, 20, 29)));
+    assert!(!producers.tolerate_gap(&seq(0, 20, 29)));
     producers.note_refusal(&seq(0, 10, 19), 1000);
-    assert!(producers.excuse_gap(&seq(0, 20, 29)));
+    assert!(producers.tolerate_gap(&seq(0, 20, 29)));
 }
 
 #[test]
@@ -43,7 +44,7 @@ fn a_full_table_evicts_the_producer_that_was_idle_longest() {
 }
 
 #[test]
-fn what_may_follow() {
+fn batches_are_classified_by_epoch_and_sequence() {
     let producers = after(7);
     let offset_of = |batch| producers.check(&batch).map(|found| found.map(|batch| batch.base_offset));
     assert_eq!(offset_of(seq(0, 70, 79)), Ok(None));
@@ -57,9 +58,9 @@ fn what_may_follow() {
     assert_eq!(offset_of(BatchSequence { producer_id: 8, ..seq(3, 500, 501) }), Ok(None));
 }
 
-fn is_doubted(producers: &mut Producers, epoch: i16, first: i32) -> bool {
+fn overtakes(producers: &mut Producers, epoch: i16, first: i32) -> bool {
     producers.note_arrival(&seq(epoch, first, first + 9));
-    producers.doubts(&seq(epoch, first, first + 9))
+    producers.overtakes_first_batch(&seq(epoch, first, first + 9))
 }
 
 #[test]
@@ -67,19 +68,19 @@ fn an_unknown_producer_begins_with_the_lowest_batch_of_its_newest_epoch() {
     let mut producers = Producers::default();
     // None of them is appended.
     let arrivals = [(1, 20), (1, 10), (1, 20), (0, 0), (1, 20), (1, 10), (2, 30)];
-    let doubted = arrivals.map(|(epoch, first)| is_doubted(&mut producers, epoch, first));
-    assert_eq!(doubted, [false, false, true, false, true, false, false]);
+    let overtaking = arrivals.map(|(epoch, first)| overtakes(&mut producers, epoch, first));
+    assert_eq!(overtaking, [false, false, true, false, true, false, false]);
 }
 
 #[test]
 fn a_first_batch_outlasts_frequent_expiration_checks() {
     let mut producers = Producers::default();
     producers.note_arrival(&seq(0, 0, 9));
-    let doubted = [1000, 2000, 1000 + FIRST_BATCH_WAIT_MS].map(|now_ms| {
+    let overtaking = [1000, 2000, 1000 + FIRST_BATCH_WAIT_MS].map(|now_ms| {
         producers.expire(now_ms, 1);
-        is_doubted(&mut producers, 0, 10)
+        overtakes(&mut producers, 0, 10)
     });
-    assert_eq!(doubted, [true, true, false]);
+    assert_eq!(overtaking, [true, true, false]);
 }
 
 #[test]
@@ -103,28 +104,28 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn what_storage_dropped_is_forgotten() {
+fn truncated_batches_are_forgotten() {
     let mut producers = after(4);
-    producers.forget_from(20);
+    producers.truncate_to(20);
     assert_eq!(producers.check(&seq(0, 20, 29)), Ok(None));
     assert_eq!(producers.check(&seq(0, 10, 19)).unwrap().unwrap().base_offset, 10);
-    producers.forget_from(0);
+    producers.truncate_to(0);
     assert!(producers.is_empty() && producers.by_age.is_none());
 }
 
 #[test]
-fn what_follows_a_dropped_batch_is_not_taken_before_it() {
+fn no_batch_overtakes_a_dropped_one() {
     let mut producers = after(3);
-    producers.forget_from(0);
+    producers.truncate_to(0);
     assert!(matches!(producers.check(&seq(0, 10, 19)), Err(SequenceError::OutOfOrder { expected: 0, got: 10, .. })));
     assert_eq!(producers.check(&seq(0, 0, 9)), Ok(None));
-    assert_eq!(producers.check(&seq(1, 0, 9)), Ok(None), "a new epoch starts anew");
+    assert_eq!(producers.check(&seq(1, 0, 9)), Ok(None), "a new epoch starts at sequence 0");
     producers.record(&seq(0, 0, 9), 0, 5, 1000);
     assert_eq!(producers.check(&seq(0, 10, 19)), Ok(None));
 }
 
 #[test]
-fn silence_expires() {
+fn idle_producers_expire() {
     let mut producers = after(1);
     producers.record(&BatchSequence { producer_id: 9, ..seq(0, 0, 0) }, 10, 5, 2000);
     producers.expire(2500, 1500);

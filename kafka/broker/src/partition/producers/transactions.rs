@@ -1,6 +1,7 @@
-//! The transactions of one partition: which are open, which were aborted, and so how far a reader of committed records may go.
+//! The open and aborted transactions of one partition. They give its last stable offset, and the aborted transactions in a
+//! `read_committed` fetch response.
 //!
-//! All of it follows from the log's batches, in their order, on a leader, on a follower and in a recovery alike.
+//! The state follows from the log's batches alone, so it is built the same way on a leader, on a follower and in recovery.
 
 #[doc(hidden)]
 pub use crate::compat::partition::in_transactions::*;
@@ -11,36 +12,38 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// A transaction without a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// Offset of its first record.
+    /// The offset of its first record.
     pub first: i64,
-    /// Its producer's epoch; -1 where that is not known any more.
+    /// Its producer's epoch; -1 if that is no longer known.
     pub epoch: i16,
 }
 
-/// A transaction whose marker is not committed, and so may be cut off.
+/// A transaction whose marker is above the high watermark. A truncation may reopen it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::partition) struct Ended {
     pub(in crate::partition) producer_id: i64,
-    pub(in crate::partition) was: OpenTransaction,
-    /// Offset of the marker.
+    pub(in crate::partition) txn: OpenTransaction,
+    /// The offset of the marker.
     pub(in crate::partition) last: i64,
 }
 
-/// See the module.
+/// The transactions of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transactions {
     /// By producer id.
     open: BTreeMap<i64, OpenTransaction>,
-    /// Their first offsets.
+    /// The first offsets of `open`.
     open_firsts: BTreeSet<i64>,
     /// In the order of their markers.
     ended: VecDeque<Ended>,
+    /// The first offsets of `ended`.
     ended_firsts: BTreeSet<i64>,
-    /// In the order of their markers, each with an offset below which neither it nor a later one begins.
+    /// In the order of their markers, like Kafka's transaction index. Each has a lower bound for the first offsets of itself and
+    /// all later ones, at which a search can stop.
     pub(in crate::partition) aborted: VecDeque<(AbortedTransaction, i64)>,
     /// The offsets of revocations that are not committed. Snapshots omit them.
     revocations: VecDeque<i64>,
-    /// Where the part that was never compacted began when that was last looked at.
+    /// The log's first dirty offset at the last call of [`Transactions::trim`].
     pub(in crate::partition) first_dirty: i64,
 }
 
@@ -50,12 +53,12 @@ impl Transactions {
         self.open.get(&producer_id).copied()
     }
 
-    /// All that are open, by producer id.
+    /// The open transactions, in order of producer id.
     pub fn open(&self) -> impl ExactSizeIterator<Item = (i64, OpenTransaction)> + '_ {
         self.open.iter().map(|(producer_id, open)| (*producer_id, *open))
     }
 
-    /// All that were aborted and may still have records, by their markers.
+    /// The aborted transactions that may still have records, in the order of their markers.
     pub fn aborted(&self) -> impl Iterator<Item = AbortedTransaction> + '_ {
         self.aborted.iter().map(|(transaction, _)| *transaction)
     }
@@ -64,7 +67,7 @@ impl Transactions {
         self.ended.iter()
     }
 
-    /// Whether nothing is known of any.
+    /// Whether no transaction is known.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty() && self.ended.is_empty() && self.aborted.is_empty()
     }
@@ -77,30 +80,30 @@ impl Transactions {
         self.open_firsts.first().into_iter().chain(self.ended_firsts.first()).min().copied()
     }
 
-    /// The log has records of a transaction at `offset`.
+    /// Applies a transactional batch at `offset`.
     pub(in crate::partition) fn add(&mut self, producer_id: i64, epoch: i16, offset: i64) {
         let open = self.open.entry(producer_id).or_insert(OpenTransaction { first: offset, epoch });
         open.epoch = epoch;
         self.open_firsts.insert(open.first);
     }
 
-    /// The log has a marker at `last`. One without records before it is allowed.
+    /// Applies a marker at offset `last`. The transaction need not have records in this partition.
     pub(in crate::partition) fn end(&mut self, producer_id: i64, last: i64, is_commit: bool) {
-        let Some(was) = self.open.remove(&producer_id) else { return };
+        let Some(txn) = self.open.remove(&producer_id) else { return };
         if !is_commit {
-            let lowest = self.open_firsts.first().copied().unwrap_or(was.first);
-            self.aborted.push_back((AbortedTransaction { producer_id, first: was.first, last }, lowest));
+            let lowest = self.open_firsts.first().copied().unwrap_or(txn.first);
+            self.aborted.push_back((AbortedTransaction { producer_id, first: txn.first, last }, lowest));
         }
-        self.open_firsts.remove(&was.first);
-        self.put_ended(Ended { producer_id, was, last });
+        self.open_firsts.remove(&txn.first);
+        self.put_ended(Ended { producer_id, txn, last });
     }
 
-    /// The log has a [revocation](protocol::region::revocation) at `last`, which aborts the producer's records from `first` on.
+    /// Applies a [revocation](protocol::region::revocation) at `last`, which aborts the producer's records from `first` on.
     pub(in crate::partition) fn revoke(&mut self, producer_id: i64, first: i64, last: i64) {
         let lowest = self.open_firsts.first().map_or(first, |open| first.min(*open));
-        if let Some(was) = self.open.remove(&producer_id) {
-            self.open_firsts.remove(&was.first);
-            self.put_ended(Ended { producer_id, was, last });
+        if let Some(txn) = self.open.remove(&producer_id) {
+            self.open_firsts.remove(&txn.first);
+            self.put_ended(Ended { producer_id, txn, last });
         }
         self.revocations.push_back(last);
         self.aborted.iter_mut().rev().take_while(|(_, bound)| *bound > lowest).for_each(|(_, bound)| *bound = lowest);
@@ -123,21 +126,21 @@ impl Transactions {
     }
 
     pub(in crate::partition) fn put_ended(&mut self, ended: Ended) {
-        self.ended_firsts.insert(ended.was.first);
+        self.ended_firsts.insert(ended.txn.first);
         self.ended.push_back(ended);
     }
 
-    /// Everything below the high watermark is committed.
-    pub fn settle(&mut self, high_watermark: i64) {
+    /// Makes the transactions whose markers are below the high watermark stable.
+    pub(crate) fn advance_high_watermark(&mut self, high_watermark: i64) {
         while self.revocations.pop_front_if(|last| *last < high_watermark).is_some() {}
         while let Some(ended) = self.ended.pop_front_if(|ended| ended.last < high_watermark) {
-            self.ended_firsts.remove(&ended.was.first);
+            self.ended_firsts.remove(&ended.txn.first);
         }
     }
 
-    /// The log ends at `end` now: what began behind it is gone, and what ended there is open again. Only an unclean election cuts
-    /// a marker that was committed; if that was a COMMIT, its transaction stays committed.
-    pub(in crate::partition) fn cut(&mut self, end: i64) {
+    /// Truncates to `end`: transactions that began there or later are gone, and those that ended there or later are open again. Only
+    /// an unclean election truncates a marker below the high watermark. If that was a commit marker, its transaction stays committed.
+    pub(in crate::partition) fn truncate_to(&mut self, end: i64) {
         self.open.retain(|_, open| open.first < end);
         self.open_firsts.split_off(&end);
         while let Some((aborted, _)) = self.aborted.pop_back_if(|(aborted, _)| aborted.last >= end) {
@@ -147,10 +150,10 @@ impl Transactions {
                 self.add(aborted.producer_id, -1, aborted.first);
             }
         }
-        while let Some(Ended { producer_id, was, .. }) = self.ended.pop_back_if(|ended| ended.last >= end) {
-            self.ended_firsts.remove(&was.first);
-            if was.first < end && !marks::planted!("partition: keep a transaction ended whose marker was cut") {
-                self.add(producer_id, was.epoch, was.first);
+        while let Some(Ended { producer_id, txn, .. }) = self.ended.pop_back_if(|ended| ended.last >= end) {
+            self.ended_firsts.remove(&txn.first);
+            if txn.first < end && !marks::planted!("partition: keep a transaction ended whose marker was cut") {
+                self.add(producer_id, txn.epoch, txn.first);
             }
         }
 
@@ -163,22 +166,22 @@ impl Transactions {
         assert!(!self.has_aborted_from(end), "an abort marker beyond the log end {end}");
     }
 
-    /// Forgets the aborted ones of which no record is left: below the log's `start`, and where a pass of compaction has been
-    /// since the last call, which shows in a `first_dirty` that has risen. Compaction may take their markers from then on.
+    /// Forgets the aborted transactions that have no records left: those below the log start offset, and those below `first_dirty` if
+    /// it has risen, which shows that a compaction pass has run since the last call. Compaction may then remove their markers.
     pub fn trim(&mut self, start: i64, first_dirty: i64) {
         let has_risen = std::mem::replace(&mut self.first_dirty, first_dirty) < first_dirty;
         let gone_below = if has_risen { start.max(first_dirty) } else { start };
         self.aborted.drain(..self.aborted.partition_point(|(aborted, _)| aborted.last < gone_below));
     }
 
-    /// Whether a reader from `offset` on may meet aborted records.
+    /// Whether a consumer that reads from `offset` may meet aborted records.
     pub fn has_aborted_from(&self, offset: i64) -> bool {
         self.aborted.back().is_some_and(|(aborted, _)| aborted.last >= offset)
     }
 
-    /// The aborted ones that a reader needs who gets the offsets `from..upto`, by their first offsets. One whose marker lies below
-    /// `from` is not among them: the reader would never meet the marker, and pass over what its producer committed later.
-    pub fn touching(&self, from: i64, upto: i64) -> Vec<AbortedTransaction> {
+    /// The aborted transactions that overlap the offsets `from..upto`, in order of first offset. One whose marker is below `from` must
+    /// not be listed: the consumer would never see that marker, and would skip the producer's later, committed records.
+    pub fn aborted_in_range(&self, from: i64, upto: i64) -> Vec<AbortedTransaction> {
         let begin = self.aborted.partition_point(|(aborted, _)| aborted.last < from);
         let near = self.aborted.range(begin..).take_while(|(_, lowest)| *lowest < upto);
         let mut found: Vec<_> = near.map(|(aborted, _)| *aborted).filter(|aborted| aborted.first < upto).collect();
@@ -186,12 +189,12 @@ impl Transactions {
         found
     }
 
-    /// What [`Transactions::touching`] means for these `batches`: one entry at each batch where a consumer must begin to skip.
+    /// Like [`Transactions::aborted_in_range`], with one entry for each of `batches` at which a consumer must begin to skip.
     /// Revoked ranges overlap, and KafkaJS takes one entry per record, so it would apply the plain list too late.
-    pub(in crate::partition) fn runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
+    pub(in crate::partition) fn aborted_runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
         let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
-        let mut ranges = self.touching(from, upto).into_iter().peekable();
-        let (mut aborted_upto, mut skipped, mut runs) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        let mut ranges = self.aborted_in_range(from, upto).into_iter().peekable();
+        let (mut aborted_upto, mut skipped, mut aborted_runs) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         for batch in batches {
             let (producer_id, first) = (batch.header.producer_id, batch.header.base_offset);
             let last_offset = first.saturating_add(batch.header.last_offset_delta.into());
@@ -203,16 +206,16 @@ impl Transactions {
             if batch.marker.is_some_and(|marker| !marker.is_commit) {
                 // Old versions of librdkafka take an entry for every abort marker, so one without its own would take the next run's.
                 if !skipped.remove(&producer_id) {
-                    runs.push(AbortedTransaction { producer_id, first, last: first });
+                    aborted_runs.push(AbortedTransaction { producer_id, first, last: first });
                 }
             } else if let Some(&last) = aborted_upto.get(&producer_id).filter(|last| first < **last)
                 && batch.has_transactional_records()
                 && skipped.insert(producer_id)
             {
-                runs.push(AbortedTransaction { producer_id, first, last });
+                aborted_runs.push(AbortedTransaction { producer_id, first, last });
             }
         }
-        runs
+        aborted_runs
     }
 }
 
@@ -235,11 +238,11 @@ mod tests {
     }
 
     fn firsts(all: &Transactions, from: i64, upto: i64) -> Vec<i64> {
-        all.touching(from, upto).iter().map(|aborted| aborted.first).collect()
+        all.aborted_in_range(from, upto).iter().map(|aborted| aborted.first).collect()
     }
 
     #[test]
-    fn a_reader_hears_of_what_touches_its_records_in_order() {
+    fn a_range_lists_the_aborted_transactions_that_overlap_it_in_order() {
         let table =
             [(0, 10, &[][..]), (0, 11, &[10]), (0, 18, &[10, 11]), (12, 13, &[10, 11]), (13, 18, &[10]), (15, 18, &[])];
         for (from, upto, expected) in table {
@@ -260,10 +263,10 @@ mod tests {
     #[test]
     fn truncating_a_revocation_reopens_only_what_was_open() {
         let mut all = some();
-        all.settle(18);
+        all.advance_high_watermark(18);
         all.revoke(7, 15, 18);
         all.revoke(9, 3, 19);
-        all.cut(18);
+        all.truncate_to(18);
         assert_eq!(Vec::from_iter(all.open()), [(9, OpenTransaction { first: 13, epoch: 0 })]);
     }
 
@@ -283,7 +286,7 @@ mod tests {
         all.revoke(7, 15, 18);
         all.revoke(7, 5, 19);
         let log = [data(4), data(5), data(10), marker(14), data(15), data(16), marker(18), marker(19), data(20)];
-        let listed = |from: usize| Vec::from_iter(all.runs(&log[from..], 21).iter().map(|it| it.first));
+        let listed = |from: usize| Vec::from_iter(all.aborted_runs(&log[from..], 21).iter().map(|it| it.first));
         assert_eq!([0, 2, 5, 6].map(listed), [vec![5, 15, 19], vec![10, 15, 19], vec![16, 19], vec![18, 19]]);
     }
 
@@ -291,16 +294,16 @@ mod tests {
     fn a_transaction_is_stable_once_its_marker_is_committed() {
         let mut all = some();
         for (high_watermark, unstable) in [(12, 10), (14, 10), (15, 13), (18, 13)] {
-            all.settle(high_watermark);
+            all.advance_high_watermark(high_watermark);
             assert_eq!(all.first_unstable(), Some(unstable));
         }
     }
 
     #[test]
-    fn a_cut_opens_again_what_ended_behind_it() {
+    fn truncating_a_marker_reopens_its_transaction() {
         let open_after = |end| {
             let mut all = some();
-            all.cut(end);
+            all.truncate_to(end);
             (all.open().map(|(id, open)| (id, open.epoch, open.first)).collect::<Vec<_>>(), firsts(&all, 0, 99))
         };
         assert_eq!(open_after(16), (vec![(7, 1, 15), (9, 0, 13)], vec![10, 11]));
@@ -309,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pass_of_our_own_shows_that_aborted_records_are_gone() {
+    fn aborted_transactions_are_trimmed_only_after_a_compaction_pass_or_a_deletion() {
         let mut all = Transactions { first_dirty: 13, ..some() };
         all.trim(0, 13);
         assert_eq!(firsts(&all, 0, 99), [10, 11]);

@@ -1,61 +1,75 @@
-//! A replica whose oldest segment files are gone, although no retention or DeleteRecords is known to have removed them.
+//! A replica whose oldest segment files are gone, although neither retention nor DeleteRecords is known to have removed them.
 //!
 //! Followers take their log start offset from the leader, so such a replica would make all others delete the same records. Instead it
-//! tells followers the old start, and [repairs](crate::partition::repair) the missing range. It gives records up only when its leader has deleted
-//! them, or when all other replicas have responded that they do not have them.
+//! sends followers the old log start offset, and repairs the missing range. It gives records up only when its leader has deleted them,
+//! or when all other replicas have responded that they do not have them.
 
+use crate::io::Offset;
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::repair::Status;
 use crate::store::Storage;
 
 impl<S: Storage> Partitions<S> {
-    /// The first offset that a replica should have and lacks.
+    /// The first offset that a replica should have, if it has lost it.
     pub(crate) fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
-        self.by_key.get(key)?.missing_start
+        self.table.get(key)?.positions.missing_start().map(|offset| offset.0)
     }
 
     /// Gives up the missing records below `offset`.
-    pub(in crate::partition) fn raise_missing_start(&mut self, key: PartitionKey, offset: i64) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        if partition.missing_start.is_some() && self.store.missing_start(partition.log).is_none() {
-            // Storage has restored the start, or moved past it.
-            (partition.missing_start, partition.offsets.start) = (None, self.store.offsets(partition.log).start);
-            partition.repair.iter_mut().for_each(|repair| repair.retry_now());
-        } else if partition.missing_start.is_some_and(|missing| missing < offset) {
-            partition.missing_start = Some(offset).filter(|offset| *offset < partition.offsets.start);
-            self.store.set_missing_start(partition.log, partition.missing_start);
-            partition.repair.iter_mut().for_each(|repair| repair.retry_now());
+    pub(in crate::partition) fn advance_missing_start(&mut self, key: PartitionKey, offset: Offset) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let Some(missing_start) = partition.positions.missing_start() else { return };
+
+        if self.store.missing_start(partition.log).is_none() {
+            // Storage has restored the segments, or its log start offset has passed them.
+            partition.positions.resolve_missing_start(self.store.offsets(partition.log));
+            partition.repair.retry_now();
+        } else if missing_start < offset {
+            let still_missing = Some(offset).filter(|offset| *offset < partition.positions.local_start());
+            partition.positions.set_missing_start(still_missing);
+            self.store.set_missing_start(partition.log, still_missing.map(|offset| offset.0));
+            partition.repair.retry_now();
             tracing::info!(
                 "{}-{}: the log start offset is now {}",
                 partition.name,
                 key.index,
-                partition.intended_start()
+                partition.positions.intended_start()
             );
         }
     }
 }
 
 impl<C> Partition<C> {
-    /// Whether missing oldest segments may still come back. Until then nothing may skip them: not a consumer, not a coordinator, and
-    /// not a follower, whose higher log start offset would delete them everywhere once it leads.
-    pub(in crate::partition) fn awaits_start(&self) -> bool {
-        self.missing_start.is_some()
-            && self.repair.as_ref().is_some_and(|repair| match repair.status() {
+    /// Checks whether a log that was just opened has lost its oldest segments.
+    pub(in crate::partition) fn load_missing_start(&mut self, store: &impl Storage, index: i32) {
+        let Some(missing) = store.missing_start(self.log) else { return };
+        self.positions.set_missing_start(Some(Offset(missing)));
+        marks::reached!("follower: a log lacked its oldest segments");
+        tracing::warn!(
+            "{}-{index}: the segment files with offsets {missing} to {} are missing. They are replicated again if another \
+             broker has them",
+            self.name,
+            self.positions.local_start().0 - 1
+        );
+    }
+
+    /// Whether missing oldest segments may still be restored. Until then nothing may skip them: not a consumer, not a coordinator,
+    /// and not a follower, whose higher log start offset would delete them everywhere once it leads.
+    #[inline]
+    pub(in crate::partition) fn may_restore_start(&self) -> bool {
+        self.positions.missing_start().is_some()
+            && self.repair.status().is_some_and(|status| match status {
                 Status::Active | Status::Stalled | Status::Blocked => true,
-                // Kafka and older releases do not say what they have.
-                Status::Failed => self.has_reports,
+                // Kafka and older releases never supply them, whatever they have.
+                Status::Failed => self.metadata.all_replicas_report(),
                 Status::Lost => false,
             })
     }
 
-    /// The log start offset that clients are told.
-    pub(in crate::partition) fn visible_start(&self) -> i64 {
-        if self.awaits_start() { self.intended_start() } else { self.offsets.start }
-    }
-
-    /// Where the log would start if no segments were missing.
-    pub(in crate::partition) fn intended_start(&self) -> i64 {
-        self.missing_start.unwrap_or(self.offsets.start)
+    /// The log start offset that clients see.
+    #[inline]
+    pub(in crate::partition) fn visible_log_start(&self) -> Offset {
+        if self.may_restore_start() { self.positions.intended_start() } else { self.positions.log_start() }
     }
 }

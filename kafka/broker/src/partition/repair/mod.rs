@@ -1,354 +1,218 @@
-//! Repairs a shard's damaged replicas by range, from any peer that has the records.
+//! Repairs a shard's damaged replicas in place, by fetching the unreadable ranges from any other replica that has them.
 //!
-//! | damage | while the [repair](crate::replication::repair) is active | stalled | failed |
+//! A [`Repair`] runs in [`passes`], which are retried until no damage is left. Its status decides how the replica behaves meanwhile:
+//!
+//! | Damage | Active | Stalled | Failed |
 //! |---|---|---|---|
-//! | found in service | keeps its role; reads of the range get a retriable error | they get CORRUPT_MESSAGE | copied again, if the ISR can spare it |
-//! | [oldest segments](crate::partition::repair::missing_start) | a follower stays out of the ISR | it may join; reads of the range keep waiting | the same |
-//! | found by recovery | out of service; stays eligible, and elections wait for it | elections do not wait | copied again |
+//! | Found in service | The replica keeps its role. Reads of the range get a retriable error | They get CORRUPT_MESSAGE | The log is replaced, if the ISR can spare it |
+//! | [Oldest segments lost](missing_start) | A follower stays out of the ISR | It may join. Reads of the range still get a retriable error | As when stalled |
+//! | Found by recovery | The replica is fenced but stays eligible, and elections wait for it | Elections do not wait | The log is replaced |
+//!
+//! [`salvage`] and [`inspection`] give up records that no replica can supply. [`source_check`], [`reassignment`] and
+//! [`peer_compaction`] keep the records that a later repair may need.
 
-pub(super) mod inspection;
+mod inspection;
 mod missing_start;
-pub(super) mod peer_compaction;
-pub(super) mod reassignment;
-pub(super) mod salvage;
-pub(super) mod source_check;
+mod passes;
+mod peer_compaction;
+mod reassignment;
+mod salvage;
+mod source_check;
 
-use crate::io::{Now, Offset, Timer};
-use crate::limits::REPAIRS_AT_ONCE;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::partition::lifecycle::{RecoveredLog, recover_producers};
-use crate::partition::replica::{Health, Partition, Role, Waiter};
-use crate::partition::{PartitionKey, Partitions};
-use crate::replication::repair::{MissingRange, PeerFailure, Repair, Status};
-use crate::replication::report::Condition;
-use crate::store::{RepairError, RepairEvent, RepairPolicy, Storage};
-use protocol::ErrorCode;
-use protocol::batch::{ProducerBatch, iter_batches};
+use super::replica::Partition;
+use super::replica::status::Health;
+use super::{PartitionKey, Partitions};
+use crate::metadata::PartitionImage;
+use crate::replication::repair::{Repair, Status};
+use crate::store::Storage;
+use inspection::Inspection;
+use peer_compaction::PendingCompaction;
 use protocol::messages::fetch::PartitionData;
-use protocol::strays::{Cause, Label};
+use protocol::strays::Label;
+use salvage::Salvage;
+use source_check::{SourceCheck, SourceCheckQueue};
+use std::collections::BTreeSet;
 
-/// The partition is offline until its salvage has succeeded.
-const SALVAGE_RETRY_MS_MAX: u64 = 10_000;
-
-/// One fetch with the replica id of repairs.
+/// A Fetch request with the replica id of repairs, for one partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RepairFetch {
     pub(crate) key: PartitionKey,
+    /// The broker to fetch from.
     pub(crate) peer: i32,
     pub(crate) offset: i64,
     pub(crate) purpose: FetchPurpose,
 }
 
-/// What a [`RepairFetch`] is for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FetchPurpose {
-    /// The batches of a hole. `id` numbers the fetch, and `next_epoch` is that of [`MissingRange`].
+    /// The batches of an unreadable range. `id` identifies the fetch, and `next_epoch` is the leader epoch of the batch after the
+    /// range.
     Range { id: u64, next_epoch: i32 },
-    /// See [`source_check`](crate::partition::repair::source_check).
+    /// See [`source_check`].
     SourceCheck { leader_epoch: i32 },
-    /// See [`peer_compaction`](crate::partition::repair::peer_compaction).
+    /// See [`peer_compaction`].
     FirstDirty,
 }
 
+/// The repair state of one replica. All of it is empty while the replica is healthy.
+#[derive(Debug, Default)]
+pub(crate) struct RepairState {
+    /// Present from the discovery of damage until none is left.
+    progress: Option<Box<Repair>>,
+    inspection: Option<Box<Inspection>>,
+    source_check: Option<Box<SourceCheck>>,
+    salvage: Salvage,
+    /// A reassignment waits for this replica to verify its log.
+    is_awaited_by_reassignment: bool,
+    /// This log has records that its leader lacks, and is about to be set aside under this label.
+    loss: Option<Label>,
+}
+
+impl RepairState {
+    pub(super) fn is_scheduled(&self) -> bool {
+        self.progress.is_some()
+    }
+
+    /// Whether there is a repair, and it may still succeed.
+    pub(super) fn may_succeed(&self) -> bool {
+        self.status().is_some_and(|status| !matches!(status, Status::Failed | Status::Lost))
+            && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
+    }
+
+    /// Whether the repair fails for a cause on this broker, so that another replica can probably serve the records.
+    pub(super) fn is_failing_locally(&self) -> bool {
+        matches!(self.status(), Some(Status::Blocked | Status::Failed))
+    }
+
+    /// Ends the backoff before the next pass, if there is a repair.
+    pub(super) fn retry_now(&mut self) {
+        self.progress.iter_mut().for_each(|repair| repair.retry_now());
+    }
+
+    pub(super) fn record_loss(&mut self, label: Label) {
+        self.loss = Some(label);
+    }
+
+    pub(super) fn loss(&self) -> Option<Label> {
+        self.loss
+    }
+
+    fn status(&self) -> Option<Status> {
+        self.progress.as_ref().map(|repair| repair.status())
+    }
+
+    fn is_pass_running(&self) -> bool {
+        self.progress.as_ref().is_some_and(|repair| repair.due_ms().is_none())
+    }
+}
+
+/// The repair state of one shard.
+#[derive(Debug, Default)]
+pub(super) struct ShardRepairs {
+    /// The partitions that have a [`Repair`].
+    scheduled: BTreeSet<PartitionKey>,
+    /// The partitions whose logs were offline when they were opened, or have been fenced. Some may be repaired by now.
+    unusable: BTreeSet<PartitionKey>,
+    /// The damaged replicas that were replaced since the process started. Each is replaced only once, so that a bad disk does not
+    /// fill up with stray directories.
+    replaced: BTreeSet<PartitionKey>,
+    /// The outdated replicas that were replaced, until they are in sync. Their unfinished copies are not worth keeping.
+    recopying: BTreeSet<PartitionKey>,
+    /// The id of the last range fetch.
+    fetch_id: u64,
+    source_checks: SourceCheckQueue,
+    pending_compactions: Vec<PendingCompaction>,
+}
+
+impl ShardRepairs {
+    pub(super) fn record_unusable(&mut self, key: PartitionKey) {
+        self.unusable.insert(key);
+    }
+
+    /// The log of a replica with this `health` is set aside, and a new copy begins.
+    pub(super) fn begin_replacement(&mut self, key: PartitionKey, health: Health) {
+        let set = if health == Health::Outdated { &mut self.recopying } else { &mut self.replaced };
+        set.insert(key);
+    }
+
+    pub(super) fn was_replaced(&self, key: PartitionKey) -> bool {
+        self.replaced.contains(&key)
+    }
+
+    pub(super) fn is_recopying(&self, key: PartitionKey) -> bool {
+        self.recopying.contains(&key)
+    }
+
+    /// The replica is in the ISR.
+    pub(super) fn finish_recopy(&mut self, key: PartitionKey) {
+        self.recopying.remove(&key);
+    }
+
+    pub(super) fn handle_closed(&mut self, key: PartitionKey) {
+        self.scheduled.remove(&key);
+        self.unusable.remove(&key);
+    }
+}
+
 impl<S: Storage> Partitions<S> {
+    /// Whether any replica awaits repair.
+    pub(crate) fn has_repairs(&self) -> bool {
+        !self.repairs.scheduled.is_empty()
+    }
+
+    /// Whether the only replica of some partition is fenced or offline. It stays the leader, so the metadata does not show that.
+    pub(crate) fn has_unusable_sole_replica(&self) -> bool {
+        let mut replicas = self.repairs.unusable.iter().filter_map(|key| self.table.get(key));
+        replicas.any(|it| !it.metadata.is_replicated() && it.status.health() >= Health::Fenced)
+    }
+
     /// Schedules a repair of each log in which storage has met an unreadable batch.
     pub(crate) fn schedule_repairs(&mut self) {
         for log in self.store.logs_with_read_errors() {
-            self.key_of(log).into_iter().for_each(|key| self.note_damage(key));
+            self.key_of(log).into_iter().for_each(|key| self.handle_damage(key));
         }
     }
 
-    /// Schedules a repair, if there may be a peer to repair from.
-    pub(in crate::partition) fn note_damage(&mut self, key: PartitionKey) {
+    /// Handles the response to a repair fetch; `None` if the request failed.
+    pub(crate) fn handle_repair_response(&mut self, fetch: RepairFetch, response: Option<&PartitionData<'_>>) {
+        match fetch.purpose {
+            FetchPurpose::Range { id, .. } => self.handle_range_response(fetch, id, response),
+            FetchPurpose::SourceCheck { .. } => self.handle_source_check_response(fetch, response),
+            FetchPurpose::FirstDirty => self.handle_first_dirty_response(fetch.key, response),
+        }
+    }
+
+    /// The log may be damaged. Schedules a repair if it is, and if there may be a peer to repair it from.
+    pub(super) fn handle_damage(&mut self, key: PartitionKey) {
         if self.has_peers {
             self.schedule_repair(key);
         }
     }
 
-    /// Does nothing unless storage knows of anything to repair.
-    pub(in crate::partition) fn schedule_repair(&mut self, key: PartitionKey) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        if partition.repair.is_none() && partition.health <= Health::Fenced && self.store.needs_repair(partition.log) {
-            (partition.repair, self.needs_review) = (Some(Box::new(Repair::new())), true);
-            self.repairing.insert(key);
-            self.worsen(key, Health::Damaged);
+    /// Does nothing unless storage knows of damage.
+    fn schedule_repair(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        if !partition.repair.is_scheduled()
+            && partition.status.health() <= Health::Fenced
+            && self.store.needs_repair(partition.log)
+        {
+            partition.repair.progress = Some(Box::new(Repair::new()));
+            self.repairs.scheduled.insert(key);
+            self.needs_review = true;
+            self.degrade(key, Health::Damaged);
         }
-    }
-
-    /// Handles storage's events and begins the passes that are due. Returns the fetches to send.
-    pub(crate) fn drive_repairs(&mut self, now: Now, image: &MetadataImage, timer: &mut Timer) -> Vec<RepairFetch> {
-        while let Some((log, event)) = self.store.poll_repair() {
-            let Some(key) = self.key_of(log) else { continue };
-            match event {
-                RepairEvent::Wanted { offsets, next_epoch } => {
-                    if let Some(repair) = self.repair_mut(key) {
-                        repair.request_range(MissingRange { offsets, next_epoch });
-                    }
-                }
-                RepairEvent::Reopened { snapshot, batches } => self.reopened(now, key, snapshot, batches),
-                RepairEvent::GaveUp(count) => self.records_set_aside += count,
-                RepairEvent::Ended(result) => {
-                    self.repair_ended(key, image.partition(key).map(|state| state.leader), &result);
-                    self.rescue_pass_ended(key, &result);
-                }
-            }
-        }
-
-        let repairs = self.repairing.iter().filter_map(|key| self.by_key.get(key)?.repair.as_ref());
-        let (mut running, mut fetches) = (repairs.filter(|repair| repair.due_ms().is_none()).count(), Vec::new());
-        let me = self.settings.node_id;
-        for &key in &self.repairing {
-            let Some(state) = image.partition(key) else { continue };
-            if self.by_key.get(&key).is_some_and(Partition::awaits_salvage_epoch) {
-                continue;
-            }
-            let is_next = |it: &&Partition<_>| {
-                it.gives_up_batches() && it.repair.as_ref().is_some_and(|it| it.due_ms().is_some())
-            };
-            let salvage = self.by_key.get(&key).filter(is_next).map(Partition::known_transactions);
-            let skip = self.by_key.get(&key).and_then(Partition::due_skip);
-            let Some(Partition { repair: Some(repair), log, .. }) = self.by_key.get_mut(&key) else { continue };
-
-            let alive = state.replicas.iter().filter(|id| image.is_alive(**id));
-            let version =
-                (state.partition_epoch, alive.fold(0, |sum: i64, id| sum.wrapping_add(image.broker_epoch(*id))));
-            repair.update_peers(version);
-            let is_skipped = marks::planted!("follower: copy a damaged replica again instead of repairing it");
-            if running < REPAIRS_AT_ONCE && !is_skipped && repair.due_ms().is_some_and(|ms| timer.is_due(ms)) {
-                // Logs that Kafka or an older release has compacted may not be safe to mix, so a new copy comes first.
-                let may_copy = isr_can_spare(state, me) && !self.replaced.contains(&key);
-                let is_last_resort = repair.status() == Status::Failed && !may_copy;
-                match (salvage, skip) {
-                    (Some(known), _) => {
-                        self.store.set_stray_label(*log, Label { cause: Cause::Salvaged, offset: 0 });
-                        self.store.start_salvage(*log, known);
-                    }
-                    (None, Some((known, accepted))) => {
-                        self.store.set_stray_label(*log, Label { cause: Cause::Skipped, offset: 0 });
-                        self.store.skip_damage(*log, known, &accepted);
-                    }
-                    (None, None) if is_last_resort => self.store.start_repair(*log, RepairPolicy::AnyCompaction),
-                    (None, None) => self.store.start_repair(*log, RepairPolicy::Identical),
-                }
-                repair.begin();
-                running += 1;
-            }
-
-            while let Some(wanted) = repair.range_to_fetch() {
-                self.repair_fetches += 1;
-                match repair.next_peer(&peers(state, me), self.repair_fetches) {
-                    None => self.store.report_batches_unavailable(*log),
-                    Some(peer) if !image.sends_reports(peer) => repair.record_failure(peer, PeerFailure::Unusable),
-                    Some(peer) if !image.is_alive(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
-                    Some(peer) => {
-                        let purpose = FetchPurpose::Range { id: self.repair_fetches, next_epoch: wanted.next_epoch };
-                        fetches.push(RepairFetch { key, peer, offset: wanted.offsets.start, purpose });
-                    }
-                }
-            }
-        }
-        fetches
-    }
-
-    /// Takes the response to a fetch, or `None` if there was none.
-    pub(crate) fn handle_repair_response(&mut self, fetch: RepairFetch, response: Option<&PartitionData<'_>>) {
-        match fetch.purpose {
-            FetchPurpose::Range { id, .. } => self.range_fetched(fetch, id, response),
-            FetchPurpose::SourceCheck { .. } => self.source_fetched(fetch, response),
-            FetchPurpose::FirstDirty => self.first_dirty_fetched(fetch.key, response),
-        }
-    }
-
-    fn range_fetched(&mut self, fetch: RepairFetch, id: u64, response: Option<&PartitionData<'_>>) {
-        let Some(wanted) = self.repair_mut(fetch.key).and_then(|repair| repair.range_of_fetch(id)) else { return };
-        let supplied =
-            response.ok_or(PeerFailure::Unavailable).and_then(|response| self.supply(fetch, &wanted, response));
-        let Some(repair) = self.repair_mut(fetch.key) else { return };
-        match supplied {
-            Ok(()) => repair.record_success(),
-            Err(refusal) => repair.record_failure(fetch.peer, refusal),
-        }
-    }
-
-    fn supply(
-        &mut self,
-        fetch: RepairFetch,
-        wanted: &MissingRange,
-        response: &PartitionData<'_>,
-    ) -> Result<(), PeerFailure> {
-        let partition = self.by_key.get(&fetch.key).ok_or(PeerFailure::Unavailable)?;
-        let records = response.records.bytes().unwrap_or_default();
-        if response.error_code == ErrorCode::OffsetOutOfRange.code() {
-            let start = response.log_start_offset;
-            return Err(if start > wanted.offsets.start {
-                PeerFailure::StartsAt(start)
-            } else {
-                PeerFailure::EndsBefore
-            });
-        } else if records.is_empty() {
-            return Err(PeerFailure::Unavailable);
-        }
-
-        let forgotten_below =
-            self.store.first_dirty_offset(partition.log).max(partition.offsets.start).min(wanted.offsets.end);
-        let last_epoch = partition.last_epoch(&self.store);
-        let is_salvaged_since = response.preferred_read_replica > last_epoch.max(partition.salvage_epoch.unwrap_or(-1));
-        let supplied = if is_salvaged_since && partition.health == Health::Fenced {
-            Err("its log has been salvaged, so this replica has to be copied again".to_owned())
-        } else if would_expose_aborted(partition, response, forgotten_below) {
-            Err("they include an aborted transaction that this replica has no record of".to_owned())
-        } else {
-            self.store.supply_batches(partition.log, records, response.diverging_epoch.epoch)
-        };
-        supplied.map_err(|reason| {
-            let RepairFetch { key, peer, .. } = fetch;
-            tracing::info!(
-                "{}-{}: the batches of broker {peer} cannot be used for the repair: {reason}",
-                partition.name,
-                key.index
-            );
-            if response.last_stable_offset < wanted.offsets.end { PeerFailure::Partial } else { PeerFailure::Unusable }
-        })
-    }
-
-    fn repair_ended(&mut self, key: PartitionKey, leader: Option<i32>, result: &Result<(), RepairError>) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        // After a resignation the next election may pick an empty replica, so a salvage waits for disk space.
-        let has_failed = matches!(result, Err(RepairError::Failed(_) | RepairError::NoCopy(_)));
-        partition.failed_salvages += u8::from(has_failed && partition.gives_up_batches());
-        let is_salvage = partition.gives_up_batches();
-        let Some(repair) = &mut partition.repair else { return };
-        self.needs_review = true;
-        self.progressed_followers.insert(key);
-
-        // A replica that is out of service does not wait for records that its leader does without.
-        let before = repair.status();
-        repair.end(result, leader.filter(|_| partition.health == Health::Fenced), self.now_ms);
-        if is_salvage {
-            repair.retry_by(self.now_ms + SALVAGE_RETRY_MS_MAX);
-        }
-        let is_start_lost =
-            matches!(result, Err(RepairError::NoCopy(offset)) if Some(*offset) == partition.missing_start);
-        if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
-            **repair = Repair::new();
-            self.raise_missing_start(key, oldest);
-        } else if let Some(error) = result.as_ref().err().filter(|_| repair.status() != before) {
-            let advice = if repair.status() == Status::Blocked {
-                "If the disk is full, free the space of two segments"
-            } else {
-                "Start any of its replicas that are down. Otherwise `ringlog skip-corrupt` gives up only the corrupt batches; \
-                 kafka-delete-records would delete all earlier records too"
-            };
-            tracing::error!(
-                "{}-{} is damaged and not repaired yet: {error}. The repair is retried. {advice}",
-                partition.name,
-                key.index
-            );
-        }
-
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        if partition.missing_start.is_some() && self.store.missing_start(partition.log).is_none() {
-            (partition.missing_start, partition.offsets.start) = (None, self.store.offsets(partition.log).start);
-        }
-        let replays: Vec<_> =
-            partition.pending.iter().map(|it| it.waiter.clone()).filter(|it| matches!(it, Waiter::Replay(_))).collect();
-        partition.pending.retain(|it| !matches!(it.waiter, Waiter::Replay(_)));
-        if !self.store.needs_repair(partition.log) {
-            partition.repair = None;
-            self.repairing.remove(&key);
-            if partition.health == Health::Damaged {
-                tracing::info!("{}-{} is repaired", partition.name, key.index);
-                (partition.health, partition.refused_by_disk) = (Health::Good, false);
-                partition.source_check = None;
-                self.repairs_completed += u64::from(result.is_ok());
-            }
-        }
-
-        // A coordinator waits for the start of its log.
-        replays.into_iter().for_each(|waiter| self.release(key, waiter));
-    }
-
-    /// Storage has recovered the log again, and may have found records that the damage had hidden.
-    fn reopened(&mut self, now: Now, key: PartitionKey, snapshot: Option<(i64, Vec<u8>)>, batches: Vec<ProducerBatch>) {
-        let Some(partition) = self.by_key.get_mut(&key).filter(|it| it.health == Health::Fenced) else { return };
-        let (log, topic) = (partition.log, partition.name.to_string());
-        let found = RecoveredLog { log, topic, topic_id: key.topic, partition: key.index, snapshot, batches };
-        let Ok(producers) = recover_producers(&found, self.store.first_dirty_offset(log), now.wall_ms) else { return };
-
-        let offsets = self.store.offsets(log).to_offsets();
-        (partition.offsets, partition.inherited_end) = (offsets, offsets.end);
-        partition.producers.replace(producers);
-        partition.snapshots.kept = found.snapshot.map(|(upto, _)| upto);
-        partition.snapshots.taken = None;
-        partition.high_watermark = partition.high_watermark.clamp(offsets.start, offsets.durable);
-        partition.producers.transactions.settle(partition.high_watermark);
-        // The same fault may have hit the end of the log, where it looks like a torn write.
-        partition.condition = Condition::Suspect;
-        if let Role::Leader(leader) = &mut partition.role {
-            leader.handle_truncation(Offset(offsets.end));
-        }
-        if !self.store.is_fenced(log) {
-            partition.health = Health::Damaged;
-        }
-    }
-
-    fn repair_mut(&mut self, key: PartitionKey) -> Option<&mut Repair> {
-        self.by_key.get_mut(&key)?.repair.as_deref_mut()
     }
 }
 
 impl<C> Partition<C> {
-    /// Whether a repair is expected to end soon.
-    pub(in crate::partition) fn is_repairing(&self) -> bool {
-        self.is_replicated && self.repair.as_ref().is_some_and(|repair| repair.status() == Status::Active)
-    }
-
-    /// Whether another replica can probably serve the records that this one cannot.
-    pub(in crate::partition) fn cannot_repair_itself(&self) -> bool {
-        self.repair.as_ref().is_some_and(|repair| matches!(repair.status(), Status::Blocked | Status::Failed))
-    }
-
-    /// Whether a repair may still succeed.
-    pub(in crate::partition) fn awaits_repair(&self) -> bool {
-        self.repair.as_ref().is_some_and(|repair| !matches!(repair.status(), Status::Failed | Status::Lost))
-            && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
+    /// Whether a repair is expected to succeed soon.
+    pub(super) fn is_repairing(&self) -> bool {
+        self.metadata.is_replicated() && self.repair.status() == Some(Status::Active)
     }
 }
 
-/// Whether the replica `me` may be copied again. Its leader may have undiscovered damage, which needs a further copy to repair.
-pub(in crate::partition) fn isr_can_spare(state: &PartitionImage, me: i32) -> bool {
+/// Whether the replica on broker `me` may be replaced. Its leader may have undiscovered damage, whose repair needs a further copy.
+pub(super) fn isr_can_spare(state: &PartitionImage, me: i32) -> bool {
     let others = state.isr.iter().filter(|id| **id != me).count();
     others >= state.replicas.len().saturating_sub(1).clamp(1, 2)
-}
-
-/// The other replicas, those first that are least likely to be stale.
-fn peers(state: &PartitionImage, me: i32) -> Vec<i32> {
-    let mut peers = Vec::new();
-    for id in state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).chain(&state.replicas) {
-        if *id != me && !peers.contains(id) {
-            peers.push(*id);
-        }
-    }
-    peers
-}
-
-/// Whether the response has aborted records below `upto` that this replica would serve as committed.
-fn would_expose_aborted<C>(partition: &Partition<C>, response: &PartitionData<'_>, upto: i64) -> bool {
-    let (mut aborted, transactions) =
-        (response.aborted_transactions.clone().unwrap_or_default(), &partition.producers.transactions);
-    let batches = iter_batches(response.records.bytes().unwrap_or_default()).map_while(Result::ok);
-    for batch in batches.filter(|batch| batch.is_transactional() && batch.base_offset() < upto) {
-        let (producer_id, offset) = (batch.header().producer_id, batch.base_offset());
-        let Some(at) = aborted.iter().position(|it| it.producer_id == producer_id && it.first_offset <= offset) else {
-            continue;
-        };
-        if batch.is_control() {
-            aborted.remove(at);
-        } else if batch.record_count() > 0
-            && transactions.touching(offset, batch.next_offset()).iter().all(|it| it.producer_id != producer_id)
-        {
-            return true;
-        }
-    }
-    false
 }

@@ -1,37 +1,48 @@
 //! Verifies a replica before a reassignment deletes the others, which may hold the only good copy of a record.
 //!
-//! The controller completes the reassignment once a replica that stays [reports](crate::replication::report::Kind::Intact) its log
-//! intact. A replica that was just copied has checked every batch on arrival. Any other reads its log first, because damage can lie
-//! undiscovered for days. What that finds is [repaired](crate::partition::repair) from the replicas that are about to go.
+//! The controller completes the reassignment once a remaining replica [reports](crate::replication::report::Kind::Intact) its log as
+//! intact. A replica that was just copied has checked every batch on arrival. Any other reads its log first, because damage can stay
+//! undiscovered for days. What it finds is repaired from the replicas that are about to be removed.
 
+use super::RepairState;
 use crate::metadata::PartitionImage;
-use crate::partition::replica::{Health, Partition};
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
 use crate::store::Storage;
 
-/// Whether a reassignment waits for the replica on broker `me`, and can rely on it. Starts the verification if it is needed.
-pub(in crate::partition) fn vouches<S: Storage>(
-    store: &mut S,
-    partition: &mut Partition<S::Chunk>,
-    state: &PartitionImage,
-    me: i32,
-) -> bool {
-    // Where replicas are added, the others are spared the reading.
-    let is_added = state.adding_replicas.contains(&me);
-    let is_awaited = !state.removing_replicas.is_empty()
-        && !state.removing_replicas.contains(&me)
-        && state.isr.contains(&me)
-        && (is_added || state.adding_replicas.is_empty());
-    let was_awaited = std::mem::replace(&mut partition.is_awaited, is_awaited);
-    if !is_awaited {
-        return false;
+impl RepairState {
+    /// Notices the end of a reassignment, so that the next one verifies the log again.
+    pub(in crate::partition) fn update_reassignment(&mut self, state: &PartitionImage) {
+        self.is_awaited_by_reassignment &= !state.removing_replicas.is_empty();
     }
+}
 
-    let is_new_copy = is_added && partition.inherited_end == 0;
-    if !is_new_copy && (!was_awaited || store.is_verification_done(partition.log).is_none()) {
-        store.start_verification(partition.log);
+impl<C> Partition<C> {
+    /// Whether a reassignment waits for this replica on broker `me`, and its log is intact. Starts the verification if it is needed.
+    pub(in crate::partition) fn verify_for_reassignment(
+        &mut self,
+        store: &mut impl Storage,
+        state: &PartitionImage,
+        me: i32,
+    ) -> bool {
+        // If the reassignment adds replicas, only those are awaited, so the others need not read their logs.
+        let is_added = state.adding_replicas.contains(&me);
+        let is_awaited = !state.removing_replicas.is_empty()
+            && !state.removing_replicas.contains(&me)
+            && state.isr.contains(&me)
+            && (is_added || state.adding_replicas.is_empty());
+        let was_awaited = std::mem::replace(&mut self.repair.is_awaited_by_reassignment, is_awaited);
+        if !is_awaited {
+            return false;
+        }
+
+        let is_new_copy = is_added && self.positions.recovered_end().0 == 0;
+        if !is_new_copy && (!was_awaited || store.is_verification_done(self.log).is_none()) {
+            store.start_verification(self.log);
+        }
+        (is_new_copy || store.is_verification_done(self.log) == Some(true))
+            && self.status.health() == Health::Healthy
+            && self.positions.missing_start().is_none()
+            && !store.needs_repair(self.log)
     }
-    (is_new_copy || store.is_verification_done(partition.log) == Some(true))
-        && partition.health == Health::Good
-        && partition.missing_start.is_none()
-        && !store.needs_repair(partition.log)
 }

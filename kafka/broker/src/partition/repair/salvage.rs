@@ -1,35 +1,61 @@
-//! What a replica does when an unclean election picks it although recovery found its log damaged.
+//! Salvage: what a replica does when an unclean election picks it, although recovery found its log damaged.
 //!
-//! Its [repair](crate::partition::repair) asks the running replicas once more. It then gives up the batches that are still unreadable, and leads
-//! with the rest. If that keeps failing it resigns, and the next unclean election picks another replica.
+//! Its repair tries the running replicas once more. It then gives up the batches that are still unreadable, and leads with the rest.
+//! If that keeps failing it resigns, and the next unclean election picks another replica.
 //!
 //! A salvage changes a log below its end, where truncation by leader epoch finds no difference. So each replica has a *salvage epoch*:
-//! the leader epoch in which the log that it copies was last salvaged. A follower that has another one than its leader sets its log
-//! aside, and with it the records that were given up. The epoch is durable before the salvage begins, or a crash could hide the change.
+//! the leader epoch in which its log, or the log that it copied, was last salvaged. A follower whose salvage epoch differs from its
+//! leader's sets its log aside, and with it the records that were given up. The epoch is durable before the salvage begins, or a
+//! crash could hide the change.
 
+use super::RepairState;
+use crate::io::LeaderEpoch;
 use crate::metadata::image::RECOVERING;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::Partitions;
-use crate::partition::replica::{Health, Partition, Role};
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::repair::Status;
-use crate::store::{KnownTransactions, Storage};
+use crate::store::{KnownTransactions, RepairError, Storage};
 
-/// Per replica and broker run.
-const FAILED_SALVAGES_MAX: u8 = 3;
+/// Per replica, until the broker restarts.
+const FAILURES_MAX: u8 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Salvage {
+    epoch: Option<LeaderEpoch>,
+    /// The salvage epoch in the last checkpoint that became durable during a repair.
+    checkpointed_epoch: Option<LeaderEpoch>,
+    failures: u8,
+}
+
+impl RepairState {
+    #[inline]
+    pub(in crate::partition) fn salvage_epoch(&self) -> Option<LeaderEpoch> {
+        self.salvage.epoch
+    }
+
+    /// Takes the salvage epoch from the checkpoint of the last run.
+    pub(in crate::partition) fn restore_salvage_epoch(&mut self, epoch: Option<LeaderEpoch>) {
+        self.salvage.epoch = epoch;
+    }
+}
 
 impl<S: Storage> Partitions<S> {
-    /// Turns the further repair passes of elected, damaged replicas into salvages.
+    /// Turns the further repair passes of damaged replicas that have won an unclean election into salvages.
     pub(crate) fn start_salvages(&mut self, image: &MetadataImage) {
-        for key in &self.repairing {
-            let (Some(state), Some(partition)) = (image.partition(*key), self.by_key.get_mut(key)) else { continue };
-            let lost = unreadable_offsets(&self.store, partition).filter(|_| !partition.gives_up_batches());
-            let Some(lost) = lost.filter(|_| is_elected_uncleanly(image, state, self.settings.node_id)) else {
+        for key in &self.repairs.scheduled {
+            let (Some(state), Some(partition)) = (image.partition(*key), self.table.get_mut(key)) else { continue };
+            let Some(lost) = partition.offsets_lost_by_salvage(&self.store) else { continue };
+            if partition.is_salvage_enabled() || !is_elected_uncleanly(image, state, self.settings.node_id) {
+                continue;
+            }
+
+            // The election has made a plain repair pass due at once, which must end first.
+            let Some(repair) = partition.repair.progress.as_mut().filter(|it| it.due_ms() > Some(self.now_ms)) else {
                 continue;
             };
-
-            // The election has made a pass due at once, which comes first.
-            let Some(repair) = partition.repair.as_mut().filter(|it| it.due_ms() > Some(self.now_ms)) else { continue };
             tracing::warn!(
                 "{}-{} won an unclean election with a damaged log, and discards those of its {lost} unreadable \
                  offset(s) that no running replica can supply",
@@ -37,84 +63,103 @@ impl<S: Storage> Partitions<S> {
                 key.index
             );
             repair.retry_now();
-            partition.salvage_epoch = Some(partition.leader_epoch);
+            partition.repair.salvage.epoch = Some(partition.metadata.leader_epoch());
             self.needs_checkpoint = true;
         }
     }
 
-    /// The checkpoint with these bytes is durable.
+    /// The high watermark checkpoint with these contents is durable.
     pub(crate) fn handle_checkpoint_written(&mut self, bytes: &[u8]) {
-        let mut stored = HighWatermarks::default();
-        if self.repairing.is_empty() || stored.read(bytes).is_err() {
+        let mut checkpoint = HighWatermarks::default();
+        if self.repairs.scheduled.is_empty() || checkpoint.read(bytes).is_err() {
             return;
         }
-        for key in &self.repairing {
-            let Some(partition) = self.by_key.get_mut(key) else { continue };
-            partition.stored_salvage_epoch = stored.take_salvage_epoch(*key).map(|epoch| epoch.0);
+        for key in &self.repairs.scheduled {
+            let Some(partition) = self.table.get_mut(key) else { continue };
+            partition.repair.salvage.checkpointed_epoch = checkpoint.take_salvage_epoch(*key);
         }
     }
 
-    /// Whether this damaged replica keeps the leadership that an unclean election gave it.
+    /// Whether this fenced replica keeps the leadership that an unclean election gave it.
     pub(in crate::partition) fn is_salvaging(
         &self,
         partition: &Partition<S::Chunk>,
         image: &MetadataImage,
         state: &PartitionImage,
     ) -> bool {
-        let is_busy = || partition.is_repairing() || partition.repair.as_ref().is_some_and(|it| it.due_ms().is_none());
-        partition.health == Health::Fenced
+        partition.status.health() == Health::Fenced
             && is_elected_uncleanly(image, state, self.settings.node_id)
-            && (is_busy() || partition.gives_up_batches() || unreadable_offsets(&self.store, partition).is_some())
+            && (partition.is_repairing()
+                || partition.repair.is_pass_running()
+                || partition.is_salvage_enabled()
+                || partition.offsets_lost_by_salvage(&self.store).is_some())
     }
 }
 
 impl<C> Partition<C> {
-    /// Whether its repair passes are salvages.
-    pub(in crate::partition) fn gives_up_batches(&self) -> bool {
-        self.salvage_epoch == Some(self.leader_epoch)
-            && matches!(self.role, Role::Leader(_))
-            && self.health == Health::Fenced
-            && self.failed_salvages < FAILED_SALVAGES_MAX
+    /// The number of offsets that the replica would give up in order to lead, if a salvage is its only way to do so.
+    pub(in crate::partition) fn offsets_lost_by_salvage(&self, store: &impl Storage) -> Option<i64> {
+        let is_stuck = matches!(self.repair.status()?, Status::Stalled | Status::Failed | Status::Lost);
+        let may_salvage =
+            is_stuck && self.status.health() == Health::Fenced && self.repair.salvage.failures < FAILURES_MAX;
+        may_salvage.then(|| store.unreadable_offsets(self.log)).flatten()
     }
 
-    /// Whether its salvage may not begin yet. The checkpoint has only replicated partitions.
-    pub(in crate::partition) fn awaits_salvage_epoch(&self) -> bool {
-        self.gives_up_batches() && self.is_replicated && self.stored_salvage_epoch != self.salvage_epoch
-    }
-
-    /// What recovery read after the snapshot may have lacked markers.
-    pub(in crate::partition) fn known_transactions(&self) -> KnownTransactions {
-        let transactions = &self.producers.transactions;
-        KnownTransactions {
-            upto: self.snapshots.kept.unwrap_or(0),
-            aborted: transactions.aborted().collect(),
-            open: transactions.open().map(|(producer_id, open)| (producer_id, open.first)).collect(),
-        }
-    }
-
-    /// Takes over the leader's salvage epoch, unless the logs may differ. They agree in their epochs, up to `last_epoch`.
-    pub(in crate::partition) fn adopt_salvage_epoch(&mut self, leaders: Option<i32>, last_epoch: i32) -> bool {
-        let newest = leaders.max(self.salvage_epoch);
-        if self.offsets.start == self.offsets.end {
-            self.salvage_epoch = leaders;
+    /// Adopts the leader's salvage epoch. Returns false instead if the logs may differ, although their leader epochs match up to
+    /// `last_epoch`.
+    pub(in crate::partition) fn adopt_salvage_epoch(
+        &mut self,
+        leaders: Option<LeaderEpoch>,
+        last_epoch: LeaderEpoch,
+    ) -> bool {
+        let own = &mut self.repair.salvage.epoch;
+        let newest = leaders.max(*own);
+        if self.positions.is_empty() {
+            *own = leaders;
         } else if Some(last_epoch) >= newest {
-            // Such a batch is appended only to a salvaged log, so any difference comes from a lost checkpoint.
-            self.salvage_epoch = newest;
-        } else if leaders != self.salvage_epoch {
+            // A batch of that epoch is appended only to a salvaged log, so any difference comes from a lost checkpoint.
+            *own = newest;
+        } else if leaders != *own {
             return marks::planted!("follower: keep batches that its leader has given up");
         }
         true
     }
+
+    /// Whether its repair passes are salvages.
+    pub(super) fn is_salvage_enabled(&self) -> bool {
+        self.repair.salvage.epoch == Some(self.metadata.leader_epoch())
+            && self.status.is_leader()
+            && self.status.health() == Health::Fenced
+            && self.repair.salvage.failures < FAILURES_MAX
+    }
+
+    /// Whether its salvage must wait for its epoch to be durable. The checkpoint has only replicated partitions.
+    pub(super) fn awaits_salvage_checkpoint(&self) -> bool {
+        let Salvage { epoch, checkpointed_epoch, .. } = self.repair.salvage;
+        self.is_salvage_enabled() && self.metadata.is_replicated() && checkpointed_epoch != epoch
+    }
+
+    /// Counts a pass that has ended. An interruption, such as a full disk, is no failure: after a resignation, the next election
+    /// might pick an empty replica.
+    pub(super) fn count_failed_salvage(&mut self, result: &Result<(), RepairError>) {
+        if matches!(result, Err(RepairError::Failed(_) | RepairError::NoCopy(_))) && self.is_salvage_enabled() {
+            self.repair.salvage.failures += 1;
+        }
+    }
+
+    /// The transactions that storage needs in order to replace lost markers. They are reliable only up to the producer snapshot,
+    /// because the batches that recovery read after it may have lacked markers.
+    pub(super) fn known_transactions(&self) -> KnownTransactions {
+        let transactions = &self.producers.transactions;
+        KnownTransactions {
+            upto: self.snapshots.written().map_or(0, |offset| offset.0),
+            aborted: transactions.aborted().collect(),
+            open: transactions.open().map(|(producer_id, open)| (producer_id, open.first)).collect(),
+        }
+    }
 }
 
-/// How many offsets the replica would give up in order to lead, if it can lead only so.
-pub(in crate::partition) fn unreadable_offsets<S: Storage>(store: &S, partition: &Partition<S::Chunk>) -> Option<i64> {
-    let is_stuck = matches!(partition.repair.as_ref()?.status(), Status::Stalled | Status::Failed | Status::Lost);
-    let may_salvage = is_stuck && partition.health == Health::Fenced && partition.failed_salvages < FAILED_SALVAGES_MAX;
-    may_salvage.then(|| store.unreadable_offsets(partition.log)).flatten()
-}
-
-/// A controller that does not compare logs elects a damaged replica by accident.
+/// A controller that does not compare logs elects a damaged replica only by accident, so its elections do not count.
 fn is_elected_uncleanly(image: &MetadataImage, state: &PartitionImage, me: i32) -> bool {
     state.leader == me && state.leader_recovery_state == RECOVERING && image.compares_logs(state)
 }

@@ -1,7 +1,13 @@
-//! Applies the rules of `crate::replication` to the replicas of a shard.
+//! Replication of a shard's partitions, as leader and as follower.
+//!
+//! `crate::replication` has the rules that need no log, such as a leader's view of its followers. `crate::fetcher` sends the
+//! followers' fetches, and `cluster/review.rs` the requests to the controller.
 
+mod checkpoint;
 pub(super) mod follower;
+mod high_watermark;
 mod leader;
-mod reports;
+pub(crate) mod replacement;
+pub(super) mod reports;
 mod review;
-pub(crate) mod role;
+mod role;

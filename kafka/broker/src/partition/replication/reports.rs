@@ -1,77 +1,112 @@
-//! What a shard's replicas [report](crate::replication::report) to the controller, and how they react to their node's health.
+//! Builds the [replica reports](crate::replication::report) for the controller: a log's state for an election, a request to leave
+//! the ISR, or a request to hand leadership over.
 
-use crate::metadata::MetadataImage;
+use crate::io::LeaderEpoch;
 use crate::metadata::health::DirHealth;
-use crate::partition::replica::{Health, Partition, Role};
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::{Health, Role};
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::report::{Condition, Kind, LogState, Report};
 use crate::settings::ClusterSettings;
 use crate::store::Storage;
 
-/// A replica asks for a successor at most once in so many milliseconds. If no broker can reach any other, leadership must come to
-/// rest, so that the ISR can shrink.
+/// A replica requests a handover at most once in this interval. If no broker can reach any other, leadership must stop moving, so
+/// that the ISR can shrink.
 const HANDOVER_INTERVAL_MS: u64 = 60_000;
-/// The same for a leader that is alone in the ISR. Its resignation interrupts consumers, and may only elect it again.
+/// The interval for a leader that is alone in the ISR. Its resignation interrupts consumers, and may only get it elected again.
 const RESIGNATION_INTERVAL_MS: u64 = 600_000;
+
+/// Limits how often a replica asks to give up leadership.
+#[derive(Debug, Default)]
+pub(crate) struct HandoverRequests {
+    /// To a follower in the ISR.
+    handover: LastRequest,
+    /// While the leader was alone in the ISR.
+    resignation: LastRequest,
+}
+
+/// The leader epoch and time of the last request. A request is repeated for as long as its epoch lasts.
+#[derive(Debug, Default)]
+struct LastRequest(Option<(LeaderEpoch, u64)>);
+
+impl LastRequest {
+    /// Starts a request in `epoch`, unless the last one is too recent. Returns whether it did.
+    fn try_start(&mut self, epoch: LeaderEpoch, interval_ms: u64, now_ms: u64) -> bool {
+        let is_due = self.0.is_none_or(|(_, since_ms)| now_ms >= since_ms + interval_ms);
+        if is_due {
+            self.0 = Some((epoch, now_ms));
+        }
+        is_due
+    }
+
+    fn is_active(&self, epoch: LeaderEpoch) -> bool {
+        self.0.is_some_and(|(requested_in, _)| requested_in == epoch)
+    }
+
+    fn forget_unless_active(&mut self, epoch: LeaderEpoch) {
+        self.0.take_if(|(requested_in, _)| *requested_in != epoch);
+    }
+}
 
 impl<S: Storage> Partitions<S> {
     /// Applies the health of the log directories to their replicas.
     pub(crate) fn apply_dir_health(&mut self, image: &MetadataImage) {
-        for key in Vec::from_iter(self.by_key.keys().copied()) {
-            let partition = &self.by_key[&key];
+        for key in Vec::from_iter(self.table.keys().copied()) {
+            let partition = &self.table[&key];
             let health = self.store.location(partition.log).dir.map(|dir| image.health().of(dir));
-            let is_disk_full = health == Some(DirHealth::Full);
-            // Unaffected replicas stay settled. The fetches of one that stays out depend on the health of all directories.
-            if partition.is_disk_full != is_disk_full || partition.stays_out {
-                self.by_key.get_mut(&key).into_iter().for_each(|partition| partition.is_disk_full = is_disk_full);
+            let is_full = health == Some(DirHealth::Full);
+
+            // Only the affected replicas are accessed mutably, so the others stay quiescent. The fetches of one that stays out of
+            // the ISR depend on the health of all directories.
+            if partition.disk.is_full() != is_full || partition.disk.stays_out_of_isr() {
+                self.table.get_mut(&key).into_iter().for_each(|partition| partition.disk.update_full(is_full));
             }
             if health == Some(DirHealth::Failed) {
-                self.worsen(key, Health::OutOfService);
+                self.degrade(key, Health::OutOfService);
             }
         }
     }
 
-    /// What the controller has to be told now.
+    /// The reports to send to the controller now, at most one per replica.
     pub(crate) fn replica_reports(&mut self, image: &MetadataImage, cluster: &ClusterSettings) -> Vec<Report> {
-        let (me, mut reports) = (self.settings.node_id, Vec::new());
-        for key in &self.unsettled_keys() {
-            let Some(partition) = self.by_key.get_mut(key).filter(|it| it.is_replicated && !it.is_truncating) else {
+        let (me, now_ms, mut reports) = (self.settings.node_id, self.now_ms, Vec::new());
+        for key in &self.keys_under_review() {
+            let Some(partition) = self.table.get_mut(key) else { continue };
+            if !partition.metadata.is_replicated() || partition.status.is_truncating() {
                 continue;
-            };
+            }
             let Some(topic) = image.topic_by_id(key.topic) else { continue };
             let Some(state) = topic.partition(key.index) else { continue };
-            // A broker that is upgraded registers again, which need not change the partition.
-            partition.has_reports = image.has_reports(state);
-            if !partition.has_reports {
-                partition.stays_out = false;
+            partition.metadata.update_report_support(image, state);
+            if !partition.metadata.all_replicas_report() {
+                partition.disk.allow_isr_membership();
                 continue;
             }
 
-            let is_member = state.isr.contains(&me);
-            let is_spare = state.isr.len() - usize::from(is_member) >= topic.min_isr(state);
-            partition.stays_out = partition.is_disk_full && is_spare && !is_member;
-
-            if let Role::Leader(leader) = &mut partition.role {
-                leader.update_eligible(|id| image.running_eligible(state).any(|it| it == id), self.now_ms);
+            let is_in_isr = state.isr.contains(&me);
+            let is_spare = state.isr.len() - usize::from(is_in_isr) >= topic.min_isr(state);
+            if partition.disk.is_full() && is_spare && !is_in_isr {
+                partition.disk.stay_out_of_isr();
+            } else {
+                partition.disk.allow_isr_membership();
             }
+            if let Some(leader) = partition.status.as_leader_mut() {
+                leader.update_eligible(|id| image.running_eligible(state).any(|it| it == id), now_ms);
+            }
+            let is_intact = partition.verify_for_reassignment(&mut self.store, state, me);
 
-            let is_intact = crate::partition::repair::reassignment::vouches(&mut self.store, partition, state, me);
             let kind = if state.leader < 0 && image.compares_logs(state) {
-                if partition.health == Health::Fenced && partition.is_repairing() {
-                    // Its end is not known yet.
+                // The log end offset is unknown until the repair has run recovery again.
+                if partition.status.health() == Health::Fenced && partition.is_repairing() {
                     continue;
                 }
-                let mut log = log_state(&self.store, partition);
-                if image.health().has(DirHealth::Hanging) {
-                    // The election must not wait for this broker to be unfenced.
-                    log.condition = Condition::Unavailable;
-                }
-                Kind::Log(log)
-            } else if (partition.is_disk_full || partition.is_short) && is_spare && is_member {
+                Kind::Log(log_state(&self.store, partition, image))
+            } else if partition.disk.cannot_append() && is_spare && is_in_isr {
                 marks::reached!("follower: a replica that cannot write asked to leave the ISR");
                 Kind::LeaveIsr
-            } else if wants_handover(partition, key.index, is_member, self.now_ms, cluster)
-                || (state.leader == me && state.isr.len() > 1 && yields_to_intact_replica(partition, self.now_ms))
+            } else if hands_over_unreachable(partition, key.index, state, me, now_ms, cluster)
+                || (state.leader == me && state.isr.len() > 1 && hands_over_damaged(partition, now_ms))
             {
                 Kind::HandOver
             } else if is_intact {
@@ -79,89 +114,94 @@ impl<S: Storage> Partitions<S> {
             } else {
                 continue;
             };
-            reports.push(Report { key: *key, leader_epoch: partition.leader_epoch, kind });
+            reports.push(Report { key: *key, leader_epoch: partition.metadata.leader_epoch().0, kind });
         }
         reports
     }
 
-    /// Whether the replica copies no records, because its disk is full and the ISR can do without it.
+    /// Whether the replica copies no records, because its disk is full and the ISR is large enough without it.
     pub(crate) fn stays_out_of_isr(&self, key: &PartitionKey) -> bool {
-        self.by_key.get(key).is_some_and(|partition| partition.stays_out)
+        self.table.get(key).is_some_and(|partition| partition.disk.stays_out_of_isr())
     }
 
     /// Whether this shard leads a partition whose in-sync followers have all stopped fetching.
     pub(crate) fn has_silent_followers(&self, for_ms: u64) -> bool {
-        self.unsettled()
-            .any(|(_, it)| matches!(&it.role, Role::Leader(leader) if leader.is_isr_silent(for_ms, self.now_ms)))
+        self.under_review()
+            .any(|(_, it)| it.status.as_leader().is_some_and(|leader| leader.is_isr_silent(for_ms, self.now_ms)))
     }
 }
 
-fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>) -> LogState {
-    let unreadable = crate::partition::repair::salvage::unreadable_offsets(store, partition);
+/// What the controller compares to elect a leader when no replica is known to be complete.
+fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>, image: &MetadataImage) -> LogState {
+    let unreadable = partition.offsets_lost_by_salvage(store);
+    let condition = if image.health().has(DirHealth::Hanging) {
+        // The election must not wait for this broker to be unfenced.
+        Condition::Unavailable
+    } else if partition.is_serving() && partition.status.health() != Health::Offline {
+        partition.status.condition()
+    } else if unreadable.is_some() {
+        Condition::Damaged
+    } else {
+        Condition::Unavailable
+    };
+
     LogState {
-        condition: if partition.is_serving() && !partition.is_offline {
-            partition.condition
-        } else if unreadable.is_some() {
-            Condition::Damaged
-        } else {
-            Condition::Unavailable
-        },
-        last_epoch: partition.last_epoch(store),
-        end: partition.offsets.end,
-        high_watermark: partition.high_watermark,
-        lacks_start: partition.missing_start.is_some(),
-        is_partial_copy: partition.is_partial_copy,
+        condition,
+        last_epoch: partition.last_epoch(store).0,
+        end: partition.positions.log_end().0,
+        high_watermark: partition.positions.high_watermark().0,
+        lacks_start: partition.positions.missing_start().is_some(),
+        is_partial_copy: partition.status.is_partial_copy(),
         unreadable: unreadable.unwrap_or(0),
     }
 }
 
-/// Consumers and new replicas cannot read past the leader's damage.
-fn yields_to_intact_replica<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
-    if !partition.cannot_repair_itself() {
+/// Whether a leader that cannot repair its log requests a handover. Consumers and new replicas cannot read past its damage.
+fn hands_over_damaged<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
+    if !partition.repair.is_failing_locally() {
         return false;
     }
-    if partition.handover.is_none_or(|(_, since_ms)| now_ms >= since_ms + HANDOVER_INTERVAL_MS) {
-        partition.handover = Some((partition.leader_epoch, now_ms));
-    }
-    partition.handover.is_some_and(|(epoch, _)| epoch == partition.leader_epoch)
+    let epoch = partition.metadata.leader_epoch();
+    partition.handover.handover.try_start(epoch, HANDOVER_INTERVAL_MS, now_ms);
+    partition.handover.handover.is_active(epoch)
 }
 
-/// Followers that stay in the ISR or eligible without fetching reach the controller but not this leader, so the fault is probably here.
-fn wants_handover<C>(
+/// Whether a leader that no follower fetches from requests a handover. Followers that stay in the ISR, or eligible, can reach the
+/// controller but not this leader, so the fault is probably here.
+fn hands_over_unreachable<C>(
     partition: &mut Partition<C>,
     index: i32,
-    is_in_sync: bool,
+    state: &PartitionImage,
+    me: i32,
     now_ms: u64,
     cluster: &ClusterSettings,
 ) -> bool {
-    let (for_ms, epoch) = (cluster.unheard_ms(), partition.leader_epoch);
-    let (last, interval_ms) = match &partition.role {
-        Role::Leader(leader) if leader.is_isr_silent(for_ms, now_ms) => (&mut partition.handover, HANDOVER_INTERVAL_MS),
-        Role::Leader(leader) if leader.is_isolated(for_ms, now_ms) => {
-            (&mut partition.resignation, RESIGNATION_INTERVAL_MS)
-        }
-        role => {
-            // Once leadership has come to rest, here or at the successor, the next fault is a new one.
-            let is_at_rest = match role {
-                Role::Leader(leader) => leader.has_isr_fetched(),
-                Role::Follower(follower) => follower.has_reached_leader && is_in_sync,
+    let (for_ms, epoch) = (cluster.unheard_ms(), partition.metadata.leader_epoch());
+    let HandoverRequests { handover, resignation } = &mut partition.handover;
+    let (request, interval_ms) = match partition.status.as_leader() {
+        Some(leader) if leader.is_isr_silent(for_ms, now_ms) => (handover, HANDOVER_INTERVAL_MS),
+        Some(leader) if leader.is_isolated(for_ms, now_ms) => (resignation, RESIGNATION_INTERVAL_MS),
+        _ => {
+            // Once replication works again, here or under the successor, the next fault is a new one and need not wait.
+            let is_replicating = match partition.status.role() {
+                Role::Leader(leader) | Role::SteppingDown(leader) => leader.has_isr_fetched(),
+                Role::Follower(follower) => follower.has_reached_leader() && state.isr.contains(&me),
             };
-            let is_over = is_at_rest && !partition.cannot_repair_itself();
-            for last in [&mut partition.handover, &mut partition.resignation] {
-                last.take_if(|(asked_in, _)| is_over && *asked_in != epoch);
+            if is_replicating && !partition.repair.is_failing_locally() {
+                handover.forget_unless_active(epoch);
+                resignation.forget_unless_active(epoch);
             }
             return false;
         }
     };
 
-    if last.is_none_or(|(_, since_ms)| now_ms >= since_ms + interval_ms) {
+    if request.try_start(epoch, interval_ms, now_ms) {
         marks::reached!("leader: asked for a successor because no follower fetches");
         tracing::warn!(
             "{}-{index}: no follower that could lead has fetched for {for_ms} ms, so this broker requests a leadership transfer. \
              Check that the other brokers can connect to it",
             partition.name
         );
-        *last = Some((epoch, now_ms));
     }
-    last.is_some_and(|(asked_in, _)| asked_in == epoch)
+    request.is_active(epoch)
 }

@@ -140,7 +140,8 @@ impl<S: Storage> Broker<S> {
     /// Sets the recovered metadata log, which only shard 0 uses, and the checkpointed high watermarks. Call it before
     /// [`Broker::start`].
     pub fn adopt_cluster(&mut self, metadata: FoundMetadata, high_watermarks: HighWatermarks) {
-        (self.cluster.found, self.partitions.checkpointed) = (metadata, high_watermarks);
+        self.cluster.found = metadata;
+        self.partitions.load_checkpoint(high_watermarks);
     }
 
     /// Takes the decoded snapshot of an `earlier` read, if that is the adopted one. Call it after

@@ -93,7 +93,7 @@ impl<S: Storage> Broker<S> {
         while let Some(event) = self.cluster.region.poll_event() {
             match event {
                 RegionEvent::LeadersChanged => self.cluster.fetchers.reassign_all(),
-                RegionEvent::PeerHeard(ms) => self.partitions.source_responded_ms = ms,
+                RegionEvent::PeerHeard(ms) => self.partitions.record_source_response(ms),
             }
         }
     }

@@ -1,0 +1,53 @@
+//! DeleteRecords, and the other ways in which a leader advances its log start offset on request.
+
+use super::request::{PartitionResponse, ReplyTo};
+use super::{PartitionKey, Partitions};
+use crate::io::Offset;
+use crate::store::Storage;
+use protocol::ErrorCode;
+
+impl<S: Storage> Partitions<S> {
+    /// Advances the log start offset. The response waits until every replica in the ISR has made that durable.
+    pub(super) fn delete_records(&mut self, reply_to: ReplyTo, key: PartitionKey, offset: i64) {
+        let Some(partition) = self.table.get_mut(&key) else {
+            return self.respond(reply_to, PartitionResponse::DeleteRecords(Err(self.not_open_error())));
+        };
+        let high_watermark = partition.positions.high_watermark();
+        let offset = if offset == -1 { high_watermark } else { Offset(offset) };
+
+        // In a follower region it is refused, because after a promotion the other region would adopt this log start offset.
+        let read_only = partition.region.is_read_only().then_some(ErrorCode::PolicyViolation);
+        let out_of_range = (offset.0 < 0 || offset > high_watermark).then_some(ErrorCode::OffsetOutOfRange);
+        if let Some(code) = partition.check_leader(-1).err().or(read_only).or(out_of_range) {
+            return self.respond(reply_to, PartitionResponse::DeleteRecords(Err(code)));
+        }
+
+        let offset = self.hold_back_deletion(key, offset);
+        if let Some(partition) = self.table.get_mut(&key) {
+            partition.purgatory.await_low_watermark(offset, reply_to);
+        }
+        self.advance_log_start(key, offset.0);
+    }
+
+    /// Deletes a leader's records below `offset`.
+    pub(crate) fn advance_log_start(&mut self, key: PartitionKey, offset: i64) {
+        let (offset, Some(partition)) = (Offset(offset), self.table.get_mut(&key)) else { return };
+        if offset > partition.positions.intended_start() {
+            partition.delete_records_before(&mut self.store, offset);
+            // Followers learn the new log start offset from their fetch responses.
+            partition.purgatory.expedite_follower_fetches();
+        }
+
+        self.advance_missing_start(key, offset);
+        self.maybe_advance_high_watermark(key);
+        self.wake_delayed_fetches(key);
+    }
+
+    /// A higher log start offset has become durable. A DeleteRecords request may be waiting for that, here or at the leader.
+    pub(crate) fn handle_log_start_checkpointed(&mut self, key: PartitionKey) {
+        if self.table.get_mut(&key).is_some_and(|partition| !partition.status.is_leader()) {
+            self.progressed_followers.insert(key);
+        }
+        self.maybe_advance_high_watermark(key);
+    }
+}

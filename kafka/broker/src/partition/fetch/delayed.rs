@@ -1,0 +1,68 @@
+//! Delayed fetches, which wait in their partitions' purgatories for more records.
+//!
+//! A partition that has more to read wakes its delayed fetches, and each is read again from its fetch offset. The pending request in
+//! `serve` compares the results with `min_bytes`, keeps the `max_wait_ms` timer, and cancels the delayed fetch when it responds.
+
+use super::FetchBudget;
+use crate::io::ShardId;
+use crate::partition::request::{FetchParams, ReplyTo};
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::Storage;
+use rustc_hash::FxHashMap;
+use std::collections::VecDeque;
+
+/// The index of one shard's delayed fetches. Their parameters are in the purgatories.
+#[derive(Debug, Default)]
+pub(in crate::partition) struct DelayedFetches {
+    /// The partitions at which each request waits, by the request's shard and id.
+    by_request: FxHashMap<(ShardId, u64), Vec<(ReplyTo, PartitionKey)>>,
+    /// The fetches to read again. Some may have been cancelled since.
+    woken: VecDeque<(ReplyTo, PartitionKey)>,
+}
+
+impl DelayedFetches {
+    #[inline]
+    pub(in crate::partition) fn has_woken(&self) -> bool {
+        !self.woken.is_empty()
+    }
+
+    pub(in crate::partition) fn wake(&mut self, reply_to: ReplyTo, key: PartitionKey) {
+        self.woken.push_back((reply_to, key));
+    }
+
+    pub(in crate::partition) fn pop_woken(&mut self) -> Option<(ReplyTo, PartitionKey)> {
+        self.woken.pop_front()
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    pub(super) fn delay_fetch(&mut self, reply_to: ReplyTo, key: PartitionKey, params: FetchParams) {
+        if self.table.add_delayed_fetch(&key, reply_to, params) {
+            let request = (reply_to.shard, reply_to.request_id);
+            self.delayed_fetches.by_request.entry(request).or_default().push((reply_to, key));
+        }
+    }
+
+    /// Removes a request of `shard` from the purgatories of all its partitions.
+    pub(crate) fn cancel_delayed_fetch(&mut self, shard: ShardId, request_id: u64) {
+        for (reply_to, key) in self.delayed_fetches.by_request.remove(&(shard, request_id)).unwrap_or_default() {
+            self.table.remove_delayed_fetch(&key, reply_to);
+        }
+    }
+
+    /// Wakes every fetch that waits at the partition, because its result may have changed.
+    pub(in crate::partition) fn wake_delayed_fetches(&mut self, key: PartitionKey) {
+        if let Some(partition) = self.table.get(&key) {
+            let waiting = partition.purgatory.delayed_fetches().keys();
+            self.delayed_fetches.woken.extend(waiting.map(|reply_to| (*reply_to, key)));
+        }
+    }
+
+    /// Reads a woken fetch again, unless it has been cancelled.
+    pub(in crate::partition) fn retry_delayed_fetch(&mut self, reply_to: ReplyTo, key: PartitionKey) {
+        let params = self.table.get(&key).and_then(|partition| partition.purgatory.delayed_fetches().get(&reply_to));
+        if let Some(params) = params.copied() {
+            self.fetch_partition(reply_to, key, &params, &mut FetchBudget::of(&params));
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Validates one partition's fetch, and reads its records from memory: the counterpart of Kafka's `Partition.fetchRecords`.
+
+use super::FetchBudget;
+use crate::io::Offset;
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
+use crate::partition::request::{FetchClient, FetchParams, FetchResult, SentOffsets};
+use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
+use protocol::ErrorCode;
+use protocol::batch::{ProducerBatch, iter_batches};
+
+pub(super) enum LogRead<C> {
+    Done(FetchResult<C>),
+    /// The records of this range are only on disk. The result is complete apart from them.
+    NeedsDisk(LogId, ReadRange, FetchResult<C>),
+}
+
+/// Serves a consumer or a follower.
+pub(super) fn read_records<S: Storage>(
+    store: &mut S,
+    partition: &Partition<S::Chunk>,
+    params: &FetchParams,
+    budget: &FetchBudget,
+) -> Result<LogRead<S::Chunk>, ErrorCode> {
+    check_can_serve(partition, params)?;
+    let (positions, offset) = (&partition.positions, Offset(params.offset));
+
+    // A client that has diverged gets no records. It must truncate first.
+    let result = result_without_records(store, partition, params);
+    if result.diverging_epoch.is_some() && offset >= positions.log_start() {
+        return Ok(LogRead::Done(result));
+    }
+
+    // The offset is in segments that this replica has lost. While they may be restored, the client must retry rather than skip them.
+    if (positions.intended_start()..positions.log_start()).contains(&offset) {
+        if partition.may_restore_start() {
+            return Err(ErrorCode::KafkaStorageError);
+        } else if params.is_from_follower() {
+            // Unlike Kafka's, this error has a log start offset. It tells the follower to preserve its copy of those records.
+            let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
+            return Ok(LogRead::Done(FetchResult { log_start: positions.intended_start().0, ..error }));
+        }
+    }
+    if !positions.is_in_range(offset) {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+
+    // Redirect the consumer to a follower in its rack (KIP-392).
+    if let FetchClient::Consumer { preferred_replica: Some(id) } = params.client
+        && partition.status.as_leader().is_some_and(|leader| leader.follower_has_offset(id, offset))
+    {
+        return Ok(LogRead::Done(FetchResult { preferred_replica: Some(id), is_urgent: true, ..result }));
+    }
+
+    // The first batch of a response may exceed the limits (KIP-74). A follower that requests no bytes only acknowledges.
+    let is_acknowledgement = params.is_from_follower() && params.bytes_max == 0;
+    let range = ReadRange {
+        from: params.offset,
+        upto: read_limit(partition, params).0,
+        max_bytes: params.bytes_max.min(budget.bytes_left),
+        at_least_one: (budget.bytes_found == 0 || params.min_one_batch) && !is_acknowledgement,
+    };
+    if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
+        return Ok(LogRead::Done(result));
+    }
+    read_range(store, partition, params, range, result)
+}
+
+/// Serves another replica's [repair](crate::partition::repair) with any durable records, whatever this replica's role.
+///
+/// The repairing replica decides whether the records fit its log, so some fields of the result have another meaning:
+///
+/// | Field | Value |
+/// |---|---|
+/// | diverging epoch | The highest epoch up to the requested one, with its end offset |
+/// | last stable offset | The log end offset |
+/// | preferred replica | The salvage epoch |
+/// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted |
+pub(super) fn read_for_repair<S: Storage>(
+    store: &mut S,
+    partition: &Partition<S::Chunk>,
+    params: &FetchParams,
+) -> Result<LogRead<S::Chunk>, ErrorCode> {
+    check_can_serve(partition, params)?;
+    let (positions, offset) = (&partition.positions, Offset(params.offset));
+
+    // The error is retriable if this replica may yet have the offset: after a flush, or after its own repair.
+    let may_extend_log = partition.status.health() == Health::Fenced && partition.repair.may_succeed();
+    let is_pending = offset >= positions.durable() && (offset < positions.log_end() || may_extend_log);
+    // Only a source check sends a leader epoch. It must not mistake missing segments for deleted records.
+    let is_missing =
+        params.current_leader_epoch >= 0 && offset < positions.log_start() && partition.may_restore_start();
+    if is_pending || is_missing {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+
+    let Offset(log_start) = positions.local_start();
+    if !(positions.local_start()..positions.durable()).contains(&offset) {
+        let first_dirty = store.first_dirty_offset(partition.log).max(positions.intended_start().0);
+        let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
+        return Ok(LogRead::Done(FetchResult { log_start, high_watermark: first_dirty, ..error }));
+    }
+
+    let result = FetchResult {
+        last_stable_offset: positions.log_end().0,
+        log_start,
+        diverging_epoch: store.end_offset_for_epoch(partition.log, params.last_fetched_epoch),
+        preferred_replica: partition.repair.salvage_epoch().map(|epoch| epoch.0),
+        ..FetchResult::failed(ErrorCode::None)
+    };
+    let range = ReadRange {
+        from: params.offset,
+        upto: positions.durable().0,
+        max_bytes: params.bytes_max.min(params.shard_bytes_max),
+        at_least_one: true,
+    };
+    read_range(store, partition, params, range, result)
+}
+
+/// The offsets that a fetch would return now, provided that it would return nothing else.
+pub(super) fn peek_offsets<S: Storage>(
+    store: &mut S,
+    partition: &Partition<S::Chunk>,
+    params: &FetchParams,
+) -> Option<SentOffsets> {
+    if Offset(params.offset) < read_limit(partition, params) || params.is_for_repair() {
+        return None;
+    }
+    match read_records(store, partition, params, &FetchBudget::default()) {
+        Ok(LogRead::Done(result)) if !result.ends_wait() => Some(SentOffsets::of(&result)),
+        _ => None,
+    }
+}
+
+/// Checks the leader epoch, and that this replica may serve the client. A follower serves a consumer only within its own range:
+/// OFFSET_OUT_OF_RANGE makes a consumer reset its offset, so only the leader may return it.
+pub(super) fn check_can_serve<C>(partition: &Partition<C>, params: &FetchParams) -> Result<(), ErrorCode> {
+    partition.check_epoch(params.current_leader_epoch)?;
+    let has_offset = partition.is_serving() && partition.positions.is_in_range(Offset(params.offset));
+    match params.client {
+        FetchClient::Consumer { .. } if has_offset => Ok(()),
+        _ if params.is_for_repair() && !partition.status.is_truncating() => Ok(()),
+        _ => partition.leader().map(drop),
+    }
+}
+
+/// Detects that the client has records which this log lacks (KIP-595). Returns the last epoch that the two logs may share, and its
+/// end offset in this one.
+pub(in crate::partition) fn diverging_epoch<S: Storage>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    params: &FetchParams,
+) -> Option<(i32, i64)> {
+    if params.last_fetched_epoch < 0 {
+        return None;
+    }
+    let (epoch, mut end) = partition.end_offset_for_epoch(store, params.last_fetched_epoch);
+    if marks::planted!("leader: let every epoch end with the log") {
+        end = partition.positions.log_end().0;
+    }
+    (epoch < params.last_fetched_epoch || end < params.offset).then_some((epoch, end))
+}
+
+/// For `read_committed`, lists the aborted transactions that overlap the result's records.
+pub(super) fn add_aborted_transactions<C: Chunk>(
+    partition: &Partition<C>,
+    params: &FetchParams,
+    result: &mut FetchResult<C>,
+) {
+    let transactions = &partition.producers.transactions;
+    if !params.read_committed || !transactions.has_aborted_from(params.offset) {
+        return;
+    }
+    let last = result.chunks.last().and_then(|chunk| iter_batches(chunk).filter_map(Result::ok).last());
+    let Some(end) = last.map(|batch| batch.next_offset()) else { return };
+
+    // Only a region that has been a follower can hold revocations, whose ranges overlap.
+    result.aborted = if partition.metadata.has_followed_region() {
+        let batches = result.chunks.iter().flat_map(|chunk| iter_batches(chunk).filter_map(Result::ok));
+        transactions.aborted_runs(&Vec::from_iter(batches.filter_map(|batch| ProducerBatch::of(&batch))), end)
+    } else {
+        transactions.aborted_in_range(params.offset, end)
+    };
+}
+
+/// The offsets and the diverging epoch of a successful result.
+#[inline]
+fn result_without_records<S: Storage>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    params: &FetchParams,
+) -> FetchResult<S::Chunk> {
+    let (positions, is_follower) = (&partition.positions, params.is_from_follower());
+    let Offset(high_watermark) = positions.high_watermark();
+    let publishes_early = marks::planted!("broker: publish the watermark early");
+    FetchResult {
+        code: ErrorCode::None,
+        high_watermark: if publishes_early { positions.log_end().0 } else { high_watermark },
+        last_stable_offset: partition.last_stable_offset().0,
+        // Followers must not delete the records of segments that this replica has lost.
+        log_start: if is_follower { positions.intended_start().0 } else { partition.visible_log_start().0 },
+        diverging_epoch: diverging_epoch(store, partition, params),
+        aborted: Vec::new(),
+        may_need_recompression: Offset(params.offset) < positions.recovered_end() && !is_follower,
+        // Followers have no other use for this field, so it carries the salvage epoch to them.
+        preferred_replica: partition.repair.salvage_epoch().filter(|_| is_follower).map(|epoch| epoch.0),
+        is_urgent: matches!(params.client, FetchClient::Follower(fetch) if fetch.high_watermark < high_watermark),
+        chunks: Vec::new(),
+    }
+}
+
+/// A follower reads up to the log end offset, and a consumer up to the high watermark or the last stable offset.
+fn read_limit<C>(partition: &Partition<C>, params: &FetchParams) -> Offset {
+    if params.is_from_follower() || marks::planted!("leader: serve what is not committed") {
+        partition.positions.log_end()
+    } else {
+        partition.readable_end(params.read_committed)
+    }
+}
+
+fn read_range<S: Storage>(
+    store: &mut S,
+    partition: &Partition<S::Chunk>,
+    params: &FetchParams,
+    range: ReadRange,
+    mut result: FetchResult<S::Chunk>,
+) -> Result<LogRead<S::Chunk>, ErrorCode> {
+    match store.read(partition.log, range) {
+        StoreRead::Bytes(chunks) => {
+            result.chunks = chunks;
+            add_aborted_transactions(partition, params, &mut result);
+        }
+        StoreRead::End => {}
+        StoreRead::Disk => return Ok(LogRead::NeedsDisk(partition.log, range, result)),
+        StoreRead::OutOfRange => return Err(ErrorCode::OffsetOutOfRange),
+    }
+    Ok(LogRead::Done(result))
+}

@@ -1,0 +1,94 @@
+//! Dispatches storage's events, and handles those of log maintenance: retention, segment rolls and compaction.
+
+use crate::io::{Now, Offset};
+use crate::partition::replica::status::Health;
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::{CompactionTerms, Storage, StoreEvent};
+
+impl<S: Storage> Partitions<S> {
+    pub(crate) fn handle_store_event(&mut self, now: Now, key: PartitionKey, event: StoreEvent) {
+        match event {
+            StoreEvent::Durable { upto, .. } => self.handle_flushed(key, Offset(upto)),
+            StoreEvent::Fenced { .. } => self.handle_log_fenced(now, key),
+            StoreEvent::Rejected { from, why, .. } => self.handle_unflushed_dropped(key, Offset(from), why),
+            StoreEvent::StartMoved { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
+            StoreEvent::Sealed { .. } => self.snapshot_producers(key),
+            StoreEvent::Uncompacted { .. } => self.handle_compaction_due(key),
+            StoreEvent::Truncated { .. } => self.handle_truncated(key),
+            StoreEvent::Damaged { .. } => self.handle_damage(key),
+            // A log that was deleted or set aside no longer belongs to a partition.
+            StoreEvent::Left { .. } => {}
+        }
+    }
+
+    /// Snapshots every partition's producer state, so that the next start need not read the logs.
+    pub(crate) fn write_producer_snapshots(&mut self) {
+        for key in Vec::from_iter(self.table.keys().copied()) {
+            self.snapshot_producers(key);
+        }
+    }
+
+    /// Starts a compaction pass over the records below the last stable offset. It keeps each producer's last batch for its sequence
+    /// numbers, and the tombstones and markers from `peers_first_dirty` on.
+    pub(in crate::partition) fn start_compaction(&mut self, key: PartitionKey, peers_first_dirty: Offset) {
+        if !self.permits_expiry {
+            return;
+        }
+        // The aborted transactions of an offline log are unknown.
+        let Some(partition) = self.table.get_mut(&key).filter(|it| it.status.health() != Health::Offline) else {
+            return;
+        };
+
+        // A disk read in flight may still return aborted records that the last pass has removed.
+        if !self.disk_reads.has_read_committed_fetch(key) {
+            let first_dirty = self.store.first_dirty_offset(partition.log);
+            partition.producers.trim_aborted(partition.positions.log_start().0, first_dirty);
+        }
+
+        let last_batches = partition.producers.last_offsets().collect();
+        let mut aborted = partition.producers.transactions.aborted_for_compaction();
+        if marks::planted!("partition: let compaction count aborted records") {
+            aborted.clear();
+        }
+        let Offset(upto) = partition.compactable_end(&self.region, self.now_ms);
+        self.store.set_peers_first_dirty_offset(partition.log, peers_first_dirty.0);
+        self.store.compact(partition.log, CompactionTerms { upto, last_batches, aborted });
+    }
+
+    /// Retention or DeleteRecords has advanced the log start offset.
+    fn handle_log_start_advanced(&mut self, key: PartitionKey, log_start: Offset) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        // Storage now forgets the missing segments, but a repair pass that is still running may have restored them.
+        if partition.positions.missing_start().is_some() {
+            partition.positions.resolve_missing_start(self.store.offsets(partition.log));
+            partition.repair.retry_now();
+        }
+
+        partition.positions.advance_log_start(log_start);
+        let first_dirty = self.store.first_dirty_offset(partition.log);
+        partition.producers.trim_aborted(partition.positions.log_start().0, first_dirty);
+        if self.has_peers {
+            partition.update_replication_hold(&mut self.store);
+        }
+        // A delayed fetch below the new log start offset must get OFFSET_OUT_OF_RANGE.
+        self.wake_delayed_fetches(key);
+    }
+
+    /// Takes a producer snapshot at the log end offset, unless storage has that one.
+    fn snapshot_producers(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let (durable, log_end) = (partition.positions.durable(), partition.positions.log_end());
+        if partition.snapshots.written() == Some(log_end)
+            || partition.status.is_truncating()
+            || partition.status.health() == Health::Offline
+        {
+            return;
+        }
+
+        partition.snapshots.take(&partition.producers, log_end);
+        // Otherwise the next flush writes it.
+        if log_end <= durable {
+            partition.snapshots.write_if_durable(&mut self.store, partition.log, durable);
+        }
+    }
+}

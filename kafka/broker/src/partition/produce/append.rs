@@ -1,0 +1,256 @@
+//! Appends a producer's batch to the leader's log: the counterpart of Kafka's `Partition.appendRecordsToLeader`.
+
+use super::validate::{ValidatedBatch, Validation, sequence_error, validate};
+use super::{Attempt, compressed, overtaking_failure, storage_error};
+use crate::counters::Appended;
+use crate::io::{Now, Offset};
+use crate::limits::PENDING_APPENDS_MAX;
+use crate::partition::legacy::convert::{UpConverted, up_convert};
+use crate::partition::producers::{BatchSequence, SequenceError};
+use crate::partition::replica::Partition;
+use crate::partition::request::{Acks, ProduceError, ProduceParams, ProduceResult, ReplyTo, TxnVerification};
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::{AppendRefused, BatchMetadata, Storage};
+use protocol::ErrorCode;
+use protocol::batch::NO_TIMESTAMP;
+use std::borrow::Cow;
+
+/// A [`ValidatedBatch`] that does not borrow the request's records, so that storage can take those over.
+struct AppendInfo {
+    /// The bytes to append, if validation had to rewrite the batch.
+    rewritten: Option<Vec<u8>>,
+    size_bytes: usize,
+    last_offset_delta: i32,
+    max_timestamp: i64,
+    append_time_ms: i64,
+    sequence: Option<BatchSequence>,
+    is_transactional: bool,
+}
+
+impl From<ValidatedBatch<'_>> for AppendInfo {
+    #[inline]
+    fn from(batch: ValidatedBatch<'_>) -> AppendInfo {
+        AppendInfo {
+            size_bytes: batch.bytes.len(),
+            rewritten: match batch.bytes {
+                Cow::Borrowed(_) => None,
+                Cow::Owned(rewritten) => Some(rewritten),
+            },
+            last_offset_delta: batch.last_offset_delta,
+            max_timestamp: batch.max_timestamp,
+            append_time_ms: batch.append_time_ms,
+            sequence: batch.sequenced,
+            is_transactional: batch.is_transactional,
+        }
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// Validates and appends one record set. If the attempt is blocked, `params` is ready for the next one.
+    pub(super) fn try_produce(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: &mut ProduceParams<S::Chunk>,
+    ) -> Result<Attempt, ProduceError> {
+        let Some(partition) = self.table.get_mut(&key) else {
+            return Err(self.not_open_error().into());
+        };
+        partition.check_produce(&params.records, params.acks, now)?;
+        if params.mirror_end_offset.is_some() || partition.rules.is_mirrored {
+            return self.try_append_mirrored(now, reply_to, key, params);
+        }
+
+        if params.may_be_message_set {
+            match up_convert(&mut self.store, &self.settings, &params.records, &partition.rules)? {
+                // If the batch is zstd now, the topic's `compression.type` has chosen that, not the client.
+                UpConverted::Batch(batch) => (params.records, params.zstd_allowed) = (batch, true),
+                UpConverted::AlreadyBatch => {}
+                UpConverted::NoMemory => return Ok(Attempt::Blocked),
+            }
+            params.may_be_message_set = false;
+        }
+
+        if let Some(bytes_max) = partition.compressed.record_bytes_max() {
+            compressed::check_record_sizes(&params.records, bytes_max, &partition.rules)
+                .map_err(|error| partition.reject_invalid(&params.records, error))?;
+        }
+        let (now_ms, depth) = (now.wall_ms, partition.compressed.depth(&params.records, &partition.rules));
+        let validation =
+            validate(&params.records, depth, params.zstd_allowed, &partition.rules, &partition.producers, now_ms);
+
+        let (end, result) = match validation {
+            Err(error) => return Err(partition.reject_invalid(&params.records, error)),
+            // A duplicate gets the result of the original, which may not be committed yet either.
+            Ok(Validation::Duplicate(original)) => {
+                marks::reached!("broker: a batch was sent again and was there");
+                let result = ProduceResult {
+                    base_offset: original.base_offset,
+                    append_time_ms: if partition.rules.log_append_time { original.timestamp } else { NO_TIMESTAMP },
+                    log_start: partition.positions.log_start().0,
+                };
+                (Offset(original.last_offset + 1), result)
+            }
+            Ok(Validation::Append(batch)) => {
+                let info = AppendInfo::from(batch);
+                partition.check_transaction(&info, params.txn_verification.as_ref())?;
+                if info.sequence.is_some_and(|batch| partition.producers.overtakes_first_batch(&batch)) {
+                    return Err(overtaking_failure());
+                }
+                if partition.metadata.is_replicated() {
+                    self.unsent.insert(key);
+                }
+
+                let total = &mut self.counters.appended;
+                match append_as_leader(&mut self.store, partition, &mut params.records, &info, total, now_ms) {
+                    Ok(result) => (partition.positions.log_end(), result),
+                    Err(AppendRefused::Busy) => {
+                        marks::reached!("broker: an append waited for memory");
+                        return Ok(Attempt::Blocked);
+                    }
+                    Err(refused) => {
+                        // The review makes a replica that cannot write leave the ISR, so that another one leads.
+                        if partition.metadata.is_replicated() && partition.disk.record_append_failure() {
+                            self.needs_review = true;
+                        }
+                        info.sequence.iter().for_each(|batch| partition.producers.note_refusal(batch, now_ms));
+                        return Err(storage_error(refused));
+                    }
+                }
+            }
+        };
+
+        self.appends.acknowledge_or_delay(partition, reply_to, params.acks, end, result);
+        Ok(Attempt::Done)
+    }
+}
+
+/// Assigns the batch its offsets and leader epoch, hands it to storage, and updates the producer state. The batch is not durable yet.
+#[inline(always)]
+fn append_as_leader<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    records: &mut S::Chunk,
+    info: &AppendInfo,
+    shard_total: &mut Appended,
+    now_ms: i64,
+) -> Result<ProduceResult, AppendRefused> {
+    let Offset(base_offset) = partition.positions.log_end();
+    let last_offset = base_offset + i64::from(info.last_offset_delta);
+    let (leader_epoch, max_timestamp) = (partition.metadata.leader_epoch().0, info.max_timestamp);
+    let metadata = BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp };
+    match &info.rewritten {
+        Some(bytes) => store.append(partition.log, metadata.with_bytes(bytes))?,
+        None => store.append_chunk(partition.log, records, metadata)?,
+    }
+    partition.positions.advance_log_end(Offset(last_offset + 1));
+
+    for appended in [&mut partition.appended, shard_total] {
+        appended.records += u64::from(info.last_offset_delta.unsigned_abs()) + 1;
+        appended.bytes += info.size_bytes as u64;
+    }
+
+    if let Some(sequence) = &info.sequence {
+        partition.producers.record(sequence, base_offset, max_timestamp, now_ms);
+        if info.is_transactional {
+            partition.producers.transactions.add(sequence.producer_id, sequence.epoch, base_offset);
+        }
+        partition.snapshots.count_batch(info.size_bytes, &partition.producers, partition.positions.log_end());
+    }
+    Ok(ProduceResult { base_offset, append_time_ms: info.append_time_ms, log_start: partition.positions.log_start().0 })
+}
+
+impl<C> Partition<C> {
+    /// Checks that this replica is the leader, and can satisfy `acks`.
+    #[inline(always)]
+    pub(in crate::partition) fn check_can_append(&self, acks: Acks) -> Result<(), ProduceError> {
+        let leader = self.leader()?;
+        self.check_online()?;
+        if acks == Acks::All && !leader.has_min_isr() {
+            return Err(ProduceError::new(ErrorCode::NotEnoughReplicas, leader.min_isr_error_message()));
+        }
+        // This bounds the purgatory while a follower that has stopped fetching is still in the ISR.
+        if self.metadata.is_replicated() && self.purgatory.awaiting_commit_count() >= PENDING_APPENDS_MAX {
+            let message = "an in-sync replica is not responding";
+            return Err(ProduceError::new(ErrorCode::NotEnoughReplicas, message.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// The checks that precede validation: the partition is writable, led by this replica, and has disk space.
+    #[inline(always)]
+    fn check_produce(&mut self, records: &[u8], acks: Acks, now: Now) -> Result<(), ProduceError> {
+        if self.region.is_read_only() && !marks::planted!("region: take records as a follower") {
+            let message = "this region follows another, and is read-only: write to that one, or see `ringlog region`";
+            return Err(ProduceError::new(ErrorCode::PolicyViolation, message.to_owned()));
+        }
+
+        if let Err(error) = self.check_can_append(acks) {
+            BatchSequence::peek(records).iter().for_each(|batch| self.producers.expect_retry(batch.producer_id));
+            return Err(error);
+        }
+
+        if self.disk.is_full() {
+            // A duplicate needs no space. If it were refused, librdkafka could send it again in a new producer epoch.
+            let batch = BatchSequence::peek(records);
+            let is_duplicate = batch.is_some_and(|batch| matches!(self.producers.check(&batch), Ok(Some(_))));
+            if !is_duplicate {
+                batch.iter().for_each(|batch| self.producers.note_refusal(batch, now.wall_ms));
+                return Err(storage_error(AppendRefused::Full));
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that a batch has failed validation, and returns the error to send.
+    #[cold]
+    fn reject_invalid(&mut self, records: &[u8], mut error: ProduceError) -> ProduceError {
+        let Some(batch) = BatchSequence::peek(records) else { return error };
+        match error.code {
+            // Unlike Kafka, a gap behind a batch that got a retriable error is retriable too. On OUT_OF_ORDER_SEQUENCE_NUMBER
+            // librdkafka bumps its epoch and renumbers all unacknowledged batches, which duplicates those that the previous leader
+            // has replicated.
+            ErrorCode::OutOfOrderSequenceNumber
+                if self.metadata.is_replicated() && self.producers.tolerate_gap(&batch) =>
+            {
+                error.code = ErrorCode::NotLeaderOrFollower;
+            }
+            // The Java client and kafka-python split such a batch, and resend the parts with its sequence numbers.
+            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if batch.first != batch.last => {}
+            code if code == ErrorCode::OutOfOrderSequenceNumber || code.is_retriable() => {}
+            _ => self.producers.note_invalid(&batch),
+        }
+        error
+    }
+
+    /// Checks that a batch continues its producer's open transaction, begins a verified one, or is outside any.
+    #[inline(always)]
+    fn check_transaction(&self, info: &AppendInfo, verification: Option<&TxnVerification>) -> Result<(), ProduceError> {
+        let Some(BatchSequence { producer_id, epoch, first, .. }) = info.sequence else { return Ok(()) };
+        let reject = |code, reason: &str| Err(ProduceError::new(code, format!("producer {producer_id}: {reason}")));
+        match verification {
+            _ if !info.is_transactional => match self.producers.transactions.open_of(producer_id) {
+                Some(_) => {
+                    reject(ErrorCode::InvalidTxnState, "its open transaction has to end before it writes outside one")
+                }
+                None => Ok(()),
+            },
+            None => reject(
+                ErrorCode::TransactionalIdAuthorizationFailed,
+                "a transactional batch needs a request with a transactional id",
+            ),
+            Some(_) if self.producers.is_in_transaction(producer_id, epoch) => Ok(()),
+            Some(TxnVerification { is_verified: false, .. }) => {
+                reject(ErrorCode::InvalidTxnState, "this partition is not in its transaction")
+            }
+            // With transaction version 2, each transaction has its own producer epoch, and so begins at sequence 0.
+            Some(TxnVerification { adds_partition: true, .. })
+                if first != 0 && !self.producers.has_batches(producer_id) =>
+            {
+                Err(sequence_error(&SequenceError::OutOfOrder { producer_id, expected: 0, got: first }))
+            }
+            Some(_) => Ok(()),
+        }
+    }
+}

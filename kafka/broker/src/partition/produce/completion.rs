@@ -1,0 +1,185 @@
+//! Completes or fails the operations in a partition's purgatory, as storage flushes their records or loses them.
+//!
+//! The high watermark, for which `acks=all` waits, advances in `replication/high_watermark.rs`.
+
+use super::{AppendQueues, storage_error};
+use crate::io::{Now, Offset};
+use crate::partition::replica::Partition;
+use crate::partition::replica::purgatory::{QueuedAppend, Waiter};
+use crate::partition::replica::status::Health;
+use crate::partition::request::{Acks, PartitionResponse, ProduceError, ProduceResult, ReplyTo};
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::{AppendRefused, Storage};
+use protocol::ErrorCode;
+
+impl AppendQueues {
+    /// Acknowledges a produce whose records end at `end` if they already satisfy `acks`. Otherwise it waits in the purgatory.
+    #[inline(always)]
+    pub(super) fn acknowledge_or_delay<C>(
+        &mut self,
+        partition: &mut Partition<C>,
+        reply_to: ReplyTo,
+        acks: Acks,
+        end: Offset,
+        result: ProduceResult,
+    ) {
+        match acks {
+            _ if marks::planted!("broker: acknowledge what is appended") => {
+                self.acknowledged.push_back((reply_to, result));
+            }
+            Acks::Leader if end > partition.positions.durable() => {
+                partition.purgatory.await_flush(end, Waiter::Produce(reply_to, result));
+            }
+            Acks::All if end > partition.positions.high_watermark() => {
+                partition.purgatory.await_commit(end, Waiter::Produce(reply_to, result));
+            }
+            Acks::None | Acks::Leader | Acks::All => self.acknowledged.push_back((reply_to, result)),
+        }
+    }
+
+    /// Acknowledges the produces among `ready`. Returns the other waiters, which are rare, for [`Partitions::complete_waiter`].
+    #[inline]
+    pub(in crate::partition) fn acknowledge_produces(&mut self, ready: impl Iterator<Item = Waiter>) -> Vec<Waiter> {
+        let mut others = Vec::new();
+        for waiter in ready {
+            match waiter {
+                Waiter::Produce(reply_to, result) => self.acknowledged.push_back((reply_to, result)),
+                other => others.push(other),
+            }
+        }
+        others
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// The next successful produce. Failures come from [`Partitions::poll`].
+    #[inline]
+    pub(crate) fn poll_acknowledged(&mut self) -> Option<(ReplyTo, ProduceResult)> {
+        self.appends.acknowledged.pop_front()
+    }
+
+    /// Storage has flushed the log up to `durable`.
+    pub(in crate::partition) fn handle_flushed(&mut self, key: PartitionKey, durable: Offset) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        if durable <= partition.positions.durable() {
+            return;
+        }
+        partition.positions.advance_durable(durable);
+        partition.disk.clear_append_failure();
+        partition.snapshots.write_if_durable(&mut self.store, partition.log, durable);
+
+        // A follower acknowledges the flush with its next fetch.
+        if !partition.status.is_leader() {
+            self.progressed_followers.insert(key);
+        }
+        for waiter in self.appends.acknowledge_produces(partition.purgatory.drain_flushed(durable)) {
+            self.complete_waiter(key, waiter);
+        }
+        self.maybe_advance_high_watermark(key);
+    }
+
+    /// Storage lacked a resource to write the records from `log_end` on, and has dropped them. None of them was acknowledged.
+    pub(in crate::partition) fn handle_unflushed_dropped(
+        &mut self,
+        key: PartitionKey,
+        log_end: Offset,
+        cause: AppendRefused,
+    ) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        partition.positions.drop_unflushed(log_end);
+        partition.truncate_derived_state(log_end);
+
+        if !partition.status.is_leader() {
+            partition.disk.record_append_failure();
+            self.needs_review = true;
+            self.progressed_followers.insert(key);
+        } else if partition.metadata.is_replicated() && !marks::planted!("leader: go on after storage dropped records")
+        {
+            // Followers fetch records before the leader has flushed them, so they may have these.
+            partition.status.step_down();
+            self.needs_review = true;
+        }
+
+        for waiter in partition.purgatory.take_waiters_above(log_end) {
+            match waiter {
+                Waiter::Produce(reply_to, _) => self.fail_produce(reply_to, storage_error(cause)),
+                waiter => self.fail_waiter(waiter, ErrorCode::KafkaStorageError),
+            }
+        }
+    }
+
+    /// Storage accepts no more appends after an I/O error. The durable records stay readable.
+    pub(in crate::partition) fn handle_log_fenced(&mut self, now: Now, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        partition.snapshots.discard_pending();
+        for waiter in partition.purgatory.take_waiters() {
+            self.fail_waiter(waiter, ErrorCode::KafkaStorageError);
+        }
+
+        self.degrade(key, Health::Fenced);
+        self.repairs.record_unusable(key);
+        // The retry fails the blocked appends.
+        self.retry_blocked_appends_of(now, key);
+    }
+
+    /// Completes a waiter whose records are flushed or committed, as it required.
+    pub(in crate::partition) fn complete_waiter(&mut self, key: PartitionKey, waiter: Waiter) {
+        match waiter {
+            Waiter::Produce(reply_to, result) => self.appends.acknowledged.push_back((reply_to, result)),
+            Waiter::TxnMarker(reply_to) => self.respond(reply_to, PartitionResponse::WriteTxnMarker(Ok(()))),
+            Waiter::Internal(callback) => self.appends.internal_results.push_back((callback, Ok(()))),
+            Waiter::Replay(owner) => self.start_replay(key, owner, 0),
+            Waiter::ListOffsets(reply_to, params, offset) => self.search_timestamp_from(reply_to, key, &params, offset),
+        }
+    }
+
+    /// Fails everything that waits at a partition which this broker no longer leads, or is closing.
+    pub(in crate::partition) fn fail_delayed_operations(&mut self, key: PartitionKey, code: ErrorCode) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        self.appends.blocked.remove(&key);
+        if self.replays.cancel(partition.log) {
+            self.disk_reads.cancel_replay(partition.log);
+        }
+
+        let aborted = partition.purgatory.take_all();
+        for waiter in aborted.waiters {
+            self.fail_waiter(waiter, code);
+        }
+        for append in aborted.appends {
+            self.fail_queued_append(append, code.into());
+        }
+        for reply_to in aborted.fetches {
+            self.fail_fetch(reply_to, code);
+        }
+        for reply_to in aborted.delete_records {
+            self.respond(reply_to, PartitionResponse::DeleteRecords(Err(code)));
+        }
+    }
+
+    pub(in crate::partition) fn fail_produce(&mut self, reply_to: ReplyTo, error: ProduceError) {
+        self.respond(reply_to, PartitionResponse::Produce(Err(error)));
+    }
+
+    pub(super) fn fail_queued_append(&mut self, append: QueuedAppend<S::Chunk>, error: ProduceError) {
+        match append {
+            QueuedAppend::Produce(reply_to, _) => self.fail_produce(reply_to, error),
+            QueuedAppend::Internal(_, _, callback) => {
+                self.appends.internal_results.push_back((callback, Err(error.code)));
+            }
+            QueuedAppend::TxnMarker(reply_to, ..) => {
+                self.respond(reply_to, PartitionResponse::WriteTxnMarker(Err(error.code)));
+            }
+        }
+    }
+
+    fn fail_waiter(&mut self, waiter: Waiter, code: ErrorCode) {
+        match waiter {
+            Waiter::Produce(reply_to, _) => self.fail_produce(reply_to, code.into()),
+            Waiter::TxnMarker(reply_to) => self.respond(reply_to, PartitionResponse::WriteTxnMarker(Err(code))),
+            Waiter::Internal(callback) => self.appends.internal_results.push_back((callback, Err(code))),
+            // The next leader's coordinator loads the log.
+            Waiter::Replay(_) => {}
+            Waiter::ListOffsets(reply_to, ..) => self.respond(reply_to, PartitionResponse::ListOffsets(Err(code))),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Observers. In a follower region, a partition's leader fetches the committed records of the same partition in the other region, its
+//! *source*, as a follower fetches from its leader. Its own followers then fetch from it.
+//!
+//! An observer does not truncate a divergent tail without the operator's consent, because those records may be the last copy.
+
+use super::holdback::Holdback;
+use crate::io::{LeaderEpoch, Offset};
+use crate::log_dirs::Observed;
+use crate::metadata::region::generation_of;
+use crate::partition::replica::Partition;
+use crate::partition::replication::follower::Follower;
+use crate::partition::{PartitionKey, Partitions};
+use crate::replication::session::has_error_or_divergence;
+use crate::store::Storage;
+use protocol::ErrorCode;
+use protocol::messages::fetch::PartitionData;
+
+/// A leader's state as an observer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Observer {
+    /// The state of fetching from the source.
+    pub(super) follower: Follower,
+    /// The source's leader epoch, once it is known.
+    pub(super) source_epoch: Option<LeaderEpoch>,
+    /// The source's high watermark in its last response.
+    pub(super) source_end: Option<Offset>,
+    /// The source's log start offset.
+    pub(super) source_start: Offset,
+    /// How far the log start offset may follow the source's.
+    pub(super) released_start: Offset,
+    pub(super) start_holdback: Holdback,
+    /// A failover is reading the log, so nothing more is replicated.
+    pub(super) is_frozen: bool,
+    /// The first offset of the records that the source lacks.
+    pub(super) divergent_tail: Option<Offset>,
+    /// The source's current leader has confirmed the divergence.
+    pub(super) is_divergence_confirmed: bool,
+    /// A divergent tail may be truncated.
+    pub(super) may_truncate: bool,
+}
+
+impl Observer {
+    pub(in crate::partition) fn follower(&self) -> &Follower {
+        &self.follower
+    }
+
+    pub(in crate::partition) fn follower_mut(&mut self) -> &mut Follower {
+        &mut self.follower
+    }
+
+    pub(in crate::partition) fn source_epoch(&self) -> Option<LeaderEpoch> {
+        self.source_epoch
+    }
+
+    /// The current leader epoch for the next fetch, if the log's last batch has `last_epoch`. `None` if no fetch should be sent.
+    pub(in crate::partition) fn epoch_to_fetch(&self, last_epoch: LeaderEpoch) -> Option<LeaderEpoch> {
+        // The log shows that the source has had a later leader than the one that is known.
+        let is_stale = |epoch: LeaderEpoch| epoch < last_epoch && generation_of(epoch.0) == generation_of(last_epoch.0);
+        let is_stalled = self.is_divergence_confirmed && !self.may_truncate;
+        self.source_epoch.filter(|epoch| !self.is_frozen && !is_stale(*epoch) && !is_stalled)
+    }
+
+    pub(in crate::partition) fn handle_truncation(&mut self) {
+        self.is_divergence_confirmed = false;
+        (self.source_start, self.released_start, self.start_holdback) = Default::default();
+    }
+}
+
+impl<C> Partition<C> {
+    /// Records that the log diverges at `offset`. Returns true for an observer that may not truncate it.
+    pub(in crate::partition) fn must_keep_divergent_tail(&mut self, index: i32, offset: Offset) -> bool {
+        let Some(observer) = self.region.observer_mut() else { return false };
+        let offset = offset.clamp(self.positions.log_start(), self.positions.log_end());
+        let is_new = observer.divergent_tail.replace(offset) != Some(offset);
+        if observer.may_truncate || marks::planted!("region: cut a tail without being told") {
+            marks::reached!("region: a tail was cut");
+            return false;
+        }
+
+        observer.is_divergence_confirmed = true;
+        if is_new {
+            tracing::warn!(
+                "{}-{index} diverges from the primary region at offset {offset}, so \
+                 replication is stalled. Save the records that you need, then run `ringlog region add --cut-tail`",
+                self.name
+            );
+        }
+        true
+    }
+
+    /// Advances an observer's log start offset towards its source's, but not past its own high watermark.
+    #[inline]
+    pub(in crate::partition) fn follow_source_log_start(&mut self, store: &mut impl Storage) {
+        let Some(observer) = self.region.observer() else { return };
+        let log_start = observer.released_start.min(self.positions.high_watermark());
+        if log_start > self.positions.log_start() {
+            self.delete_records_before(store, log_start);
+        }
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// The other region's metadata shows this leader epoch for the partition.
+    pub(crate) fn set_source_leader_epoch(&mut self, key: &PartitionKey, epoch: LeaderEpoch) {
+        let observer = self.table.get_mut(key).and_then(|partition| partition.region.observer_mut());
+        if let Some(observer) = observer.filter(|observer| observer.source_epoch != Some(epoch)) {
+            observer.source_epoch = Some(epoch);
+            observer.follower = observer.follower.under_new_leader();
+            // The new leader may have the records that its predecessor lacked.
+            observer.is_divergence_confirmed = false;
+        }
+    }
+
+    /// The partition has no leader in the other region. A known lag stays on record, provided that the topic still exists there.
+    pub(crate) fn clear_source_leader(&mut self, key: &PartitionKey, topic_exists: bool) {
+        let Some(partition) = self.table.get_mut(key) else { return };
+        if let Some(observer) = partition.region.observer_mut() {
+            observer.source_end.take_if(|end| !topic_exists || *end <= partition.positions.log_end());
+        }
+    }
+
+    /// Takes the source's offsets from its response. Its high watermark only measures the lag: this region's own replicas decide
+    /// what is committed here.
+    pub(in crate::partition) fn apply_source_offsets(&mut self, key: PartitionKey, response: &PartitionData<'_>) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let Some(observer) = partition.region.observer_mut() else { return };
+        if response.error_code != ErrorCode::None.code() {
+            return;
+        }
+        observer.source_end = Some(Offset(response.high_watermark.max(0)));
+        if has_error_or_divergence(response) || partition.status.is_truncating() {
+            return;
+        }
+
+        (observer.divergent_tail, observer.is_divergence_confirmed) = (None, false);
+        observer.source_start = Offset(response.log_start_offset);
+        self.release_log_start(key);
+    }
+
+    /// An observer's progress, for DescribeLogDirs.
+    pub(in crate::partition) fn describe_observer(&self, partition: &Partition<S::Chunk>) -> Option<Observed> {
+        partition.region.observer().map(|observer| Observed {
+            end: partition.positions.durable().0,
+            peer_end: observer.source_end.map(|offset| offset.0),
+            tail: observer.divergent_tail.map(|offset| offset.0),
+            silent_ms: self.region.source_responded_ms.map(|ms| self.now_ms.saturating_sub(ms)),
+        })
+    }
+}

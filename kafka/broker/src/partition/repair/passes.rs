@@ -1,0 +1,281 @@
+//! Runs repair passes. In a pass, storage scans the damaged segments and requests each unreadable range. This module fetches the range
+//! from a peer, checks that the batches are safe to use, and supplies them to storage.
+
+use super::{FetchPurpose, RepairFetch, isr_can_spare};
+use crate::io::{LeaderEpoch, Now, Offset, Timer};
+use crate::limits::REPAIRS_AT_ONCE;
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::partition::lifecycle::{RecoveredLog, recover_producers};
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
+use crate::partition::{PartitionKey, Partitions};
+use crate::replication::repair::{MissingRange, PeerFailure, Repair, Status};
+use crate::store::{RepairError, RepairEvent, RepairPolicy, Storage};
+use protocol::ErrorCode;
+use protocol::batch::{ProducerBatch, iter_batches};
+use protocol::messages::fetch::PartitionData;
+use protocol::strays::{Cause, Label};
+
+/// The longest backoff of a salvage. The partition is offline until it has succeeded.
+const SALVAGE_RETRY_MS_MAX: u64 = 10_000;
+
+impl<S: Storage> Partitions<S> {
+    /// Handles storage's repair events, and starts the passes that are due. Returns the fetches to send.
+    pub(crate) fn drive_repairs(&mut self, now: Now, image: &MetadataImage, timer: &mut Timer) -> Vec<RepairFetch> {
+        self.handle_repair_events(now, image);
+
+        let (me, mut fetches) = (self.settings.node_id, Vec::new());
+        let scheduled = self.repairs.scheduled.iter().filter_map(|key| self.table.get(key));
+        let mut running = scheduled.filter(|partition| partition.repair.is_pass_running()).count();
+        for &key in &self.repairs.scheduled {
+            let Some(state) = image.partition(key) else { continue };
+            if self.table.get(&key).is_some_and(Partition::awaits_salvage_checkpoint) {
+                continue;
+            }
+            let Some(partition) = self.table.get_mut(&key) else { continue };
+            let Some(repair) = &mut partition.repair.progress else { continue };
+
+            let alive = state.replicas.iter().filter(|id| image.is_alive(**id));
+            let broker_epochs = alive.fold(0, |sum: i64, id| sum.wrapping_add(image.broker_epoch(*id)));
+            repair.update_peers((state.partition_epoch, broker_epochs));
+
+            if running < REPAIRS_AT_ONCE
+                && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
+                && repair.due_ms().is_some_and(|ms| timer.is_due(ms))
+            {
+                let may_replace = isr_can_spare(state, me) && !self.repairs.was_replaced(key);
+                start_pass(&mut self.store, partition, may_replace);
+                running += 1;
+            }
+
+            // Find a peer for the range that storage waits for, or report that there is none.
+            let Some(repair) = &mut partition.repair.progress else { continue };
+            while let Some(range) = repair.range_to_fetch() {
+                self.repairs.fetch_id += 1;
+                match repair.next_peer(&peers_by_preference(state, me), self.repairs.fetch_id) {
+                    None => self.store.report_batches_unavailable(partition.log),
+                    Some(peer) if !image.sends_reports(peer) => repair.record_failure(peer, PeerFailure::Unusable),
+                    Some(peer) if !image.is_alive(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
+                    Some(peer) => {
+                        let purpose = FetchPurpose::Range { id: self.repairs.fetch_id, next_epoch: range.next_epoch };
+                        fetches.push(RepairFetch { key, peer, offset: range.offsets.start, purpose });
+                    }
+                }
+            }
+        }
+        fetches
+    }
+
+    pub(super) fn handle_range_response(&mut self, fetch: RepairFetch, id: u64, response: Option<&PartitionData<'_>>) {
+        let Some(range) = self.repair_mut(fetch.key).and_then(|repair| repair.range_of_fetch(id)) else { return };
+        let result = response.ok_or(PeerFailure::Unavailable).and_then(|it| self.supply_batches(fetch, &range, it));
+        let Some(repair) = self.repair_mut(fetch.key) else { return };
+        match result {
+            Ok(()) => repair.record_success(),
+            Err(failure) => repair.record_failure(fetch.peer, failure),
+        }
+    }
+
+    fn handle_repair_events(&mut self, now: Now, image: &MetadataImage) {
+        while let Some((log, event)) = self.store.poll_repair() {
+            let Some(key) = self.key_of(log) else { continue };
+            match event {
+                RepairEvent::Wanted { offsets, next_epoch } => {
+                    if let Some(repair) = self.repair_mut(key) {
+                        repair.request_range(MissingRange { offsets, next_epoch });
+                    }
+                }
+                RepairEvent::Reopened { snapshot, batches } => self.handle_log_reopened(now, key, snapshot, batches),
+                RepairEvent::GaveUp(count) => self.counters.records_set_aside += count,
+                RepairEvent::Ended(result) => {
+                    self.handle_pass_ended(key, image.partition(key).map(|state| state.leader), &result);
+                    self.advance_inspection(key, &result);
+                }
+            }
+        }
+    }
+
+    /// Offers a peer's batches to storage. See `read_for_repair` for the meaning of the response's fields.
+    fn supply_batches(
+        &mut self,
+        fetch: RepairFetch,
+        range: &MissingRange,
+        response: &PartitionData<'_>,
+    ) -> Result<(), PeerFailure> {
+        let partition = self.table.get(&fetch.key).ok_or(PeerFailure::Unavailable)?;
+        let records = response.records.bytes().unwrap_or_default();
+        if response.error_code == ErrorCode::OffsetOutOfRange.code() {
+            let start = response.log_start_offset;
+            return Err(if start > range.offsets.start {
+                PeerFailure::StartsAt(start)
+            } else {
+                PeerFailure::EndsBefore
+            });
+        } else if records.is_empty() {
+            return Err(PeerFailure::Unavailable);
+        }
+
+        // This replica has forgotten the aborted transactions that were compacted or deleted here.
+        let first_dirty = self.store.first_dirty_offset(partition.log);
+        let forgotten_end = first_dirty.max(partition.positions.log_start().0).min(range.offsets.end);
+        let own_epoch =
+            partition.last_epoch(&self.store).max(partition.repair.salvage_epoch().unwrap_or(LeaderEpoch::NONE));
+        let is_peer_salvaged = LeaderEpoch(response.preferred_read_replica) > own_epoch;
+
+        let result = if is_peer_salvaged && partition.status.health() == Health::Fenced {
+            Err("its log has been salvaged, so this replica has to be copied again".to_owned())
+        } else if would_expose_aborted(partition, response, forgotten_end) {
+            Err("they include an aborted transaction that this replica has no record of".to_owned())
+        } else {
+            self.store.supply_batches(partition.log, records, response.diverging_epoch.epoch)
+        };
+        result.map_err(|reason| {
+            let RepairFetch { key, peer, .. } = fetch;
+            tracing::info!(
+                "{}-{}: the batches of broker {peer} cannot be used for the repair: {reason}",
+                partition.name,
+                key.index
+            );
+            if response.last_stable_offset < range.offsets.end { PeerFailure::Partial } else { PeerFailure::Unusable }
+        })
+    }
+
+    fn handle_pass_ended(&mut self, key: PartitionKey, leader: Option<i32>, result: &Result<(), RepairError>) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        partition.count_failed_salvage(result);
+        let is_salvage = partition.is_salvage_enabled();
+        let Some(repair) = &mut partition.repair.progress else { return };
+        self.needs_review = true;
+        self.progressed_followers.insert(key);
+
+        // A fenced replica does not keep waiting for records that its leader does without.
+        let old_status = repair.status();
+        repair.end(result, leader.filter(|_| partition.status.health() == Health::Fenced), self.now_ms);
+        if is_salvage {
+            repair.retry_by(self.now_ms + SALVAGE_RETRY_MS_MAX);
+        }
+
+        // If no peer has the oldest missing records, give those up, and start over with the ones that a peer does have.
+        let missing_start = partition.positions.missing_start();
+        let is_start_lost =
+            matches!(result, Err(RepairError::NoCopy(offset)) if Some(Offset(*offset)) == missing_start);
+        if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
+            **repair = Repair::new();
+            self.advance_missing_start(key, Offset(oldest));
+        } else if let Some(error) = result.as_ref().err().filter(|_| repair.status() != old_status) {
+            let advice = if repair.status() == Status::Blocked {
+                "If the disk is full, free the space of two segments"
+            } else {
+                "Start any of its replicas that are down. Otherwise `ringlog skip-corrupt` gives up only the corrupt batches; \
+                 kafka-delete-records would delete all earlier records too"
+            };
+            tracing::error!(
+                "{}-{} is damaged and not repaired yet: {error}. The repair is retried. {advice}",
+                partition.name,
+                key.index
+            );
+        }
+
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        if partition.positions.missing_start().is_some() && self.store.missing_start(partition.log).is_none() {
+            partition.positions.resolve_missing_start(self.store.offsets(partition.log));
+        }
+        if !self.store.needs_repair(partition.log) {
+            partition.repair.progress = None;
+            self.repairs.scheduled.remove(&key);
+            if partition.status.health() == Health::Damaged {
+                tracing::info!("{}-{} is repaired", partition.name, key.index);
+                partition.status.finish_repair();
+                partition.disk.clear_read_failure();
+                partition.repair.source_check = None;
+                self.counters.repairs_completed += u64::from(result.is_ok());
+            }
+        }
+
+        // A coordinator may have been waiting for its log to be complete.
+        for owner in partition.purgatory.take_replays() {
+            self.start_replay(key, owner, 0);
+        }
+    }
+
+    /// Storage has run recovery on a fenced log again, and may have found records that the damage had hidden.
+    fn handle_log_reopened(
+        &mut self,
+        now: Now,
+        key: PartitionKey,
+        snapshot: Option<(i64, Vec<u8>)>,
+        batches: Vec<ProducerBatch>,
+    ) {
+        let Some(partition) = self.table.get_mut(&key).filter(|it| it.status.health() == Health::Fenced) else {
+            return;
+        };
+        let (log, topic) = (partition.log, partition.name.to_string());
+        let found = RecoveredLog { log, topic, topic_id: key.topic, partition: key.index, snapshot, batches };
+        let Ok(producers) = recover_producers(&found, self.store.first_dirty_offset(log), now.wall_ms) else { return };
+
+        partition.positions.reload_after_recovery(self.store.offsets(log));
+        partition.producers.replace(producers);
+        partition.producers.transactions.advance_high_watermark(partition.positions.high_watermark().0);
+        partition.snapshots.handle_recovery(found.snapshot.map(|(offset, _)| Offset(offset)));
+        partition.status.handle_recovery(partition.positions.log_end());
+        if !self.store.is_fenced(log) {
+            partition.status.unfence();
+        }
+    }
+
+    fn repair_mut(&mut self, key: PartitionKey) -> Option<&mut Repair> {
+        self.table.get_mut(&key)?.repair.progress.as_deref_mut()
+    }
+}
+
+/// Starts the next pass: a salvage, an operator's skip, or a plain repair. `may_replace` says that a new copy of the log is possible.
+fn start_pass<S: Storage>(store: &mut S, partition: &mut Partition<S::Chunk>, may_replace: bool) {
+    let log = partition.log;
+    if partition.is_salvage_enabled() {
+        store.set_stray_label(log, Label { cause: Cause::Salvaged, offset: 0 });
+        store.start_salvage(log, partition.known_transactions());
+    } else if let Some((known, accepted)) = partition.pending_skip() {
+        store.set_stray_label(log, Label { cause: Cause::Skipped, offset: 0 });
+        store.skip_damage(log, known, accepted);
+    } else if partition.repair.status() == Some(Status::Failed) && !may_replace {
+        // This is the last resort, because logs that Kafka or an older release has compacted may not be safe to mix.
+        store.start_repair(log, RepairPolicy::AnyCompaction);
+    } else {
+        store.start_repair(log, RepairPolicy::Identical);
+    }
+    partition.repair.progress.iter_mut().for_each(|repair| repair.begin());
+}
+
+/// The other replicas, starting with those that are least likely to be stale.
+fn peers_by_preference(state: &PartitionImage, me: i32) -> Vec<i32> {
+    let mut peers = Vec::new();
+    for id in state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).chain(&state.replicas) {
+        if *id != me && !peers.contains(id) {
+            peers.push(*id);
+        }
+    }
+    peers
+}
+
+/// Whether the response has aborted records below `end` that this replica would serve as committed.
+fn would_expose_aborted<C>(partition: &Partition<C>, response: &PartitionData<'_>, end: i64) -> bool {
+    let mut aborted = response.aborted_transactions.clone().unwrap_or_default();
+    let transactions = &partition.producers.transactions;
+    let batches = iter_batches(response.records.bytes().unwrap_or_default()).map_while(Result::ok);
+    for batch in batches.filter(|batch| batch.is_transactional() && batch.base_offset() < end) {
+        let (producer_id, offset) = (batch.header().producer_id, batch.base_offset());
+        let Some(index) = aborted.iter().position(|it| it.producer_id == producer_id && it.first_offset <= offset)
+        else {
+            continue;
+        };
+
+        if batch.is_control() {
+            aborted.remove(index);
+        } else if batch.record_count() > 0
+            && transactions.aborted_in_range(offset, batch.next_offset()).iter().all(|it| it.producer_id != producer_id)
+        {
+            return true;
+        }
+    }
+    false
+}

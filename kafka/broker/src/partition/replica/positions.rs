@@ -1,0 +1,237 @@
+//! The offsets of one replica's log.
+//!
+//! ```text
+//!  missing start   log start   local start   high watermark   durable    log end
+//!        |             |            |               |            |          |
+//!        | files lost  | remote     | committed     | flushed    | only in  |
+//!        | (rare)      | (none yet) |               |            | memory   |
+//! ```
+//!
+//! Two orders always hold, and `check_order` asserts them after every change:
+//! `log_start <= local_start`, and `high_watermark <= durable <= log_end`.
+//!
+//! `local_start <= high_watermark` holds whenever the positions are loaded from storage, but not at all times. A follower adopts its
+//! leader's log start offset just before it advances its high watermark. And while storage truncates a log fully, the high watermark
+//! is already lowered, whereas the other offsets still describe the old log.
+
+use crate::io::Offset;
+use crate::store::{LogBounds, LogOffsets};
+
+/// The broker's copy of a log's offsets. It follows the broker's appends and storage's events, so requests need not query storage.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogPositions {
+    /// Where the log should start, if its oldest segment files are lost. See `repair/missing_start.rs`.
+    missing_start: Option<Offset>,
+    log_start: Offset,
+    /// The first offset on this broker's disks (KIP-405). Without tiered storage it equals `log_start`.
+    local_start: Offset,
+    high_watermark: Offset,
+    /// Every record below this offset is durable on this replica.
+    durable: Offset,
+    log_end: Offset,
+    /// The log end offset after recovery. The records below it were appended by an earlier process.
+    recovered_end: Offset,
+}
+
+impl LogPositions {
+    /// The positions of a log that was just opened. The checkpointed high watermark is clamped to the durable records.
+    pub(crate) fn new(bounds: LogBounds, checkpointed_high_watermark: Offset) -> Self {
+        let positions = LogPositions {
+            missing_start: None,
+            log_start: Offset(bounds.start),
+            local_start: Offset(bounds.local_start),
+            high_watermark: checkpointed_high_watermark.min(Offset(bounds.durable)).max(Offset(bounds.start)),
+            durable: Offset(bounds.durable),
+            log_end: Offset(bounds.end),
+            recovered_end: Offset(bounds.end),
+        };
+        positions.check_order();
+        positions
+    }
+
+    #[inline]
+    pub(crate) fn log_start(&self) -> Offset {
+        self.log_start
+    }
+
+    #[inline]
+    pub(crate) fn local_start(&self) -> Offset {
+        self.local_start
+    }
+
+    #[inline]
+    pub(crate) fn high_watermark(&self) -> Offset {
+        self.high_watermark
+    }
+
+    #[inline]
+    pub(crate) fn durable(&self) -> Offset {
+        self.durable
+    }
+
+    #[inline]
+    pub(crate) fn log_end(&self) -> Offset {
+        self.log_end
+    }
+
+    #[inline]
+    pub(crate) fn recovered_end(&self) -> Offset {
+        self.recovered_end
+    }
+
+    #[inline]
+    pub(crate) fn missing_start(&self) -> Option<Offset> {
+        self.missing_start
+    }
+
+    /// The log start offset that the log would have if no segment files were lost.
+    #[inline]
+    pub(crate) fn intended_start(&self) -> Offset {
+        self.missing_start.unwrap_or(self.log_start)
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.log_start == self.log_end
+    }
+
+    /// Whether `offset` is a valid fetch offset, which the log end offset is too.
+    #[inline]
+    pub(crate) fn is_in_range(&self, offset: Offset) -> bool {
+        (self.log_start..=self.log_end).contains(&offset)
+    }
+
+    pub(crate) fn to_offsets(self) -> LogOffsets {
+        LogOffsets { start: self.log_start.0, durable: self.durable.0, end: self.log_end.0 }
+    }
+
+    /// A batch that ends at `log_end` was appended.
+    #[inline]
+    pub(crate) fn advance_log_end(&mut self, log_end: Offset) {
+        self.log_end = log_end;
+        self.check_order();
+    }
+
+    /// Storage has flushed the records below `durable`.
+    #[inline]
+    pub(crate) fn advance_durable(&mut self, durable: Offset) {
+        debug_assert!(durable > self.durable, "the durable offset falls to {durable}: {self:?}");
+        self.durable = durable;
+        self.check_order();
+    }
+
+    /// The records below `high_watermark` are committed.
+    #[inline]
+    pub(crate) fn advance_high_watermark(&mut self, high_watermark: Offset) {
+        assert!(high_watermark <= self.durable, "{high_watermark} is committed, but not durable here: {self:?}");
+        self.high_watermark = high_watermark;
+        self.check_order();
+    }
+
+    /// The records below `log_start` are deleted. A lower offset than the current one has no effect.
+    pub(crate) fn advance_log_start(&mut self, log_start: Offset) {
+        self.log_start = self.log_start.max(log_start);
+        self.local_start = self.local_start.max(log_start);
+        self.check_order();
+    }
+
+    /// Storage could not write the records from `log_end` on, and has dropped them. None of them was durable.
+    pub(crate) fn drop_unflushed(&mut self, log_end: Offset) {
+        self.log_end = log_end;
+        self.check_order();
+    }
+
+    /// Storage has begun to delete all records and restart the log at `new_start`. [`LogPositions::reload`] follows.
+    pub(crate) fn begin_full_truncation(&mut self, new_start: Offset) {
+        self.high_watermark = self.high_watermark.min(new_start);
+        self.missing_start = None;
+        self.check_order();
+    }
+
+    /// Takes over storage's offsets after a truncation. This can lower the high watermark.
+    pub(crate) fn reload(&mut self, bounds: LogBounds) {
+        assert!(bounds.start <= bounds.durable && bounds.durable <= bounds.end, "unordered offsets: {bounds:?}");
+        let LogPositions { missing_start, recovered_end, high_watermark, .. } = *self;
+        *self = LogPositions { missing_start, recovered_end, ..LogPositions::new(bounds, high_watermark) };
+    }
+
+    /// Takes over storage's offsets after a repair has run recovery again.
+    pub(crate) fn reload_after_recovery(&mut self, bounds: LogBounds) {
+        self.reload(bounds);
+        self.recovered_end = self.log_end;
+    }
+
+    /// The segment files from `missing_start` up to the log start offset are lost. `None` gives their records up.
+    pub(crate) fn set_missing_start(&mut self, missing_start: Option<Offset>) {
+        self.missing_start = missing_start;
+    }
+
+    /// No segment files are missing any more: a repair has restored them, or the log start offset has passed them. This can lower
+    /// the start offsets.
+    pub(crate) fn resolve_missing_start(&mut self, bounds: LogBounds) {
+        self.missing_start = None;
+        (self.log_start, self.local_start) = (Offset(bounds.start), Offset(bounds.local_start));
+        self.check_order();
+    }
+
+    #[inline]
+    fn check_order(&self) {
+        debug_assert!(
+            self.log_start <= self.local_start && self.high_watermark <= self.durable && self.durable <= self.log_end,
+            "unordered offsets: {self:?}"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bounds(start: i64, durable: i64, end: i64) -> LogBounds {
+        LogBounds::all_local(LogOffsets { start, durable, end })
+    }
+
+    /// Log start, local start, high watermark, durable offset and log end.
+    fn offsets(it: &LogPositions) -> [i64; 5] {
+        [it.log_start, it.local_start, it.high_watermark, it.durable, it.log_end].map(|offset| offset.0)
+    }
+
+    #[test]
+    fn the_checkpointed_high_watermark_is_clamped_to_the_durable_records() {
+        for (checkpointed, expected) in [(0, 10), (15, 15), (25, 20)] {
+            assert_eq!(LogPositions::new(bounds(10, 20, 30), Offset(checkpointed)).high_watermark(), Offset(expected));
+        }
+    }
+
+    #[test]
+    fn a_record_is_appended_flushed_committed_and_deleted() {
+        let mut positions = LogPositions::new(bounds(0, 0, 0), Offset(0));
+        positions.advance_log_end(Offset(40));
+        positions.advance_durable(Offset(30));
+        positions.advance_high_watermark(Offset(20));
+        positions.advance_log_start(Offset(10));
+        positions.advance_log_start(Offset(5));
+        assert_eq!(offsets(&positions), [10, 10, 20, 30, 40]);
+
+        positions.drop_unflushed(Offset(30));
+        assert_eq!(offsets(&positions), [10, 10, 20, 30, 30]);
+    }
+
+    #[test]
+    fn a_truncation_moves_the_high_watermark_into_the_new_log() {
+        let mut positions = LogPositions::new(bounds(10, 30, 30), Offset(30));
+        positions.reload(bounds(10, 20, 20));
+        assert_eq!((offsets(&positions), positions.recovered_end()), ([10, 10, 20, 20, 20], Offset(30)));
+
+        positions.set_missing_start(Some(Offset(0)));
+        positions.begin_full_truncation(Offset(50));
+        positions.reload(bounds(50, 50, 50));
+        assert_eq!((offsets(&positions), positions.intended_start()), ([50; 5], Offset(50)));
+    }
+
+    #[test]
+    #[should_panic(expected = "not durable here")]
+    fn unflushed_records_cannot_be_committed() {
+        LogPositions::new(bounds(0, 10, 20), Offset(0)).advance_high_watermark(Offset(11));
+    }
+}

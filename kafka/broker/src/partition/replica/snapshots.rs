@@ -1,0 +1,73 @@
+//! When a replica takes and writes its producer snapshots. Their format is in [`snapshot`].
+//!
+//! A snapshot is taken at the log end offset, but written only once the log is durable up to there. Otherwise recovery after a crash
+//! could find the state of records that are gone.
+
+use crate::io::Offset;
+use crate::limits::{SNAPSHOT_BYTES_MAX, SNAPSHOT_INTERVAL_BYTES, SNAPSHOT_SHARE};
+use crate::partition::producers::Producers;
+use crate::partition::snapshot;
+use crate::store::{LogId, Storage};
+
+#[derive(Debug, Default)]
+pub(crate) struct ProducerSnapshots {
+    /// The size of the batches with a producer id since the last snapshot was taken.
+    bytes_since: u64,
+    /// The size of that snapshot.
+    size_bytes: u64,
+    /// The offset of the newest snapshot in storage.
+    written: Option<Offset>,
+    /// A snapshot that waits for the log to be durable up to its offset.
+    pending: Option<(Offset, Vec<u8>)>,
+}
+
+impl ProducerSnapshots {
+    /// The offset of the newest snapshot in storage.
+    pub(crate) fn written(&self) -> Option<Offset> {
+        self.written
+    }
+
+    /// Recovery has loaded the producer state from the snapshot at `offset`, or from the log alone.
+    pub(crate) fn handle_recovery(&mut self, offset: Option<Offset>) {
+        (self.written, self.pending) = (offset, None);
+    }
+
+    /// Counts an appended batch with a producer id, and takes a snapshot if one is due. Large snapshots are taken less often.
+    #[inline]
+    pub(crate) fn count_batch(&mut self, size_bytes: usize, producers: &Producers, log_end: Offset) {
+        self.bytes_since += size_bytes as u64;
+        if self.bytes_since >= SNAPSHOT_INTERVAL_BYTES.max(self.size_bytes * SNAPSHOT_SHARE) {
+            self.take(producers, log_end);
+        }
+    }
+
+    pub(crate) fn take(&mut self, producers: &Producers, log_end: Offset) {
+        // A snapshot cannot distinguish a revocation from an ordinary abort, so recovery must read it from the log.
+        if producers.transactions.has_uncommitted_revocation() {
+            return;
+        }
+
+        let bytes = snapshot::encode(producers);
+        (self.bytes_since, self.size_bytes) = (0, bytes.len() as u64);
+        self.pending = (bytes.len() <= SNAPSHOT_BYTES_MAX).then_some((log_end, bytes));
+    }
+
+    /// Writes the pending snapshot if it covers only durable records.
+    #[inline]
+    pub(crate) fn write_if_durable(&mut self, store: &mut impl Storage, log: LogId, durable: Offset) {
+        if let Some((offset, bytes)) = self.pending.take_if(|(offset, _)| *offset <= durable) {
+            self.written = Some(offset);
+            store.write_snapshot(log, offset.0, bytes);
+        }
+    }
+
+    pub(crate) fn discard_pending(&mut self) {
+        self.pending = None;
+    }
+
+    /// Forgets the snapshots that cover records at or above `log_end`.
+    pub(crate) fn truncate_to(&mut self, log_end: Offset) {
+        self.pending.take_if(|(offset, _)| *offset > log_end);
+        self.written.take_if(|offset| *offset > log_end);
+    }
+}

@@ -1,0 +1,320 @@
+//! The states of a replica. It has four independent dimensions, each an enum: a leader can be damaged, and a follower can be elected
+//! while its log is being truncated.
+//!
+//! **[`Role`]** follows the metadata. A replica opens as a follower, and each new leader epoch restarts it in one of the first two.
+//!
+//! ```text
+//! Follower <--- new leader epoch ---> Leader --- storage dropped replicated records ---> SteppingDown
+//! ```
+//!
+//! **[`Health`]** only gets worse, in the order of its variants, except through a repair. `Offline` is set only when the replica opens.
+//! Beyond `Fenced` there is no way back: the replica is replaced, or waits for a restart.
+//!
+//! ```text
+//! Healthy <--- repaired --- Damaged <--- recovered again --- Fenced     Outdated     OutOfService     Offline
+//! ```
+//!
+//! **[`LogActivity`]** is `Truncating` from a truncation request until storage has made the truncation durable.
+//!
+//! **[`Completeness`]** becomes `Verified` when the replica is in the ISR, and `Unverified` whenever its log is recovered from disk.
+//!
+//! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Fenced`.
+
+use super::metadata::PartitionMetadata;
+use crate::io::{LeaderEpoch, Offset};
+use crate::partition::replication::follower::Follower;
+use crate::replication::leader::Leader;
+use crate::replication::report::Condition;
+
+/// The replica's part in replication.
+#[derive(Debug)]
+pub(crate) enum Role {
+    /// Also while the partition has no leader.
+    Follower(Follower),
+    Leader(Leader),
+    /// A leader whose storage has dropped records that followers may already have. Other records must not get the same offsets in
+    /// the same leader epoch, so it serves nothing until the controller starts a new epoch.
+    SteppingDown(Leader),
+}
+
+/// The condition of the replica's log, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    Healthy,
+    /// Some records are unreadable. The replica keeps serving while it is [repaired](crate::partition::repair).
+    Damaged,
+    /// Storage accepts no appends after an I/O error or corruption, and acknowledged records may be missing. The log must be
+    /// repaired, or replaced by a new copy of the leader's.
+    Fenced,
+    /// The log is readable, but replication cannot resume from it, so it must be replaced. It is set aside rather than deleted,
+    /// because it may be the only copy besides the leader's.
+    Outdated,
+    /// Its log directory has failed, so it is neither repaired nor replaced.
+    OutOfService,
+    /// The log could not be read at startup. Its contents are unknown, which is not the same as empty.
+    Offline,
+}
+
+/// Whether the log's offsets are final.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LogActivity {
+    Ready,
+    /// Storage is truncating the log, so the log end offset is unknown.
+    Truncating,
+}
+
+/// Whether the log is known to hold every record that this replica has acknowledged. Elections compare this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Completeness {
+    /// The replica has been in the ISR since its log was recovered.
+    Verified,
+    Unverified {
+        /// The tail of the log may have been lost, for example in a crash.
+        is_suspect: bool,
+        /// The log replaces one that was set aside.
+        is_partial_copy: bool,
+    },
+}
+
+/// The state of one replica; see the module comment.
+#[derive(Debug)]
+pub(crate) struct ReplicaStatus {
+    role: Role,
+    health: Health,
+    activity: LogActivity,
+    completeness: Completeness,
+    /// The last leader epoch in which the replica was in the ISR, or found no divergence from its leader's log.
+    matched_epoch: LeaderEpoch,
+}
+
+impl ReplicaStatus {
+    /// The status of a replica that was just opened.
+    pub(crate) fn new(health: Health, completeness: Completeness) -> Self {
+        ReplicaStatus {
+            role: Role::Follower(Follower::default()),
+            health,
+            activity: LogActivity::Ready,
+            completeness,
+            matched_epoch: LeaderEpoch::NONE,
+        }
+    }
+
+    /// Whether the replica may take part in replication now. A partition's only replica serves what it can whatever its health,
+    /// since no other can take over.
+    #[inline]
+    pub(crate) fn is_serving(&self, metadata: &PartitionMetadata) -> bool {
+        !self.is_truncating() && !self.is_stepping_down() && (self.health < Health::Fenced || !metadata.is_replicated())
+    }
+
+    #[inline]
+    pub(crate) fn role(&self) -> &Role {
+        &self.role
+    }
+
+    /// Whether the metadata names this replica as the leader. It need not be serving.
+    #[inline]
+    pub(crate) fn is_leader(&self) -> bool {
+        self.as_leader().is_some()
+    }
+
+    #[inline]
+    pub(crate) fn is_stepping_down(&self) -> bool {
+        matches!(self.role, Role::SteppingDown(_))
+    }
+
+    #[inline]
+    pub(crate) fn as_leader(&self) -> Option<&Leader> {
+        match &self.role {
+            Role::Leader(leader) | Role::SteppingDown(leader) => Some(leader),
+            Role::Follower(_) => None,
+        }
+    }
+
+    pub(crate) fn as_leader_mut(&mut self) -> Option<&mut Leader> {
+        match &mut self.role {
+            Role::Leader(leader) | Role::SteppingDown(leader) => Some(leader),
+            Role::Follower(_) => None,
+        }
+    }
+
+    pub(crate) fn as_follower_mut(&mut self) -> Option<&mut Follower> {
+        match &mut self.role {
+            Role::Follower(follower) => Some(follower),
+            Role::Leader(_) | Role::SteppingDown(_) => None,
+        }
+    }
+
+    /// Whether it leads an internal partition that its coordinator could not load.
+    pub(crate) fn wants_successor(&self) -> bool {
+        self.as_leader().is_some_and(|leader| leader.wants_successor)
+    }
+
+    #[inline]
+    pub(crate) fn health(&self) -> Health {
+        self.health
+    }
+
+    #[inline]
+    pub(crate) fn is_truncating(&self) -> bool {
+        self.activity == LogActivity::Truncating
+    }
+
+    /// [`Completeness`] as it is reported to the controller.
+    pub(crate) fn condition(&self) -> Condition {
+        match self.completeness {
+            Completeness::Verified => Condition::Verified,
+            Completeness::Unverified { is_suspect: false, .. } => Condition::Recovered,
+            Completeness::Unverified { is_suspect: true, .. } => Condition::Suspect,
+        }
+    }
+
+    pub(crate) fn is_partial_copy(&self) -> bool {
+        matches!(self.completeness, Completeness::Unverified { is_partial_copy: true, .. })
+    }
+
+    pub(crate) fn matched_epoch(&self) -> LeaderEpoch {
+        self.matched_epoch
+    }
+
+    /// Starts a leader epoch as a follower.
+    pub(crate) fn become_follower(&mut self) {
+        self.role = Role::Follower(Follower::default());
+    }
+
+    /// Starts a leader epoch as the leader. Being elected again does not make an unloadable internal log loadable.
+    pub(crate) fn become_leader(&mut self, epoch_start_offset: Offset) {
+        let mut leader = Leader::new(epoch_start_offset);
+        leader.wants_successor = self.wants_successor();
+        self.role = Role::Leader(leader);
+    }
+
+    /// Stops a leader from serving for the rest of its epoch.
+    pub(crate) fn step_down(&mut self) {
+        if let Role::Leader(leader) = &mut self.role {
+            self.role = Role::SteppingDown(std::mem::take(leader));
+        }
+    }
+
+    /// The metadata shows the replica in the ISR, under a leader of `leader_epoch`.
+    pub(crate) fn confirm_in_sync(&mut self, leader_epoch: LeaderEpoch) {
+        self.completeness = Completeness::Verified;
+        self.matched_epoch = leader_epoch;
+    }
+
+    /// A fetch response in `leader_epoch` has shown no divergence.
+    pub(crate) fn confirm_log_matches(&mut self, leader_epoch: LeaderEpoch) {
+        self.matched_epoch = leader_epoch;
+    }
+
+    /// Storage has accepted a truncation request.
+    pub(crate) fn begin_truncation(&mut self) {
+        debug_assert!(!self.is_truncating(), "a truncating replica handles no fetch responses");
+        self.activity = LogActivity::Truncating;
+    }
+
+    /// The truncation is durable, and the log ends at `log_end`.
+    pub(crate) fn finish_truncation(&mut self, log_end: Offset) {
+        self.activity = LogActivity::Ready;
+        match &mut self.role {
+            Role::Leader(leader) | Role::SteppingDown(leader) => leader.handle_truncation(log_end),
+            Role::Follower(follower) => follower.handle_truncation(log_end),
+        }
+    }
+
+    /// Lowers the health to `health`. Returns false if it was no better than that.
+    pub(crate) fn degrade(&mut self, health: Health) -> bool {
+        debug_assert!(health != Health::Offline, "a log is offline from the start or not at all");
+        let is_worse = health > self.health;
+        self.health = self.health.max(health);
+        is_worse
+    }
+
+    /// A repair has run recovery on the fenced log again, which now ends at `log_end`.
+    pub(crate) fn handle_recovery(&mut self, log_end: Offset) {
+        // The same fault may have hit the end of the log, where it looks like a torn write.
+        self.completeness = Completeness::Unverified { is_suspect: true, is_partial_copy: self.is_partial_copy() };
+        if let Some(leader) = self.as_leader_mut() {
+            leader.handle_truncation(log_end);
+        }
+    }
+
+    /// Storage accepts appends again after [`ReplicaStatus::handle_recovery`]. The repair goes on.
+    pub(crate) fn unfence(&mut self) {
+        assert_eq!(self.health, Health::Fenced);
+        self.health = Health::Damaged;
+    }
+
+    /// The repair has left no damage.
+    pub(crate) fn finish_repair(&mut self) {
+        assert_eq!(self.health, Health::Damaged);
+        self.health = Health::Healthy;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RECOVERED: Completeness = Completeness::Unverified { is_suspect: false, is_partial_copy: false };
+
+    fn is_serving(status: &ReplicaStatus) -> bool {
+        status.is_serving(&PartitionMetadata::replicated())
+    }
+
+    #[test]
+    fn a_leader_that_steps_down_serves_again_only_in_a_new_epoch() {
+        let mut status = ReplicaStatus::new(Health::Healthy, RECOVERED);
+        status.step_down();
+        assert!(matches!(status.role(), Role::Follower(_)) && is_serving(&status));
+
+        status.become_leader(Offset(5));
+        status.step_down();
+        assert!(status.is_leader() && !is_serving(&status));
+        status.become_leader(Offset(3));
+        assert!(matches!(status.role(), Role::Leader(_)) && is_serving(&status));
+
+        status.step_down();
+        status.become_follower();
+        assert!(!status.is_leader() && is_serving(&status));
+    }
+
+    #[test]
+    fn a_replica_that_is_elected_while_truncating_starts_its_epoch_at_the_new_log_end() {
+        let mut status = ReplicaStatus::new(Health::Healthy, RECOVERED);
+        status.begin_truncation();
+        status.become_leader(Offset(9));
+        assert!(!is_serving(&status));
+
+        status.finish_truncation(Offset(4));
+        assert!(is_serving(&status));
+        assert_eq!(status.as_leader().unwrap().epoch_start_offset(), Offset(4));
+    }
+
+    #[test]
+    fn health_improves_only_through_a_repair() {
+        let mut status = ReplicaStatus::new(Health::Healthy, RECOVERED);
+        assert!(status.degrade(Health::Fenced) && !status.degrade(Health::Damaged));
+        assert!(status.health() == Health::Fenced && !is_serving(&status));
+        assert!(status.is_serving(&PartitionMetadata::new(LeaderEpoch(0))), "a sole replica keeps serving");
+
+        status.handle_recovery(Offset(0));
+        status.unfence();
+        assert!(status.health() == Health::Damaged && is_serving(&status));
+        status.finish_repair();
+        assert_eq!(status.health(), Health::Healthy);
+
+        assert!(!ReplicaStatus::new(Health::Offline, RECOVERED).degrade(Health::OutOfService));
+    }
+
+    #[test]
+    fn only_isr_membership_verifies_a_log() {
+        let partial_copy = Completeness::Unverified { is_suspect: false, is_partial_copy: true };
+        let mut status = ReplicaStatus::new(Health::Fenced, partial_copy);
+        status.confirm_log_matches(LeaderEpoch(1));
+        assert_eq!((status.condition(), status.is_partial_copy()), (Condition::Recovered, true));
+        status.handle_recovery(Offset(0));
+        assert_eq!((status.condition(), status.is_partial_copy()), (Condition::Suspect, true));
+        status.confirm_in_sync(LeaderEpoch(2));
+        assert_eq!((status.condition(), status.is_partial_copy()), (Condition::Verified, false));
+    }
+}

@@ -1,0 +1,177 @@
+//! Appends the batches of a fetch response to a follower's log, with the offsets and leader epochs that they have.
+
+use super::FollowerError;
+use super::decide::{BatchAction, CompactionGap, IncomingBatch, Source, decide_batch};
+use super::truncate::truncate_fully;
+use crate::io::{LeaderEpoch, Now, Offset};
+use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN};
+use crate::metadata::region::generation_of;
+use crate::partition::replica::Partition;
+use crate::store::{Storage, VerbatimRefused};
+use protocol::ErrorCode;
+use protocol::batch::message_set::upgrade_fetched;
+use protocol::batch::{BatchView, ProducerBatch, iter_batches};
+use protocol::messages::fetch::PartitionData;
+use protocol::strays::{Cause, Label};
+
+/// Handles a response without error or divergence. `last_epoch` is the leader epoch of the log's last batch.
+pub(super) fn append_records<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    response: &PartitionData<'_>,
+    last_epoch: LeaderEpoch,
+    now: Now,
+) -> Result<(), FollowerError> {
+    check_salvage_epoch(partition, response, last_epoch)?;
+    partition.status.confirm_log_matches(partition.metadata.leader_epoch());
+
+    // A Kafka leader may still have legacy message sets in its log.
+    let records = upgrade_fetched(response.records.bytes().unwrap_or_default(), partition.positions.log_end().0)
+        .map_err(|error| VerbatimRefused::Batch(error.to_string()))?;
+    for batch in iter_batches(&records) {
+        let batch = match batch {
+            // Kafka's responses may end in the middle of a batch.
+            Err(error) if error.is_partial() => break,
+            batch => batch.map_err(|error| VerbatimRefused::Batch(error.to_string()))?,
+        };
+        let producer_batch = ProducerBatch::of(&batch);
+        let is_committed = batch.base_offset() < response.high_watermark;
+        // A fresh copy has no old records that a missed tombstone or a revocation could concern.
+        let is_fresh = is_fresh_copy(partition, now);
+        // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike.
+        let is_live_mirror = partition.rules.is_mirrored && partition.positions.log_end().0 >= response.high_watermark;
+
+        let incoming = IncomingBatch {
+            source: match partition.region.observer() {
+                Some(_) => Source::Region { generation_start: partition.metadata.generation_start() },
+                None => Source::Leader(partition.metadata.leader_epoch()),
+            },
+            leader_epoch: LeaderEpoch(batch.leader_epoch()),
+            offsets: Offset(batch.base_offset())..Offset(batch.next_offset()),
+            log_end: partition.positions.log_end(),
+            is_log_empty: partition.positions.is_empty(),
+            is_last_spare_copy: partition.metadata.is_last_spare_copy(),
+            // The log may be deleted only for a batch that was committed without this replica.
+            revokes_committed: !is_fresh
+                && is_committed
+                && producer_batch.as_ref().is_some_and(|it| partition.is_committed_here_but_revoked(store, it)),
+            gap: if is_fresh || is_live_mirror { None } else { find_gap(store, partition, last_epoch, &batch, now) },
+        };
+        match decide_batch(&incoming) {
+            BatchAction::Append => store.append_as_follower(partition.log, &batch)?,
+            action => return stop_appending(store, partition, response, &incoming, action),
+        }
+
+        partition.positions.advance_log_end(incoming.offsets.end);
+        match partition.follower_mut() {
+            Some(follower) if is_fresh => follower.continue_fresh_copy(now.mono_ms),
+            Some(follower) => follower.end_fresh_copy(),
+            None => {}
+        }
+        if let Some(producer_batch) = producer_batch
+            && !marks::planted!("follower: learn no producers")
+        {
+            if is_committed {
+                partition.producers.note_history(batch.next_offset());
+            }
+            partition.apply_producer_batch(&producer_batch, batch.size_bytes(), now.wall_ms);
+        }
+    }
+    Ok(())
+}
+
+/// Carries out any action other than an append. The rest of the response is discarded.
+#[cold]
+fn stop_appending<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    response: &PartitionData<'_>,
+    batch: &IncomingBatch,
+    action: BatchAction,
+) -> Result<(), FollowerError> {
+    let (name, index) = (partition.name.clone(), response.partition_index);
+    let leader_start = Offset(response.log_start_offset.max(0));
+    match action {
+        BatchAction::Append => unreachable!("the caller appends"),
+        BatchAction::RejectNewerEpoch => Err(FollowerError::Leader(ErrorCode::FencedLeaderEpoch)),
+        BatchAction::RejectNewerGeneration => Err(FollowerError::UnknownGeneration),
+        BatchAction::RestartAtBatch => truncate_fully(store, partition, batch.offsets.start, batch.log_end),
+        BatchAction::RecopyMisaligned => truncate_fully(store, partition, leader_start, leader_start),
+        BatchAction::RecopyRevoked => {
+            tracing::warn!(
+                "{name}-{index} is re-replicated: the other region has aborted a transaction that was committed here"
+            );
+            truncate_fully(store, partition, leader_start, leader_start)
+        }
+        BatchAction::RecopyOutdated | BatchAction::SetAsideOutdated => {
+            marks::reached!("follower: a log was too old to go on from");
+            let result = if action == BatchAction::SetAsideOutdated {
+                Err(FollowerError::Outdated)
+            } else {
+                truncate_fully(store, partition, leader_start, leader_start)?;
+                Ok(())
+            };
+            tracing::warn!(
+                "{name}-{index} is re-replicated: it ends at offset {}, and after that its leader may have \
+                 compacted tombstones or markers away (delete.retention.ms)",
+                batch.log_end
+            );
+            result
+        }
+    }
+}
+
+/// Fails if the two logs differ below their ends, because one of them has been [salvaged](crate::partition::repair::salvage).
+fn check_salvage_epoch<C>(
+    partition: &mut Partition<C>,
+    response: &PartitionData<'_>,
+    last_epoch: LeaderEpoch,
+) -> Result<(), FollowerError> {
+    // The leader sends its salvage epoch in a field that followers do not otherwise use. Kafka and older releases send none.
+    let leader_salvage_epoch =
+        (response.preferred_read_replica >= 0).then_some(LeaderEpoch(response.preferred_read_replica));
+    let is_comparable = partition.region.observer().is_none()
+        && (leader_salvage_epoch.is_some() || partition.metadata.all_replicas_report());
+    if !is_comparable || partition.adopt_salvage_epoch(leader_salvage_epoch, last_epoch) {
+        return Ok(());
+    }
+
+    tracing::error!(
+        "{}-{} differs from its leader's log, because an unclean election gave up unreadable batches. It is set aside with \
+         whatever it has of them, in a directory that ends in -stray",
+        partition.name,
+        response.partition_index
+    );
+    partition.repair.record_loss(Label { cause: Cause::Salvaged, offset: 0 });
+    Err(FollowerError::Outdated)
+}
+
+/// Whether the log is empty, or has been copied from this leader without a long pause since it was empty.
+fn is_fresh_copy<C>(partition: &Partition<C>, now: Now) -> bool {
+    let pause_ms_max = (partition.rules.delete_retention_ms.unsigned_abs() / 2).max(COPY_PAUSE_MS_MIN);
+    let last_append_ms = partition.follower().and_then(|follower| follower.fresh_append_ms());
+    partition.positions.is_empty() || last_append_ms.is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
+}
+
+/// Detects that `batch` has fewer records than there are offsets from the log end to its own end.
+fn find_gap<S: Storage>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    last_epoch: LeaderEpoch,
+    batch: &BatchView<'_>,
+    now: Now,
+) -> Option<CompactionGap> {
+    if i64::from(batch.record_count()) >= batch.next_offset().saturating_sub(partition.positions.log_end().0) {
+        return None;
+    }
+
+    // A timestamp may be ahead of the time of its append by this much.
+    let rules = &partition.rules;
+    let skew_ms = if rules.log_append_time { CLOCK_SKEW_MS } else { rules.after_max_ms.max(CLOCK_SKEW_MS) };
+    Some(CompactionGap {
+        may_hide_revocation: generation_of(batch.leader_epoch()) > generation_of(last_epoch.0)
+            && partition.producers.has_transactions(),
+        log_age_ms: store.max_timestamp(partition.log).map(|(newest_ms, _)| now.wall_ms.saturating_sub(newest_ms)),
+        safe_ages_ms: -skew_ms..rules.delete_retention_ms.saturating_sub(skew_ms),
+    })
+}

@@ -1,0 +1,242 @@
+//! The follower's side of replication: what it fetches next, and how it handles the response.
+//!
+//! [`decide`] chooses between appending, truncating and starting over, as pure functions. [`append`] and [`truncate`] carry the
+//! choice out. A follower truncates only by leader epoch (KIP-101), and takes a high watermark only from a response that shows no
+//! divergence.
+//!
+//! An [observer](crate::partition::region::observer), which replicates from the leader in another region, uses the same code.
+
+mod append;
+mod decide;
+mod state;
+mod truncate;
+
+pub(crate) use state::Follower;
+
+use crate::io::{LeaderEpoch, Now, Offset, Timer};
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::{Health, Role};
+use crate::partition::table::Subscriber;
+use crate::partition::{PartitionKey, Partitions};
+use crate::replication::report::Condition;
+use crate::replication::session::{fetch_point, has_error_or_divergence};
+use crate::store::{AppendRefused, Storage, VerbatimRefused};
+use decide::ResponseKind;
+use protocol::ErrorCode;
+use protocol::messages::fetch::{FetchPartition, PartitionData};
+use protocol::strays::{Cause, Label};
+
+/// Why a fetch response could not be applied in full.
+#[derive(Debug, thiserror::Error)]
+enum FollowerError {
+    #[error("its leader returns {0}")]
+    Leader(ErrorCode),
+    #[error("its log is too old to resume from")]
+    Outdated,
+    #[error("its leader lacks its committed records from offset {0} on")]
+    LeaderLacksCommitted(Offset),
+    #[error("its controller has not reached the other region yet")]
+    UnknownGeneration,
+    #[error(transparent)]
+    Storage(#[from] VerbatimRefused),
+}
+
+impl From<AppendRefused> for FollowerError {
+    fn from(refused: AppendRefused) -> Self {
+        FollowerError::Storage(refused.into())
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// The partition's entry in the next Fetch request, without its size limit. `None` while it cannot handle a response.
+    pub(crate) fn next_fetch(&self, key: &PartitionKey, timer: &mut Timer) -> Option<FetchPartition> {
+        let partition = self.table.get(key).filter(|partition| partition.is_serving())?;
+        let (follower, positions) = (partition.follower()?, &partition.positions);
+        let last_fetched_epoch = partition.last_epoch(&self.store);
+        let current_leader_epoch = match partition.region.observer() {
+            Some(observer) => observer.epoch_to_fetch(last_fetched_epoch)?,
+            None => partition.metadata.leader_epoch(),
+        };
+
+        // A replica that lacks its oldest segments stays out of the ISR while they are being restored.
+        if positions.missing_start().is_some()
+            && partition.is_repairing()
+            && partition.status.condition() != Condition::Verified
+        {
+            return None;
+        }
+        if !timer.is_due(follower.backoff_until_ms()) {
+            return None;
+        }
+
+        // DeleteRecords completes by the followers' log start offsets, so this is the one that would survive a crash.
+        let checkpointed_start = self.store.checkpointed_log_start(partition.log).map_or(Offset::MAX, Offset);
+        Some(FetchPartition {
+            partition: key.index,
+            current_leader_epoch: current_leader_epoch.0,
+            // A fetch with an outdated partition epoch does not get the follower into the ISR.
+            partition_epoch: if partition.disk.stays_out_of_isr() { 0 } else { partition.metadata.partition_epoch().0 },
+            fetch_offset: positions.log_end().max(follower.min_fetch_offset()).0,
+            flushed_offset: positions.durable().max(follower.min_fetch_offset()).0,
+            last_fetched_epoch: last_fetched_epoch.0,
+            log_start_offset: positions.log_start().min(checkpointed_start).0,
+            high_watermark: follower.leader_high_watermark().0,
+            ..FetchPartition::default()
+        })
+    }
+
+    /// Makes [`Partitions::poll_fetch_position_change`] return the partition once its next fetch may have changed.
+    pub(crate) fn track_fetch_position(&mut self, key: &PartitionKey) {
+        self.table.subscribe(Subscriber::Fetchers, key);
+    }
+
+    /// A partition that was opened, closed, or modified since [`Partitions::track_fetch_position`].
+    pub(crate) fn poll_fetch_position_change(&mut self) -> Option<PartitionKey> {
+        self.table.pop_changed(Subscriber::Fetchers)
+    }
+
+    /// Applies the leader's response to `request`. Returns false, and does nothing, if the follower's log or leader epoch has
+    /// changed since the request.
+    pub(crate) fn handle_fetch_response(
+        &mut self,
+        now: Now,
+        key: PartitionKey,
+        request: &FetchPartition,
+        response: &PartitionData<'_>,
+    ) -> bool {
+        if !self.is_current_fetch(&key, request) && !marks::planted!("follower: take an answer for another offset") {
+            return false;
+        }
+        let Some(partition) = self.table.get_mut(&key) else { return false };
+
+        let salvage_epoch = partition.repair.salvage_epoch();
+        let result = apply_to_log(&mut self.store, partition, response, now, &mut self.counters.records_set_aside);
+        self.needs_checkpoint |= partition.repair.salvage_epoch() != salvage_epoch;
+
+        if partition.region.observer().is_some() {
+            self.apply_source_offsets(key, response);
+        } else {
+            self.apply_leader_offsets(key, LeaderEpoch(request.current_leader_epoch), Offset::MAX, response);
+        }
+        self.handle_follower_result(key, result);
+        true
+    }
+
+    /// Adopts the high watermark and log start offset of a response in `leader_epoch`. The response shows that the two logs match
+    /// below `verified_end`.
+    pub(crate) fn apply_leader_offsets(
+        &mut self,
+        key: PartitionKey,
+        leader_epoch: LeaderEpoch,
+        verified_end: Offset,
+        response: &PartitionData<'_>,
+    ) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        if partition.metadata.leader_epoch() != leader_epoch || !partition.is_serving() {
+            return;
+        }
+        let Some(follower) = partition.status.as_follower_mut().filter(|_| !has_error_or_divergence(response)) else {
+            return;
+        };
+        follower
+            .record_high_watermark(Offset(response.high_watermark), verified_end.min(partition.positions.log_end()));
+
+        // The log start offset never passes records that are uncommitted or unflushed here.
+        let leader_start = Offset(response.log_start_offset);
+        let log_start = leader_start.min(follower.committed_offset(partition.positions.durable()));
+        if log_start > partition.positions.log_start() {
+            partition.delete_records_before(&mut self.store, log_start);
+            self.progressed_followers.insert(key);
+        } else if partition.positions.missing_start().is_some() {
+            self.advance_missing_start(key, leader_start);
+        }
+        self.maybe_advance_high_watermark(key);
+    }
+
+    /// Whether the follower would send the same offsets and epochs now.
+    fn is_current_fetch(&self, key: &PartitionKey, request: &FetchPartition) -> bool {
+        let ignoring_backoff = &mut Timer { now_ms: u64::MAX, wake_ms: 0 };
+        self.next_fetch(key, ignoring_backoff).is_some_and(|next| fetch_point(&next) == fetch_point(request))
+    }
+
+    /// After an error, backs off, or gives the log up if replication cannot resume from it.
+    fn handle_follower_result(&mut self, key: PartitionKey, result: Result<(), FollowerError>) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let Some(follower) = partition.follower_mut() else { return };
+        match result {
+            Ok(()) => follower.reset_backoff(),
+            Err(FollowerError::Outdated) => self.degrade(key, Health::Outdated),
+            Err(FollowerError::LeaderLacksCommitted(Offset(from))) => {
+                let Offset(high_watermark) = partition.positions.high_watermark();
+                tracing::error!(
+                    "{}-{}: the records {from} to {} were committed, and the leader lacks them after an unclean election. \
+                     This log is set aside in a directory that ends in -stray",
+                    partition.name,
+                    key.index,
+                    high_watermark - 1
+                );
+                partition.repair.record_loss(Label { cause: Cause::Lost, offset: from });
+                self.counters.records_set_aside += high_watermark.abs_diff(from);
+                self.degrade(key, Health::Outdated);
+            }
+            // Storage frees memory as it flushes, so this is no failure.
+            Err(FollowerError::Storage(VerbatimRefused::Log(AppendRefused::Busy))) => follower.pause(self.now_ms),
+            Err(error) => {
+                if follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms) {
+                    tracing::warn!("{}-{} cannot catch up with its leader: {error}", partition.name, key.index);
+                }
+                if let FollowerError::Storage(VerbatimRefused::Log(_)) = error {
+                    partition.disk.record_append_failure();
+                    self.needs_review = true;
+                }
+            }
+        }
+    }
+}
+
+/// Truncates the log or appends to it, as the response requires.
+fn apply_to_log<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    response: &PartitionData<'_>,
+    now: Now,
+    records_set_aside: &mut u64,
+) -> Result<(), FollowerError> {
+    assert!(partition.is_serving(), "{}: a replica that is out of service fetches nothing", partition.name);
+    let last_epoch = partition.last_epoch(store);
+    let source_epoch = partition.region.observer().and_then(|observer| observer.source_epoch());
+    let diverging_epoch = (LeaderEpoch(response.diverging_epoch.epoch), Offset(response.diverging_epoch.end_offset));
+
+    match decide::classify_response(response.error_code, diverging_epoch, last_epoch, source_epoch) {
+        ResponseKind::Records => append::append_records(store, partition, response, last_epoch, now),
+        ResponseKind::Diverged { epoch, end_offset } => {
+            let index = response.partition_index;
+            *records_set_aside += truncate::truncate_diverged(store, partition, index, epoch, end_offset)?;
+            Ok(())
+        }
+        ResponseKind::Error(code) => {
+            // The fetcher now sends ListOffsets, and then calls `handle_leader_log_start`.
+            if let Some(follower) = partition.follower_mut().filter(|_| code == ErrorCode::OffsetOutOfRange) {
+                follower.record_out_of_range(Offset(response.log_start_offset));
+            }
+            Err(FollowerError::Leader(code))
+        }
+    }
+}
+
+impl<C> Partition<C> {
+    /// The state of fetching from the leader, or for an observer from the other region. `None` for any other leader.
+    fn follower(&self) -> Option<&Follower> {
+        match self.status.role() {
+            Role::Follower(follower) => Some(follower),
+            Role::Leader(_) | Role::SteppingDown(_) => self.region.observer().map(|observer| observer.follower()),
+        }
+    }
+
+    fn follower_mut(&mut self) -> Option<&mut Follower> {
+        match self.status.as_follower_mut() {
+            Some(follower) => Some(follower),
+            None => self.region.observer_mut().map(|observer| observer.follower_mut()),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! What a follower knows of its leader, and when it may fetch again.
+
+use crate::io::Offset;
+use crate::limits::FETCH_PAUSE_MS;
+
+/// A follower's state in one leader epoch. Times are monotonic milliseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Follower {
+    /// The highest high watermark that the leader has sent.
+    leader_high_watermark: Offset,
+    /// That high watermark, limited to the part of the log that is known to match the leader's.
+    committed: Offset,
+    /// The leader has served one of its fetches.
+    has_reached_leader: bool,
+    /// The leader's log start offset, if that lies inside the batch with which this empty log will begin. The log must start at
+    /// that batch's base offset, but a fetch there would be out of range.
+    min_fetch_offset: Offset,
+    /// The time of the last append, if the whole log has come from this leader without a long pause.
+    fresh_append_ms: Option<u64>,
+    /// Where the leader's log would start if it had not lost its oldest segments. Only then does OFFSET_OUT_OF_RANGE carry an offset.
+    leader_missing_start: Option<Offset>,
+    /// The length of the last backoff; 0 after a success.
+    backoff_ms: u64,
+    backoff_until_ms: u64,
+    /// The current run of errors has been logged.
+    has_warned: bool,
+}
+
+impl Follower {
+    /// The state after a full truncation.
+    pub(super) fn starting_at(min_fetch_offset: Offset) -> Follower {
+        Follower { min_fetch_offset, ..Follower::default() }
+    }
+
+    /// What stays valid when an observer's source partition gets another leader.
+    pub(crate) fn under_new_leader(self) -> Follower {
+        Follower::starting_at(self.min_fetch_offset)
+    }
+
+    /// The offset to which this replica's high watermark may advance, if its log is flushed up to `durable`.
+    pub(crate) fn committed_offset(&self, durable: Offset) -> Offset {
+        self.committed.min(durable)
+    }
+
+    pub(crate) fn has_reached_leader(&self) -> bool {
+        self.has_reached_leader
+    }
+
+    pub(super) fn leader_high_watermark(&self) -> Offset {
+        self.leader_high_watermark
+    }
+
+    pub(super) fn min_fetch_offset(&self) -> Offset {
+        self.min_fetch_offset
+    }
+
+    pub(super) fn fresh_append_ms(&self) -> Option<u64> {
+        self.fresh_append_ms
+    }
+
+    pub(super) fn leader_missing_start(&self) -> Option<Offset> {
+        self.leader_missing_start
+    }
+
+    pub(super) fn backoff_until_ms(&self) -> u64 {
+        self.backoff_until_ms
+    }
+
+    /// The leader has sent its high watermark, and the two logs match below `verified_end`.
+    pub(super) fn record_high_watermark(&mut self, high_watermark: Offset, verified_end: Offset) {
+        self.has_reached_leader = true;
+        self.leader_high_watermark = self.leader_high_watermark.max(high_watermark);
+        self.committed = self.committed.max(high_watermark.min(verified_end));
+    }
+
+    /// The leader has returned OFFSET_OUT_OF_RANGE with this log start offset, which is normally -1.
+    pub(super) fn record_out_of_range(&mut self, log_start: Offset) {
+        self.leader_missing_start = Some(log_start).filter(|start| start.0 >= 0);
+    }
+
+    /// The log is still a fresh copy after an append at `now_ms`.
+    pub(super) fn continue_fresh_copy(&mut self, now_ms: u64) {
+        self.fresh_append_ms = Some(now_ms);
+    }
+
+    pub(super) fn end_fresh_copy(&mut self) {
+        self.fresh_append_ms = None;
+    }
+
+    pub(crate) fn handle_truncation(&mut self, log_end: Offset) {
+        self.committed = self.committed.min(log_end);
+    }
+
+    /// Delays the next fetch briefly, without counting an error.
+    pub(super) fn pause(&mut self, now_ms: u64) {
+        self.backoff_until_ms = now_ms + FETCH_PAUSE_MS;
+    }
+
+    /// Delays the next fetch exponentially. Returns true once per run of errors, when they have outlasted the longest backoff.
+    pub(super) fn back_off(&mut self, backoff_ms_max: u64, now_ms: u64) -> bool {
+        let should_warn = self.backoff_ms == backoff_ms_max && !std::mem::replace(&mut self.has_warned, true);
+        self.backoff_ms = (self.backoff_ms * 2).max(FETCH_PAUSE_MS).min(backoff_ms_max);
+        self.backoff_until_ms = now_ms + self.backoff_ms;
+        should_warn
+    }
+
+    pub(super) fn reset_backoff(&mut self) {
+        (self.backoff_ms, self.has_warned) = (0, false);
+    }
+}

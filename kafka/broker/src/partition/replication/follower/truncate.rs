@@ -1,0 +1,221 @@
+//! Truncates a follower's log: to the point where it diverges from the leader's, or fully.
+//!
+//! Storage truncates asynchronously. The replica neither fetches nor serves from the request until
+//! [`Partitions::handle_truncated`], which takes over the new offsets.
+
+use super::decide::{Divergence, Truncation, decide_truncation};
+use super::{Follower, FollowerError};
+use crate::io::{LeaderEpoch, Offset};
+use crate::metadata::region::{first_epoch, generation_of};
+use crate::partition::producers::Producers;
+use crate::partition::replica::Partition;
+use crate::partition::replica::snapshots::ProducerSnapshots;
+use crate::partition::{PartitionKey, Partitions};
+use crate::replication::report::Condition;
+use crate::store::Storage;
+use protocol::messages::fetch::FetchPartition;
+use protocol::strays::Cause;
+
+/// Handles a diverging epoch: in the leader's log, `epoch` ends at `leader_end`. Returns the number of records that are kept in a
+/// stray directory.
+pub(super) fn truncate_diverged<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    index: i32,
+    epoch: LeaderEpoch,
+    leader_end: Offset,
+) -> Result<u64, FollowerError> {
+    // The logs match up to where the epoch ends first.
+    let own_end = Offset(store.end_offset_for_epoch(partition.log, epoch.0).map_or(0, |(_, end)| end));
+    let offset = leader_end.min(own_end).max(partition.positions.log_start());
+    if partition.must_keep_divergent_tail(index, offset) {
+        return Ok(0);
+    }
+
+    let truncation = decide_truncation(&describe_divergence(store, partition, epoch, offset));
+    let recopy_reason = match truncation {
+        Truncation::Discard | Truncation::Preserve => None,
+        Truncation::SetAsideLog => return Err(FollowerError::LeaderLacksCommitted(offset)),
+        Truncation::RecopyCompacted => Some("compaction may have removed records that its divergent tail superseded"),
+        Truncation::RecopyRevoked => Some("its tail has aborted transactions of the other region"),
+    };
+    if let Some(reason) = recopy_reason {
+        tracing::warn!("{}-{index} is re-replicated: {reason}", partition.name);
+        let log_start = partition.positions.log_start();
+        return truncate_fully(store, partition, log_start, Offset(0)).map(|()| 0);
+    }
+
+    marks::reached!("follower: a log was cut to its leader's");
+    store.truncate_by_epoch(partition.log, epoch.0, leader_end.0)?;
+    let preserved = if truncation == Truncation::Preserve { preserve_tail(store, partition, index, offset) } else { 0 };
+
+    partition.status.begin_truncation();
+    partition.snapshots.discard_pending();
+    if let Some(follower) = partition.follower_mut() {
+        follower.end_fresh_copy();
+    }
+    Ok(preserved)
+}
+
+/// Deletes all records and restarts the log at `log_start`, like Kafka's `truncateFullyAndStartAt`. The next fetch is for
+/// `min_fetch_offset` if that is higher.
+pub(super) fn truncate_fully<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    log_start: Offset,
+    min_fetch_offset: Offset,
+) -> Result<(), FollowerError> {
+    store.truncate_fully_and_start_at(partition.log, log_start.0)?;
+
+    partition.status.begin_truncation();
+    partition.positions.begin_full_truncation(log_start);
+    partition.producers.replace(Producers::default());
+    partition.snapshots = ProducerSnapshots::default();
+    if let Some(follower) = partition.follower_mut() {
+        *follower = Follower::starting_at(min_fetch_offset);
+    }
+    Ok(())
+}
+
+impl<S: Storage> Partitions<S> {
+    /// `request` was out of range, and ListOffsets has returned the leader's log start offset. A log that shares no record with
+    /// the leader's restarts there.
+    pub(crate) fn handle_leader_log_start(
+        &mut self,
+        key: PartitionKey,
+        request: &FetchPartition,
+        leader_start: Offset,
+    ) {
+        let (Offset(start), fetch_offset) = (leader_start, request.fetch_offset);
+        let is_disjoint = start > fetch_offset || (request.last_fetched_epoch < 0 && start != fetch_offset);
+        if start < 0
+            || !is_disjoint
+            || marks::planted!("follower: stay below its leader's start")
+            || !self.is_current_fetch(&key, request)
+        {
+            return;
+        }
+        let Some(partition) = self.table.get_mut(&key) else { return };
+
+        // A leader whose log starts after the records of an earlier generation cannot tell whether they diverge.
+        let earlier_generations = 0..first_epoch(generation_of(request.current_leader_epoch));
+        let log_start = partition.positions.log_start();
+        if earlier_generations.contains(&request.last_fetched_epoch)
+            && partition.must_keep_divergent_tail(key.index, log_start)
+        {
+            return;
+        }
+
+        marks::reached!("follower: a log began again at its leader's start");
+        let leader_missing_start = partition.follower().and_then(Follower::leader_missing_start);
+        let result = truncate_fully(&mut self.store, partition, leader_start, leader_start);
+        if result.is_ok() {
+            // The leader has lost these records rather than deleted them, so this may be their last copy.
+            if let Some(from) = leader_missing_start {
+                self.counters.records_set_aside += preserve_tail(&mut self.store, partition, key.index, from);
+            }
+
+            // A new follower region starts at offset 0, and has missed nothing.
+            let (name, index) = (&partition.name, key.index);
+            if partition.region.observer().is_some() && (1..start).contains(&fetch_offset) {
+                let skipped = &mut self.counters.region_skipped_records;
+                *skipped = skipped.saturating_add(start.abs_diff(fetch_offset));
+                tracing::warn!(
+                    "{name}-{index}: the other region deleted the records {fetch_offset} to {} before they were replicated",
+                    start - 1
+                );
+            } else {
+                tracing::info!("{name}-{index} restarts at offset {start}, its leader's log start offset");
+            }
+        }
+        self.handle_follower_result(key, result);
+    }
+
+    /// Storage has made a truncation durable.
+    pub(in crate::partition) fn handle_truncated(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let bounds = self.store.offsets(partition.log);
+        let log_end = Offset(bounds.end);
+        log_lost_records(partition, key.index, log_end);
+
+        if !marks::planted!("follower: remember batches that were cut") {
+            partition.truncate_derived_state(log_end);
+        }
+        partition.positions.reload(bounds);
+        partition.status.finish_truncation(log_end);
+        self.store.mark_replicated(partition.log);
+        partition.update_replication_hold(&mut self.store);
+
+        // An observer is a leader, so its own followers must learn of the truncation.
+        if let Some(observer) = partition.region.observer_mut() {
+            observer.handle_truncation();
+            self.wake_delayed_fetches(key);
+        }
+
+        // The replica may have been elected meanwhile. Nothing was appended, so only a coordinator's replay can be waiting.
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        for waiter in partition.purgatory.take_waiters() {
+            self.complete_waiter(key, waiter);
+        }
+        self.progressed_followers.insert(key);
+        self.maybe_advance_high_watermark(key);
+    }
+}
+
+fn describe_divergence<S: Storage>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    common_epoch: LeaderEpoch,
+    offset: Offset,
+) -> Divergence {
+    let (positions, metadata) = (&partition.positions, &partition.metadata);
+    // In a compacted topic, a pass that is still running may cover any committed record.
+    let compactable_end = if partition.rules.keys_required { positions.high_watermark() } else { Offset(0) };
+    Divergence {
+        offset,
+        common_epoch,
+        last_epoch: partition.last_epoch(store),
+        log_start: positions.log_start(),
+        high_watermark: positions.high_watermark(),
+        compacted_end: Offset(store.first_dirty_offset(partition.log)).max(compactable_end),
+        unverified_end: (partition.status.condition() != Condition::Verified).then_some(positions.recovered_end()),
+        splits_aborted_transaction: !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),
+        has_followed_region: metadata.has_followed_region(),
+        is_read_only: partition.region.is_read_only(),
+        can_set_aside: metadata.can_set_aside(),
+        allows_unclean_election: metadata.allows_unclean_election(),
+    }
+}
+
+/// Makes the truncation that was just requested keep the records from offset `from` on in a stray directory. Returns their number.
+fn preserve_tail<S: Storage>(store: &mut S, partition: &Partition<S::Chunk>, index: i32, from: Offset) -> u64 {
+    let (from, log_end) = (from.max(partition.positions.local_start()), partition.positions.log_end());
+    let cause = if from < partition.positions.high_watermark() { Cause::Lost } else { Cause::Uncommitted };
+    let label = partition.stray_label(store, cause, from);
+    store.set_stray_label(partition.log, label);
+
+    let Some(directory) = (from < log_end).then(|| store.preserve_truncated(partition.log)).flatten() else { return 0 };
+    tracing::warn!(
+        "{}-{index}: the leader lacks the records {from} to {}, which may have been acknowledged. They are set aside in {directory}",
+        partition.name,
+        log_end.0 - 1
+    );
+    log_end.0.abs_diff(from.0)
+}
+
+/// Logs the committed records, if any, that a truncation to `log_end` has removed.
+fn log_lost_records<C>(partition: &Partition<C>, index: i32, log_end: Offset) {
+    if log_end >= partition.positions.high_watermark() {
+        return;
+    }
+    let (name, last) = (&partition.name, partition.positions.high_watermark().0 - 1);
+    if partition.region.is_read_only() {
+        tracing::warn!(
+            "{name}-{index}: the records {log_end} to {last} are truncated, to resume replication from the other region"
+        );
+    } else {
+        tracing::error!(
+            "{name}-{index}: the records {log_end} to {last} were committed, and the leader lacks them: they are lost"
+        );
+    }
+}

@@ -15,7 +15,7 @@
 //! is already lowered, whereas the other offsets still describe the old log.
 
 use crate::io::Offset;
-use crate::store::{LogBounds, LogOffsets};
+use log_types::{LogBounds, LogOffsets};
 
 /// The broker's copy of a log's offsets. It follows the broker's appends and storage's events, so requests need not query storage.
 #[derive(Clone, Copy, Debug)]

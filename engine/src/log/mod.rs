@@ -11,7 +11,7 @@
 //! | `set` | [`LogSet`]: takes the owner's commands, submits the I/O, and reports [`LogEvent`]s |
 //! | `recovery` | Startup: replays the journal, scans segments, and truncates torn tails |
 //! | `maintenance` | Retention, compaction, scrubbing, repair, and moves between log directories |
-//! | `state` | One open log: its offsets, segments and health |
+//! | `state` | One open log: its offsets, segments and status |
 //! | `read` | Fetches from segment files, with read-ahead and caches |
 //! | `device` | What the shards share of a disk: its journal, I/O budgets and free space |
 //! | `write` | The tail cache, the commit policy, segment writers and the journal |
@@ -55,8 +55,9 @@ mod device;
 
 mod read;
 
-mod maintenance;
 mod state;
+
+mod maintenance;
 
 mod recovery;
 
@@ -87,6 +88,9 @@ pub use format::index::{IndexEntry, SegmentIndex};
 pub use format::scan::Stop;
 pub use kafka::checksum_files::{TopicSeal, open_copy, seal_copy};
 pub use kafka::text_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
+pub use log_types::CompactionTerms;
+pub use maintenance::compact::cleaner::CompactionPace;
+pub use maintenance::relocate::{FutureLog, RelocateError};
 pub use maintenance::repair::lost_markers::KnownTransactions;
 pub use maintenance::repair::{RepairError, RepairEvent, RepairPolicy};
 pub use offline::accept_loss::accept_loss;
@@ -99,9 +103,7 @@ pub use recovery::{
     Action, CheckpointedLog, DataDir, DataDirError, FoundLog, RecoverError, RecoveredLog, Repair, recover,
     scan_data_dir, settle_moves,
 };
-pub use set::{
-    CompactionPace, CompactionTerms, DiskWork, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError,
-};
+pub use set::{DiskWork, LogSet, ShardDir, Shutdown, ShutdownError};
 pub use shortage::Shortage;
 
 #[doc(hidden)]

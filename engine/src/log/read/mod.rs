@@ -9,4 +9,5 @@ pub(crate) mod index_cache;
 pub(crate) mod read_ahead;
 pub(crate) mod read_cache;
 pub(crate) mod reader;
+pub(crate) mod segment_caches;
 pub(crate) mod suspects;

@@ -25,7 +25,7 @@ pub use moves::settle_moves;
 pub use table::Action;
 pub(crate) use table::{Observed, decide, reason_of};
 
-use crate::log::config::{LogConfig, LogName};
+use crate::log::config::{LogConfig, LogId, LogName};
 use crate::log::damage::Damage;
 use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::disk::{file_ops, names};
@@ -34,7 +34,7 @@ use crate::log::format::envelope::{self, Kind};
 use crate::log::format::epochs::Epochs;
 use crate::log::format::index::SegmentIndex;
 use crate::log::limits::STATE_BYTES_MAX;
-use crate::log::state::{Health, Log, Segment, SegmentIndexState};
+use crate::log::state::{Integrity, Log, LogStatus, Positions, Segment, SegmentIndexState, Snapshots};
 use crate::log::write::writer::{BatchEnd, SegmentWriter};
 use crate::shard::Io;
 use crate::time::Wall;
@@ -360,22 +360,22 @@ impl RecoveredLog {
         self.mark.first_dirty.min(self.end)
     }
 
-    pub(crate) fn into_log(self, config: LogConfig) -> Log {
-        let mut log = Log::new(self.name, self.uid, self.partition, config, self.start);
-        log.end = self.end;
-        log.durable = self.end;
+    pub(crate) fn into_log(self, id: LogId, config: LogConfig) -> Log {
+        let mut log = Log::new(id, self.name, self.uid, self.partition, config, self.start);
+        log.positions = Positions::new(self.start, self.end);
         log.epochs = self.epochs;
-        log.has_folder = true;
-        log.snapshots = self.snapshots;
-        log.damaged = self.read_only;
-        log.recovered_with = self.hints;
-        log.unreadable = self.unreadable;
-        log.is_adopted = !self.is_native;
-        log.is_linked = self.is_linked;
-        log.compaction.mark = CleanerCheckpoint { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
+        (log.dir.exists, log.dir.is_adopted, log.dir.is_symlink) = (true, !self.is_native, self.is_linked);
+        log.snapshots = Snapshots::recovered(self.snapshots);
+        log.cleaner_checkpoint = CleanerCheckpoint { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
         if self.read_only {
-            log.health = Health::Fenced;
+            log.status = LogStatus::Fenced;
+            log.integrity = match self.hints {
+                Some(hints) => Integrity::Repairable(hints),
+                None if self.unreadable => Integrity::Unreadable,
+                None => Integrity::ReadOnly,
+            };
         }
+
         let last = self.found.len().saturating_sub(1);
         log.segments.reserve_exact(self.found.len());
         log.writers.reserve_exact(self.found.len().min(1));
@@ -388,7 +388,7 @@ impl RecoveredLog {
             let mut segment = Segment {
                 path: found.path,
                 is_sealed: at != last,
-                is_native: self.is_native,
+                is_recyclable: self.is_native,
                 damage: Rc::new(RefCell::new(damage)),
                 ..Segment::new(&log.name.dir, Rc::new(found.index), created)
             };

@@ -1,149 +1,182 @@
-//! Writing the durable-offset checkpoint, a file a shard and data folder.
+//! Writes the checkpoints that record each log's start offset and recovery point: one file for each shard and log directory.
+//!
+//! They are the counterpart of Kafka's `log-start-offset-checkpoint` and `recovery-point-offset-checkpoint`. A checkpoint's
+//! contents are captured when its job is created, and the jobs of a directory write in that order.
 
 use super::LogSet;
 use super::dirs::DirState;
 use crate::log::config::LogId;
 use crate::log::disk::checkpoint_writer::{CheckpointJob, SharedCheckpoint};
 use crate::log::disk::{file_ops, names};
-use crate::log::format::checkpoint::{CheckpointEntry, CheckpointFile};
+use crate::log::format::checkpoint::CheckpointFile;
 use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
-use crate::log::state::{Health, Log};
-use std::path::{Path, PathBuf};
+use crate::log::state::{Integrity, Log, LogStatus};
+use crate::shard::{Class, Io};
+use crate::time::Mono;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// The state of one log directory's checkpoint.
+pub(super) struct DirCheckpoint {
+    /// When the next periodic checkpoint is due; `None` while nothing has changed.
+    due_at: Option<Mono>,
+    /// Shared with the task that writes it.
+    periodic: Rc<PeriodicWrite>,
+    /// Admits one writer of the file at a time, in the order of their arrival.
+    lock: Class,
+    /// The newest checkpoint, if segment removals wait for it. Later removals join it until it is being written.
+    for_removals: Cell<Option<SharedCheckpoint>>,
+}
+
+#[derive(Default)]
+struct PeriodicWrite {
+    is_running: Cell<bool>,
+    has_failed: Cell<bool>,
+}
+
+impl DirCheckpoint {
+    pub(super) fn new(io: &Io) -> DirCheckpoint {
+        DirCheckpoint { due_at: None, periodic: Rc::default(), lock: Class::new(io, 1), for_removals: Cell::default() }
+    }
+
+    /// Schedules a checkpoint for the time `at`, unless one is scheduled already.
+    pub(super) fn schedule(&mut self, at: Mono) {
+        self.due_at.get_or_insert(at);
+    }
+
+    pub(super) fn schedule_now(&mut self, now: Mono) {
+        self.due_at = Some(now);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.due_at.filter(|_| !self.is_writing())
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.periodic.is_running.get()
+    }
+
+    /// Whether the last periodic checkpoint has failed, and its retry has not started.
+    pub(super) fn needs_retry(&self) -> bool {
+        self.periodic.has_failed.get() && !self.is_writing()
+    }
+}
+
 impl LogSet {
-    /// What [`LogSet::set_missing_start`] was last given, until the log's start moves.
-    pub fn missing_start(&self, id: LogId) -> Option<i64> {
-        self.log(id)?.missing_start
-    }
-
-    /// Has checkpoints keep a start whose segments are missing, so that the next recovery misses them too. `None` accepts their loss.
-    pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
-        let Some(log) = self.log_mut(id) else { return };
-        assert!(start.is_none_or(|start| start < log.start), "{start:?} is not below the log's start {}", log.start);
-        if start.unwrap_or(log.start) > log.intended_start() {
-            self.note_rising_start(id);
+    /// Includes a change of the log's offsets in the next periodic checkpoint.
+    pub(super) fn schedule_checkpoint(&mut self, id: LogId) {
+        if let Some(log) = self.logs.get_any(id) {
+            self.dirs[log.dir.log_dir].checkpoint.schedule(self.now.plus_millis(self.limits.checkpoint_ms));
         }
-        self.log_mut(id).into_iter().for_each(|log| log.missing_start = start);
-        self.note_checkpoint(id);
     }
 
-    /// The log's durable offset or start changed.
-    pub(super) fn note_checkpoint(&mut self, id: LogId) {
-        let Some(dir) = self.any_log_mut(id).map(|log| log.dir) else { return };
-        self.dirs[dir].checkpoint_at.get_or_insert(self.now.plus_millis(self.limits.checkpoint_ms));
+    /// Has the log's checkpoint written in the next pump.
+    pub(super) fn schedule_checkpoint_now(&mut self, id: LogId) {
+        if let Some(log) = self.logs.get_any(id) {
+            self.dirs[log.dir.log_dir].checkpoint.schedule_now(self.now);
+        }
     }
 
-    /// As [`LogSet::note_checkpoint`] for a log that the caller holds.
-    pub(super) fn note_checkpoint_of(&mut self, log: &Log) {
-        self.dirs[log.dir].checkpoint_at.get_or_insert_with(|| self.now.plus_millis(self.limits.checkpoint_ms));
-    }
-
-    /// The change should not wait.
-    pub(super) fn checkpoint_now(&mut self, id: LogId) {
-        let Some(dir) = self.any_log_mut(id).map(|log| log.dir) else { return };
-        self.dirs[dir].checkpoint_at = Some(self.now);
-    }
-
-    /// Starts every checkpoint that is due.
-    pub(super) fn write_checkpoints(&mut self) {
-        self.take_written_starts();
-        if self.closing.get() {
-            // The clean stop writes the last one; two that replace the same file would tear it.
-            self.dirs.iter_mut().for_each(|dir| dir.checkpoint_at = None);
+    pub(super) fn write_due_checkpoints(&mut self) {
+        self.starts.apply_checkpointed(&self.logs);
+        if self.is_closing.get() {
+            // The shutdown writes the last checkpoint, which no other may overwrite.
+            self.dirs.iter_mut().for_each(|dir| dir.checkpoint.due_at = None);
             return;
         }
-        let retry_ms =
-            self.limits.checkpoint_ms.min(if self.starts.are_pending() { SHORTAGE_RETRY_MS } else { u64::MAX });
-        for dir in self.dirs.iter_mut().filter(|dir| dir.checkpoint_failed.get() && !dir.checkpointing.get()) {
-            dir.checkpoint_at.get_or_insert(self.now.plus_millis(retry_ms));
+
+        // DeleteRecords waits for a checkpoint, so a failed one is then retried sooner.
+        let retry_ms = self.limits.checkpoint_ms.min(if self.starts.is_empty() { u64::MAX } else { SHORTAGE_RETRY_MS });
+        for dir in self.dirs.iter_mut().filter(|dir| dir.checkpoint.needs_retry()) {
+            dir.checkpoint.schedule(self.now.plus_millis(retry_ms));
         }
-        let due = |dir: &&DirState| dir.checkpoint_at.is_some_and(|at| at <= self.now) && !dir.checkpointing.get();
-        let due: Vec<_> = self.dirs.iter().filter(due).map(|dir| dir.path.clone()).collect();
-        for data in due {
-            self.write_checkpoint(data);
+
+        let is_due = |dir: &&DirState| dir.checkpoint.deadline().is_some_and(|at| at <= self.now);
+        for index in Vec::from_iter(self.dirs.iter().filter(is_due).map(|dir| dir.index)) {
+            self.start_periodic_checkpoint(index);
         }
     }
 
-    fn write_checkpoint(&mut self, data: PathBuf) {
-        let Some(job) = self.checkpoint_job(&data, None, false) else { return };
-        let markers = self.take_obsolete_markers(&data);
-        let Some(dir) = self.dirs.find_mut(&data) else { return };
-        dir.checkpoint_at = None;
-        dir.checkpointing.set(true);
-        let (flag, failed) = (Rc::clone(&dir.checkpointing), Rc::clone(&dir.checkpoint_failed));
-        let (starts, written_starts) = (self.pending_starts(&data), Rc::clone(&self.starts.written));
+    fn start_periodic_checkpoint(&mut self, index: usize) {
+        let job = self.checkpoint_job(index, None);
+        let dir = &mut self.dirs[index];
+        let markers = dir.take_obsolete_markers(&self.logs);
+        dir.checkpoint.due_at = None;
+        dir.checkpoint.periodic.is_running.set(true);
+
+        let (state, data) = (Rc::clone(&dir.checkpoint.periodic), dir.path.clone());
+        let starts = self.capture_pending_starts(index);
         let (io, descriptors) = (self.io.clone(), Arc::clone(self.devices.descriptors()));
         self.io.spawn(async move {
             let written = job.run(&io).await;
             match &written {
-                Ok(()) => written_starts.borrow_mut().extend(starts),
+                Ok(()) => starts.report_durable(),
                 Err(error) if Shortage::of(error) == Some(Shortage::Files) => descriptors.request(),
                 Err(_) => {}
             }
             for marker in markers.iter().filter(|_| written.is_ok()) {
-                // One that stays is removed after the next start.
+                // If this fails, the marker is removed after the next startup.
                 let _ = file_ops::unlink(&io, marker).await;
             }
-            // Said once, however often it is tried.
-            let had_failed = failed.replace(written.is_err());
+
+            // Only the first of several consecutive failures is logged.
+            let had_failed = state.has_failed.replace(written.is_err());
             if let Err(error) = written
                 && !had_failed
             {
                 tracing::warn!(data = %data.display(), %error, "checkpoint not written, will retry: until then, log recovery after a crash takes longer");
             }
-            flag.set(false);
+            state.is_running.set(false);
         });
     }
 
-    /// The checkpoint as of now, with the log that the caller holds. `clean` when nothing but it is left to do.
-    pub(super) fn checkpoint_job(&self, data: &Path, held: Option<&Log>, clean: bool) -> Option<CheckpointJob> {
-        let dir = self.dirs.find(data)?;
-        // An earlier checkpoint must not become newer than this one, which is written after it.
-        dir.removal_checkpoint.take();
-        Some(CheckpointJob {
-            lock: dir.lock.clone(),
-            data: data.to_owned(),
-            path: names::checkpoint(data, self.shard),
-            bytes: self.encode_checkpoint(data, held, clean),
-        })
+    /// Captures a checkpoint of the log directory `index`. `taken` is a log that is [out of its slot](crate::log::state::Logs::take).
+    pub(super) fn checkpoint_job(&self, index: usize, taken: Option<&Log>) -> CheckpointJob {
+        self.capture_checkpoint(&self.dirs[index], taken, false)
     }
 
-    /// The checkpoint that a removal from `log` waits for. Each has an entry per log, so only one is kept waiting.
-    pub(super) fn removal_checkpoint(&self, log: &Log) -> Option<SharedCheckpoint> {
-        let dir = &self.dirs[log.dir];
-        let waiting = dir.removal_checkpoint.take();
-        let job = self.checkpoint_job(&dir.path, Some(log), false)?;
+    /// Captures the last checkpoint of a clean shutdown, which lets the next startup skip log recovery.
+    pub(super) fn clean_checkpoint_job(&self, dir: &DirState) -> CheckpointJob {
+        self.capture_checkpoint(dir, None, true)
+    }
+
+    /// The checkpoint that a removal of segments from `taken` waits for. A checkpoint has an entry for every log, so all waiting
+    /// removals share one.
+    pub(super) fn removal_checkpoint(&self, taken: &Log) -> SharedCheckpoint {
+        let dir = &self.dirs[taken.dir.log_dir];
+        let waiting = dir.checkpoint.for_removals.take();
+        let job = self.checkpoint_job(dir.index, Some(taken));
         let shared = match waiting {
             Some(waiting) => waiting.update(job).map_or_else(|job| SharedCheckpoint::new(&self.io, job), |()| waiting),
             None => SharedCheckpoint::new(&self.io, job),
         };
-        dir.removal_checkpoint.set(Some(shared.clone()));
-        Some(shared)
+        dir.checkpoint.for_removals.set(Some(shared.clone()));
+        shared
     }
 
-    fn encode_checkpoint(&self, data: &Path, held: Option<&Log>, clean: bool) -> Vec<u8> {
-        // A log that is deleted is there until its folder has another name; without its entry an older checkpoint would
-        // speak for it.
-        let is_gone =
-            |log: &Log| matches!(log.health, Health::Deleting { .. }) && !self.leaving.contains(&log.name.dir);
-        // For a log that could not be read, an older checkpoint must go on speaking.
-        let is_due = |log: &Log| matches!(log.health, Health::Switching { started: true });
-        let arrives = |log: &Log| is_due(log) && log.relocation.as_ref().is_some_and(|moving| moving.goal() == data);
-        let here = |log: &&Log| (log.name.data_dir() == data || arrives(log)) && !is_gone(log) && !log.unreadable;
-        let entry = |log: &Log| {
-            let (start, durable) = log.promise(clean);
-            let durable =
-                if marks::planted!("engine: the checkpoint promises the log's end") { log.end } else { durable };
-            let active_bytes = if clean { log.segments.back().map_or(0, |active| active.bytes) } else { 0 };
-            let header_proof = log.header_proof(durable);
-            CheckpointEntry { uid: log.uid, partition: log.partition, start, durable, active_bytes, header_proof }
-        };
-        let logs = self.logs.iter().filter_map(Option::as_deref).chain(held);
-        let entries = logs.filter(here).map(entry).collect();
-        let incarnation = self.dirs.find(data).map_or(0, |dir| dir.incarnation);
-        CheckpointFile { incarnation, clean, entries }.to_file()
+    fn capture_checkpoint(&self, dir: &DirState, taken: Option<&Log>, is_clean: bool) -> CheckpointJob {
+        // The waiting checkpoint is written before this one, so it must no longer be updated with newer contents.
+        dir.checkpoint.for_removals.take();
+
+        let logs = self.logs.iter().chain(taken).filter(|log| self.belongs_in_checkpoint(log, dir));
+        let entries = logs.map(|log| log.checkpoint_entry(is_clean)).collect();
+        CheckpointJob {
+            lock: dir.checkpoint.lock.clone(),
+            data: dir.path.clone(),
+            path: names::checkpoint(&dir.path, self.shard),
+            bytes: CheckpointFile { incarnation: dir.incarnation, clean: is_clean, entries }.to_file(),
+        }
+    }
+
+    /// Recovery uses the newest checkpoint that has an entry for a log, so leaving a log out keeps an older entry in force.
+    fn belongs_in_checkpoint(&self, log: &Log, dir: &DirState) -> bool {
+        let is_arriving = matches!(log.status, LogStatus::Switching { is_started: true })
+            && self.jobs.relocator.destination(log.id) == Some(dir.path.as_path());
+        // Until a deleted log's directory is renamed, a crash would bring the log back.
+        let is_gone = log.status.is_deleting() && !self.deletions.occupies(&log.name.dir);
+        let is_unreadable = matches!(log.integrity, Integrity::Unreadable);
+        (log.name.data_dir() == dir.path || is_arriving) && !is_gone && !is_unreadable
     }
 }

@@ -1,60 +1,62 @@
-//! Applies the [commit policy](crate::log::write::policy) to a log: describes its load, and carries out the plan.
+//! Decides how a log's appended batches become durable: in the journal, where many logs share a flush, or directly in their
+//! segment. It describes the log's load to the [commit policy](crate::log::write::policy), and carries out the plan.
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::state::{Health, Log};
+use crate::log::state::Log;
 use crate::log::write::policy::{JournalAccess, Linger, Load, Plan, Wait};
 use crate::log::write::writer::{CreationState, SegmentWriter};
 use std::time::Duration;
 
 impl LogSet {
-    /// Decides how what was appended becomes durable.
-    pub(super) fn route(&mut self, id: LogId, log: &mut Log) {
-        let is_serving = !self.closing.get() && matches!(log.health, Health::Good);
+    /// Assigns the batches that were appended since the last commit to the journal or to a direct write, or lets them wait.
+    pub(super) fn plan_commit(&mut self, log: &mut Log) {
+        // Only the active segment of an online log has a choice. Anything else has to reach its file soon.
+        let may_choose = log.status.is_online() && !self.is_closing.get();
         let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
         older.iter_mut().for_each(SegmentWriter::commit_directly);
-        if !is_serving || writer.is_rolled {
+        if !may_choose || writer.is_rolled {
             return writer.commit_directly();
         }
+
         match writer.unplanned_bytes() {
             0 => return,
-            // Only its file shows whether a segment can use the journal.
+            // Whether a segment can use the journal depends on its file, which is not allocated yet.
             _ if writer.creation == CreationState::Absent => return,
-            // Earlier batches wait for a direct write, which can take these along.
+            // Earlier batches are waiting for a direct write, which can include these.
             bytes if bytes < writer.waiting_bytes() => return writer.commit_directly(),
             _ => {}
         }
 
-        debug_assert_eq!(
-            self.dirs[log.dir].path,
-            log.name.data_dir(),
-            "only this directory's journal is replayed into the log"
-        );
-        let load = self.load_of(log);
+        let load = self.describe_load(log);
         let plan = self.policy.plan(&load);
         self.stats.count(plan);
+
+        let dir = &mut self.dirs[log.dir.log_dir];
+        debug_assert_eq!(dir.path, log.name.data_dir(), "only this directory's journal is replayed into the log");
         match plan {
-            Plan::Journal => self.dirs[log.dir].journal.add(id, log),
+            Plan::Journal => dir.journal.add_batches(log),
             Plan::Direct | Plan::Cache => log.writers.iter_mut().for_each(SegmentWriter::commit_directly),
-            Plan::Wait(Wait::Batches(until)) => _ = self.timers.insert((until, id)),
-            Plan::Wait(Wait::Journal) => self.dirs[log.dir].journal.enqueue(id, log),
-            Plan::Wait(Wait::WriteBack) => self.dirs[log.dir].write_backs.block(id, log),
-            // The completion drives the log again.
+            Plan::Wait(Wait::Batches(until)) => self.run_queue.push_at(until, log.id),
+            Plan::Wait(Wait::Journal) => dir.journal.wait_for_room(log),
+            Plan::Wait(Wait::WriteBack) => dir.write_backs.block(log),
+            // The completion of that operation queues the log again.
             Plan::Wait(Wait::Commit | Wait::Allocation) => {}
         }
 
+        // A journal is created on demand, once enough commits would have used one.
         let with_journal = Load { journal: JournalAccess::Open, ..load };
-        if plan == Plan::Direct && log.may_journal() && self.policy.plan(&with_journal) == Plan::Journal {
-            self.count_small_commit(log.dir);
+        if plan == Plan::Direct && may_use_journal(log) && self.policy.plan(&with_journal) == Plan::Journal {
+            self.count_small_commit(log.dir.log_dir);
         }
     }
 
-    fn load_of(&self, log: &Log) -> Load {
+    fn describe_load(&self, log: &Log) -> Load {
         let Some(writer) = log.writers.back() else { unreachable!("a log with waiting batches has a writer") };
-        let (dir, waiting_bytes) = (&self.dirs[log.dir], writer.waiting_bytes());
-        let journal = match log.may_journal() && dir.journal.takes(waiting_bytes) {
+        let (dir, waiting_bytes) = (&self.dirs[log.dir.log_dir], writer.waiting_bytes());
+        let journal = match may_use_journal(log) && dir.journal.accepts(waiting_bytes) {
             false => JournalAccess::Closed,
-            // A file grows only once it has its name.
+            // A new segment needs a creation record, and its file cannot grow until its name is durable.
             true if writer.creation == CreationState::Allocated
                 && (writer.needs_allocation() || !dir.journal.status.takes_creations) =>
             {
@@ -67,30 +69,28 @@ impl LogSet {
         Load {
             durability: log.config.durability,
             waiting_bytes,
-            is_committing: writer.outstanding_bytes(log.flushes()) > waiting_bytes,
-            bytes_per_s: log.rate.momentary_bytes_per_s(self.now),
+            is_committing: writer.outstanding_bytes(log.needs_fsync()) > waiting_bytes,
+            bytes_per_s: log.activity.rate.momentary_bytes_per_s(self.now),
             journal,
-            is_cache_full: log.is_cached() && dir.is_cache_full(),
-            lingers_until: log.linger.waits_until(self.now, || writer.waiting_batches()),
+            is_cache_full: log.uses_page_cache() && dir.is_cache_full(),
+            lingers_until: log.activity.linger.waits_until(self.now, || writer.waiting_batches()),
         }
     }
 
-    /// A commit of the log has ended, and is not acknowledged yet.
-    pub(super) fn commit_ended(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
-        let Some(log) = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut) else { return };
+    /// A commit has completed, and is about to be acknowledged. On a busy log, the next commit [lingers](Linger) for the batches
+    /// that producers send in response.
+    pub(super) fn linger_after_commit(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
+        let Some(log) = self.logs.get_any_mut(id) else { return };
         let Some(writer) = log.writers.back() else { return };
-        if self.policy.should_linger(writer.unacknowledged_bytes(), log.rate.momentary_bytes_per_s(self.now)) {
-            log.linger = Linger::after_commit(self.io.now(), latency(), writer.unacknowledged_batches());
+        let bytes_per_s = log.activity.rate.momentary_bytes_per_s(self.now);
+        if self.policy.should_linger(writer.unacknowledged_bytes(), bytes_per_s) {
+            log.activity.linger = Linger::after_commit(self.io.now(), latency(), writer.unacknowledged_batches());
         }
     }
 }
 
-impl Log {
-    /// Write-back must not run out of space, so a file system that cannot preallocate gets no journal. Nor does a recycled file: its
-    /// stale batches would follow the replayed ones.
-    fn may_journal(&self) -> bool {
-        self.config.may_journal
-            && !self.lacks_fallocate
-            && self.writers.back().is_some_and(|writer| !writer.is_recycled)
-    }
+/// The write-back of journaled batches must not run out of space, which only preallocation guarantees. A recycled file is
+/// excluded because, after a replay, its old batches would directly follow the replayed ones.
+fn may_use_journal(log: &Log) -> bool {
+    log.config.may_journal && !log.dir.lacks_fallocate && log.writers.back().is_some_and(|writer| !writer.is_recycled)
 }

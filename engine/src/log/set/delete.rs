@@ -1,193 +1,205 @@
-//! Deleting a whole log: its folder gets Kafka's `-delete` name at once and goes after the delay.
+//! Deletes a whole log. As in Kafka, its directory is renamed with a `-delete` suffix first, and removed after a delay.
+//!
+//! [`DeletionStep`] lists the steps. A new log of the same name may be created at once, but touches no file until the rename.
 
 use super::LogSet;
 use super::journal::Confirmation;
-use super::outcome::Result;
+use super::tasks::LogOutcome;
 use crate::log::config::LogId;
 use crate::log::dirs::partition_dir;
 use crate::log::dirs::strays::{self, StrayLabel};
 use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
 use crate::log::limits::{RENAME_BACKOFF_MS, SHORTAGE_RETRY_MS};
-use crate::log::state::{Health, Leaves, Log};
-use crate::log::write::writer::SegmentWriter;
+use crate::log::state::{DeletionStep, Disposal, Log, LogStatus};
 use crate::shard::Io;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The logs that are out of service and still have their folders' names. Several in a row may have had the same.
+/// The deleted logs whose directories are not renamed yet. Several of them may have the same name.
 #[derive(Default)]
-pub(super) struct Leaving {
-    pub(super) folders: BTreeSet<(PathBuf, LogId)>,
+pub(super) struct Deletions {
+    dirs: BTreeSet<(PathBuf, LogId)>,
     /// By topic id and partition.
     partitions: BTreeSet<([u8; 16], i32, LogId)>,
 }
 
-impl Leaving {
-    pub(super) fn contains(&self, dir: &Path) -> bool {
-        !self.folders.is_empty()
-            && self.folders.range((dir.to_owned(), LogId(0))..).next().is_some_and(|it| it.0 == dir)
+impl Deletions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.dirs.is_empty()
     }
 
-    /// Whether one of them has the name of `log`, or is the same partition in another data folder.
-    pub(super) fn holds_up(&self, log: &Log) -> bool {
-        let of = |id| (log.uid, log.partition, LogId(id));
-        self.contains(&log.name.dir) || self.partitions.range(of(0)..=of(u32::MAX)).next().is_some()
+    /// Whether a deleted log still has the partition directory `dir`.
+    pub(super) fn occupies(&self, dir: &Path) -> bool {
+        !self.is_empty() && self.dirs.range((dir.to_owned(), LogId(0))..).next().is_some_and(|(found, _)| found == dir)
+    }
+
+    /// Whether a deleted log has the directory of `log`, or is the same partition in another log directory.
+    pub(super) fn has_predecessor(&self, log: &Log) -> bool {
+        let key = |id| (log.topic_id, log.partition, LogId(id));
+        self.occupies(&log.name.dir) || self.partitions.range(key(0)..=key(u32::MAX)).next().is_some()
+    }
+
+    /// A deleted log has been moved from `old_dir` to another log directory.
+    pub(super) fn record_move(&mut self, log: &Log, old_dir: PathBuf) {
+        self.dirs.remove(&(old_dir, log.id));
+        self.dirs.insert((log.name.dir.clone(), log.id));
+    }
+
+    fn insert(&mut self, log: &Log) {
+        self.dirs.insert((log.name.dir.clone(), log.id));
+        self.partitions.insert((log.topic_id, log.partition, log.id));
+    }
+
+    fn remove(&mut self, log: &Log) {
+        self.dirs.remove(&(log.name.dir.clone(), log.id));
+        self.partitions.remove(&(log.topic_id, log.partition, log.id));
     }
 }
 
 impl LogSet {
-    /// Takes the log out of service; `Deleted` follows once its files are gone, after the configured delay. A new log
-    /// may take the name at once.
+    /// Deletes the log. [`LogEvent::Deleted`] follows once its files are removed, after `file.delete.delay.ms`. A new log may take
+    /// its name at once.
     pub fn delete(&mut self, id: LogId) {
-        self.leave(id, Leaves::Deleted);
+        self.start_deletion(id, Disposal::Remove);
     }
 
-    /// Takes the log out of the set and its folder out of the way of another topic's: it gets Kafka's `-stray` name and stays.
+    /// Removes the log from the set, and keeps its directory with Kafka's `-stray` suffix. That frees its name for another topic.
     pub fn rename_to_stray(&mut self, id: LogId) {
-        self.leave(id, Leaves::Aside);
+        self.start_deletion(id, Disposal::KeepAsStray);
     }
 
-    /// Puts `label` into the names of the `-stray` directories that are made of the log from now on.
+    /// Puts `label` into the names of the `-stray` directories that are created for the log from now on.
     pub fn label_strays(&mut self, id: LogId, label: StrayLabel) {
-        if let Some(log) = self.log_mut(id) {
-            log.stray_label = Some(label);
+        if let Some(log) = self.logs.get_mut(id) {
+            log.dir.stray_label = Some(label);
         }
     }
 
-    /// Says that a log which was just made has the topic id and partition of an earlier one. Checkpoints and the journal know logs by
-    /// these alone, so it begins by being [emptied](LogSet::truncate_fully_and_start_at), which takes back all that they say.
+    /// Declares that a log that was just created has the topic id and partition of an earlier one.
+    ///
+    /// Checkpoints and the journal identify logs by these alone. So the new log starts with a
+    /// [full truncation](LogSet::truncate_fully_and_start_at), which invalidates what they have of the earlier one.
     pub fn supersede(&mut self, id: LogId) {
-        let Some(log) = self.log_mut(id) else { return };
-        log.journal.holds = true;
-        let start = log.start;
-        assert!(self.truncate_fully_and_start_at(id, start).is_ok(), "a new log takes appends");
+        let Some(log) = self.logs.get_mut(id) else { return };
+        log.journal.may_have_records = true;
+        let start = log.positions.local_start();
+        assert!(self.truncate_fully_and_start_at(id, start).is_ok(), "a new log accepts appends");
     }
 
-    /// The topic id and partition of a log.
-    pub fn identity(&self, id: LogId) -> Option<([u8; 16], i32)> {
-        self.log(id).map(|log| (log.uid, log.partition))
+    fn start_deletion(&mut self, id: LogId, disposal: Disposal) {
+        let Some(log) = self.logs.get_mut(id) else { return };
+        log.status = LogStatus::Deleting { disposal, step: DeletionStep::AwaitingIo };
+        self.jobs.repairer.cancel(id);
+        self.jobs.cleaner.stop(id);
+
+        log.segments.iter().for_each(|segment| segment.is_live.set(false));
+        self.memory.discard_tail(log);
+        self.reads.segments.invalidate_log(id);
+        self.deletions.insert(log);
+        self.shortages.end(id);
+        self.run_queue.push(log);
     }
 
-    fn leave(&mut self, id: LogId, leaves: Leaves) {
-        let Some(log) = self.log_mut(id) else { return };
-        log.leaves = leaves;
-        log.repair = None;
-        log.health = Health::Deleting { started: false };
-        log.stop_compaction();
-        for segment in &log.segments {
-            segment.alive.set(false);
-        }
-        let (freed, dir) = (log.tail.reset(Vec::new()), log.name.dir.clone());
-        let unwritten: u64 = log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum();
-        let partition = (log.uid, log.partition, id);
-        self.held -= freed;
-        self.unwritten -= unwritten;
-        self.forget_cached(id);
-        self.leaving.folders.insert((dir, id));
-        self.leaving.partitions.insert(partition);
-        self.is_short_no_more(id);
-        self.mark_dirty(id);
-    }
-
-    /// Nothing is in flight any more.
-    pub(super) fn start_delete(&mut self, id: LogId, log: &mut Log) {
-        log.health = Health::Deleting { started: true };
+    /// The deleted log is quiescent. Removes its spare files and any future log, and renames its directory.
+    pub(super) fn rename_deleted_dir(&mut self, log: &mut Log, disposal: Disposal) {
+        log.status = LogStatus::Deleting { disposal, step: DeletionStep::Renaming };
         log.writers.clear();
-        let copy = log.relocation.take().map(|moving| moving.folder().to_owned());
-        let spares = log.take_spares();
-        let (io, from) = (self.io.clone(), log.name.dir.clone());
-        let (uid, partition) = (log.uid, log.partition);
-        let to = match log.leaves {
-            Leaves::Deleted => names::deleted_dir(&from, &uid),
-            Leaves::Aside => strays::new_path(&io, &from, log.stray_label),
+        let (future_dir, spares) = (self.jobs.relocator.abandon(log.id), log.spares.take_all());
+
+        let (io, from, topic_id, partition) = (self.io.clone(), log.name.dir.clone(), log.topic_id, log.partition);
+        let to = match disposal {
+            Disposal::Remove => names::deleted_dir(&from, &topic_id),
+            Disposal::KeepAsStray => strays::new_path(&io, &from, log.dir.stray_label),
         };
-        let vacating = self.devices.begin_rename();
-        self.start_on(id, log, async move {
-            if let Some(copy) = copy {
-                // What stays of it goes at the next start.
-                let _ = file_ops::remove_dir_all(&io, &copy).await;
+        let pending_rename = self.devices.begin_rename();
+        self.tasks.spawn_for(log, async move {
+            // The next startup removes whatever these leave.
+            if let Some(future_dir) = future_dir {
+                let _ = file_ops::remove_dir_all(&io, &future_dir).await;
             }
             for spare in spares {
-                // A start removes it.
                 let _ = file_ops::unlink(&io, &spare).await;
             }
-            // Until then its name is not free, and nobody else's.
-            let renamed = rename_folder(&io, (&from, &to), &uid, partition).await;
-            if renamed.is_err() {
-                // The name may be free and never become so durably.
-                std::mem::forget(vacating);
+
+            let result = rename_dir(&io, (&from, &to), &topic_id, partition).await;
+            if result.is_err() {
+                // The rename may have happened and may never become durable, so it stays pending until a restart.
+                std::mem::forget(pending_rename);
             }
-            Result::FolderRenamed(renamed)
+            LogOutcome::DirRenamed(result)
         });
     }
 
-    pub(super) fn folder_renamed(&mut self, id: LogId, result: io::Result<()>) {
-        let Some(log) = self.any_log_mut(id) else { return };
+    pub(super) fn handle_dir_renamed(&mut self, id: LogId, result: io::Result<()>) {
+        let Some(log) = self.logs.get_any_mut(id) else { return };
         if let Err(error) = &result {
             tracing::error!(folder = %log.name.dir.display(), %error, "cannot rename a removed log's directory: the next start retries");
         }
-        log.was_renamed = Some(result.is_ok());
-        // A confirmation may need the room that the log's own records take.
-        self.forget_in_journal(id);
+        let LogStatus::Deleting { step, .. } = &mut log.status else { unreachable!("a deletion is never undone") };
+        *step = DeletionStep::Renamed { is_ok: result.is_ok() };
+
+        // A confirmation record may need the journal space that the log's own records pin.
+        self.detach_from_journal(id);
     }
 
-    /// Once its directory is renamed and no replay can create it again, the log has left.
-    pub(super) fn finish_leaving(&mut self, id: LogId, log: &mut Log) {
-        let Some(was_renamed) = log.was_renamed else { return };
-        let confirmation = self.confirm_creation(id, log);
+    /// Frees the log's name once no replay of the journal could create its directory again, and starts the delayed removal.
+    pub(super) fn finish_deletion(&mut self, log: &mut Log, disposal: Disposal, is_renamed: bool) {
+        let dir = &mut self.dirs[log.dir.log_dir];
+        let confirmation = dir.confirm_creation(log);
         if confirmation == Confirmation::Pending {
             return;
         }
-        log.was_renamed = None;
-        if was_renamed && confirmation == Confirmation::Done && !log.may_lie_twice {
-            self.events.push_back(LogEvent::Left { id });
+        log.status = LogStatus::Deleting { disposal, step: DeletionStep::Removing };
+        if is_renamed && confirmation == Confirmation::Done && !log.dir.may_have_duplicate {
+            self.events.push_back(LogEvent::Left { id: log.id });
+        }
+        self.deletions.remove(log);
+        dir.checkpoint.schedule_now(self.now);
+
+        // A new log may have been waiting for the name.
+        let is_successor = |other: &&mut Log| {
+            let is_same_partition = (other.topic_id, other.partition) == (log.topic_id, log.partition);
+            (other.name.dir == log.name.dir || is_same_partition) && !other.status.is_deleting()
+        };
+        if let Some(successor) = self.logs.iter_mut().find(is_successor) {
+            self.run_queue.push(successor);
         }
 
-        let (dir, delay_ms) = (log.name.dir.clone(), log.config.file_delete_delay_ms);
-        let folder = Some(names::deleted_dir(&dir, &log.uid)).filter(|_| log.leaves == Leaves::Deleted);
-        let Log { uid, partition, .. } = *log;
-        self.leaving.folders.remove(&(dir.clone(), id));
-        self.leaving.partitions.remove(&(uid, partition, id));
-        self.dirs[log.dir].checkpoint_at = Some(self.now);
-        let waiting = |log: &&Log| {
-            (log.name.dir == dir || (log.uid, log.partition) == (uid, partition))
-                && !matches!(log.health, Health::Deleting { .. })
-        };
-        let successor = self.logs.iter().position(|log| log.as_deref().as_ref().is_some_and(waiting));
-        successor.into_iter().for_each(|at| self.mark_dirty(LogId(at as u32)));
-        let io = self.io.clone();
-        self.start_on(id, log, async move {
-            let Some(folder) = folder else { return Result::Deleted };
+        let (io, delay_ms) = (self.io.clone(), log.config.file_delete_delay_ms);
+        let deleted_dir = (disposal == Disposal::Remove).then(|| names::deleted_dir(&log.name.dir, &log.topic_id));
+        self.tasks.spawn_for(log, async move {
+            let Some(dir) = deleted_dir else { return LogOutcome::Deleted };
             io.sleep_until(io.now().plus_millis(delay_ms)).await;
-            let removed = file_ops::retry_on_shortage(&io, SHORTAGE_RETRY_MS, async || file_ops::remove_dir_all(&io, &folder).await);
-            if let Err(error) = removed.await {
-                tracing::warn!(folder = %folder.display(), %error, "a deleted log's directory is left for the next start");
+            let remove = async || file_ops::remove_dir_all(&io, &dir).await;
+            if let Err(error) = file_ops::retry_on_shortage(&io, SHORTAGE_RETRY_MS, remove).await {
+                tracing::warn!(folder = %dir.display(), %error, "a deleted log's directory is left for the next start");
             }
-            Result::Deleted
+            LogOutcome::Deleted
         });
     }
 
-    pub(super) fn deleted(&mut self, id: LogId) {
-        if self.logs.get_mut(id.0 as usize).and_then(Option::take).is_some() {
-            self.log_count -= 1;
-        }
+    pub(super) fn handle_deleted(&mut self, id: LogId) {
+        self.logs.remove(id);
+        self.jobs.forget_log(id);
         self.events.push_back(LogEvent::Deleted { id });
     }
 }
 
-/// Only if it is the log's: one that was never written has none, and another log may have the name by now.
-async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], partition: i32) -> io::Result<()> {
+/// Durably renames a partition directory, if it is this log's. A log that was never written has none, and another log may have
+/// the name by now.
+async fn rename_dir(io: &Io, (from, to): (&Path, &Path), topic_id: &[u8; 16], partition: i32) -> io::Result<()> {
     let rename = async || {
-        if !partition_dir::belongs_to(io, from, uid, partition).await? {
+        if !partition_dir::belongs_to(io, from, topic_id, partition).await? {
             return Ok(false);
         }
-        // The log may have been moved away from here and back a moment ago.
+        // The new name is taken if the log was recently moved away from this log directory and back.
         file_ops::remove_dir_all(io, to).await?;
         file_ops::rename(io, from, to).await.map(|()| true)
     };
     let attempt = || file_ops::retry_on_shortage(io, SHORTAGE_RETRY_MS, &rename);
+
     let (mut needs_flush, mut backoffs) = (attempt().await, RENAME_BACKOFF_MS.into_iter());
     while let (Err(Some(libc::EIO)), Some(ms)) =
         (needs_flush.as_ref().map_err(io::Error::raw_os_error), backoffs.next())

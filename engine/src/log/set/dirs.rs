@@ -1,14 +1,14 @@
-//! The log directories of a set. A log knows its own by index, which is cheaper than comparing paths.
+//! What a set keeps for each of its log directories. A log refers to its own by index, which is cheaper than comparing paths.
 
+use super::checkpoint::DirCheckpoint;
 use super::journal::ShardJournal;
 use super::markers::Marker;
 use super::preallocate::DirSpace;
 use super::write_back::ShardWriteBacks;
 use crate::log::device::DeviceHandle;
-use crate::log::disk::checkpoint_writer::SharedCheckpoint;
+use crate::log::maintenance::LogDirQueues;
 use crate::shard::{Class, Io};
 use crate::time::Mono;
-use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -16,33 +16,32 @@ use std::rc::Rc;
 /// Sorted by path.
 pub(super) struct Dirs(Vec<DirState>);
 
-/// What the set knows of a log directory.
+/// One log directory, as this shard uses it.
 pub(super) struct DirState {
+    /// Its index in [`Dirs`].
+    pub(super) index: usize,
     pub(super) path: PathBuf,
+    /// See [`ShardDir::incarnation`](super::ShardDir::incarnation).
     pub(super) incarnation: u64,
-    /// When the durable offsets are to be written; none while nothing changed.
-    pub(super) checkpoint_at: Option<Mono>,
-    pub(super) checkpointing: Rc<Cell<bool>>,
-    /// The last one could not be written, which was said once.
-    pub(super) checkpoint_failed: Rc<Cell<bool>>,
-    /// One writer of the checkpoint file at a time, in the order of what they wrote down.
-    pub(super) lock: Class,
-    /// The newest checkpoint, if removals wait for it. Later ones join it until it is written.
-    pub(super) removal_checkpoint: Cell<Option<SharedCheckpoint>>,
+    pub(super) checkpoint: DirCheckpoint,
     pub(super) markers: Vec<Marker>,
-    /// Checks and trims of segment files take one descriptor at a time, and do not wait for another disk.
-    pub(super) file_check: Class,
+    /// Checks and trims of segment files use one descriptor at a time, and do not wait for another disk.
+    pub(super) file_checks: Class,
+    /// The state that all shards share for this directory.
     pub(super) device: Rc<DeviceHandle>,
     pub(super) journal: ShardJournal,
     pub(super) write_backs: ShardWriteBacks,
     pub(super) space: DirSpace,
-    /// Tasks that belong to the directory and not to a log.
+    /// Running tasks that belong to the directory, not to one of its logs.
     pub(super) tasks: u32,
 }
 
 impl Dirs {
     pub(super) fn new(mut dirs: Vec<DirState>) -> Dirs {
         dirs.sort_by(|a, b| a.path.cmp(&b.path));
+        for (index, dir) in dirs.iter_mut().enumerate() {
+            dir.index = index;
+        }
         Dirs(dirs)
     }
 
@@ -50,13 +49,9 @@ impl Dirs {
         self.0.iter().find(|dir| dir.path == path)
     }
 
-    pub(super) fn find_mut(&mut self, path: &Path) -> Option<&mut DirState> {
-        self.0.iter_mut().find(|dir| dir.path == path)
-    }
-
     pub(super) fn index_of(&self, path: &Path) -> usize {
-        let index = self.0.iter().position(|dir| dir.path == path);
-        index.unwrap_or_else(|| panic!("{} is no log directory of this set", path.display()))
+        let Some(dir) = self.find(path) else { panic!("{} is no log directory of this set", path.display()) };
+        dir.index
     }
 }
 
@@ -75,17 +70,15 @@ impl DerefMut for Dirs {
 }
 
 impl DirState {
+    /// [`Dirs::new`] assigns the index.
     pub(super) fn new(io: &Io, path: PathBuf, incarnation: u64, device: DeviceHandle) -> DirState {
         DirState {
+            index: 0,
             path,
             incarnation,
-            checkpoint_at: None,
-            checkpointing: Rc::default(),
-            checkpoint_failed: Rc::default(),
-            lock: Class::new(io, 1),
-            removal_checkpoint: Cell::default(),
+            checkpoint: DirCheckpoint::new(io),
             markers: Vec::new(),
-            file_check: Class::new(io, 1),
+            file_checks: Class::new(io, 1),
             device: Rc::new(device),
             journal: ShardJournal::default(),
             write_backs: ShardWriteBacks::default(),
@@ -94,16 +87,18 @@ impl DirState {
         }
     }
 
+    /// The part of the directory that background jobs use.
+    pub(super) fn queues(&self) -> LogDirQueues {
+        let scheduler = self.device.scheduler().clone();
+        LogDirQueues { path: self.path.clone(), scheduler, file_checks: self.file_checks.clone() }
+    }
+
     /// When the directory needs the next pump.
     pub(super) fn deadline(&self, now: Mono) -> Option<Mono> {
-        if self.device.is_notified()
+        let has_work = self.device.is_notified()
             || self.journal.is_changed
             || self.journal.can_admit()
-            || self.write_backs.is_changed
-        {
-            return Some(now);
-        }
-        let checkpoint = self.checkpoint_at.filter(|_| !self.checkpointing.get());
-        checkpoint.into_iter().chain(self.journal.retry_at).min()
+            || self.write_backs.is_changed;
+        if has_work { Some(now) } else { self.checkpoint.deadline().into_iter().chain(self.journal.retry_at).min() }
     }
 }

@@ -1,12 +1,13 @@
-//! What happens when the disk fails, or the system is short of something.
+//! Handles I/O errors and resource shortages.
 //!
-//! A failed write or flush is never repeated: the kernel may have dropped the pages, and a second try would only look
-//! like a success. The log is fenced until a restart has read back what the device holds. A shortage (see [`Shortage`]) is
-//! different: nothing that was acknowledged is lost, so what could not be written is dropped, and appends resume once a file
-//! can be made again.
+//! A failed write or flush is never retried: the kernel may have dropped the pages, and a second attempt would only appear to
+//! succeed. The log is fenced until a restart has recovered it from disk.
+//!
+//! A [`Shortage`], such as a full disk, loses nothing that was acknowledged. The unwritten batches are truncated, and the log is
+//! suspended until a probe finds the resource available.
 
 use super::LogSet;
-use super::outcome::Result;
+use super::tasks::LogOutcome;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::disk::open_file::OpenFile;
@@ -14,22 +15,24 @@ use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
 use crate::log::limits::{FULL_RESERVE_BYTES, OPEN_TIMEOUT_MS, SHORTAGE_RETRY_MS};
 use crate::log::shortage::Shortage;
-use crate::log::state::{Cut, Health, Lack, Log};
-use crate::log::write::writer::SegmentWriter;
+use crate::log::state::{Log, LogStatus, ResourceNeed, TruncationCause};
 use crate::shard::Io;
+use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// What failed, where.
-pub(super) struct Trouble {
-    what: &'static str,
+/// A failed operation on a segment.
+pub(super) struct IoFailure {
+    /// Names the operation in the error message.
+    operation: &'static str,
+    /// The segment's base offset.
     base: i64,
     error: io::Error,
 }
 
-impl Trouble {
-    pub(super) fn at_segment(what: &'static str, base: i64, error: io::Error) -> Trouble {
-        Trouble { what, base, error }
+impl IoFailure {
+    pub(super) fn new(operation: &'static str, base: i64, error: io::Error) -> IoFailure {
+        IoFailure { operation, base, error }
     }
 
     fn shortage(&self) -> Option<Shortage> {
@@ -38,69 +41,30 @@ impl Trouble {
     }
 }
 
-impl LogSet {
-    /// Decides what an error means for the log.
-    pub(super) fn trouble(&mut self, id: LogId, trouble: Trouble) {
-        let Some(shortage) = trouble.shortage() else { return self.fence(id, &trouble) };
-        if shortage == Shortage::Files {
-            self.devices.descriptors().request();
-            self.give_back_files();
-        }
-        let Some(log) = self.any_log_mut(id) else { return };
-        // What the segment already holds needs no more space.
-        let unwritten =
-            log.writer_mut(trouble.base).map_or(0, |writer| writer.appended.saturating_sub(writer.written()));
-        let cutting = match log.health {
-            Health::Truncating { to, why: Cut::Asked, started: false } => Some(to),
-            Health::Switching { .. } => log.truncate_to,
-            _ => None,
-        };
-        if matches!(log.health, Health::Good | Health::Switching { started: false }) || cutting.is_some() {
-            LogSet::restart_relocation(log);
-            log.truncate_to = cutting;
-            let needed = match shortage {
-                Shortage::Room => unwritten,
-                Shortage::Files | Shortage::Memory => 0,
-            };
-            log.health = Health::Draining(Lack { shortage, needed });
-            let (dir, index) = (log.name.dir.clone(), log.dir);
-            self.tell_short(id, &dir, shortage, &trouble.error);
-            if shortage == Shortage::Room {
-                self.request_release(index);
-            }
-        }
+/// A shard's resource shortages. The operator gets one warning and one all-clear, however many logs are affected.
+pub(super) struct Shortages {
+    /// The logs that refuse appends.
+    logs: BTreeSet<LogId>,
+    /// The [requests](crate::log::disk::descriptors::Descriptors::requests) to close idle files that this shard has served.
+    descriptor_requests: u64,
+}
+
+impl Shortages {
+    pub(super) fn new(descriptor_requests: u64) -> Shortages {
+        Shortages { logs: BTreeSet::new(), descriptor_requests }
     }
 
-    /// A file that must be opened could not be. If others can be closed for it, appends are refused only once that has not helped.
-    /// Returns whether they still go on.
-    pub(super) fn wait_for_descriptor(&mut self, id: LogId, trouble: Trouble) -> bool {
-        // Descriptors are a cache: those of logs that have nothing to write are as good as free.
-        let (now, frees) = (self.now, Shortage::of(&trouble.error) == Some(Shortage::Files) && self.give_back_files());
-        let Some(log) = self.any_log_mut(id) else { return false };
-        let since = *log.unopened.get_or_insert(now);
-        let waits = frees && now.since(since).as_millis() < u128::from(OPEN_TIMEOUT_MS);
-        if !waits {
-            self.trouble(id, trouble);
-        }
-        waits
+    pub(super) fn is_empty(&self) -> bool {
+        self.logs.is_empty()
     }
 
-    /// Closes idle files if any shard has found no descriptor.
-    pub(super) fn serve_descriptor_requests(&mut self) {
-        let requests = self.devices.descriptors().requests();
-        // A shutdown restores a lost file from its descriptor.
-        if std::mem::replace(&mut self.descriptor_requests, requests) != requests && !self.closing.get() {
-            self.give_back_files();
-        }
-    }
-
-    /// The log refuses from now on. The operator is told once, however many others meet the same.
-    fn tell_short(&mut self, id: LogId, dir: &Path, shortage: Shortage, error: &io::Error) {
-        let is_first = self.short.is_empty();
-        self.short.insert(id);
+    fn begin(&mut self, log: &Log, shortage: Shortage, error: &io::Error) {
+        let (is_first, dir) = (self.logs.is_empty(), log.name.dir.display());
+        self.logs.insert(log.id);
         if !is_first {
-            return tracing::debug!(log = %dir.display(), %error, "{shortage}: appends are refused here, too");
+            return tracing::debug!(log = %dir, %error, "{shortage}: appends are refused here, too");
         }
+
         let (what, until) = match shortage {
             Shortage::Room => ("disk full", "space and inodes are available"),
             Shortage::Files => (
@@ -109,115 +73,154 @@ impl LogSet {
             ),
             Shortage::Memory => ("the system is short of memory", "memory is available"),
         };
-        tracing::warn!(log = %dir.display(), %error, "{what}: appends are refused until {until}, on this and any other affected log");
+        tracing::warn!(log = %dir, %error, "{what}: appends are refused until {until}, on this and any other affected log");
     }
 
-    /// The log takes appends again, or will never be asked to.
-    pub(super) fn is_short_no_more(&mut self, id: LogId) {
-        if self.short.remove(&id) && self.short.is_empty() {
+    /// The log accepts appends again, or has gone offline.
+    pub(super) fn end(&mut self, id: LogId) {
+        if self.logs.remove(&id) && self.logs.is_empty() {
             tracing::info!("resource shortage is over: all logs accept appends again");
-        }
-    }
-
-    pub(super) fn fence(&mut self, id: LogId, trouble: &Trouble) {
-        let Some(mut log) = self.logs.get_mut(id.0 as usize).and_then(Option::take) else { return };
-        self.fence_held(id, &mut log, trouble);
-        self.logs[id.0 as usize] = Some(log);
-    }
-
-    /// As [`LogSet::fence`], for a log that the caller holds.
-    pub(super) fn fence_held(&mut self, id: LogId, log: &mut Log, trouble: &Trouble) {
-        if matches!(log.health, Health::Fenced | Health::Deleting { .. }) {
-            return;
-        }
-        let file = names::segment(&log.name.dir, trouble.base);
-        let error = format!("{}: {}: {}", file.display(), trouble.what, trouble.error);
-        tracing::error!(%error, "the log is fenced until a restart has verified it");
-        log.health = Health::Fenced;
-        self.dirs[log.dir].journal.note_fenced(id, log);
-        self.dirs[log.dir].account_write_back(log);
-        let unwritten: u64 = log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum();
-        self.unwritten -= unwritten;
-        self.is_short_no_more(id);
-        self.events.push_back(LogEvent::Fenced { id, error });
-    }
-
-    /// Everything in flight has finished: what is not on the device is dropped.
-    pub(super) fn drop_unwritten(&mut self, id: LogId, log: &mut Log, lack: Lack) {
-        let unfinished = log.writers.iter().find(|writer| !writer.is_written() || !writer.is_created());
-        let to = unfinished.map_or(log.end, |writer| writer.last_written_batch_end().offset);
-        if let Some(writer) = unfinished.filter(|_| to < log.durable) {
-            // The journal has it, and its place in the segment was reserved: a disk that refuses it does not keep its word.
-            let error = io::ErrorKind::StorageFull.into();
-            return self.fence_held(id, log, &Trouble::at_segment("fill", writer.base, error));
-        }
-        let to = to.max(log.durable).min(log.truncate_to.unwrap_or(i64::MAX));
-        log.health = Health::Truncating { to, why: Cut::Short(lack), started: false };
-    }
-
-    /// After a cut: what its reason wants next.
-    pub(super) fn after_cut(&mut self, id: LogId, why: Cut, end: i64) {
-        let probe_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
-        let Some(log) = self.any_log_mut(id) else { return };
-        log.aside = None;
-        match why {
-            Cut::Asked => {
-                // If the log was short of something before the cut, its next write shows whether it still is.
-                (log.health, log.unopened) = (Health::Good, None);
-                self.is_short_no_more(id);
-                self.events.push_back(LogEvent::Truncated { id, end });
-            }
-            Cut::Short(lack) => {
-                log.health = Health::Short { probe_at, probing: false, lack };
-                let asked = log.truncate_to.take().is_some();
-                self.timers.insert((probe_at, id));
-                self.events.push_back(LogEvent::Rejected { id, from: end, shortage: lack.shortage });
-                if asked {
-                    self.events.push_back(LogEvent::Truncated { id, end });
-                }
-            }
-        }
-    }
-
-    /// Looks whether the system has again what was missing, once a second.
-    pub(super) fn probe(&mut self, id: LogId, log: &mut Log) {
-        let Health::Short { probe_at, probing, lack } = &mut log.health else { return };
-        if *probing || *probe_at > self.now {
-            return;
-        }
-        *probing = true;
-        // The folder of a log that is a symbolic link lies on another file system than the data folder.
-        let home = if log.is_linked { &log.name.dir } else { log.name.data_dir() }.to_owned();
-        let (io, lack, data) = (self.io.clone(), *lack, log.name.data_dir().to_owned());
-        let file = names::spares(&data).join(format!("{}.probe", self.shard));
-        self.start_on(id, log, async move { Result::Probed(has_enough(&io, home, &data, &file, lack).await) });
-    }
-
-    pub(super) fn probed(&mut self, id: LogId, enough: io::Result<bool>) {
-        let next = self.now.plus_millis(SHORTAGE_RETRY_MS);
-        let Some(log) = self.any_log_mut(id) else { return };
-        let Health::Short { lack, .. } = log.health else { return };
-        if enough.is_ok_and(|enough| enough) {
-            log.health = Health::Good;
-            log.unopened = None;
-            log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = lack.shortage == Shortage::Room);
-            self.is_short_no_more(id);
-            self.events.push_back(LogEvent::Healed { id });
-        } else {
-            log.health = Health::Short { probe_at: next, probing: false, lack };
-            self.timers.insert((next, id));
         }
     }
 }
 
-/// Whether what was missing is there. Free bytes say nothing of inodes and descriptors, so a file is made.
-async fn has_enough(io: &Io, home: PathBuf, data: &Path, file: &Path, lack: Lack) -> io::Result<bool> {
-    let free = file_ops::free_bytes(io, &home).await?;
-    if lack.shortage == Shortage::Room && free < lack.needed + FULL_RESERVE_BYTES {
+impl LogSet {
+    /// Starts to drain the log after a shortage, and fences it after any other error.
+    pub(super) fn handle_io_failure(&mut self, id: LogId, failure: IoFailure) {
+        let Some(shortage) = failure.shortage() else { return self.fence(id, &failure) };
+        if shortage == Shortage::Files {
+            self.devices.descriptors().request();
+            self.close_idle_files();
+        }
+
+        // A truncation that was requested and has not started is carried out together with the one that follows the drain.
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        log.truncation.deferred_to = match log.status {
+            LogStatus::Online => None,
+            LogStatus::Truncating { to, cause: TruncationCause::Requested, is_started: false } => Some(to),
+            LogStatus::Switching { is_started } if !is_started || log.truncation.deferred_to.is_some() => {
+                log.truncation.deferred_to
+            }
+            _ => return,
+        };
+
+        let bytes = match (shortage, log.writer(failure.base)) {
+            (Shortage::Room, Some(writer)) => writer.appended.saturating_sub(writer.written()),
+            _ => 0,
+        };
+        log.status = LogStatus::Draining(ResourceNeed { shortage, bytes });
+        self.jobs.relocator.restart(id);
+        self.shortages.begin(log, shortage, &failure.error);
+        if shortage == Shortage::Room {
+            self.dirs[log.dir.log_dir].request_space_release();
+        }
+    }
+
+    /// Handles a failure to open a file. While other files can be closed to free a descriptor, the log stays online for a
+    /// limited time. Returns whether it does.
+    pub(super) fn wait_for_descriptor(&mut self, id: LogId, failure: IoFailure) -> bool {
+        let may_help = Shortage::of(&failure.error) == Some(Shortage::Files) && self.close_idle_files();
+        let Some(log) = self.logs.get_any_mut(id) else { return false };
+        let since = *log.dir.open_failing_since.get_or_insert(self.now);
+
+        let waits = may_help && self.now.since(since).as_millis() < u128::from(OPEN_TIMEOUT_MS);
+        if !waits {
+            self.handle_io_failure(id, failure);
+        }
+        waits
+    }
+
+    /// Closes idle files if any shard has run out of descriptors.
+    pub(super) fn serve_descriptor_requests(&mut self) {
+        let requests = self.devices.descriptors().requests();
+        // A shutdown keeps its descriptors, because it restores a lost file from them.
+        if std::mem::replace(&mut self.shortages.descriptor_requests, requests) != requests && !self.is_closing.get() {
+            self.close_idle_files();
+        }
+    }
+
+    /// Takes the log offline for writes until a restart.
+    pub(super) fn fence(&mut self, id: LogId, failure: &IoFailure) {
+        let Some(mut log) = self.logs.take(id) else { return };
+        self.fence_log(&mut log, failure);
+        self.logs.put_back(log);
+    }
+
+    /// Like [`LogSet::fence`], for a log that is out of its slot.
+    pub(super) fn fence_log(&mut self, log: &mut Log, failure: &IoFailure) {
+        if log.status.is_offline() {
+            return;
+        }
+        let file = names::segment(&log.name.dir, failure.base);
+        let error = format!("{}: {}: {}", file.display(), failure.operation, failure.error);
+        tracing::error!(%error, "the log is fenced until a restart has verified it");
+        log.status = LogStatus::Fenced;
+
+        let dir = &mut self.dirs[log.dir.log_dir];
+        dir.journal.record_fenced(log);
+        dir.account_write_back(log);
+        self.memory.discard_unwritten(log);
+        self.shortages.end(log.id);
+        self.events.push_back(LogEvent::Fenced { id: log.id, error });
+    }
+
+    /// The log has drained. Schedules the truncation of the batches that did not reach their files.
+    pub(super) fn truncate_unwritten(&mut self, log: &mut Log, need: ResourceNeed) {
+        let unfinished = log.writers.iter().find(|writer| !writer.is_written() || !writer.is_created());
+        let written_end = unfinished.map_or(log.positions.end(), |writer| writer.last_written_batch_end().offset);
+
+        // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is broken.
+        if let Some(writer) = unfinished.filter(|_| written_end < log.positions.durable()) {
+            let failure = IoFailure::new("fill", writer.base, io::ErrorKind::StorageFull.into());
+            return self.fence_log(log, &failure);
+        }
+
+        let to = written_end.max(log.positions.durable()).min(log.truncation.deferred_to.unwrap_or(i64::MAX));
+        log.status = LogStatus::Truncating { to, cause: TruncationCause::Shortage(need), is_started: false };
+    }
+
+    /// Checks whether a suspended log's resource is available again, once that is due.
+    pub(super) fn start_probe(&self, log: &mut Log) {
+        let LogStatus::Suspended { need, probe_at, is_probing: false } = log.status else { return };
+        if probe_at > self.now {
+            return;
+        }
+        log.status = LogStatus::Suspended { need, probe_at, is_probing: true };
+
+        // A symbolic link may lead to another file system than that of the log directory.
+        let (io, log_dir) = (self.io.clone(), log.name.data_dir().to_owned());
+        let file_system = if log.dir.is_symlink { log.name.dir.clone() } else { log_dir.clone() };
+        let file = names::spares(&log_dir).join(format!("{}.probe", self.shard));
+        self.tasks
+            .spawn_for(log, async move { LogOutcome::Probed(probe(&io, &file_system, &log_dir, &file, need).await) });
+    }
+
+    pub(super) fn handle_probe(&mut self, id: LogId, result: io::Result<bool>) {
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        let LogStatus::Suspended { need, .. } = log.status else { return };
+        if !matches!(result, Ok(true)) {
+            let probe_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
+            log.status = LogStatus::Suspended { need, probe_at, is_probing: false };
+            return self.run_queue.push_at(probe_at, id);
+        }
+
+        (log.status, log.dir.open_failing_since) = (LogStatus::Online, None);
+        // On a disk that was just full, the next write asks only for the space that it needs.
+        log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = need.shortage == Shortage::Room);
+        self.shortages.end(id);
+        self.events.push_back(LogEvent::Healed { id });
+    }
+}
+
+/// Whether `need` can be met. Free space says nothing about inodes and descriptors, so this also creates `file`.
+async fn probe(io: &Io, file_system: &Path, log_dir: &Path, file: &Path, need: ResourceNeed) -> io::Result<bool> {
+    let free_bytes = file_ops::free_bytes(io, file_system).await?;
+    if need.shortage == Shortage::Room && free_bytes < need.bytes + FULL_RESERVE_BYTES {
         return Ok(false);
     }
-    file_ops::make_dir(io, &names::private(data)).await?;
-    file_ops::make_dir(io, &names::spares(data)).await?;
+
+    file_ops::make_dir(io, &names::private(log_dir)).await?;
+    file_ops::make_dir(io, &names::spares(log_dir)).await?;
     drop(OpenFile::open(io, file, OpenMode::Write).await?);
     file_ops::unlink(io, file).await?;
     Ok(true)

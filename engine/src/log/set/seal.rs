@@ -1,19 +1,18 @@
-//! Completing a segment: once all of it is flushed it is cut to its length, its index gets a file, and its descriptor
-//! is closed.
+//! Seals a rolled segment once all of it is flushed: trims its file to its size, writes its index, and closes its descriptor.
 
 use super::LogSet;
-use super::failure::Trouble;
-use super::outcome::Result;
-use super::write::is_complete;
+use super::failure::IoFailure;
+use super::tasks::LogOutcome;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
+use crate::log::damage::Damage;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
 use crate::log::format::index::SegmentIndex;
 use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
-use crate::log::state::{Health, SegmentIndexState};
+use crate::log::state::SegmentIndexState;
 use crate::log::write::lost_file::{self, ExpectedFile};
 use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::shard::Io;
@@ -31,143 +30,143 @@ pub(super) enum SealedFile {
 }
 
 impl LogSet {
-    /// Starts sealing every segment whose write side is complete.
-    pub(super) fn retire_writers(&mut self, id: LogId) {
+    /// Starts to seal every rolled segment that is flushed, and retries those that failed for a shortage.
+    pub(super) fn seal_complete_segments(&mut self, id: LogId) {
+        let is_complete = |it: &mut SegmentWriter| it.is_rolled && it.is_written() && it.is_synced() && it.is_quiet();
         loop {
-            let Some(log) = self.log_mut(id) else { return };
-            if !log.writers.front().is_some_and(is_complete) {
-                return self.seal_again(id);
+            let Some(log) = self.logs.get_mut(id) else { return };
+            if let Some(writer) = log.writers.pop_front_if(is_complete) {
+                self.start_seal(id, writer.base, Some(writer));
+                continue;
             }
-            let Some(writer) = log.writers.pop_front() else { return };
-            self.start_seal(id, writer.base, Some(writer));
+
+            // Retries must not delay a truncation or a move, which waits until the log has no tasks.
+            let retries = &mut log.seal_retries;
+            if !retries.bases.is_empty() && retries.retry_at <= self.now && log.status.is_stable() {
+                std::mem::take(&mut retries.bases).into_iter().for_each(|base| self.start_seal(id, base, None));
+            }
+            return;
         }
     }
 
     fn start_seal(&mut self, id: LogId, base: i64, writer: Option<SegmentWriter>) {
-        let Some(log) = self.log_mut(id) else { return };
-        let Some(segment) = log.segments.iter().find(|segment| segment.base == base) else { return };
+        let Some(log) = self.logs.get_mut(id) else { return };
+        let Some(segment) = log.segment(base) else { return };
         let SegmentIndexState::Memory(index) = &segment.index else { return };
-        let segment_path = segment.path.clone();
-        let (index, path) = (Rc::clone(index), names::index(&log.name.dir, base));
-        let (io, class) = (self.io.clone(), self.background.clone());
-        self.start(id, async move {
-            let _turn = class.acquire().await;
-            Result::Sealed { base, result: complete(&io, writer, &segment_path, &index, &path).await }
+
+        let (index, path, index_path) = (Rc::clone(index), segment.path.clone(), names::index(&log.name.dir, base));
+        let (io, class) = (self.io.clone(), self.runtime.class());
+        self.tasks.spawn_for(log, async move {
+            let _permit = class.acquire().await;
+            LogOutcome::Sealed { base, result: seal_file(&io, writer, &path, &index, &index_path).await }
         });
     }
 
-    /// Seals what met a shortage, once its time has come. A log that stands still for something else goes first.
-    fn seal_again(&mut self, id: LogId) {
-        let now = self.now;
-        let Some(log) = self.log_mut(id) else { return };
-        let (at, bases) = &mut log.unsealed;
-        if bases.is_empty() || *at > now || !matches!(log.health, Health::Good | Health::Short { .. }) {
-            return;
+    pub(super) fn handle_sealed(&mut self, id: LogId, base: i64, result: io::Result<SealedFile>) {
+        let file = match result {
+            Ok(file) => file,
+            Err(error) => return self.handle_seal_failure(id, base, error),
+        };
+        match file {
+            // A read may have opened the file that had taken its place.
+            SealedFile::Restored => self.reads.segments.files.borrow_mut().forget(id, base),
+            SealedFile::Lost => self.report_lost_file(id, base),
+            SealedFile::Intact => {}
         }
-        std::mem::take(bases).into_iter().for_each(|base| self.start_seal(id, base, None));
-    }
 
-    pub(super) fn sealed(&mut self, id: LogId, base: i64, result: io::Result<SealedFile>) {
-        match result {
-            // A reader may have opened the file that took its place.
-            Ok(SealedFile::Restored) => self.files.borrow_mut().forget(id, base),
-            Ok(SealedFile::Lost) => self.report_lost_file(id, base),
-            Ok(SealedFile::Intact) | Err(_) => {}
-        }
-        let is_lost = matches!(result, Ok(SealedFile::Lost));
-        if let Err(error) = result {
-            if Shortage::of(&error).is_none() {
-                return self.trouble(id, Trouble::at_segment("seal", base, error));
-            }
-            if Shortage::of(&error) == Some(Shortage::Room) && self.remove_unindexed(id, base) {
-                return;
-            }
-            // Its batches are safe, and its index is in memory.
-            let again = self.now.plus_millis(SHORTAGE_RETRY_MS);
-            let Some(log) = self.log_mut(id) else { return };
-            tracing::debug!(log = %log.name.dir.display(), base, %error, "segment not sealed yet");
-            log.unsealed.0 = again;
-            log.unsealed.1.push(base);
-            self.timers.insert((again, id));
-            return;
-        }
-        let indexes = Rc::clone(&self.indexes);
-        let Some(log) = self.log_mut(id) else { return };
-        let Some(segment) = log.segments.iter_mut().find(|segment| segment.base == base) else { return };
+        let Some(log) = self.logs.get_mut(id) else { return };
+        let Some(segment) = log.segment_mut(base) else { return };
         segment.is_sealed = true;
-        let end = segment.end;
-        // A lost segment may have no index file, and its repair is verified by the index.
-        if !is_lost
-            && let SegmentIndexState::Memory(index) = std::mem::replace(&mut segment.index, SegmentIndexState::File)
+        // A lost segment keeps its index in memory: it may have no index file, and the index verifies its repair.
+        if file != SealedFile::Lost
+            && let Some(index) = segment.take_index()
         {
-            indexes.borrow_mut().put(id, base, index);
+            self.reads.segments.indexes.borrow_mut().put(id, base, index);
         }
-        let is_obsolete = end <= log.start && matches!(log.health, Health::Good | Health::Short { .. });
+
+        let end = segment.end;
         self.events.push_back(LogEvent::Sealed { id, base, end });
-        if is_obsolete && !self.closing.get() {
-            self.remove_below_start(id);
+        if end <= log.positions.local_start() && log.status.is_stable() && !self.is_closing.get() {
+            self.delete_segments_below_start(id);
         }
     }
 
-    /// A segment below the log start offset must not wait for space for its index, because only its removal may free any.
-    /// Returns whether it is such a segment.
-    fn remove_unindexed(&mut self, id: LogId, base: i64) -> bool {
-        let is_closing = self.closing.get();
-        let Some(log) = self.log_mut(id) else { return false };
-        let Some(segment) = log.segments.iter_mut().find(|segment| segment.base == base) else { return false };
-        if is_closing || segment.end > log.start || !matches!(log.health, Health::Good | Health::Short { .. }) {
-            return false;
+    fn handle_seal_failure(&mut self, id: LogId, base: i64, error: io::Error) {
+        let Some(shortage) = Shortage::of(&error) else {
+            return self.handle_io_failure(id, IoFailure::new("seal", base, error));
+        };
+        let Some(log) = self.logs.get_mut(id) else { return };
+
+        // A segment below the log start offset must not wait for space for its index, because only its deletion may free any.
+        let may_delete = shortage == Shortage::Room && log.status.is_stable() && !self.is_closing.get();
+        let start = log.positions.local_start();
+        if let Some(segment) = log.segment_mut(base).filter(|segment| may_delete && segment.end <= start) {
+            segment.is_sealed = true;
+            return self.delete_segments_below_start(id);
         }
-        segment.is_sealed = true;
-        self.remove_below_start(id);
-        true
+
+        // The segment's batches are durable and its index is in memory, so the log stays online.
+        tracing::debug!(log = %log.name.dir.display(), base, %error, "segment not sealed yet");
+        log.seal_retries.bases.push(base);
+        log.seal_retries.retry_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
+        self.run_queue.push_at(log.seal_retries.retry_at, id);
+    }
+
+    /// The file of a sealed segment could not be restored, so it is repaired like any other damage.
+    fn report_lost_file(&mut self, id: LogId, base: i64) {
+        let Some(segment) = self.logs.get(id).and_then(|log| log.segment(base)) else { return };
+        let (file, reason) = (segment.path.clone(), lost_file::error().to_string());
+        let damage = Damage { position: 0, bytes: segment.bytes, base_offset: base, end_offset: segment.end, reason };
+        self.reads.suspects.add(id, base);
+        self.events.push_back(LogEvent::Damaged { id, file, damage });
     }
 }
 
-/// Trims and flushes a segment's file, or restores it, and writes its index to `path`.
-pub(super) async fn complete(
+/// Trims and flushes the segment file at `path`, or restores it if it was lost, and writes its index to `index_path`.
+pub(super) async fn seal_file(
     io: &Io,
     writer: Option<SegmentWriter>,
-    segment: &Path,
-    index: &SegmentIndex,
     path: &Path,
+    index: &SegmentIndex,
+    index_path: &Path,
 ) -> io::Result<SealedFile> {
     let is_lost = match &writer {
-        Some(writer) => writer.has_lost_file || writer.expected_file().is_lost_at(io, segment).await,
-        None => ExpectedFile { len_min: index.bytes, batches: Vec::new() }.is_lost_at(io, segment).await,
+        Some(writer) => writer.has_lost_file || writer.expected_file().is_lost_at(io, path).await,
+        None => ExpectedFile { len_min: index.bytes, batches: Vec::new() }.is_lost_at(io, path).await,
     };
 
-    // A descriptor may have been given back while the segment was idle.
+    // The writer may have closed its file while the log was idle.
     let file = match writer.map(|writer| writer.file) {
         Some(WriterFile::Open(file)) => file,
-        _ => OpenFile::open(io, segment, OpenMode::Write).await?,
+        _ => OpenFile::open(io, path, OpenMode::Write).await?,
     };
     if !is_lost {
         file_ops::set_len(io, &file, index.bytes).await?;
     }
     file_ops::sync_data(io, &file).await?;
-    let found = if is_lost { Box::pin(restore(io, &file, segment, index)).await } else { SealedFile::Intact };
+    let found = if is_lost { Box::pin(restore(io, &file, path, index)).await } else { SealedFile::Intact };
 
-    let archived = index.to_file()?;
+    let encoded = index.to_file()?;
     if found != SealedFile::Lost {
-        return file_ops::replace(io, path, archived).await.map(|()| found);
+        return file_ops::replace(io, index_path, encoded).await.map(|()| found);
     }
 
-    // Startup believes any index that the file is long enough for, also one from an earlier shutdown.
-    file_ops::unlink(io, path).await?;
-    file_ops::if_exists(file_ops::sync_dir(io, names::parent(path)).await)?;
-    // Any other index helps to verify a repair after a restart.
-    let opened = OpenFile::open(io, segment, OpenMode::Read).await;
+    // Recovery trusts any index that the file is long enough for, even one from an earlier shutdown.
+    file_ops::unlink(io, index_path).await?;
+    file_ops::if_exists(file_ops::sync_dir(io, names::parent(index_path)).await)?;
+
+    // If the file is too short, recovery will not trust the index, which can then verify a repair after a restart.
+    let opened = OpenFile::open(io, path, OpenMode::Read).await;
     if opened.map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |file| file.len < index.bytes) {
-        let _ = file_ops::replace(io, path, archived).await;
+        let _ = file_ops::replace(io, index_path, encoded).await;
     }
     Ok(found)
 }
 
-/// It does not wait for space: the descriptor would keep a full disk full.
-async fn restore(io: &Io, file: &OpenFile, segment: &Path, index: &SegmentIndex) -> SealedFile {
-    let (name, cause) = (segment.display(), lost_file::error());
-    match lost_file::restore(io, file, segment, index).await {
+/// Copies a lost file back from its descriptor. It does not wait for space, because the descriptor would keep a full disk full.
+async fn restore(io: &Io, file: &OpenFile, path: &Path, index: &SegmentIndex) -> SealedFile {
+    let (name, cause) = (path.display(), lost_file::error());
+    match lost_file::restore(io, file, path, index).await {
         Ok(true) => {
             tracing::warn!("{name} is restored from its open descriptor: {cause}");
             return SealedFile::Restored;

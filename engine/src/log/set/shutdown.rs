@@ -1,14 +1,14 @@
-//! A clean end: everything flushed, files cut to their length, indexes and the clean mark written.
+//! A clean shutdown: flushes all logs, seals the segments that were written, removes the journals, and writes checkpoints that
+//! let the next startup skip log recovery.
 
 use super::LogSet;
-use super::seal::{SealedFile, complete};
+use super::seal::{SealedFile, seal_file};
 use crate::io::{OpCompletion, Owner};
-use crate::log::config::LogId;
 use crate::log::device::DeviceHandle;
 use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::{file_ops, names};
 use crate::log::format::index::SegmentIndex;
-use crate::log::state::{Health, SegmentIndexState};
+use crate::log::state::{DeletionStep, Log, LogStatus, SegmentIndexState};
 use crate::log::write::lost_file;
 use crate::log::write::writer::SegmentWriter;
 use crate::shard::Io;
@@ -19,261 +19,267 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// Segments that are cut side by side at shutdown.
-const CLOSING_AT_ONCE: usize = 32;
+/// The segments that a shutdown seals at a time.
+const SEAL_CONCURRENCY: usize = 32;
 
-/// Why a shutdown was not clean; the next start verifies what is there.
+/// Why a shutdown was not clean. The next startup recovers the logs.
 #[derive(Debug, thiserror::Error)]
 pub enum ShutdownError {
-    /// Nothing got done for as long as allowed.
+    /// No I/O completed within the timeout.
     #[error("disk I/O made no progress while the logs were flushed")]
     Stuck,
     /// A log was fenced, so it has to be verified.
     #[error("a log was fenced after an I/O error")]
     Fenced,
-    /// Truncating, indexing or marking failed.
+    /// Sealing a segment, or writing a checkpoint, failed.
     #[error("{0}")]
     Io(#[from] io::Error),
 }
 
-/// A set on its way to its end, which takes as long as there is work that gets done. Calling order: [`Shutdown::handle`] for
-/// each completion of `Owner::Log`, [`Shutdown::poll`] once a turn until it gives the result; park no longer than
-/// [`Shutdown::next_deadline`].
+/// A set that is shutting down. It takes as long as it keeps making progress.
+///
+/// Calling order: [`Shutdown::handle`] for each completion of `Owner::Log`, and [`Shutdown::poll`] once per turn until it returns
+/// the result. Park no longer than [`Shutdown::next_deadline`].
 pub struct Shutdown {
     set: LogSet,
-    /// The disk is taken for stuck if no further step is done until then.
+    /// Without further progress by then, the disk counts as stuck.
     deadline: Mono,
-    /// What each step gives the next one, in nanoseconds.
-    stuck_after_ns: u64,
-    /// Steps that were done: ops that completed, tasks that ended and files that were closed.
-    steps: Rc<Cell<usize>>,
-    /// Those that `deadline` takes into account.
-    counted: usize,
-    /// Files that are still to be closed, once the last job runs.
-    unclosed: Rc<Cell<usize>>,
-    /// Where the last job leaves its result, once it runs.
-    closed: Option<Rc<Cell<Option<Closed>>>>,
+    /// The time that each step allows for the next, in nanoseconds.
+    timeout_ns: u64,
+    /// The steps that `deadline` takes into account.
+    counted_steps: usize,
+    /// The logs are drained, and the final task is running.
+    is_finishing: bool,
+    progress: Rc<Progress>,
 }
 
-type Closed = Result<(), ShutdownError>;
+/// Shared with the final task.
+#[derive(Default)]
+struct Progress {
+    /// Completed operations, ended tasks and sealed segments.
+    steps: Cell<usize>,
+    unsealed_segments: Cell<usize>,
+    result: Cell<Option<Result<(), ShutdownError>>>,
+}
+
+impl Progress {
+    fn add_steps(&self, count: usize) {
+        self.steps.set(self.steps.get() + count);
+    }
+}
 
 impl Shutdown {
-    /// Takes a completion of `Owner::Log`.
+    /// Handles a completion of `Owner::Log`.
     pub fn handle(&mut self, done: OpCompletion) {
         self.set.handle(done);
-        self.steps.set(self.steps.get() + 1);
+        self.progress.add_steps(1);
     }
 
-    /// Steps that were done so far: while they grow, there is somebody to wait for.
+    /// A counter that grows as long as the shutdown makes progress.
     pub fn steps(&self) -> usize {
-        self.steps.get()
+        self.progress.steps.get()
     }
 
-    /// Logs that have something to flush or, after that, files that are still to be closed. Looks at every log.
+    /// The logs that still have to be flushed or, after that, the segments that still have to be sealed. It visits every log.
     pub fn remaining(&self) -> usize {
-        if self.closed.is_some() { self.unclosed.get() } else { self.set.unsettled().count() }
+        if self.is_finishing { self.progress.unsealed_segments.get() } else { self.set.undrained_logs().count() }
     }
 
-    /// Does what can be done now; the result once everything is flushed and marked clean, or cannot be.
+    /// Does what is due. Returns the result once everything is flushed and marked clean, or that has failed.
     pub fn poll(&mut self, now: Mono, wall: Wall) -> Option<Result<(), ShutdownError>> {
-        // What tasks have done since the last turn: new files, above all.
-        let outcomes = self.set.outcomes.borrow().len();
-        self.steps.set(self.steps.get() + outcomes);
-        if self.counted != self.steps.get() {
-            self.counted = self.steps.get();
-            self.deadline = Mono(now.0.saturating_add(self.stuck_after_ns));
+        self.progress.add_steps(self.set.tasks.outcome_count());
+        if self.counted_steps != self.steps() {
+            self.counted_steps = self.steps();
+            self.deadline = Mono(now.0.saturating_add(self.timeout_ns));
         }
         if now >= self.deadline {
             return Some(Err(ShutdownError::Stuck));
         }
+
         self.set.pump(now, wall);
         while self.set.poll_event().is_some() {}
-        if let Some(slot) = &self.closed {
-            return slot.take();
+        if self.is_finishing {
+            return self.progress.result.take();
         }
-        if !self.set.is_drained() {
-            return None;
+        if self.set.is_drained() {
+            self.start_final_task();
         }
-        let slot = Rc::new(Cell::new(None));
-        self.closed = Some(Rc::clone(&slot));
-        if self.set.has_fenced() {
-            // The next start can only miss deleted files if a checkpoint says how far their records went.
-            let (io, checkpoints) = (self.set.io.clone(), self.set.unclean_checkpoints());
-            self.set.io.spawn(async move {
-                for checkpoint in checkpoints {
-                    // The disk has probably failed, which is reported already.
-                    let _ = checkpoint.run(&io).await;
-                }
-                slot.set(Some(Err(ShutdownError::Fenced)));
-            });
-            return None;
-        }
-        let job = self.set.closing_job();
-        self.unclosed.set(job.segments.len());
-        let (unclosed, steps) = (Rc::clone(&self.unclosed), Rc::clone(&self.steps));
-        let note_closed = move || {
-            unclosed.set(unclosed.get() - 1);
-            steps.set(steps.get() + 1);
-        };
-        self.set.io.spawn(async move {
-            let closed = job.run(note_closed).await;
-            slot.set(Some(closed.map_err(ShutdownError::Io)));
-        });
         None
     }
 
-    /// When [`Shutdown::poll`] wants to be called at the latest.
+    /// The latest time for the next [`Shutdown::poll`].
     pub fn next_deadline(&self) -> Mono {
         self.set.next_deadline().map_or(self.deadline, |at| at.min(self.deadline))
+    }
+
+    fn start_final_task(&mut self) {
+        self.is_finishing = true;
+        let (io, progress) = (self.set.io.clone(), Rc::clone(&self.progress));
+        let unclean_checkpoints =
+            Vec::from_iter((0..self.set.dirs.len()).map(|dir| self.set.checkpoint_job(dir, None)));
+
+        // A log that was read-only from the start has not been written to, so it does not prevent a clean shutdown.
+        if self.set.logs.iter().any(|log| log.status.is_fenced() && !log.integrity.is_damaged()) {
+            return self.set.io.spawn(async move {
+                for checkpoint in unclean_checkpoints {
+                    // The disk has probably failed, which is reported already.
+                    let _ = checkpoint.run(&io).await;
+                }
+                progress.result.set(Some(Err(ShutdownError::Fenced)));
+            });
+        }
+
+        let job = self.set.closing_job(unclean_checkpoints);
+        progress.unsealed_segments.set(job.segments.len());
+        self.set.io.spawn(async move {
+            let result = job.run(&io, &progress).await;
+            progress.result.set(Some(result.map_err(ShutdownError::Io)));
+        });
     }
 }
 
 impl LogSet {
-    /// Begins to end the set: everything is to be flushed and marked clean. A first step is to be done by `deadline`, and each
-    /// gives the next one as much time again.
+    /// Begins a clean shutdown. Its first step must complete by `deadline`, and each step allows the same time for the next.
     pub fn begin_shutdown(mut self, deadline: Mono) -> Shutdown {
-        self.closing.set(true);
-        for at in 0..self.logs.len() {
-            self.mark_dirty(LogId(at as u32));
-        }
-        let stuck_after_ns = deadline.0.saturating_sub(self.io.now().0);
-        let (steps, unclosed) = (Rc::default(), Rc::default());
-        Shutdown { set: self, deadline, stuck_after_ns, steps, counted: 0, unclosed, closed: None }
+        self.is_closing.set(true);
+        self.logs.iter_mut().for_each(|log| self.run_queue.push(log));
+        let timeout_ns = deadline.0.saturating_sub(self.io.now().0);
+        Shutdown { set: self, deadline, timeout_ns, counted_steps: 0, is_finishing: false, progress: Rc::default() }
     }
 
-    /// Ends the set: turns the shard's loop until it has ended. The completions of other owners go to `other`.
+    /// Runs the shard's event loop until the set has shut down. The completions of other owners go to `other`.
     pub fn shutdown(self, deadline: Mono, mut other: impl FnMut(OpCompletion)) -> Result<(), ShutdownError> {
         let io = self.io.clone();
-        let mut ending = self.begin_shutdown(deadline);
-        let mut dones = Vec::new();
+        let mut shutdown = self.begin_shutdown(deadline);
+        let mut completions = Vec::new();
         loop {
-            io.turn(&mut dones);
-            for done in dones.drain(..) {
+            io.turn(&mut completions);
+            for done in completions.drain(..) {
                 match done.token.owner() {
-                    Owner::Log => ending.handle(done),
+                    Owner::Log => shutdown.handle(done),
                     _ => other(done),
                 }
             }
-            if let Some(ended) = ending.poll(io.now(), io.wall()) {
-                return ended;
+            if let Some(result) = shutdown.poll(io.now(), io.wall()) {
+                return result;
             }
-            io.park(Some(ending.next_deadline()));
+            io.park(Some(shutdown.next_deadline()));
         }
-    }
-
-    fn has_fenced(&self) -> bool {
-        self.logs.iter().flatten().any(|log| matches!(log.health, Health::Fenced) && !log.damaged)
     }
 
     fn is_drained(&self) -> bool {
-        self.ops.pending() == 0
-            && self.outcomes.borrow().is_empty()
-            && self.unsettled().next().is_none()
-            && self.dirs.iter().all(|dir| !dir.checkpointing.get() && dir.tasks == 0 && !dir.journal.is_changed)
+        self.ops.is_empty()
+            && self.tasks.outcome_count() == 0
+            && self.undrained_logs().next().is_none()
+            && self.dirs.iter().all(|dir| !dir.checkpoint.is_writing() && dir.tasks == 0 && !dir.journal.is_changed)
     }
 
-    /// Logs that have something to write, to flush or to finish.
-    fn unsettled(&self) -> impl Iterator<Item = &super::Log> {
-        let settled = |log: &super::Log| match log.health {
-            Health::Good => {
-                log.is_quiet() && log.writers.iter().all(|w| !w.has_unsubmitted() && (w.is_synced() || w.appended == 0))
-            }
-            Health::Short { .. } | Health::Fenced => log.writers.iter().all(|w| w.is_quiet()),
-            Health::Deleting { started } => started && log.was_renamed.is_none(),
-            Health::Draining { .. } | Health::Truncating { .. } | Health::Switching { .. } => false,
-        };
-        self.logs.iter().filter_map(Option::as_deref).filter(move |log| !settled(log) || log.is_copied())
+    /// The logs that have something to write, to flush or to finish.
+    fn undrained_logs(&self) -> impl Iterator<Item = &Log> {
+        self.logs.iter().filter(|log| !is_log_drained(log) || self.jobs.relocator.is_busy(log.id))
     }
 
-    fn unclean_checkpoints(&self) -> Vec<CheckpointJob> {
-        self.dirs.iter().filter_map(|dir| self.checkpoint_job(&dir.path, None, false)).collect()
-    }
-
-    fn closing_job(&mut self) -> ClosingJob {
-        let unclean = self.unclean_checkpoints();
-        let mut segments = Vec::new();
-        let mut obsolete = Vec::new();
-        for log in
-            self.logs.iter_mut().flatten().filter(|log| matches!(log.health, Health::Good | Health::Short { .. }))
-        {
-            obsolete.extend(log.take_spares());
-            let is_written = |writer: &SegmentWriter| writer.reserved > 0 && writer.is_created();
-            let (written, idle): (VecDeque<_>, _) = log.writers.drain(..).partition(is_written);
-            let written = written.into_iter().map(|writer| (writer.base, Some(writer)));
-            // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for
-            // a repair. Kafka may rewrite the segments of an adopted log before the next start.
-            if !log.is_adopted {
-                log.writers = idle;
-            }
-            for (base, writer) in written.chain(log.unsealed.1.drain(..).map(|base| (base, None))) {
-                let Some(segment) = log.segments.iter().find(|segment| segment.base == base) else { continue };
-                let SegmentIndexState::Memory(index) = &segment.index else { continue };
-                segments.push((
-                    segment.path.clone(),
-                    names::index(&log.name.dir, segment.base),
-                    Rc::clone(index),
-                    writer,
-                ));
-            }
+    fn closing_job(&mut self, unclean_checkpoints: Vec<CheckpointJob>) -> ClosingJob {
+        let (mut segments, mut spares) = (Vec::new(), Vec::new());
+        for log in self.logs.iter_mut().filter(|log| log.status.is_stable()) {
+            spares.extend(log.spares.take_all());
+            take_unsealed(log, &mut segments);
         }
-        // A log that still has its folder's name is found by the next start, which needs the journal to make it whole.
-        let device_handles =
-            self.dirs.iter().filter(|_| self.leaving.folders.is_empty()).map(|dir| Rc::clone(&dir.device)).collect();
-        self.files.borrow_mut().clear();
-        let checkpoints = self.dirs.iter().filter_map(|dir| self.checkpoint_job(&dir.path, None, true)).collect();
-        ClosingJob { io: self.io.clone(), segments, obsolete, device_handles, checkpoints, unclean }
+
+        // The next startup finds a deleted log whose directory is not renamed yet, and needs the journal to recover it.
+        let dirs = self.dirs.iter().filter(|_| self.deletions.is_empty());
+        let journal_devices = dirs.map(|dir| Rc::clone(&dir.device)).collect();
+        self.reads.segments.files.borrow_mut().clear();
+        let clean_checkpoints = self.dirs.iter().map(|dir| self.clean_checkpoint_job(dir)).collect();
+        ClosingJob { segments, spares, journal_devices, clean_checkpoints, unclean_checkpoints }
     }
 }
 
-/// What is left to do once nothing is in flight.
+fn is_log_drained(log: &Log) -> bool {
+    let is_flushed = |writer: &SegmentWriter| !writer.has_unsubmitted() && (writer.is_synced() || writer.appended == 0);
+    match log.status {
+        LogStatus::Online => log.is_quiescent() && log.writers.iter().all(is_flushed),
+        LogStatus::Suspended { .. } | LogStatus::Fenced => log.writers.iter().all(SegmentWriter::is_quiet),
+        LogStatus::Deleting { step, .. } => matches!(step, DeletionStep::Renaming | DeletionStep::Removing),
+        LogStatus::Draining(_) | LogStatus::Truncating { .. } | LogStatus::Switching { .. } => false,
+    }
+}
+
+/// Adds the log's segments that were written since startup, and those whose seal is to be retried, to `segments`.
+fn take_unsealed(log: &mut Log, segments: &mut Vec<UnsealedSegment>) {
+    let was_written = |writer: &SegmentWriter| writer.reserved > 0 && writer.is_created();
+    let (written, idle): (VecDeque<_>, _) = log.writers.drain(..).partition(was_written);
+    // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for a repair.
+    // An adopted log is the exception, because Kafka may rewrite its segments before the next startup.
+    if !log.dir.is_adopted {
+        log.writers = idle;
+    }
+
+    let written = written.into_iter().map(|writer| (writer.base, Some(writer)));
+    let retries = std::mem::take(&mut log.seal_retries.bases).into_iter().map(|base| (base, None));
+    for (base, writer) in written.chain(retries) {
+        let Some(segment) = log.segment(base) else { continue };
+        let SegmentIndexState::Memory(index) = &segment.index else { continue };
+        segments.push(UnsealedSegment {
+            path: segment.path.clone(),
+            index_path: names::index(&log.name.dir, base),
+            index: Rc::clone(index),
+            writer: Cell::new(writer),
+            was_attempted: Cell::new(false),
+        });
+    }
+}
+
+/// What remains to be done once the logs are drained.
 struct ClosingJob {
-    io: Io,
-    /// Segment file, index file, index and writer of every segment that was written.
-    segments: Vec<(PathBuf, PathBuf, Rc<SegmentIndex>, Option<SegmentWriter>)>,
-    obsolete: Vec<PathBuf>,
-    /// The directories whose journals this set needs no more.
-    device_handles: Vec<Rc<DeviceHandle>>,
-    /// The last checkpoint of each data folder.
-    checkpoints: Vec<CheckpointJob>,
-    /// The same for a stop that cannot be clean, because the files of a log are gone, say: then it has to be known what was in them.
-    unclean: Vec<CheckpointJob>,
+    segments: Vec<UnsealedSegment>,
+    spares: Vec<PathBuf>,
+    /// The log directories whose journals this set no longer needs.
+    journal_devices: Vec<Rc<DeviceHandle>>,
+    clean_checkpoints: Vec<CheckpointJob>,
+    /// Written instead if a segment cannot be sealed. If its file was deleted, only a checkpoint shows what it had.
+    unclean_checkpoints: Vec<CheckpointJob>,
+}
+
+struct UnsealedSegment {
+    path: PathBuf,
+    index_path: PathBuf,
+    index: Rc<SegmentIndex>,
+    /// The first attempt takes the writer and closes its file, which frees a descriptor for the retries.
+    writer: Cell<Option<SegmentWriter>>,
+    was_attempted: Cell<bool>,
 }
 
 impl ClosingJob {
-    /// `note_closed` hears of each segment.
-    async fn run(self, note_closed: impl Fn()) -> io::Result<()> {
-        // An attempt closes its writer's descriptor, so those that found none make room for the next.
-        let segments = Vec::from_iter(
-            self.segments
-                .into_iter()
-                .map(|(segment, index_file, index, writer)| (segment, index_file, index, Cell::new(Some(writer)))),
-        );
-        let close =
-            async |(segment, index_file, index, writer): &(PathBuf, PathBuf, Rc<SegmentIndex>, Cell<Option<_>>)| {
-                let first_attempt = writer.take();
-                let is_first = first_attempt.is_some();
-                let closed = complete(&self.io, first_attempt.flatten(), segment, index, index_file).await;
-                if is_first {
-                    note_closed();
-                }
-                if matches!(closed?, SealedFile::Lost) { Err(lost_file::error()) } else { Ok(()) }
-            };
-        let closed = file_ops::for_each_file(&self.io, CLOSING_AT_ONCE, &segments, close, |error| Some(error)).await;
-        if let Some(error) = closed.into_iter().find_map(Result::err) {
-            for checkpoint in self.unclean {
-                checkpoint.run(&self.io).await?;
+    async fn run(self, io: &Io, progress: &Progress) -> io::Result<()> {
+        let seal = async |segment: &UnsealedSegment| {
+            let UnsealedSegment { path, index_path, index, writer, was_attempted } = segment;
+            let result = seal_file(io, writer.take(), path, index, index_path).await;
+            if !was_attempted.replace(true) {
+                progress.unsealed_segments.set(progress.unsealed_segments.get() - 1);
+                progress.add_steps(1);
+            }
+            if matches!(result?, SealedFile::Lost) { Err(lost_file::error()) } else { Ok(()) }
+        };
+        let results = file_ops::for_each_file(io, SEAL_CONCURRENCY, &self.segments, seal, |error| Some(error)).await;
+        if let Some(error) = results.into_iter().find_map(Result::err) {
+            for checkpoint in self.unclean_checkpoints {
+                checkpoint.run(io).await?;
             }
             return Err(error);
         }
-        for path in self.obsolete {
-            file_ops::unlink(&self.io, &path).await?;
+
+        for path in self.spares {
+            file_ops::unlink(io, &path).await?;
         }
-        for journal in self.device_handles.iter().filter_map(|device| device.with(|state, me| state.journal.leave(me)))
-        {
-            journal.remove(&self.io).await?;
+        // The last shard to leave a journal removes it.
+        for device in &self.journal_devices {
+            if let Some(journal) = device.with(|state, me| state.journal.leave(me)) {
+                journal.remove(io).await?;
+            }
         }
-        for checkpoint in self.checkpoints {
-            checkpoint.run(&self.io).await?;
+        for checkpoint in self.clean_checkpoints {
+            checkpoint.run(io).await?;
         }
         Ok(())
     }

@@ -1,30 +1,73 @@
-//! Tracks the log start offsets that no durable checkpoint has yet. A crash would bring their deleted records back.
+//! Advances log start offsets, and tracks those that no durable checkpoint has yet. Until then, a crash would bring the deleted
+//! records back, so DeleteRecords must not be acknowledged.
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::state::{Health, Log};
+use crate::log::event::LogEvent;
+use crate::log::state::{LogStatus, Logs};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::rc::Rc;
 
+/// Log start offsets, by log.
+type StartOffsets = Vec<(LogId, i64)>;
+
+/// The logs whose start offset is ahead of their last durable checkpoint.
 #[derive(Default)]
-pub(super) struct Starts {
+pub(super) struct PendingStarts {
     /// See [`LogSet::previous_start`].
     previous: BTreeMap<LogId, i64>,
-    /// A checkpoint's task adds its [`LogSet::pending_starts`] once it has succeeded.
-    pub(super) written: Rc<RefCell<Vec<(LogId, i64)>>>,
-    /// For [`LogSet::poll_checkpointed_start`].
-    checkpointed: BTreeSet<LogId>,
+    /// A checkpoint's task adds its offsets once it has succeeded.
+    durable: Rc<RefCell<StartOffsets>>,
+    /// See [`LogSet::poll_checkpointed_start`].
+    changed: BTreeSet<LogId>,
 }
 
-impl Starts {
-    pub(super) fn are_pending(&self) -> bool {
-        !self.previous.is_empty()
+/// The pending start offsets that are in one checkpoint.
+pub(super) struct CapturedStarts {
+    offsets: StartOffsets,
+    durable: Rc<RefCell<StartOffsets>>,
+}
+
+impl CapturedStarts {
+    pub(super) fn report_durable(&self) {
+        self.durable.borrow_mut().extend_from_slice(&self.offsets);
+    }
+}
+
+impl PendingStarts {
+    pub(super) fn is_empty(&self) -> bool {
+        self.previous.is_empty()
+    }
+
+    /// Takes note of the checkpoints that have become durable since the last call.
+    pub(super) fn apply_checkpointed(&mut self, logs: &Logs) {
+        for (id, start) in self.durable.take() {
+            // The start offset may have advanced again while the checkpoint was being written.
+            if logs.get(id).is_some_and(|log| start < log.positions.log_start()) {
+                self.previous.entry(id).and_modify(|previous| *previous = start);
+            } else {
+                self.previous.remove(&id);
+            }
+            self.changed.insert(id);
+        }
     }
 }
 
 impl LogSet {
+    /// Advances the log start offset (DeleteRecords), and deletes the segments below it. The offset never decreases, and never
+    /// passes a record that is not durable or is being truncated.
+    ///
+    /// The change is durable once there is no [`LogSet::previous_start`].
+    pub fn advance_start(&mut self, id: LogId, new_start: i64) {
+        let Some(log) = self.logs.get(id) else { return };
+        let start = new_start.min(log.max_start());
+        if start > log.positions.local_start() {
+            self.set_log_start(id, start);
+            self.delete_segments_below_start(id);
+        }
+    }
+
     /// The start offset that a crash would bring back, until a durable checkpoint has the log's current one.
     ///
     /// Without [`Durability::Fsync`](crate::log::Durability::Fsync), a checkpoint's start offset never exceeds the sealed segments.
@@ -32,51 +75,61 @@ impl LogSet {
         self.starts.previous.get(&id).copied()
     }
 
-    /// A log whose [`LogSet::previous_start`] has risen or ended.
+    /// The next log whose [`LogSet::previous_start`] has risen, or has become `None`.
     pub fn poll_checkpointed_start(&mut self) -> Option<LogId> {
-        self.starts.checkpointed.pop_first()
+        self.starts.changed.pop_first()
     }
 
-    /// The log's start is about to rise.
-    pub(super) fn note_rising_start(&mut self, id: LogId) {
-        let Some(start) = self.log(id).map(Log::intended_start) else { return };
-        self.starts.previous.entry(id).or_insert(start);
-        self.checkpoint_now(id);
+    /// The log start offset, if the segments from there to the first readable offset are missing.
+    pub fn missing_start(&self, id: LogId) -> Option<i64> {
+        self.logs.get(id)?.positions.missing_start()
     }
 
-    /// The starts that a checkpoint of the log directory `data` makes durable, if it is taken now.
-    pub(super) fn pending_starts(&mut self, data: &Path) -> Vec<(LogId, i64)> {
-        let logs = &self.logs;
-        self.starts.previous.retain(|id, _| logs[id.0 as usize].is_some());
+    /// Declares that the log starts at `start`, although its oldest segments are missing. Checkpoints keep that offset, so that
+    /// the next recovery misses them too. `None` accepts their loss.
+    pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
+        let Some(log) = self.logs.get(id) else { return };
+        let local_start = log.positions.local_start();
+        assert!(start.is_none_or(|start| start < local_start), "{start:?} is not below the log's start {local_start}");
+        if start.unwrap_or(local_start) > log.positions.log_start() {
+            self.track_pending_start(id);
+        }
 
-        let mut starts = Vec::new();
-        for id in Vec::from_iter(self.starts.previous.keys().copied()) {
-            let Some(log) = self.log(id).filter(|log| log.name.data_dir() == data) else { continue };
-            if matches!(log.health, Health::Switching { started: true }) {
-                // It may end up in its other directory, whose checkpoint is older.
-                self.note_checkpoint(id);
+        if let Some(log) = self.logs.get_mut(id) {
+            log.positions.set_missing_start(start);
+        }
+        self.schedule_checkpoint(id);
+    }
+
+    pub(super) fn set_log_start(&mut self, id: LogId, start: i64) {
+        self.track_pending_start(id);
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        log.positions.advance_start(start);
+        log.epochs.truncate_prefix(start);
+        self.events.push_back(LogEvent::StartMoved { id, start });
+    }
+
+    /// The log start offset is about to advance.
+    fn track_pending_start(&mut self, id: LogId) {
+        let Some(log) = self.logs.get(id) else { return };
+        self.starts.previous.entry(id).or_insert(log.positions.log_start());
+        self.schedule_checkpoint_now(id);
+    }
+
+    /// The pending start offsets that a checkpoint of the log directory `index` makes durable, if it is captured now.
+    pub(super) fn capture_pending_starts(&mut self, index: usize) -> CapturedStarts {
+        self.starts.previous.retain(|id, _| self.logs.get_any(*id).is_some());
+
+        let mut offsets = Vec::new();
+        let pending = self.starts.previous.keys().filter_map(|id| self.logs.get(*id));
+        for log in pending.filter(|log| log.dir.log_dir == index) {
+            if matches!(log.status, LogStatus::Switching { is_started: true }) {
+                // The log may end up in its other directory, whose checkpoint is older, so it waits for the next one.
+                self.dirs[index].checkpoint.schedule(self.now.plus_millis(self.limits.checkpoint_ms));
             } else {
-                starts.push((id, log.intended_start()));
+                offsets.push((log.id, log.positions.log_start()));
             }
         }
-        starts
-    }
-
-    pub(super) fn take_written_starts(&mut self) {
-        for (id, start) in self.starts.written.take() {
-            if self.log(id).is_some_and(|log| start < log.intended_start()) {
-                self.starts.previous.entry(id).and_modify(|previous| *previous = start);
-            } else {
-                self.starts.previous.remove(&id);
-            }
-            self.starts.checkpointed.insert(id);
-        }
-    }
-}
-
-impl Log {
-    /// Where it would start if no segments were missing.
-    pub(super) fn intended_start(&self) -> i64 {
-        self.missing_start.unwrap_or(self.start)
+        CapturedStarts { offsets, durable: Rc::clone(&self.starts.durable) }
     }
 }

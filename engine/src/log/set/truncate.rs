@@ -1,8 +1,15 @@
-//! Removing a suffix (follower truncation, a full disk) and raising the start (DeleteRecords).
+//! Truncates a log's suffix: for a follower that has diverged from its leader, or to drop unacknowledged batches after a full disk.
+//!
+//! 1. The log enters [`LogStatus::Truncating`], and its I/O completes.
+//! 2. Its journal records are invalidated, so that a replay cannot restore the suffix.
+//! 3. The suffix is dropped in memory, and a scan finds the batch boundary at which the log will end.
+//! 4. A checkpoint lowers the recovery point, so that recovery does not take the truncation for data loss.
+//! 5. Later segments are deleted, and the last one is shortened.
+//! 6. [`LogEvent::Truncated`] reports the new log end offset.
 
 use super::LogSet;
-use super::failure::Trouble;
-use super::outcome::{CutEnd, Result, Suffix};
+use super::failure::IoFailure;
+use super::tasks::LogOutcome;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::dirs::{stray_segments, strays};
@@ -15,300 +22,348 @@ use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::limits::{BLOCK_BYTES, SHORTAGE_RETRY_MS};
 use crate::log::shortage::Shortage;
-use crate::log::state::{Cut, Health, Log, Segment};
+use crate::log::state::{Log, LogStatus, Segment, TruncationCause};
 use crate::log::write::writer::{BatchEnd, SegmentWriter};
 use crate::shard::Io;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-impl LogSet {
-    /// Removes every batch that reaches to or past `to_offset`, durably; `Truncated` says when and where the log ends
-    /// then: with the last batch that stays, also where `to_offset` lies in a gap. Appends are busy meanwhile.
-    /// Not below the log's start; nothing happens at or past its end.
-    pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
-        let Some(log) = self.log_mut(id) else { return };
-        if !matches!(log.health, Health::Good | Health::Short { .. } | Health::Switching { .. }) {
-            return;
-        }
-        let to = to_offset.max(log.start);
-        if to >= log.end {
-            let end = log.end;
-            log.epochs.truncate_suffix(end);
-            self.events.push_back(LogEvent::Truncated { id, end });
-            return;
-        }
-        if matches!(log.health, Health::Switching { .. }) {
-            // Its files change their folder just now, which cannot wait: the cut follows.
-            log.truncate_to = Some(to);
-            return;
-        }
-        log.health = Health::Truncating { to, why: Cut::Asked, started: false };
-        log.stop_compaction();
-        self.mark_dirty(id);
-    }
+/// The files that a truncation changes.
+pub(super) struct TruncationPlan {
+    /// The base offset, path and current size of the segment in which the log will end.
+    base: i64,
+    path: PathBuf,
+    bytes: u64,
+    /// That segment's file may never have been created.
+    may_lack_file: bool,
+    /// The files to delete, in the order of their offsets.
+    obsolete_files: Vec<PathBuf>,
+    /// Durable batches are removed.
+    lowers_recovery_point: bool,
+}
 
-    /// Cuts the log for a leader that says that `epoch` ends at `told_end` with it (KIP-101, KIP-279): there, or where later epochs
-    /// begin here, whichever is lower. Where the logs part below the start, this one is [emptied](LogSet::truncate_fully_and_start_at). `Truncated`
-    /// follows, also when nothing had to go. Neither number is negative: a leader that says -1 has told nothing.
+/// What a truncation leaves of the last segment.
+pub(super) struct RemainingSegment {
+    index: SegmentIndex,
+    /// The bytes of its last, incomplete block, which the next direct write has to repeat.
+    partial_block: Vec<u8>,
+    has_file: bool,
+}
+
+/// The disk operations of a truncation. All of them can be repeated.
+pub(super) struct TruncationJob {
+    plan: Box<TruncationPlan>,
+    remaining: Box<RemainingSegment>,
+    /// The log's directory exists.
+    has_dir: bool,
+    /// Lowers the recovery point.
+    checkpoint: Option<CheckpointJob>,
+    /// Present if the truncation removes compacted batches.
+    cleaner_checkpoint: Option<CleanerCheckpoint>,
+    /// The removed batches are kept in this directory.
+    stray_dir: Option<PathBuf>,
+}
+
+impl LogSet {
+    /// Truncates the log for a leader whose `epoch` ends at `leader_end` (KIP-101, KIP-279). Neither may be negative.
     ///
-    /// A log that takes no appends now says why, and nothing happens.
-    pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, told_end: i64) -> std::result::Result<(), AppendError> {
-        assert!(epoch >= 0 && told_end >= 0, "epoch {epoch} cannot end at {told_end}");
-        let log = self.log(id).ok_or(AppendError::Deleted)?;
-        log.accepts()?;
-        let later = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, from)| from);
-        let later = later.filter(|_| !marks::planted!("engine: cut where the leader's epoch ends, whatever ours does"));
-        let to = told_end.min(later.unwrap_or(log.end));
-        // Batches of a later epoch may lie below the start, too, and a restart would learn that epoch from them again.
-        if to < log.start || later == Some(log.start) {
+    /// The log is truncated to `leader_end`, or to the start of its own next epoch if that is lower. If the logs diverge below
+    /// the log start offset, it is [truncated fully](LogSet::truncate_fully_and_start_at). [`LogEvent::Truncated`] follows, even
+    /// if nothing is removed.
+    ///
+    /// A log that refuses appends returns that error, and is not changed.
+    pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
+        assert!(epoch >= 0 && leader_end >= 0, "epoch {epoch} cannot end at {leader_end}");
+        let log = self.logs.get(id).ok_or(AppendError::Deleted)?;
+        log.status.check_appendable()?;
+
+        let next_epoch_start = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, start)| start);
+        let next_epoch_start = next_epoch_start
+            .filter(|_| !marks::planted!("engine: cut where the leader's epoch ends, whatever ours does"));
+        let to = leader_end.min(next_epoch_start.unwrap_or(log.positions.end()));
+
+        // The first segment may have batches of the divergent epoch below the log start offset, from which recovery would
+        // rebuild that epoch's entry.
+        let start = log.positions.local_start();
+        if to < start || next_epoch_start == Some(start) {
             return self.truncate_fully_and_start_at(id, to);
         }
         self.truncate_suffix(id, to);
         Ok(())
     }
 
-    /// Makes the truncation or [reset](LogSet::truncate_fully_and_start_at) that was just requested keep the batches that it removes. Returns the new
-    /// `-stray` directory that they go to, or `None` if nothing is being removed.
-    pub fn keep_truncated(&mut self, id: LogId) -> Option<PathBuf> {
-        let io = self.io.clone();
-        let log = self
-            .log_mut(id)
-            .filter(|log| matches!(log.health, Health::Truncating { why: Cut::Asked, started: false, .. }))?;
-        log.aside = Some(strays::new_path(&io, &log.name.dir, log.stray_label));
-        log.aside.clone()
-    }
-
-    /// Nothing is in flight: forgets the suffix in memory and starts looking for the batch that the cut falls into.
-    pub(super) fn start_cut(&mut self, id: LogId, log: &mut Log) {
-        let Health::Truncating { to, started, .. } = &mut log.health else { return };
-        *started = true;
-        let to = *to;
-        LogSet::restart_relocation(log);
-        let Some(at) = log.segment_of(to) else { unreachable!("a cut is between the log's start and its end") };
-        // Kafka's compaction leaves gaps between segments, too.
-        let to = to.min(log.segments[at].end);
-        log.promised_before_cut = Some(log.recovery_point());
-        self.held -= log.tail.reset(Vec::new());
-        self.unwritten -= log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum::<u64>();
-        let mut obsolete = Vec::new();
-        for segment in log.segments.drain(at + 1..) {
-            segment.alive.set(false);
-            obsolete.extend([segment.path, names::index(&log.name.dir, segment.base)]);
-        }
-        let Segment { base, path, alive, .. } = &log.segments[at];
-        let (base, path) = (*base, path.clone());
-        alive.set(false);
-        obsolete.push(names::index(&log.name.dir, base));
-        self.forget_cached(id);
-        let unnamed = log.writers.iter().find(|writer| writer.base == base).is_some_and(|writer| !writer.is_created());
-        // Those of older segments may have a flush and a seal before them.
-        log.writers.retain(|writer| writer.base < base);
-        log.unsealed.1.retain(|unsealed| *unsealed < base);
-        let cut = Suffix {
-            path,
-            base,
-            bytes: log.segments[at].bytes,
-            unnamed,
-            obsolete,
-            lowers_recovery_point: to < log.durable,
-        };
-        log.lower_end(to);
-        let (io, interval) = (self.io.clone(), log.config.index_interval_bytes);
-        self.start_on(id, log, measuring(io, cut, to, interval, 0));
-    }
-
-    /// Where the log will end is known: less is promised, then the suffix is removed.
-    pub(super) fn measured(&mut self, id: LogId, cut: Suffix, result: io::Result<CutEnd>) {
-        let Suffix { path, base, mut obsolete, lowers_recovery_point, .. } = cut;
-        let end = match result {
-            Ok(end) => end,
-            Err(error) if Shortage::of(&error).is_some() => {
-                let cut = Suffix { path, base, obsolete, ..cut };
-                return self.measure_again(id, cut);
-            }
-            Err(error) => return self.fence(id, &Trouble::at_segment("cut", base, error)),
-        };
-        let Some(log) = self.any_log_mut(id) else { return };
-        if !matches!(log.health, Health::Truncating { started: true, .. }) {
+    /// Durably removes every batch that contains `to_offset` or a later offset (Kafka's `truncateTo`), but nothing below the log
+    /// start offset. Meanwhile, appends fail with [`AppendError::Busy`].
+    ///
+    /// [`LogEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is inside a
+    /// batch or in a gap.
+    pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
+        let Some(log) = self.logs.get_mut(id) else { return };
+        if !log.status.is_stable() && !log.status.is_switching() {
             return;
         }
-        let upto = end.index.end_offset;
-        log.lower_end(upto);
-        log.promised_before_cut = None;
-        // A snapshot above the new end must not be taken for one of other records that reach that offset later.
-        let gone = log.snapshots.extract_if(.., |known| *known > upto);
-        obsolete.extend(gone.map(|known| names::snapshot(&log.name.dir, known)));
-        log.snapshot.take_if(|(known, _)| *known > upto);
-        let (data, folder_exists) = (log.name.data_dir().to_owned(), log.has_folder);
-        // What is appended from here on has no gaps, and the journal may hold it.
-        let mark = &mut log.compaction.mark;
-        let mark = (mark.gaps_below > upto).then(|| {
-            *mark = CleanerCheckpoint { gaps_below: upto, first_dirty: mark.first_dirty.min(upto) };
-            (log.name.dir.clone(), *mark)
-        });
-        let aside = log.aside.clone().map(|stray| (stray, cut.bytes));
-        let checkpoint = lowers_recovery_point.then(|| self.checkpoint_job(&data, None, false)).flatten();
-        let job = CutJob { io: self.io.clone(), base, path, end, folder_exists, obsolete, checkpoint, mark, aside };
-        self.start(id, cutting(Box::new(job)));
-    }
 
-    /// The file could not be looked at for want of something: once more, unless the log is on its way out.
-    fn measure_again(&mut self, id: LogId, cut: Suffix) {
-        let io = self.io.clone();
-        let Some(log) = self.log_mut(id) else { return };
-        let (to, interval) = (log.end, log.config.index_interval_bytes);
-        self.start(id, measuring(io, cut, to, interval, SHORTAGE_RETRY_MS));
-    }
-
-    /// All of a cut can be done again. A log that was deleted meanwhile need not be cut.
-    fn cut_again(&mut self, id: LogId, mut job: Box<CutJob>) {
-        if self.log(id).is_none() {
-            return;
-        }
-        // Others may have been written meanwhile, which an older one must not take back.
-        job.checkpoint = job.checkpoint.and_then(|checkpoint| self.checkpoint_job(&checkpoint.data, None, false));
-        self.start(id, cutting(job));
-    }
-
-    pub(super) fn cut_done(&mut self, id: LogId, job: Box<CutJob>, result: io::Result<()>) {
-        match result {
-            Ok(()) => self.apply_cut(id, job.base, job.end),
-            Err(error) if Shortage::of(&error).is_some() => self.cut_again(id, job),
-            Err(error) => self.fence(id, &Trouble::at_segment("cut", job.base, error)),
-        }
-    }
-
-    pub(super) fn apply_cut(&mut self, id: LogId, base: i64, cut: CutEnd) {
-        let Some(log) = self.any_log_mut(id) else { return };
-        let Health::Truncating { why, .. } = log.health else { return };
-        let Some(segment) = log.segments.back_mut() else { return };
-        let SegmentIndex { bytes: position, end_offset: offset, header_crc, .. } = cut.index;
-        let end = BatchEnd { position, offset, header_crc };
-        assert!(
-            segment.base == base && log.end == end.offset,
-            "a cut ends with the segment it cut, where it was measured"
-        );
-        // The scan that measured the cut has verified what remains.
-        let verified = Segment::new(&log.name.dir, Rc::new(cut.index), segment.created);
-        let (read_history, unsettled) = (Rc::clone(&segment.read_history), segment.unsettled.take());
-        *segment = Segment { read_history, unsettled, ..verified };
-        log.writers.push_back(if cut.exists {
-            SegmentWriter::new(base, end)
+        let (to, end) = (to_offset.max(log.positions.local_start()), log.positions.end());
+        if to >= end {
+            log.epochs.truncate_suffix(end);
+            self.events.push_back(LogEvent::Truncated { id, end });
+        } else if log.status.is_switching() {
+            // The switch to another log directory cannot be interrupted, so the truncation follows it.
+            log.truncation.deferred_to = Some(to);
         } else {
-            SegmentWriter::without_file(base)
-        });
-        log.tail.reset(cut.partial_block);
-        log.epochs.truncate_suffix(end.offset);
-        self.after_cut(id, why, end.offset);
-        self.note_checkpoint(id);
-    }
-
-    /// Raises the first readable offset (DeleteRecords); never lowers it, never past what is durable or into a suffix
-    /// that is being removed. Whole segments below are removed. It is durable once there is no [`LogSet::previous_start`].
-    pub fn advance_start(&mut self, id: LogId, new_start: i64) {
-        let Some(log) = self.log_mut(id) else { return };
-        let to = new_start.min(log.start_max());
-        if to > log.start {
-            self.move_start(id, to);
-            self.remove_below_start(id);
+            log.status = LogStatus::truncation_requested(to);
+            self.jobs.cleaner.stop(id);
+            self.run_queue.push(log);
         }
     }
 
-    pub(super) fn move_start(&mut self, id: LogId, start: i64) {
-        self.note_rising_start(id);
-        let Some(log) = self.any_log_mut(id) else { return };
-        (log.start, log.missing_start) = (start, None);
-        log.epochs.truncate_prefix(start);
-        self.events.push_back(LogEvent::StartMoved { id, start });
+    /// Makes the truncation that was just requested keep the batches that it removes. Returns the new `-stray` directory that
+    /// they go to, or `None` if nothing is being removed.
+    pub fn keep_truncated(&mut self, id: LogId) -> Option<PathBuf> {
+        let log = self.logs.get_mut(id)?;
+        let LogStatus::Truncating { cause: TruncationCause::Requested, is_started: false, .. } = log.status else {
+            return None;
+        };
+        log.truncation.stray_dir = Some(strays::new_path(&self.io, &log.name.dir, log.dir.stray_label));
+        log.truncation.stray_dir.clone()
+    }
+
+    /// Starts the log's pending truncation, once its files are settled and the journal cannot undo it.
+    pub(super) fn try_start_truncation(&mut self, log: &mut Log, cause: TruncationCause) {
+        // After a shortage, the unwritten batches are the very ones to remove.
+        let is_written = cause != TruncationCause::Requested || log.writers.iter().all(SegmentWriter::is_written);
+        if !log.is_quiescent() || !is_written {
+            return;
+        }
+        // A full truncation deletes by directory listing and rewrites the partition's checkpoint entry, so a deleted predecessor
+        // must be out of the way.
+        let is_full = log.truncation.restart_at.is_some();
+        if (is_full && self.deletions.has_predecessor(log)) || !self.invalidate_journal_records(log) {
+            return;
+        }
+
+        let LogStatus::Truncating { to, is_started, .. } = &mut log.status else { return };
+        *is_started = true;
+        let to = *to;
+        self.jobs.relocator.restart(log.id);
+        if is_full { self.start_full_truncation(log) } else { self.start_truncation(log, to) }
+    }
+
+    /// Drops the records from the offset `to` on in memory, and starts the scan for the batch that contains it.
+    fn start_truncation(&mut self, log: &mut Log, to: i64) {
+        let Some(at) = log.floor_segment(to) else { unreachable!("a truncation is not below the first segment") };
+        // Kafka's compaction leaves gaps between segments too.
+        let to = to.min(log.segments[at].end);
+        log.truncation.old_recovery_point = Some(log.recovery_point());
+        self.memory.discard_tail(log);
+
+        let mut obsolete_files = Vec::new();
+        for segment in log.segments.drain(at + 1..) {
+            segment.is_live.set(false);
+            obsolete_files.extend([segment.path, names::index(&log.name.dir, segment.base)]);
+        }
+        let last = &log.segments[at];
+        let (base, path, bytes) = (last.base, last.path.clone(), last.bytes);
+        last.is_live.set(false);
+        obsolete_files.push(names::index(&log.name.dir, base));
+        self.reads.segments.invalidate_log(log.id);
+
+        // The writers of older segments stay, because they may still have to flush and seal.
+        let may_lack_file = log.writer(base).is_some_and(|writer| !writer.is_created());
+        log.writers.retain(|writer| writer.base < base);
+        log.seal_retries.bases.retain(|unsealed| *unsealed < base);
+
+        let lowers_recovery_point = to < log.positions.durable();
+        log.lower_end(to);
+        let plan = Box::new(TruncationPlan { base, path, bytes, may_lack_file, obsolete_files, lowers_recovery_point });
+        let scan = scan_task(self.io.clone(), plan, to, log.config.index_interval_bytes, 0);
+        self.tasks.spawn_for(log, scan);
+    }
+
+    /// The scan has found the new log end offset. Starts to change the files.
+    pub(super) fn handle_truncation_point(
+        &mut self,
+        id: LogId,
+        mut plan: Box<TruncationPlan>,
+        result: io::Result<Box<RemainingSegment>>,
+    ) {
+        let remaining = match result {
+            Ok(remaining) => remaining,
+            Err(error) if Shortage::of(&error).is_some() => {
+                let Some(log) = self.logs.get_mut(id) else { return };
+                let (to, interval_bytes) = (log.positions.end(), log.config.index_interval_bytes);
+                return self
+                    .tasks
+                    .spawn_for(log, scan_task(self.io.clone(), plan, to, interval_bytes, SHORTAGE_RETRY_MS));
+            }
+            Err(error) => return self.fence(id, &IoFailure::new("cut", plan.base, error)),
+        };
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        let LogStatus::Truncating { is_started: true, .. } = log.status else { return };
+
+        let end = remaining.index.end_offset;
+        log.lower_end(end);
+        log.truncation.old_recovery_point = None;
+
+        // A producer snapshot above the new end must not be applied to the other records that will get these offsets.
+        let snapshots = log.snapshots.truncate_to(end);
+        plan.obsolete_files.extend(snapshots.into_iter().map(|offset| names::snapshot(&log.name.dir, offset)));
+
+        // Batches that are appended from here on are not compacted, and the journal may have to replay them.
+        let cleaner_checkpoint = (log.cleaner_checkpoint.gaps_below > end).then(|| {
+            log.cleaner_checkpoint.gaps_below = end;
+            log.cleaner_checkpoint
+        });
+
+        let (log_dir, has_dir, stray_dir) = (log.dir.log_dir, log.dir.exists, log.truncation.stray_dir.clone());
+        let checkpoint = plan.lowers_recovery_point.then(|| self.checkpoint_job(log_dir, None));
+        let job = TruncationJob { plan, remaining, has_dir, checkpoint, cleaner_checkpoint, stray_dir };
+        self.spawn_for(id, truncation_task(self.io.clone(), Box::new(job)));
+    }
+
+    pub(super) fn handle_truncated(&mut self, id: LogId, mut job: Box<TruncationJob>, result: io::Result<()>) {
+        match result {
+            Ok(()) => self.reopen_last_segment(id, *job.remaining),
+            Err(error) if Shortage::of(&error).is_some() => {
+                // A log that was deleted meanwhile needs no truncation.
+                let Some(log) = self.logs.get(id) else { return };
+                // Newer checkpoints may have been written meanwhile, and the old one must not overwrite them.
+                job.checkpoint = job.checkpoint.is_some().then(|| self.checkpoint_job(log.dir.log_dir, None));
+                self.spawn_for(id, truncation_task(self.io.clone(), job));
+            }
+            Err(error) => self.fence(id, &IoFailure::new("cut", job.plan.base, error)),
+        }
+    }
+
+    /// The files are truncated. Makes what remains of the last segment the active segment.
+    fn reopen_last_segment(&mut self, id: LogId, remaining: RemainingSegment) {
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        let LogStatus::Truncating { cause, .. } = log.status else { return };
+        let Some(segment) = log.segments.back_mut() else { return };
+        let SegmentIndex { base_offset: base, bytes: position, end_offset: offset, header_crc, .. } = remaining.index;
+        assert!(segment.base == base && log.positions.end() == offset, "the log ends where the scan said");
+
+        // The scan has verified the remaining batches, so any damage that was known is gone.
+        let verified = Segment::new(&log.name.dir, Rc::new(remaining.index), segment.created);
+        let (read_history, renaming_file) = (Rc::clone(&segment.read_history), segment.renaming_file.take());
+        *segment = Segment { read_history, renaming_file, ..verified };
+        log.writers.push_back(match remaining.has_file {
+            true => SegmentWriter::new(base, BatchEnd { position, offset, header_crc }),
+            false => SegmentWriter::without_file(base),
+        });
+        log.tail.reset(remaining.partial_block);
+        log.epochs.truncate_suffix(offset);
+
+        self.finish_truncation(id, cause, offset);
+        self.schedule_checkpoint(id);
+    }
+
+    /// Leaves [`LogStatus::Truncating`], and reports the new log end offset `end`.
+    pub(super) fn finish_truncation(&mut self, id: LogId, cause: TruncationCause, end: i64) {
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        log.truncation.stray_dir = None;
+        match cause {
+            // If the log was suspended before, its next write shows whether the shortage persists.
+            TruncationCause::Requested => {
+                (log.status, log.dir.open_failing_since) = (LogStatus::Online, None);
+                self.shortages.end(id);
+                self.events.push_back(LogEvent::Truncated { id, end });
+            }
+            TruncationCause::Shortage(need) => {
+                let probe_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
+                log.status = LogStatus::Suspended { need, probe_at, is_probing: false };
+                self.run_queue.push_at(probe_at, id);
+                self.events.push_back(LogEvent::Rejected { id, from: end, shortage: need.shortage });
+
+                // The shortage had interrupted a requested truncation, which this one has included.
+                if log.truncation.deferred_to.take().is_some() {
+                    self.events.push_back(LogEvent::Truncated { id, end });
+                }
+            }
+        }
     }
 }
 
-async fn cutting(job: Box<CutJob>) -> Result {
-    let result = job.run().await;
-    pause_if_short(&job.io, &result).await;
-    Result::Cut { job, result }
+async fn scan_task(io: Io, plan: Box<TruncationPlan>, to: i64, interval_bytes: u32, delay_ms: u64) -> LogOutcome {
+    if delay_ms > 0 {
+        io.sleep_until(io.now().plus_millis(delay_ms)).await;
+    }
+    let result = scan_remaining(&io, &plan, to, interval_bytes).await.map(Box::new);
+    LogOutcome::TruncationPointFound { plan, result }
 }
 
-/// The pause comes behind a try, not before the next: a checkpoint that waited would take back those composed after it.
-pub(super) async fn pause_if_short(io: &Io, result: &io::Result<()>) {
+/// Verifies and indexes the segment's batches that end at or below the offset `to`. Changes nothing.
+async fn scan_remaining(io: &Io, plan: &TruncationPlan, to: i64, interval_bytes: u32) -> io::Result<RemainingSegment> {
+    let empty = SegmentIndex::new(plan.base);
+    let file = match OpenFile::open(io, &plan.path, read_mode(io)).await {
+        Err(error) if plan.may_lack_file && error.kind() == io::ErrorKind::NotFound => {
+            return Ok(RemainingSegment { index: empty, partial_block: Vec::new(), has_file: false });
+        }
+        opened => opened?,
+    };
+
+    let limits = ScanLimits { interval_bytes, upto: to, ..ScanLimits::default() };
+    let scanned = scan_segment(io, &file, empty, &limits, |_, _| {}).await?;
+    assert!((scanned.partial_block.len() as u64) < BLOCK_BYTES, "a partial block is less than a block");
+
+    // The scan has stopped at a corrupt batch. Truncating there would remove batches that have to stay.
+    let end = scanned.index.end_offset;
+    if scanned.stop != Stop::Limit && end != to {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("offset {end}: {}", scanned.stop)));
+    }
+    Ok(RemainingSegment { index: scanned.index, partial_block: scanned.partial_block, has_file: true })
+}
+
+async fn truncation_task(io: Io, job: Box<TruncationJob>) -> LogOutcome {
+    let result = job.run(&io).await;
+    back_off_after_shortage(&io, &result).await;
+    LogOutcome::Truncated { job, result }
+}
+
+/// The pause follows the failed attempt instead of preceding the next. Otherwise the next attempt's checkpoint would be written
+/// late, and overwrite newer ones.
+pub(super) async fn back_off_after_shortage(io: &Io, result: &io::Result<()>) {
     if result.as_ref().is_err_and(|error| Shortage::of(error).is_some()) {
         io.sleep_until(io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
     }
 }
 
-async fn measuring(io: Io, cut: Suffix, to: i64, interval_bytes: u32, pause_ms: u64) -> Result {
-    if pause_ms > 0 {
-        io.sleep_until(io.now().plus_millis(pause_ms)).await;
-    }
-    let result = measure(&io, &cut, to, interval_bytes).await;
-    Result::Measured { cut, result }
-}
-
-/// Finds the batch that reaches `to`, and changes nothing: what is left before it.
-async fn measure(io: &Io, cut: &Suffix, to: i64, interval_bytes: u32) -> io::Result<CutEnd> {
-    let file = match OpenFile::open(io, &cut.path, read_mode(io)).await {
-        Err(error) if cut.unnamed && error.kind() == io::ErrorKind::NotFound => {
-            return Ok(CutEnd { index: SegmentIndex::new(cut.base), partial_block: Vec::new(), exists: false });
-        }
-        opened => opened?,
-    };
-    let limits = ScanLimits { interval_bytes, upto: to, ..ScanLimits::default() };
-    let scanned = scan_segment(io, &file, SegmentIndex::new(cut.base), &limits, |_, _| {}).await?;
-    assert!((scanned.partial_block.len() as u64) < BLOCK_BYTES, "a scan carries one begun block");
-    let end = scanned.index.end_offset;
-    if scanned.stop != Stop::Limit && end != to {
-        // Truncating here would take batches that stay, on the word of one that is not what was written.
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("offset {end}: {}", scanned.stop)));
-    }
-    Ok(CutEnd { index: scanned.index, partial_block: scanned.partial_block, exists: true })
-}
-
-/// Removing a suffix on disk.
-pub(super) struct CutJob {
-    io: Io,
-    base: i64,
-    path: PathBuf,
-    end: CutEnd,
-    folder_exists: bool,
-    obsolete: Vec<PathBuf>,
-    /// A checkpoint that must be durable first, because it lowers what is promised.
-    checkpoint: Option<CheckpointJob>,
-    /// What is to be remembered of compaction from then on.
-    mark: Option<(PathBuf, CleanerCheckpoint)>,
-    /// Where the removed batches are kept, and the segment's size before the cut.
-    aside: Option<(PathBuf, u64)>,
-}
-
-impl CutJob {
-    async fn run(&self) -> io::Result<()> {
+impl TruncationJob {
+    async fn run(&self, io: &Io) -> io::Result<()> {
+        let (TruncationPlan { path, bytes, obsolete_files, .. }, remaining) = (&*self.plan, &self.remaining.index);
         if let Some(checkpoint) = &self.checkpoint {
-            checkpoint.clone().run(&self.io).await?;
+            checkpoint.clone().run(io).await?;
         }
-        // Youngest first, so that a crash in between leaves no gap; and each index before its segment.
-        for path in self.obsolete.iter().rev() {
-            if let Some((stray, _)) = self.aside.as_ref().filter(|_| path.extension() == self.path.extension()) {
-                stray_segments::preserve_segment(&self.io, path, stray).await?;
+
+        // Delete the newest first, so that a crash leaves no gap, and each index before its segment.
+        for obsolete in obsolete_files.iter().rev() {
+            let is_segment = obsolete.extension() == path.extension();
+            if let Some(stray_dir) = self.stray_dir.as_ref().filter(|_| is_segment) {
+                stray_segments::preserve_segment(io, obsolete, stray_dir).await?;
             }
-            file_ops::unlink(&self.io, path).await?;
+            file_ops::unlink(io, obsolete).await?;
         }
-        let dir = names::parent(&self.path);
-        if self.folder_exists || self.end.exists {
-            file_ops::sync_dir(&self.io, dir).await?;
+        let dir = names::parent(path);
+        if self.has_dir || self.remaining.has_file {
+            file_ops::sync_dir(io, dir).await?;
         }
-        if let Some((stray, bytes)) = self.aside.as_ref().filter(|(_, bytes)| *bytes > self.end.index.bytes) {
-            let kept = names::segment(stray, self.end.index.end_offset);
-            stray_segments::preserve_bytes(&self.io, &self.path, self.end.index.bytes..*bytes, &kept).await?;
+
+        if let Some(stray_dir) = self.stray_dir.as_ref().filter(|_| *bytes > remaining.bytes) {
+            let copy = names::segment(stray_dir, remaining.end_offset);
+            stray_segments::preserve_bytes(io, path, remaining.bytes..*bytes, &copy).await?;
         }
-        // Only now: an index that came back would vouch for a file whose cut is half done.
-        if self.end.exists {
-            let file = OpenFile::open(&self.io, &self.path, OpenMode::Write).await?;
-            file_ops::set_len(&self.io, &file, self.end.index.bytes).await?;
-            file_ops::sync_data(&self.io, &file).await?;
+
+        // Shorten the file only now that its index is durably gone. Recovery would trust an index that a crash brought back.
+        if self.remaining.has_file {
+            let file = OpenFile::open(io, path, OpenMode::Write).await?;
+            file_ops::set_len(io, &file, remaining.bytes).await?;
+            file_ops::sync_data(io, &file).await?;
         }
-        // Last: as long as a crash may leave compacted batches, the mark has to allow for their gaps.
-        if let Some((dir, mark)) = &self.mark {
-            mark.write(&self.io, dir).await?;
+
+        // This comes last: as long as a crash may leave compacted batches, recovery must expect their gaps.
+        if let Some(cleaner_checkpoint) = self.cleaner_checkpoint {
+            cleaner_checkpoint.write(io, dir).await?;
         }
         Ok(())
     }

@@ -1,143 +1,152 @@
-//! Emptying a log, so that it begins at another offset. It waits for its turn as a truncation does (`truncate.rs`), and reads nothing.
+//! Removes all of a log's records, and restarts it at another offset. A follower does so when its log ends below the leader's
+//! log start offset.
+//!
+//! It waits for the log's I/O like any truncation (`truncate.rs`), and reads no segment.
 //!
 //! ```text
-//!   checkpoint: nothing is promised ─> files go, youngest first ─> checkpoint: the new offset ─> Truncated
+//!   checkpoint of an empty log ─▶ delete the files, newest first ─▶ checkpoint of the new offset ─▶ Truncated
 //! ```
 
 use super::LogSet;
-use super::failure::Trouble;
-use super::outcome::Result as Outcome;
-use super::truncate::pause_if_short;
+use super::failure::IoFailure;
+use super::tasks::LogOutcome;
+use super::truncate::back_off_after_shortage;
 use crate::log::config::LogId;
 use crate::log::dirs::{partition_dir, stray_segments};
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::event::{AppendError, LogEvent};
+use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::epochs::Epochs;
 use crate::log::shortage::Shortage;
-use crate::log::state::{Compaction, Cut, Health, Log, Obsolete};
-use crate::log::write::writer::SegmentWriter;
+use crate::log::state::{Log, LogStatus, ObsoleteSegments, Positions};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// A step of emptying. Each begins with a checkpoint, and can be done again.
+/// Each step begins with a checkpoint, and can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    /// The log is empty at its old start, and its files go.
-    Remove,
-    /// It is empty at the new one.
-    Begin,
+pub(super) enum FullTruncationStep {
+    /// The log is empty at its old start offset, and its files are deleted.
+    DeleteFiles,
+    /// The log is empty at its new start offset.
+    Restart,
 }
 
 impl LogSet {
-    /// Removes all batches, snapshots and epochs, durably; the log then starts and ends at `offset`, which is not negative and may
-    /// lie above or below what it had (Kafka's `truncateFullyAndStartAt`). `Truncated` says when, and `StartMoved` follows if the
-    /// start rose. A crash before that leaves the same, or a prefix of the old log; on a full disk, a suffix. Appends are busy
-    /// meanwhile.
+    /// Durably removes all batches, snapshots and leader epochs. The log then starts and ends at `offset`, which may be above or
+    /// below its old offsets, but not negative.
     ///
-    /// A log that takes no appends now says why, and nothing happens, unless it only waits for space: emptying frees some.
+    /// Meanwhile, appends fail with [`AppendError::Busy`]. [`LogEvent::Truncated`] follows, and then `StartMoved` if the start
+    /// offset has risen. An earlier crash leaves the same result, or a prefix of the old log; on a full disk, a suffix.
+    ///
+    /// A log that refuses appends returns that error, and is not changed. The exception is a log that only waits for disk space.
     pub fn truncate_fully_and_start_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
-        assert!(offset >= 0, "a log cannot begin at {offset}");
-        let log = self.log_mut(id).ok_or(AppendError::Deleted)?;
-        if !matches!(log.health, Health::Short { lack, .. } if lack.shortage == Shortage::Room) {
-            log.accepts()?;
+        assert!(offset >= 0, "a log cannot start at {offset}");
+        let log = self.logs.get_mut(id).ok_or(AppendError::Deleted)?;
+        if !matches!(log.status, LogStatus::Suspended { need, .. } if need.shortage == Shortage::Room) {
+            log.status.check_appendable()?;
         }
-        (log.empty_at, log.missing_start) = (Some(offset), None);
-        log.health = Health::Truncating { to: log.start, why: Cut::Asked, started: false };
-        log.stop_compaction();
-        self.mark_dirty(id);
+
+        log.truncation.restart_at = Some(offset);
+        log.positions.set_missing_start(None);
+        log.status = LogStatus::truncation_requested(log.positions.local_start());
+        self.jobs.cleaner.stop(id);
+        self.run_queue.push(log);
         Ok(())
     }
 
-    /// Nothing is in flight, and the journal brings nothing back: forgets everything in memory.
-    pub(super) fn start_emptying(&mut self, id: LogId, log: &mut Log) {
-        let Health::Truncating { started, .. } = &mut log.health else { return };
-        *started = true;
-        LogSet::restart_relocation(log);
-        self.held -= log.tail.reset(Vec::new());
-        self.unwritten -= log.writers.iter_mut().map(SegmentWriter::discard_unwritten).sum::<u64>();
-        self.forget_cached(id);
-        // Their old batches may lie above the new start, where a start would take them for new ones.
+    /// Empties the log in memory, and starts to delete its files.
+    pub(super) fn start_full_truncation(&mut self, log: &mut Log) {
+        self.memory.discard_tail(log);
+        self.reads.segments.invalidate_log(log.id);
+        // The old batches in a recycled file may be above the new start offset, where recovery would take them for new ones.
         if !marks::planted!("engine: recycle the files of a log that was emptied") {
-            self.unlink_all(log.take_spares());
+            self.tasks.unlink_spares(log.spares.take_all());
         }
-        log.segments.drain(..).for_each(|segment| segment.alive.set(false));
+
+        log.segments.drain(..).for_each(|segment| segment.is_live.set(false));
         log.writers.clear();
-        log.unsealed.1.clear();
-        log.snapshots.clear();
-        (log.obsolete, log.compaction) = (Obsolete::default(), Compaction::default());
+        log.seal_retries.bases.clear();
+        log.snapshots.forget_files();
+        log.retention.obsolete = ObsoleteSegments::default();
+        log.cleaner_checkpoint = CleanerCheckpoint::default();
         log.epochs = Epochs::default();
-        log.lower_end(log.start);
-        self.start_step(id, log, Step::Remove);
+        log.lower_end(log.positions.local_start());
+        self.jobs.cleaner.reset_backoff(log.id);
+        self.start_full_truncation_step(log, FullTruncationStep::DeleteFiles);
     }
 
-    pub(super) fn emptying(&mut self, id: LogId, step: Step, result: io::Result<()>) {
-        let Some(log) = self.log_mut(id) else { return };
-        let (&Health::Truncating { to: old_start, why, .. }, Some(offset)) = (&log.health, log.empty_at) else {
-            return;
-        };
+    pub(super) fn handle_full_truncation_step(&mut self, id: LogId, step: FullTruncationStep, result: io::Result<()>) {
+        let Some(log) = self.logs.get_mut(id) else { return };
+        let LogStatus::Truncating { to: old_start, cause, .. } = log.status else { return };
+        let Some(offset) = log.truncation.restart_at else { return };
+
         let next = match (result, step) {
             (Err(error), _) if Shortage::of(&error).is_some() => step,
-            (Err(error), _) => return self.fence(id, &Trouble::at_segment("empty the log", offset, error)),
-            (Ok(()), Step::Remove) => {
-                (log.start, log.durable, log.end, log.has_folder) = (offset, offset, offset, true);
-                Step::Begin
+            (Err(error), _) => return self.fence(id, &IoFailure::new("empty the log", offset, error)),
+            (Ok(()), FullTruncationStep::DeleteFiles) => {
+                (log.positions, log.dir.exists) = (Positions::new(offset, offset), true);
+                FullTruncationStep::Restart
             }
-            (Ok(()), Step::Begin) => {
-                (log.empty_at, log.snapshot) = (None, None);
-                self.after_cut(id, why, offset);
+            (Ok(()), FullTruncationStep::Restart) => {
+                log.truncation.restart_at = None;
+                log.snapshots.discard_pending();
+                self.finish_truncation(id, cause, offset);
                 return self.events.extend((offset > old_start).then_some(LogEvent::StartMoved { id, start: offset }));
             }
         };
-        let Some(mut log) = self.logs[id.0 as usize].take() else { return };
-        self.start_step(id, &mut log, next);
-        self.logs[id.0 as usize] = Some(log);
+
+        let Some(mut log) = self.logs.take(id) else { return };
+        self.start_full_truncation_step(&mut log, next);
+        self.logs.put_back(log);
     }
 
-    fn start_step(&self, id: LogId, log: &mut Log, step: Step) {
-        let is_skipped = match step {
-            Step::Remove => marks::planted!("engine: empty a log whose records are still promised"),
-            Step::Begin => marks::planted!("engine: forget where an emptied log begins"),
+    fn start_full_truncation_step(&self, log: &mut Log, step: FullTruncationStep) {
+        let skips_checkpoint = match step {
+            FullTruncationStep::DeleteFiles => marks::planted!("engine: empty a log whose records are still promised"),
+            FullTruncationStep::Restart => marks::planted!("engine: forget where an emptied log begins"),
         };
-        let checkpoint = self.checkpoint_job(log.name.data_dir(), Some(log), false).filter(|_| !is_skipped);
-        let (io, dir, stray) = (self.io.clone(), log.name.dir.clone(), log.aside.clone());
-        let Log { uid, partition, has_folder, .. } = *log;
-        self.start_on(id, log, async move {
-            let done = async {
+        let checkpoint = (!skips_checkpoint).then_some(self.checkpoint_job(log.dir.log_dir, Some(log)));
+        let (io, dir, stray_dir) = (self.io.clone(), log.name.dir.clone(), log.truncation.stray_dir.clone());
+        let (topic_id, partition, has_dir) = (log.topic_id, log.partition, log.dir.exists);
+        let deletes_files = step == FullTruncationStep::DeleteFiles;
+
+        self.tasks.spawn_for(log, async move {
+            let run = async {
                 if let Some(checkpoint) = checkpoint {
                     let written = checkpoint.run(&io).await;
                     let is_full = written.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::Room));
-                    if is_full && step == Step::Remove && has_folder && stray.is_none() {
-                        remove_all_but_newest(&io, &dir).await?;
+                    if is_full && deletes_files && has_dir && stray_dir.is_none() {
+                        delete_all_but_newest(&io, &dir).await?;
                     }
                     written?;
                 }
-                // A start finds logs by their folders.
-                if !has_folder {
-                    partition_dir::create_partition_dir(&io, &dir, &uid, partition).await?;
+                // Recovery finds logs by their directories, so even an empty log needs one to keep its offset.
+                if !has_dir {
+                    partition_dir::create_partition_dir(&io, &dir, &topic_id, partition).await?;
                 }
-                if step == Step::Remove { remove_contents(&io, &dir, stray.as_deref()).await } else { Ok(()) }
+                if deletes_files { delete_contents(&io, &dir, stray_dir.as_deref()).await } else { Ok(()) }
             };
-            let result = done.await;
-            pause_if_short(&io, &result).await;
-            Outcome::Emptying { step, result }
+            let result = run.await;
+            back_off_after_shortage(&io, &result).await;
+            LogOutcome::FullTruncationStepEnded { step, result }
         });
     }
 }
 
-/// Makes room for the checkpoint. As in retention, segments that go oldest first need none.
-async fn remove_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
+/// Frees space for the checkpoint. As in retention, segments that are deleted oldest first need no checkpoint themselves.
+async fn delete_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
     let mut bases = names::offsets(&file_ops::list(io, dir).await?, FileKind::Segment);
     bases.pop();
     for base in bases {
-        remove_segment(io, dir, base).await?;
+        delete_segment(io, dir, base).await?;
     }
     Ok(())
 }
 
-/// Durably, so that a crash leaves no gap.
-async fn remove_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
+/// Deletes a segment and its indexes. Each deletion is durable before the next, so that a crash leaves no gap.
+async fn delete_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     for path in names::kafka_indexes(dir, base).into_iter().chain([names::index(dir, base), names::segment(dir, base)])
     {
         file_ops::unlink(io, &path).await?;
@@ -145,8 +154,9 @@ async fn remove_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     file_ops::sync_dir(io, dir).await
 }
 
-/// Removes the segments and all that speaks of them. Goes by the folder: it may still hold segments that left the log earlier.
-async fn remove_contents(io: &Io, dir: &Path, stray: Option<&Path>) -> io::Result<()> {
+/// Deletes the segments and every file that describes them. It lists the directory, which may still have segments that retention
+/// has already dropped from the log.
+async fn delete_contents(io: &Io, dir: &Path, stray_dir: Option<&Path>) -> io::Result<()> {
     let entries = file_ops::list(io, dir).await?;
     for entry in &entries {
         let kind = FileKind::of(&entry.name);
@@ -155,12 +165,14 @@ async fn remove_contents(io: &Io, dir: &Path, stray: Option<&Path>) -> io::Resul
         }
     }
     file_ops::sync_dir(io, dir).await?;
+
     for base in names::offsets(&entries, FileKind::Segment).into_iter().rev() {
-        if let Some(stray) = stray {
-            stray_segments::preserve_segment(io, &names::segment(dir, base), stray).await?;
+        if let Some(stray_dir) = stray_dir {
+            stray_segments::preserve_segment(io, &names::segment(dir, base), stray_dir).await?;
         }
-        remove_segment(io, dir, base).await?;
+        delete_segment(io, dir, base).await?;
     }
+
     for name in [names::COMPACTED, names::GAPS] {
         file_ops::unlink(io, &dir.join(name)).await?;
     }

@@ -1,10 +1,13 @@
-//! One log's share of a turn: plan, open, reserve, write, flush, say what became durable, seal.
+//! Writes batches from a log's tail cache to its segment files, flushes them, and advances the durable offset.
+//!
+//! Each [`SegmentWriter`] decides which bytes to write next. This module submits that I/O, and handles its completions.
+//! `at` is the index of a writer in its log.
 
-use super::failure::Trouble;
-use super::outcome::Result;
-use super::retention::Checkpoints;
-use super::{LogOp, LogSet};
-use crate::io::{Op, OpenMode};
+use super::LogSet;
+use super::failure::IoFailure;
+use super::ops::LogOp;
+use super::tasks::LogOutcome;
+use crate::io::{FileId, Op, OpenMode};
 use crate::log::config::{Durability, LogId};
 use crate::log::disk::open_file::{OpenFile, write_mode};
 use crate::log::disk::scheduler::InFlight;
@@ -13,7 +16,7 @@ use crate::log::event::LogEvent;
 use crate::log::format::gaps;
 use crate::log::limits::{BLOCK_BYTES, OPEN_RETRY_MS};
 use crate::log::shortage::Shortage;
-use crate::log::state::{Cut, Health, Log};
+use crate::log::state::{Log, LogStatus, TruncationCause};
 use crate::log::write::lost_file;
 use crate::log::write::tail_cache::chunk_len;
 use crate::log::write::writer::{SegmentWriter, WriteOptions, WritePlan, WriterFile};
@@ -23,146 +26,245 @@ use std::ops::Range;
 use std::rc::Rc;
 
 impl LogSet {
-    /// Moves one log as far as it goes without waiting.
-    pub(super) fn drive(&mut self, id: LogId) {
-        let Some(mut log) = self.logs.get_mut(id.0 as usize).and_then(Option::take) else { return };
-        log.is_dirty = false;
-        if !matches!(log.health, Health::Good) {
-            log.stop_compaction();
-        }
-        self.drive_trims(id, &mut log);
-        match log.health {
-            Health::Good => self.drive_writers(id, &mut log),
-            Health::Short { .. } => {
-                self.flush_written(id, &mut log);
-                self.probe(id, &mut log);
-            }
-            Health::Draining(lack) => {
-                self.settle_journaled(id, &mut log);
-                if log.is_quiet() {
-                    self.drop_unwritten(id, &mut log, lack);
-                }
-            }
-            Health::Fenced => {}
-            // What stays is still written first.
-            Health::Truncating { why: Cut::Asked, started: false, .. } | Health::Switching { started: false } => {
-                self.drive_writers(id, &mut log);
-            }
-            Health::Truncating { started: false, .. } => self.settle_journaled(id, &mut log),
-            Health::Truncating { .. } | Health::Deleting { .. } | Health::Switching { .. } => {}
-        }
-        self.drive_naming(id, &mut log);
-        match log.health {
-            Health::Truncating { started: false, .. } if log.may_cut() => self.cut(id, &mut log),
-            Health::Deleting { started: false } if log.is_quiet() => self.start_delete(id, &mut log),
-            Health::Deleting { started: true } => self.finish_leaving(id, &mut log),
-            _ => {}
-        }
-        self.drive_relocation(id, &mut log);
-        self.publish_durable(id, &mut log);
-        self.start_snapshot(id, &mut log);
-        self.dirs[log.dir].account_write_back(&mut log);
-        log.check_order();
-        let is_repairing = log.repair.is_some();
-        self.logs[id.0 as usize] = Some(log);
-        self.retire_writers(id);
-        self.take_obsolete_away(id, &mut Checkpoints::default());
-        if is_repairing {
-            self.drive_repair(id);
-        }
-    }
-
-    fn cut(&mut self, id: LogId, log: &mut Log) {
-        if (log.empty_at.is_some() && self.leaving.holds_up(log)) || !self.is_void_in_journal(id, log) {
-            return;
-        }
-        if log.empty_at.is_some() { self.start_emptying(id, log) } else { self.start_cut(id, log) }
-    }
-
-    fn drive_writers(&mut self, id: LogId, log: &mut Log) {
+    /// Commits the log's appended batches, and submits the I/O that each of its writers is ready for.
+    pub(super) fn write_appended(&mut self, log: &mut Log) {
+        // The chunks of the tail cache grow with the append rate.
         if log.writers.back().is_some_and(|writer| writer.unplanned_bytes() > 0) {
-            log.rate.update(self.now);
-            log.chunk_len = chunk_len(log.rate.bytes_per_s, log.chunk_len, self.limits.tail_cache_bytes);
+            let activity = &mut log.activity;
+            activity.rate.update(self.now);
+            activity.chunk_bytes =
+                chunk_len(activity.rate.bytes_per_s, activity.chunk_bytes, self.limits.tail_cache_bytes);
         }
-        self.allocate_segment(id, log);
-        self.route(id, log);
+
+        self.allocate_segment(log);
+        self.plan_commit(log);
         for at in 0..log.writers.len() {
-            self.close_if_miscached(log, at);
-            if log.writers[at].wants_open() {
-                self.open_writer(id, log, at);
-            }
-            if let WriterFile::Open(file) = &log.writers[at].file {
-                let file = file.id;
-                self.reserve(id, log, at, file);
-                self.write(id, log, at, file);
-                self.flush(id, log, at, file);
+            self.close_if_wrong_mode(log, at);
+            if let Some(file) = self.file_or_open(log, at) {
+                self.preallocate(log, at, file);
+                self.submit_writes(log, at, file);
+                self.submit_flush(log, at, file);
             }
         }
-        self.prepare_next(id, log);
+        self.prepare_spare(log);
     }
 
-    /// What the device took before something was missing is flushed all the same.
-    fn flush_written(&mut self, id: LogId, log: &mut Log) {
-        for at in 0..log.writers.len() {
-            if let WriterFile::Open(file) = &log.writers[at].file {
-                let file = file.id;
-                self.flush(id, log, at, file);
-            }
-        }
-    }
-
-    /// What the journal made durable is written and flushed, whatever else may not be any more.
-    pub(super) fn settle_journaled(&mut self, id: LogId, log: &mut Log) {
+    /// Writes and flushes only the batches that are durable in the journal. They may have been acknowledged, so they must reach
+    /// their segment even if the rest is dropped.
+    pub(super) fn write_journaled(&mut self, log: &mut Log) {
         for at in 0..log.writers.len() {
             if !log.writers[at].has_unflushed_journal_data() {
                 continue;
             }
             log.writers[at].flush_journaled();
-            if log.writers[at].wants_open() {
-                self.open_writer(id, log, at);
-            }
-            if let WriterFile::Open(file) = &log.writers[at].file {
-                let file = file.id;
-                self.write(id, log, at, file);
-                self.flush(id, log, at, file);
+            if let Some(file) = self.file_or_open(log, at) {
+                self.submit_writes(log, at, file);
+                self.submit_flush(log, at, file);
             }
         }
     }
 
-    /// Whether the writer should write to the page cache. A recycled file needs the stoppers of direct writes.
-    fn wants_cache(&self, log: &Log, at: usize) -> bool {
-        log.is_cached() && !log.writers[at].is_recycled && self.io.caps().direct
+    /// Flushes what a suspended log had written before the shortage.
+    pub(super) fn flush_written(&mut self, log: &mut Log) {
+        for at in 0..log.writers.len() {
+            if let Some(file) = open_file(&log.writers[at]) {
+                self.submit_flush(log, at, file);
+            }
+        }
     }
 
-    /// A file is created for direct writes, and a log's durability may change. It is then opened again in the other mode.
-    fn close_if_miscached(&self, log: &mut Log, at: usize) {
-        let (wants_cache, writer) = (self.wants_cache(log, at), &mut log.writers[at]);
-        if writer.is_cached == wants_cache || !matches!(writer.file, WriterFile::Open(_)) {
+    fn submit_writes(&mut self, log: &mut Log, at: usize, file: FileId) {
+        let (id, base, options) = (log.id, log.writers[at].base, self.write_options(log, at));
+        while let Some(plan) = log.writers[at].next_write(&options) {
+            let commit = self.begin_commit(log, at);
+
+            // A vectored write takes only so many buffers, so it may end before the plan does.
+            let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), options.direct);
+            let plan = WritePlan { zero_terminator: plan.zero_terminator && end == plan.range.end, ..plan };
+            if plan.zero_terminator {
+                bufs.push(zero_block());
+            }
+            log.writers[at].submitted(&plan, end);
+            if options.direct {
+                self.memory.record_partial_block(end);
+            }
+
+            let start = plan.range.start;
+            let op = match plan.synced && !marks::planted!("engine: skip the data sync") {
+                true => Op::WriteSynced { file, at: start, bufs },
+                false => Op::WriteV { file, at: start, bufs },
+            };
+            self.ops.submit(&self.io, LogOp::Write { id, base, range: start..end }, commit, op);
+        }
+    }
+
+    fn write_options(&self, log: &Log, at: usize) -> WriteOptions {
+        let writer = &log.writers[at];
+        let must_flush = log.needs_fsync() || (writer.is_flush_requested() && !log.uses_page_cache());
+        WriteOptions {
+            direct: self.io.caps().direct && !writer.is_cached,
+            bytes_max: (self.limits.write_bytes_max as u64).next_multiple_of(BLOCK_BYTES),
+            in_flight_max: self.limits.writes_in_flight_max,
+            synced: self.limits.synced_writes && must_flush,
+        }
+    }
+
+    /// Flushes the writer's written bytes, if the log's durability setting calls for that now.
+    fn submit_flush(&mut self, log: &mut Log, at: usize, file: FileId) {
+        let writer = &mut log.writers[at];
+        if !writer.needs_sync() {
             return;
         }
-        // An error in writing back the page cache has to reach the descriptor that wrote.
+
+        // A shutdown, a seal and a write-back each need a flush, whatever the setting.
+        let is_forced =
+            self.is_closing.get() || (writer.is_rolled && writer.is_written()) || writer.is_flush_requested();
+        match log.config.durability {
+            Durability::Fsync => {}
+            _ if is_forced => {}
+            Durability::None => return,
+            Durability::Interval { ms } => {
+                let due = *log.activity.flush_at.get_or_insert_with(|| {
+                    let due = self.now.plus_millis(ms);
+                    self.run_queue.push_at(due, log.id);
+                    due
+                });
+                if due > self.now {
+                    return;
+                }
+                log.activity.flush_at = None;
+            }
+        }
+
+        let (base, upto) = (writer.base, writer.begin_sync());
+        if marks::planted!("engine: skip the data sync") {
+            return writer.end_sync(Some(upto));
+        }
+        let commit = self.begin_commit(log, at);
+        self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, commit, Op::SyncData { file });
+    }
+
+    /// If an acknowledgement waits for the writer's next operation, makes background I/O on that disk yield to it.
+    fn begin_commit(&self, log: &Log, at: usize) -> Option<InFlight> {
+        let is_commit = log.writers[at].blocks_acknowledgement() && !log.uses_page_cache();
+        is_commit.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_commit(self.now))
+    }
+
+    /// The write of the bytes `range` to the segment at `base` has completed.
+    pub(super) fn handle_write(&mut self, id: LogId, base: i64, range: Range<u64>, result: io::Result<u32>) {
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        let Some(writer) = log.writer_mut(base) else { return };
+        match result {
+            Ok(_) => {
+                writer.completed(&range);
+                self.memory.record_written(writer.take_newly_written());
+                self.evict_over_budget();
+                self.release_journal_pins(id, base);
+                self.flush_page_cache_if_due(id, base, range);
+            }
+            Err(_) if marks::planted!("engine: take a failed write for a write") => {
+                writer.completed(&range);
+                self.memory.record_written(writer.take_newly_written());
+            }
+            Err(error) => {
+                writer.failed(&range);
+                let failure = IoFailure::new("write", base, error);
+
+                // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is broken.
+                let is_draining = matches!(
+                    log.status,
+                    LogStatus::Draining(_) | LogStatus::Truncating { cause: TruncationCause::Shortage(_), .. }
+                );
+                if is_draining && log.writers.iter().any(SegmentWriter::has_unflushed_journal_data) {
+                    return self.fence(id, &failure);
+                }
+                self.handle_io_failure(id, failure);
+            }
+        }
+    }
+
+    /// The flush of the segment at `base`, which covers its first `upto` bytes, has completed.
+    pub(super) fn handle_flush(&mut self, id: LogId, base: i64, upto: u64, result: io::Result<u32>) {
+        let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) else { return };
+        match result {
+            Err(_) if marks::planted!("engine: take a failed flush for a full disk") => {
+                writer.end_sync(None);
+                self.handle_io_failure(id, IoFailure::new("write", base, io::ErrorKind::StorageFull.into()));
+            }
+            // Any failed flush may have lost data, even one that reports a full disk.
+            Err(error) if !marks::planted!("engine: take a failed flush for a flush") => {
+                writer.end_sync(None);
+                self.fence(id, &IoFailure::new("write", base, error));
+            }
+            _ => {
+                writer.end_sync(Some(upto));
+                self.release_journal_pins(id, base);
+            }
+        }
+    }
+
+    /// Advances the durable offset over the batches whose commits have completed. The caller acknowledges them when it gets the
+    /// event.
+    pub(super) fn publish_durable_offset(&mut self, log: &mut Log) {
+        if log.status.is_offline() || log.status.is_truncating() {
+            return;
+        }
+
+        let (needs_fsync, mut upto) = (log.needs_fsync(), log.positions.durable());
+        for writer in &mut log.writers {
+            upto = upto.max(writer.advance_durable(needs_fsync));
+            // The next segment counts only once all of this one is durable, in its file or in the journal.
+            if !(writer.is_rolled && writer.is_created() && writer.outstanding_bytes(needs_fsync) == 0) {
+                break;
+            }
+        }
+
+        if upto > log.positions.durable() {
+            log.positions.advance_durable(upto);
+            self.events.push_back(LogEvent::Durable { id: log.id, upto });
+            self.dirs[log.dir.log_dir].checkpoint.schedule(self.now.plus_millis(self.limits.checkpoint_ms));
+        }
+    }
+
+    /// Whether the writer should write to the page cache. A recycled file needs the zero terminators of direct writes.
+    fn wants_page_cache(&self, log: &Log, at: usize) -> bool {
+        log.uses_page_cache() && !log.writers[at].is_recycled && self.io.caps().direct
+    }
+
+    /// Closes the writer's file if it has to be reopened with or without `O_DIRECT`. Files are created for direct writes, and a
+    /// topic's durability may change.
+    fn close_if_wrong_mode(&self, log: &mut Log, at: usize) {
+        let (wants_page_cache, writer) = (self.wants_page_cache(log, at), &mut log.writers[at]);
+        if writer.is_cached == wants_page_cache || open_file(writer).is_none() {
+            return;
+        }
+        // Linux reports an error in writing back the page cache only to a descriptor that was open at the time.
         let is_flushed = !writer.is_cached || writer.synced() == writer.written();
         if writer.is_quiet() && is_flushed && !writer.has_lost_file {
             writer.file = WriterFile::Closed;
         }
     }
 
-    /// Opens the existing file of a segment for writing.
-    fn open_writer(&mut self, id: LogId, log: &mut Log, at: usize) {
-        // An older log is still leaving that name.
-        if self.leaving.contains(&log.name.dir) {
-            return;
+    /// The writer's file, if it is open. Otherwise starts to open it, if it is needed.
+    fn file_or_open(&self, log: &mut Log, at: usize) -> Option<FileId> {
+        // A deleted log's directory may still have this log's name.
+        if log.writers[at].wants_open() && !self.deletions.occupies(&log.name.dir) {
+            self.start_open(log, at);
         }
-        let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.is_replicated);
-        let is_cached = self.wants_cache(log, at);
+        open_file(&log.writers[at])
+    }
+
+    fn start_open(&self, log: &mut Log, at: usize) {
+        let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.replication.is_replicated);
+        let is_cached = self.wants_page_cache(log, at);
         let writer = &mut log.writers[at];
         (writer.file, writer.is_cached) = (WriterFile::Opening, is_cached);
 
-        let (base, written, has_unverified_tail, has_gap) =
-            (writer.base, writer.written(), writer.has_unverified_tail, writer.needs_gaps_file);
+        let SegmentWriter { base, has_unverified_tail, needs_gaps_file, .. } = *writer;
+        let written = writer.written();
         let (path, mode) = (names::segment(&dir, base), if is_cached { OpenMode::Write } else { write_mode(&io) });
         let open = async move {
-            if has_gap {
+            if needs_gaps_file {
                 gaps::create_gaps_file(&io, &dir).await?;
             }
             let file = OpenFile::open(&io, &path, mode).await?;
@@ -173,153 +275,22 @@ impl LogSet {
             if !has_unverified_tail {
                 return Ok(file);
             }
+
+            // A crash may have left bytes after the last batch, which would reappear when the file grows.
             drop(file);
             file_ops::truncate(&io, &path, written).await?;
             OpenFile::open(&io, &path, mode).await
         };
-        self.start_on(id, log, async move { Result::Opened { base, result: open.await } });
+        self.tasks.spawn_for(log, async move { LogOutcome::Opened { base, result: open.await } });
     }
 
-    fn write(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
-        let shape = self.write_shape(log, at);
-        while let Some(plan) = log.writers[at].next_write(&shape) {
-            let in_flight = self.begin_commit(log, at);
-            let base = log.writers[at].base;
-            let (bufs, end) = write_bufs(log, base, &plan, shape.direct);
-            let range = plan.range.start..end;
-            let plan = WritePlan { zero_terminator: plan.zero_terminator && end == plan.range.end, ..plan };
-            log.writers[at].submitted(&plan, end);
-            self.edges += if shape.direct { end % BLOCK_BYTES } else { 0 };
-            let at = range.start;
-            let op = match plan.synced && !marks::planted!("engine: skip the data sync") {
-                true => Op::WriteSynced { file, at, bufs },
-                false => Op::WriteV { file, at, bufs },
-            };
-            self.submit(LogOp::Write { id, base, range }, in_flight, op);
-        }
-    }
-
-    fn flush(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
-        if !log.writers[at].needs_sync() {
-            return;
-        }
-        match log.config.durability {
-            Durability::Fsync => {}
-            _ if self.closing.get() || (log.writers[at].is_rolled && log.writers[at].is_written()) => {}
-            _ if log.writers[at].is_flush_requested() => {}
-            Durability::None => return,
-            Durability::Interval { ms } => {
-                let due = *log.flush_at.get_or_insert_with(|| {
-                    let due = self.now.plus_millis(ms);
-                    self.timers.insert((due, id));
-                    due
-                });
-                if due > self.now {
-                    return;
-                }
-                log.flush_at = None;
-            }
-        }
-        let upto = log.writers[at].begin_sync();
-        if marks::planted!("engine: skip the data sync") {
-            return log.writers[at].end_sync(Some(upto));
-        }
-        let in_flight = self.begin_commit(log, at);
-        self.submit(LogOp::Sync { id, base: log.writers[at].base, upto }, in_flight, Op::SyncData { file });
-    }
-
-    /// Tells the disk's scheduler of the writer's next operation, if an acknowledgement waits for the disk with it.
-    fn begin_commit(&self, log: &Log, at: usize) -> Option<InFlight> {
-        let is_commit = log.writers[at].blocks_acknowledgement() && !log.is_cached();
-        is_commit.then(|| self.dirs[log.dir].device.scheduler().begin_commit(self.now))
-    }
-
-    fn write_shape(&self, log: &Log, at: usize) -> WriteOptions {
-        let writer = &log.writers[at];
-        WriteOptions {
-            direct: self.io.caps().direct && !writer.is_cached,
-            bytes_max: (self.limits.write_bytes_max as u64).next_multiple_of(BLOCK_BYTES),
-            in_flight_max: self.limits.writes_in_flight_max,
-            synced: self.limits.synced_writes && (log.flushes() || (writer.is_flush_requested() && !log.is_cached())),
-        }
-    }
-
-    fn publish_durable(&mut self, id: LogId, log: &mut Log) {
-        if matches!(log.health, Health::Fenced | Health::Truncating { .. } | Health::Deleting { .. }) {
-            return;
-        }
-        let flushes = log.flushes();
-        let mut upto = log.durable;
-        for writer in &mut log.writers {
-            upto = upto.max(writer.advance_durable(flushes));
-            // A rolled segment need not be flushed for the next one to count, if the journal has the rest of it.
-            if !(writer.is_rolled && writer.is_created() && writer.outstanding_bytes(flushes) == 0) {
-                break;
-            }
-        }
-        if upto > log.durable {
-            log.durable = upto;
-            self.events.push_back(LogEvent::Durable { id, upto });
-            self.note_checkpoint_of(log);
-        }
-    }
-
-    pub(super) fn write_done(&mut self, id: LogId, base: i64, range: &Range<u64>, result: io::Result<u32>) {
-        let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) else { return };
-        match result {
-            Ok(_) => {
-                writer.completed(range);
-                let newly = writer.take_newly_written();
-                self.work.written_bytes += range.end - range.start;
-                self.unwritten -= newly;
-                self.evict_over_budget();
-                self.release_journal(id, base);
-                self.note_written(id, base, range.clone());
-            }
-            Err(_) if marks::planted!("engine: take a failed write for a write") => {
-                writer.completed(range);
-                self.unwritten -= writer.take_newly_written();
-            }
-            Err(error) => {
-                writer.failed(range);
-                let trouble = Trouble::at_segment("write", base, error);
-                let Some(log) = self.any_log_mut(id) else { return };
-                let drains = matches!(log.health, Health::Draining(_) | Health::Truncating { why: Cut::Short(_), .. });
-                if drains && log.writers.iter().any(SegmentWriter::has_unflushed_journal_data) {
-                    // Its place was reserved: a disk that refuses to fill it does not keep its word.
-                    return self.fence(id, &trouble);
-                }
-                self.trouble(id, trouble);
-            }
-        }
-    }
-
-    pub(super) fn sync_done(&mut self, id: LogId, base: i64, upto: u64, result: io::Result<u32>) {
-        let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) else { return };
-        match result {
-            Err(_) if marks::planted!("engine: take a failed flush for a full disk") => {
-                writer.end_sync(None);
-                self.trouble(id, Trouble::at_segment("write", base, io::ErrorKind::StorageFull.into()));
-            }
-            Err(error) if !marks::planted!("engine: take a failed flush for a flush") => {
-                writer.end_sync(None);
-                // One that failed for want of space has lost data all the same.
-                self.fence(id, &Trouble::at_segment("write", base, error));
-            }
-            _ => {
-                writer.end_sync(Some(upto));
-                self.release_journal(id, base);
-            }
-        }
-    }
-
-    pub(super) fn opened(&mut self, id: LogId, base: i64, result: io::Result<Rc<OpenFile>>) {
+    pub(super) fn handle_opened(&mut self, id: LogId, base: i64, result: io::Result<Rc<OpenFile>>) {
         let file = match result {
             Ok(file) => file,
-            Err(error) => return self.not_opened(id, base, error),
+            Err(error) => return self.handle_open_failure(id, base, error),
         };
-        let Some(log) = self.any_log_mut(id) else { return };
-        log.unopened = None;
+        let Some(log) = self.logs.get_any_mut(id) else { return };
+        log.dir.open_failing_since = None;
 
         let Some(writer) = log.writer_mut(base) else { return };
         writer.has_lost_file |= file.len < writer.written();
@@ -328,45 +299,44 @@ impl LogSet {
     }
 
     /// A segment's file could not be opened or created.
-    pub(super) fn not_opened(&mut self, id: LogId, base: i64, error: io::Error) {
-        if self.awaits_release(id, base, &error) {
-            return self.open_again(id, base);
+    pub(super) fn handle_open_failure(&mut self, id: LogId, base: i64, error: io::Error) {
+        if self.wait_for_space_release(id, base, &error) {
+            return self.retry_open(id, base);
         }
         let is_shortage = Shortage::of(&error).is_some();
-        let waits = self.wait_for_descriptor(id, Trouble::at_segment("open", base, error));
+        let is_waiting = self.wait_for_descriptor(id, IoFailure::new("open", base, error));
 
-        let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) else { return };
-        // What the journal has made durable is not given up: it goes into its segment as soon as that can be opened.
-        let again = waits || (is_shortage && writer.has_unflushed_journal_data());
-        writer.file = if again { WriterFile::Opening } else { WriterFile::Closed };
-        if again {
+        // Batches that are durable in the journal cannot be dropped, so their file is retried for as long as a shortage lasts.
+        let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) else { return };
+        let retries = is_waiting || (is_shortage && writer.has_unflushed_journal_data());
+        writer.file = if retries { WriterFile::Opening } else { WriterFile::Closed };
+        if retries {
             let io = self.io.clone();
-            self.start(id, async move {
+            self.spawn_for(id, async move {
                 io.sleep_until(io.now().plus_millis(OPEN_RETRY_MS)).await;
-                Result::OpenAgain { base }
+                LogOutcome::OpenRetryDue { base }
             });
         }
     }
 
-    /// The pause is over after which a segment's file is to be opened again.
-    pub(super) fn open_again(&mut self, id: LogId, base: i64) {
-        if let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) {
+    /// Marks the segment's file as closed, so that it is opened the next time that the log is processed.
+    pub(super) fn retry_open(&mut self, id: LogId, base: i64) {
+        if let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) {
             writer.file = WriterFile::Closed;
         }
     }
 }
 
-fn write_bufs(log: &Log, base: i64, plan: &WritePlan, direct: bool) -> (Vec<Slice>, u64) {
-    let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), direct);
-    if plan.zero_terminator && end == plan.range.end {
-        let mut zeros = Buf::with_capacity(BLOCK_BYTES as usize);
-        zeros.fill_zero(BLOCK_BYTES as usize);
-        bufs.push(zeros.freeze());
+fn open_file(writer: &SegmentWriter) -> Option<FileId> {
+    match &writer.file {
+        WriterFile::Open(file) => Some(file.id),
+        WriterFile::Closed | WriterFile::Opening => None,
     }
-    (bufs, end)
 }
 
-/// The write side of `base` is complete: nothing of it is outstanding.
-pub(super) fn is_complete(writer: &SegmentWriter) -> bool {
-    writer.is_rolled && writer.is_written() && writer.is_synced() && writer.is_quiet()
+/// Follows the last batch in a recycled file, so that recovery stops before the file's old batches.
+fn zero_block() -> Slice {
+    let mut zeros = Buf::with_capacity(BLOCK_BYTES as usize);
+    zeros.fill_zero(BLOCK_BYTES as usize);
+    zeros.freeze()
 }

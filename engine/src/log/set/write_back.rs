@@ -1,19 +1,21 @@
-//! Writes back what was acknowledged before its segment had it durably: batches in the journal, or in the page cache.
+//! Writes back batches that were acknowledged before they were durable in their segment: those in the journal, or in the page
+//! cache.
 //!
-//! | A log's | are | when |
+//! | Batches | Action | When |
 //! |---|---|---|
-//! | journaled batches | written | they reach `write_back_bytes` |
-//! | journaled batches | written and flushed | the journal passes the log's turn, once per lap; or the log is idle |
-//! | journaled batches | written and flushed | they take half of the shard's write buffer, the log that is due next first |
-//! | cached batches | flushed | they pass the log's turn, once per twice `write_back_bytes` |
+//! | In the journal | Write | They reach `write_back_bytes` |
+//! | In the journal | Write and flush | Once per flush period of the journal, or when the log is idle |
+//! | In the journal | Write and flush | They take half of the shard's write buffer; the log that is due next goes first |
+//! | In the page cache | Flush | Once per twice `write_back_bytes` |
 //!
-//! [Turns](crate::log::write::policy::Stagger) spread the work evenly, and the [device](crate::log::device) bounds how much is in flight.
+//! Each log has its own [phase](crate::log::write::policy::Stagger) in these periods, which spreads the work evenly. The
+//! [device](crate::log::device) bounds the write-backs in flight over all shards.
 
 use super::LogSet;
 use super::dirs::DirState;
 use crate::log::config::LogId;
 use crate::log::limits::{OVERDUE_BYTES_MAX, WRITE_BACKS};
-use crate::log::state::{Health, Log};
+use crate::log::state::{Log, LogWriteBack};
 use crate::log::write::writer::SegmentWriter;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -24,58 +26,50 @@ const QUEUE_URGENT: Range<usize> = 32..512;
 /// The write-backs of one shard in one log directory.
 #[derive(Default)]
 pub(super) struct ShardWriteBacks {
+    /// The next pump has to look for write-backs to start.
     pub(super) is_changed: bool,
     queue: VecDeque<LogId>,
     running: Vec<LogId>,
-    /// The running and the waiting ones, as the device knows them.
-    reported: (usize, usize),
-    /// Logs that wait for the page cache to be written back.
+    /// The numbers of running and of waiting write-backs that were last reported to the device.
+    reported_running: usize,
+    reported_waiting: usize,
+    /// The logs that wait for the page cache to be written back.
     blocked: Vec<LogId>,
-    /// The sums over the logs.
+    /// The sums of the logs' [`LogWriteBack`] counters.
     deferred_bytes: u64,
-    overdue_bytes: u64,
-}
-
-#[derive(Default)]
-pub(crate) struct LogWriteBack {
-    is_queued: bool,
-    wants_flush: bool,
-    is_blocked: bool,
-    /// Only in the journal and in memory.
-    deferred_bytes: u64,
-    /// In the page cache, and due for a flush.
     overdue_bytes: u64,
 }
 
 impl ShardWriteBacks {
-    pub(super) fn request(&mut self, id: LogId, log: &mut Log) {
+    pub(super) fn request(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.write_back.is_queued, true) {
-            self.queue.push_back(id);
+            self.queue.push_back(log.id);
             self.is_changed = true;
         }
     }
 
-    /// The log is driven again when the page cache takes more.
-    pub(super) fn block(&mut self, id: LogId, log: &mut Log) {
+    /// Has the log queued again when the page cache accepts more writes.
+    pub(super) fn block(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.write_back.is_blocked, true) {
-            self.blocked.push(id);
+            self.blocked.push(log.id);
         }
     }
 }
 
 impl DirState {
-    /// Only a shard with flushes of its own waits, so that their completions wake it.
+    /// Whether writes to the page cache have to wait. Only a shard with flushes of its own waits, so that their completions wake it.
     pub(super) fn is_cache_full(&self) -> bool {
         self.write_backs.overdue_bytes > 0 && self.device.overdue_bytes() > OVERDUE_BYTES_MAX
     }
 
-    /// Brings the sums up to date with a log that was just driven.
+    /// Updates the directory's backlog for a log that was just processed.
     pub(super) fn account_write_back(&mut self, log: &mut Log) {
         let (mut deferred, mut overdue) = (0, 0);
-        if !matches!(log.health, Health::Fenced | Health::Deleting { .. }) {
+        if !log.status.is_offline() {
             for writer in &log.writers {
-                deferred += writer.journal_only_range().end - writer.journal_only_range().start;
-                let is_overdue = log.is_cached() && (log.write_back.wants_flush || writer.is_flush_requested());
+                let journal_only = writer.journal_only_range();
+                deferred += journal_only.end - journal_only.start;
+                let is_overdue = log.uses_page_cache() && (log.write_back.wants_flush || writer.is_flush_requested());
                 overdue += if is_overdue { writer.written() - writer.synced() } else { 0 };
             }
         }
@@ -101,40 +95,43 @@ impl DirState {
 }
 
 impl LogSet {
+    /// Queues a write-back of the log that ends with a flush.
     pub(super) fn request_flush(&mut self, id: LogId) {
-        let Some(log) = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut) else { return };
+        let Some(log) = self.logs.get_any_mut(id) else { return };
         log.write_back.wants_flush = true;
-        self.dirs[log.dir].write_backs.request(id, log);
+        self.dirs[log.dir.log_dir].write_backs.request(log);
     }
 
-    /// The bytes `written` of the segment `base` have been written, to the page cache if the log is cached.
-    pub(super) fn note_written(&mut self, id: LogId, base: i64, written: Range<u64>) {
+    /// The bytes `written` of the segment at `base` were just written. If the log uses the page cache and they complete a period,
+    /// queues a flush.
+    pub(super) fn flush_page_cache_if_due(&mut self, id: LogId, base: i64, written: Range<u64>) {
+        let Some(log) = self.logs.get(id).filter(|log| log.uses_page_cache()) else { return };
         let period = 2 * self.policy.write_back_period();
-        let Some(log) = self.log_mut(id).filter(|log| log.is_cached()) else { return };
-        let is_turn = log.stagger().next_turn(written.start, period) <= written.end;
-        if is_turn && log.writer_mut(base).is_some_and(|writer| written.end >= writer.synced() + period / 8) {
+        let ends_period = log.stagger().next_turn(written.start, period) <= written.end;
+        // Too few bytes since the last flush are not worth another.
+        if ends_period && log.writer(base).is_some_and(|writer| written.end >= writer.synced() + period / 8) {
             self.request_flush(id);
         }
     }
 
-    /// Starts as many write-backs as are due and the device allows.
+    /// Starts as many of the due write-backs as the device allows.
     pub(super) fn pump_write_backs(&mut self, index: usize) {
         let memory_urgency = self.memory_urgency();
-        let (logs, dir) = (&self.logs, &mut self.dirs[index]);
-        let is_running = |id: &LogId| logs[id.0 as usize].as_deref().is_some_and(Log::is_writing_back);
-        dir.write_backs.running.retain(is_running);
+        let (logs, write_backs) = (&self.logs, &mut self.dirs[index].write_backs);
+        write_backs.running.retain(|id| logs.get_any(*id).is_some_and(is_writing_back));
 
-        let has_ended = dir.write_backs.running.len() < dir.write_backs.reported.0;
-        let is_pressed = memory_urgency.is_some() && dir.write_backs.reported.1 == 0;
-        if !(std::mem::take(&mut dir.write_backs.is_changed) || has_ended || is_pressed) {
+        let has_any_ended = write_backs.running.len() < write_backs.reported_running;
+        let needs_memory = memory_urgency.is_some() && write_backs.reported_waiting == 0;
+        if !(std::mem::take(&mut write_backs.is_changed) || has_any_ended || needs_memory) {
             return;
         }
         while self.start_write_backs(index, memory_urgency) {}
 
         if !self.dirs[index].is_cache_full() {
             for id in std::mem::take(&mut self.dirs[index].write_backs.blocked) {
-                self.any_log_mut(id).into_iter().for_each(|log| log.write_back.is_blocked = false);
-                self.mark_dirty(id);
+                let Some(log) = self.logs.get_any_mut(id) else { continue };
+                log.write_back.is_blocked = false;
+                self.run_queue.push(log);
             }
         }
     }
@@ -146,17 +143,18 @@ impl LogSet {
         deferred.checked_sub(2 * quarter).map(|excess| excess * 1000 / quarter)
     }
 
-    /// Returns whether some of what the device granted was not needed, and has to be given back.
+    /// Returns whether some of the slots that the device granted were not needed, and have to be returned.
     fn start_write_backs(&mut self, index: usize, memory_urgency: Option<u64>) -> bool {
         let DirState { device, journal, write_backs, .. } = &mut self.dirs[index];
         let due = journal.pins.count_due(journal.status.position, *WRITE_BACKS.end());
         let early = memory_urgency.map_or(0, |_| journal.pins.count_due(u64::MAX, *WRITE_BACKS.start()));
         let (running, mut due) = (write_backs.running.len(), due.max(early));
         let waiting = due + write_backs.queue.len();
-        if waiting == 0 && write_backs.reported == (running, 0) {
+        if waiting == 0 && (write_backs.reported_running, write_backs.reported_waiting) == (running, 0) {
             return false;
         }
 
+        // The closer any resource is to running out, the more write-backs may compete with commits.
         let urgencies = [
             journal.pins.needs().oldest.map(|oldest| journal.status.urgency(oldest)),
             memory_urgency,
@@ -165,47 +163,47 @@ impl LogSet {
         ];
         let urgency = urgencies.into_iter().flatten().max().unwrap_or(0);
         let granted = device.with(|state, me| state.write_backs.update(me, running, waiting, urgency));
-        write_backs.reported = (running + granted, waiting - granted);
+        (write_backs.reported_running, write_backs.reported_waiting) = (running + granted, waiting - granted);
 
         for _ in 0..granted {
             let dir = &mut self.dirs[index];
-            // The journal cannot turn without these, so they go first.
+            // The journal cannot reuse its space until the due logs are flushed, so they go first.
             let (id, is_due) = match due > 0 {
                 true => (dir.journal.pins.pop_next_due(), true),
                 false => (dir.write_backs.queue.pop_front(), false),
             };
-            let Some(id) = id else { unreachable!("no more are granted than wait") };
+            let Some(id) = id else { unreachable!("the device grants no more slots than there are waiting logs") };
             due -= usize::from(is_due);
             self.start_write_back(index, id, is_due);
         }
         self.dirs[index].write_backs.running.len() < running + granted
     }
 
+    /// `is_due` means that the journal's flush period has chosen the log, not the queue.
     fn start_write_back(&mut self, index: usize, id: LogId, is_due: bool) {
-        let Some(log) = self.logs[id.0 as usize].as_deref_mut().filter(|log| log.dir == index) else { return };
+        let Some(log) = self.logs.get_any_mut(id).filter(|log| log.dir.log_dir == index) else { return };
         log.write_back.is_queued &= is_due;
-        let (flushes, is_cached) = (std::mem::take(&mut log.write_back.wants_flush) || is_due, log.is_cached());
+        let flushes = std::mem::take(&mut log.write_back.wants_flush) || is_due;
+        let uses_page_cache = log.uses_page_cache();
         for writer in &mut log.writers {
             match flushes {
                 true => writer.flush_journaled(),
                 false => writer.write_back(),
             }
-            if flushes && is_cached {
+            if flushes && uses_page_cache {
                 writer.request_flush();
             }
         }
 
         let running = &mut self.dirs[index].write_backs.running;
-        if log.is_writing_back() && !running.contains(&id) {
+        if is_writing_back(log) && !running.contains(&id) {
             running.push(id);
             self.stats.write_backs += 1;
         }
-        self.mark_dirty(id);
+        self.run_queue.push(log);
     }
 }
 
-impl Log {
-    fn is_writing_back(&self) -> bool {
-        matches!(self.health, Health::Good) && self.writers.iter().any(SegmentWriter::is_writing_back)
-    }
+fn is_writing_back(log: &Log) -> bool {
+    log.status.is_online() && log.writers.iter().any(SegmentWriter::is_writing_back)
 }

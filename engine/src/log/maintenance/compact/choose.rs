@@ -1,63 +1,63 @@
-//! Whether a log is worth a pass, how far that may reach, and which segments become one: pure decisions over what is known of
-//! its segments (Kafka's `LogCleanerManager` and `Cleaner.groupSegmentsBySize`).
+//! Pure decisions about compaction: whether a log is due, which range a pass may clean, and which segments are merged (Kafka's
+//! `LogCleanerManager` and `Cleaner.groupSegmentsBySize`).
 
 use crate::log::config::LogConfig;
 use crate::log::limits::SEGMENT_BYTES_MAX;
 use crate::time::Wall;
 use std::ops::Range;
 
-/// What compaction looks at, a segment.
+/// A segment, as far as it matters for compaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Candidate {
-    pub(crate) base: i64,
-    /// Exclusive end.
-    pub(crate) end: i64,
-    pub(crate) bytes: u64,
-    /// Timestamp of its first batch, in milliseconds, or when it was begun.
-    pub(crate) first_timestamp: i64,
-    /// Largest timestamp, in milliseconds, or when it was begun.
-    pub(crate) max_timestamp: i64,
-    /// Complete, flushed and indexed; without known damage. The active segment never is.
-    pub(crate) is_sealed: bool,
+pub(super) struct Candidate {
+    pub(super) base: i64,
+    /// The offset after its last record.
+    pub(super) end: i64,
+    pub(super) bytes: u64,
+    /// The timestamp of its first batch, or else its creation time, in milliseconds.
+    pub(super) first_timestamp: i64,
+    /// Its largest timestamp, or else its creation time, in milliseconds.
+    pub(super) max_timestamp: i64,
+    /// It is sealed, and has no known damage.
+    pub(super) is_sealed: bool,
 }
 
-/// What a pass over a log would be.
+/// The part of a log that a pass would clean.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Dirty {
-    /// What has never been cleaned begins here.
-    pub(crate) from: i64,
-    /// What may be cleaned ends here: a border of segments.
-    pub(crate) upto: i64,
-    /// Segments from the oldest that lie below `upto`.
-    pub(crate) segments: usize,
-    /// Bytes that were never cleaned, as a part of all below `upto`.
-    pub(crate) ratio: f64,
-    /// Something waits longer than `max.compaction.lag.ms` allows.
-    pub(crate) is_late: bool,
+pub(super) struct DirtyRange {
+    /// The first dirty offset.
+    pub(super) from: i64,
+    /// The first uncleanable offset, which is the base offset of a segment.
+    pub(super) upto: i64,
+    /// The number of segments below `upto`.
+    pub(super) segments: usize,
+    /// The dirty share of the bytes below `upto`.
+    pub(super) ratio: f64,
+    /// A dirty record is older than `max.compaction.lag.ms`.
+    pub(super) is_overdue: bool,
 }
 
-impl Dirty {
-    /// True when a pass is worth it or has to be.
-    pub(crate) fn is_due(&self, config: &LogConfig) -> bool {
-        self.is_late || self.ratio * 1e6 > f64::from(config.min_cleanable_ppm)
+impl DirtyRange {
+    pub(super) fn is_due(&self, config: &LogConfig) -> bool {
+        self.is_overdue || self.ratio * 1e6 > f64::from(config.min_cleanable_ppm)
     }
 }
 
-/// Looks at a log of these segments, oldest first, which is durable below `durable` and was cleaned below `first_dirty`.
-/// `None` when nothing of it may be cleaned.
-pub(crate) fn look(
+/// The cleanable range of a log with these segments, oldest first, and the log start offset `start`. It ends at `end_max` at the
+/// latest. `None` if nothing can be cleaned.
+pub(super) fn dirty_range(
     segments: &[Candidate],
     start: i64,
     first_dirty: i64,
-    durable: i64,
+    end_max: i64,
     wall: Wall,
     config: &LogConfig,
-) -> Option<Dirty> {
-    let young_from = wall.0.saturating_sub(config.min_compaction_lag_ms);
-    let is_old = |segment: &Candidate| config.min_compaction_lag_ms == 0 || segment.max_timestamp <= young_from;
-    let may = |segment: &&Candidate| segment.is_sealed && segment.end <= durable && is_old(segment);
-    let count = segments.iter().take_while(may).count().min(segments.len().saturating_sub(1));
+) -> Option<DirtyRange> {
+    let newest_allowed = wall.0.saturating_sub(config.min_compaction_lag_ms);
+    let is_old = |segment: &Candidate| config.min_compaction_lag_ms == 0 || segment.max_timestamp <= newest_allowed;
+    let is_cleanable = |segment: &&Candidate| segment.is_sealed && segment.end <= end_max && is_old(segment);
+    let count = segments.iter().take_while(is_cleanable).count().min(segments.len().saturating_sub(1));
     let upto = segments.get(count)?.base;
+
     let from = first_dirty.max(start).max(segments.first()?.base);
     let (mut clean_bytes, mut dirty_bytes, mut oldest) = (0_u64, 0_u64, i64::MAX);
     for segment in &segments[..count] {
@@ -71,14 +71,16 @@ pub(crate) fn look(
     if dirty_bytes == 0 || from >= upto {
         return None;
     }
+
     let ratio = dirty_bytes as f64 / (clean_bytes + dirty_bytes) as f64;
-    let is_late = wall.0.saturating_sub(oldest) > config.max_compaction_lag_ms;
-    Some(Dirty { from, upto, segments: count, ratio, is_late })
+    let is_overdue = wall.0.saturating_sub(oldest) > config.max_compaction_lag_ms;
+    Some(DirtyRange { from, upto, segments: count, ratio, is_overdue })
 }
 
-/// True when a segment that begins at `base` and holds `bytes` so far can take over all of the next one, by size and by
-/// distance of offsets. Unlike Kafka, which adds up what the segments were, it goes on until the new one is full.
-pub(crate) fn joins(base: i64, bytes: u64, next: &Range<i64>, next_bytes: u64, config: &LogConfig) -> bool {
+/// Whether a new segment at `base`, which has `bytes` so far, has room for all of the next one, in bytes and in relative offsets.
+///
+/// Kafka adds up the sizes before cleaning. Here a group grows until the new segment is full.
+pub(super) fn fits_in_group(base: i64, bytes: u64, next: &Range<i64>, next_bytes: u64, config: &LogConfig) -> bool {
     let limit = config.segment_bytes.min(SEGMENT_BYTES_MAX);
     bytes + next_bytes <= limit && next.end - 1 - base <= i64::from(i32::MAX)
 }
@@ -87,7 +89,7 @@ pub(crate) fn joins(base: i64, bytes: u64, next: &Range<i64>, next_bytes: u64, c
 mod tests {
     use super::*;
 
-    /// Segments of ten offsets and 100 bytes, the n-th with timestamp 10 n; all but the last sealed.
+    /// Segments of ten offsets and 100 bytes. The n-th has the timestamp 10 n, and all but the last are sealed.
     fn segments(count: i64) -> Vec<Candidate> {
         let segment = |n: i64| Candidate {
             base: 10 * n,
@@ -105,13 +107,13 @@ mod tests {
     }
 
     fn check(first_dirty: i64, durable: i64, config: &LogConfig, expect: Option<(i64, i64, usize, f64, bool)>) {
-        let found = look(&segments(5), 0, first_dirty, durable, Wall(1000), config);
+        let found = dirty_range(&segments(5), 0, first_dirty, durable, Wall(1000), config);
         let found = found.map(|dirty| (dirty.from, dirty.upto, dirty.segments, dirty.ratio, dirty.is_due(config)));
         assert_eq!(found, expect, "{first_dirty} {durable} {config:?}");
     }
 
     #[test]
-    fn how_far_a_pass_reaches() {
+    fn the_dirty_range_follows_the_lag_and_ratio_settings() {
         check(0, 50, &config(), Some((0, 40, 4, 1.0, true)));
         check(20, 50, &config(), Some((20, 40, 4, 0.5, false)));
         check(25, 50, &config(), Some((25, 40, 4, 0.5, false)));
@@ -126,27 +128,27 @@ mod tests {
     }
 
     #[test]
-    fn the_active_segment_is_never_cleaned_and_a_damaged_one_ends_a_pass() {
-        assert_eq!(look(&segments(1), 0, 0, 10, Wall(0), &config()), None);
+    fn the_active_segment_and_those_after_a_damaged_one_are_not_cleanable() {
+        assert_eq!(dirty_range(&segments(1), 0, 0, 10, Wall(0), &config()), None);
         let mut sealed = segments(3);
         sealed[2].is_sealed = true;
-        assert_eq!(look(&sealed, 0, 0, 30, Wall(0), &config()).unwrap().upto, 20);
+        assert_eq!(dirty_range(&sealed, 0, 0, 30, Wall(0), &config()).unwrap().upto, 20);
         sealed[1].is_sealed = false;
-        assert_eq!(look(&sealed, 0, 0, 30, Wall(0), &config()).unwrap().upto, 10);
+        assert_eq!(dirty_range(&sealed, 0, 0, 30, Wall(0), &config()).unwrap().upto, 10);
     }
 
     #[test]
-    fn what_lies_below_the_start_was_never_dirty() {
-        let found = look(&segments(5), 15, 0, 50, Wall(0), &config()).unwrap();
+    fn records_below_the_log_start_are_not_dirty() {
+        let found = dirty_range(&segments(5), 15, 0, 50, Wall(0), &config()).unwrap();
         assert_eq!((found.from, found.ratio), (15, 0.75));
     }
 
     #[test]
-    fn a_segment_takes_over_what_surely_fits() {
+    fn a_group_grows_only_by_a_segment_that_is_certain_to_fit() {
         let config = LogConfig { segment_bytes: 250, ..config() };
-        assert!(joins(0, 150, &(10..20), 100, &config));
-        assert!(!joins(0, 151, &(10..20), 100, &config));
-        assert!(joins(0, 0, &(10..1 << 31), 1, &config));
-        assert!(!joins(0, 0, &(10..(1 << 31) + 1), 1, &config));
+        assert!(fits_in_group(0, 150, &(10..20), 100, &config));
+        assert!(!fits_in_group(0, 151, &(10..20), 100, &config));
+        assert!(fits_in_group(0, 0, &(10..1 << 31), 1, &config));
+        assert!(!fits_in_group(0, 0, &(10..(1 << 31) + 1), 1, &config));
     }
 }

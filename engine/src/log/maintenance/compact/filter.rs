@@ -1,5 +1,6 @@
-//! What of one batch stays. First the dirty batches are learned from, then all are thinned; a batch is gone through in pieces, and
-//! between two of them everybody else of the shard gets a turn.
+//! Decides which records of a batch compaction retains (the `RecordFilter` of Kafka's `Cleaner`).
+//!
+//! A batch is processed in pieces, and the shard's other work runs in between.
 
 use super::offset_map::{CHUNK_BYTES, KeyHash, LiveOffsets, OffsetMap};
 use super::pass::CleanError;
@@ -10,53 +11,53 @@ use crate::time::Wall;
 use records::batch::{BatchError, BatchView, Limits, Opened, Thinned, Thinner, Walk};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// First offsets of aborted transactions, by producer and offset of the marker.
-type ByProducer = BTreeMap<(i64, i64), i64>;
+/// The first offset of each aborted transaction, by its producer id and its marker's offset.
+type AbortedTransactions = BTreeMap<(i64, i64), i64>;
 
-/// See the module. It travels with its pass.
-pub(crate) struct Filter {
+/// Calling order: [`Filter::map_batch`] for each dirty batch, [`Filter::finish_map`], then [`Filter::clean_batch`] for every batch.
+pub(super) struct Filter {
     keys: OffsetMap,
     live: Option<LiveOffsets>,
-    /// What has never been cleaned begins here.
+    /// The first dirty offset.
     from: i64,
-    /// The keys know every record of what was never cleaned below.
+    /// The offset map covers the dirty records below this offset.
     upto: i64,
     wall: Wall,
     delete_retention_ms: i64,
-    /// Last offsets of batches that stay even without records.
+    /// The last offset of each producer's last batch, which is kept even without records, for its sequence numbers.
     last_batches: BTreeSet<i64>,
-    /// Base offsets of more such batches.
-    pub(crate) first_batches: BTreeSet<i64>,
-    /// Tombstones and markers from this offset on stay, however old they are.
-    pub(crate) expires_below: i64,
-    /// Records of these transactions count for nothing: they go, and no other record goes for their sake.
-    aborted: ByProducer,
-    /// Producers of which this pass has met records since their last marker, be they gone now.
+    /// The base offset of the first batch of each leader epoch, which is kept likewise.
+    epoch_starts: BTreeSet<i64>,
+    /// See [`Filter::keep_tombstones_from`].
+    keeps_tombstones_from: i64,
+    /// The records of these transactions are removed, and supersede no other record.
+    aborted: AbortedTransactions,
+    /// The producers with a transactional batch since their last marker, whether or not the pass has retained it.
     in_transaction: BTreeSet<i64>,
     thinner: Thinner,
     limits: Limits,
-    /// Keys of the records that are gone through, in order; of those that have none, none.
+    /// For each record of the current piece: its key hash and offset, if it has to be looked up.
     hashes: Vec<Option<(KeyHash, i64)>>,
 }
 
-/// Why a batch was not gone through.
+/// Why a batch could not be processed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Stuck {
+pub(super) enum FilterError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error(transparent)]
-    Clean(#[from] CleanError),
+    Interrupted(#[from] CleanError),
 }
 
 impl Filter {
-    /// For a log that was never cleaned from `from` on.
-    pub(crate) fn new(
+    /// `from` is the first dirty offset.
+    pub(super) fn new(
         keys: OffsetMap,
         from: i64,
         wall: Wall,
         delete_retention_ms: i64,
         last_batches: BTreeSet<i64>,
-        aborted: ByProducer,
+        aborted: AbortedTransactions,
     ) -> Filter {
         Filter {
             keys,
@@ -66,8 +67,8 @@ impl Filter {
             wall,
             delete_retention_ms,
             last_batches,
-            first_batches: BTreeSet::new(),
-            expires_below: i64::MAX,
+            epoch_starts: BTreeSet::new(),
+            keeps_tombstones_from: i64::MAX,
             aborted,
             in_transaction: BTreeSet::new(),
             thinner: Thinner::default(),
@@ -76,85 +77,94 @@ impl Filter {
         }
     }
 
-    /// Number of keys.
-    pub(crate) fn key_count(&self) -> usize {
+    /// Keeps the tombstones and transaction markers at and above `offset`, however old they are.
+    pub(super) fn keep_tombstones_from(&mut self, offset: i64) {
+        self.keeps_tombstones_from = offset;
+    }
+
+    /// Keeps the batches with these base offsets, even if they lose all their records.
+    pub(super) fn keep_batches_at(&mut self, base_offsets: impl Iterator<Item = i64>) {
+        self.epoch_starts.extend(base_offsets);
+    }
+
+    pub(super) fn key_count(&self) -> usize {
         self.keys.len()
     }
 
-    /// Takes the records of a batch into the keys; the offset of the first one that has no room.
-    pub(super) async fn learn(
+    /// Adds a batch's keys to the offset map. If that becomes full, returns the offset of the first record that did not fit.
+    pub(super) async fn map_batch(
         &mut self,
         io: &Io,
         throttle: &mut Throttle,
         batch: &BatchView<'_>,
-    ) -> Result<Option<i64>, Stuck> {
-        let counts = !is_aborted(&self.aborted, batch) || marks::planted!("engine: compaction learns aborted records");
-        if batch.is_control() || batch.last_offset() < self.from || !counts {
+    ) -> Result<Option<i64>, FilterError> {
+        let is_relevant =
+            !is_aborted(&self.aborted, batch) || marks::planted!("engine: compaction learns aborted records");
+        if batch.is_control() || batch.last_offset() < self.from || !is_relevant {
             return Ok(None);
         }
         let opened = self.open(io, throttle, batch).await?;
         let mut walk = Walk::default();
         loop {
             let from = self.from;
-            let goes_on = self.hash_next(&opened, &mut walk, |offset| offset >= from)?;
+            let has_more = self.hash_next(&opened, &mut walk, |offset| offset >= from)?;
             for &(key, offset) in self.hashes.iter().flatten() {
-                // The first keys hit every chunk, and the kernel clears each one's pages.
+                // The first keys touch every chunk, and the kernel has to zero each one's pages.
                 if self.keys.needs_chunk(key) {
-                    throttle.pause(io, CHUNK_BYTES).await?;
+                    throttle.yield_if_due(io, CHUNK_BYTES).await?;
                 }
-                if !self.keys.note(key, offset) {
+                if !self.keys.put(key, offset) {
                     return Ok(Some(offset));
                 }
             }
-            if !goes_on {
+            if !has_more {
                 return Ok(None);
             }
-            throttle.pause(io, 0).await?;
+            throttle.yield_if_due(io, 0).await?;
         }
     }
 
-    /// Everything below `upto` was learned.
-    pub(super) async fn learned(&mut self, io: &Io, upto: i64) {
+    /// The offset map is complete, and covers the records below `upto`.
+    pub(super) async fn finish_map(&mut self, io: &Io, upto: i64) {
         self.upto = upto;
-        self.live = self.keys.live(io, self.from, upto).await;
+        self.live = self.keys.live_offsets(io, self.from, upto).await;
     }
 
-    /// What [`Filter::thin`] or [`Filter::empty`] made last.
+    /// The batch that [`Filter::clean_batch`] or [`Filter::remove_records`] has built last.
     pub(super) fn rebuilt(&self) -> &[u8] {
         self.thinner.rebuilt()
     }
 
-    /// Takes all records of a batch away.
-    pub(super) fn empty(&mut self, batch: &BatchView<'_>) {
+    /// Builds a copy of the batch without records.
+    pub(super) fn remove_records(&mut self, batch: &BatchView<'_>) {
         self.thinner.empty(batch);
     }
 
-    /// Gives the memory of the keys back.
-    pub(crate) async fn give_back(&mut self, io: &Io) {
+    pub(super) async fn free_memory(&mut self, io: &Io) {
         self.live = None;
-        self.keys.give_back(io).await;
+        self.keys.free_memory(io).await;
     }
 
-    /// What stays of a batch; [`Filter::rebuilt`] has it where it is not all of it.
-    pub(super) async fn thin(
+    /// Decides how much of a batch is retained. If it is a part, [`Filter::rebuilt`] has the new batch.
+    pub(super) async fn clean_batch(
         &mut self,
         io: &Io,
         throttle: &mut Throttle,
         batch: &BatchView<'_>,
-    ) -> Result<Thinned, Stuck> {
+    ) -> Result<Thinned, FilterError> {
         if batch.base_offset() >= self.upto || (batch.is_control() && !batch.is_transactional()) {
             return Ok(Thinned::All);
         }
         if batch.is_control() {
-            return self.thin_marker(io, throttle, batch).await;
+            return self.clean_marker(io, throttle, batch).await;
         }
         if batch.is_transactional() {
             self.in_transaction.insert(batch.producer_id());
         }
-        let thinned = self.thin_records(io, throttle, batch).await?;
-        let stays =
-            self.last_batches.contains(&batch.last_offset()) || self.first_batches.contains(&batch.base_offset());
-        if thinned != Thinned::Nothing || !stays {
+        let thinned = self.clean_records(io, throttle, batch).await?;
+        let keeps_header =
+            self.last_batches.contains(&batch.last_offset()) || self.epoch_starts.contains(&batch.base_offset());
+        if thinned != Thinned::Nothing || !keeps_header {
             return Ok(thinned);
         }
         if batch.record_count() == 0 {
@@ -164,9 +174,15 @@ impl Filter {
         Ok(Thinned::Rebuilt)
     }
 
-    /// A marker has to be there as long as records of its transaction are, and for readers who have some of these a while longer: so
-    /// it gets its horizon in the first pass that meets none, and goes in one after that (Kafka's `CleanedTransactionMetadata`).
-    async fn thin_marker(&mut self, io: &Io, throttle: &mut Throttle, batch: &BatchView<'_>) -> Result<Thinned, Stuck> {
+    /// A transaction marker must outlive its transaction's records, and then stay a while for consumers that have read some of them. So
+    /// it gets a delete horizon in the first pass that finds no such record, and is removed by a pass after that time (Kafka's
+    /// `CleanedTransactionMetadata`).
+    async fn clean_marker(
+        &mut self,
+        io: &Io,
+        throttle: &mut Throttle,
+        batch: &BatchView<'_>,
+    ) -> Result<Thinned, FilterError> {
         let (producer_id, offset) = (batch.producer_id(), batch.last_offset());
         if self.in_transaction.remove(&producer_id)
             || self.aborted.contains_key(&(producer_id, offset))
@@ -174,50 +190,51 @@ impl Filter {
         {
             return Ok(Thinned::All);
         }
-        if let Some(over) = batch.delete_horizon_ms() {
+        if let Some(horizon) = batch.delete_horizon_ms() {
             // Another replica keeps the transaction's records until it has also compacted those that superseded them here.
-            let is_needed = offset >= self.expires_below || self.from > self.expires_below;
-            return Ok(if over <= self.wall.0 && !is_needed { Thinned::Nothing } else { Thinned::All });
+            let is_needed = offset >= self.keeps_tombstones_from || self.from > self.keeps_tombstones_from;
+            return Ok(if horizon <= self.wall.0 && !is_needed { Thinned::Nothing } else { Thinned::All });
         }
         let opened = self.open(io, throttle, batch).await?;
         self.thinner.keep(&opened, &mut Walk::default(), usize::MAX, |_| true)?;
         let thinned = self.thinner.decide(&opened, Some(self.wall.0.saturating_add(self.delete_retention_ms)));
         while thinned == Thinned::Rebuilt && !self.thinner.rebuild(&opened) {
-            throttle.pause(io, 0).await?;
+            throttle.yield_if_due(io, 0).await?;
         }
         Ok(thinned)
     }
 
-    async fn thin_records(
+    async fn clean_records(
         &mut self,
         io: &Io,
         throttle: &mut Throttle,
         batch: &BatchView<'_>,
-    ) -> Result<Thinned, Stuck> {
+    ) -> Result<Thinned, FilterError> {
         if is_aborted(&self.aborted, batch) {
             return Ok(Thinned::Nothing);
         }
-        if self.live.as_ref().is_some_and(|live| live.has_none(batch.base_offset(), batch.last_offset())) {
+        if self.live.as_ref().is_some_and(|live| live.contains_none(batch.base_offset(), batch.last_offset())) {
             return Ok(Thinned::Nothing);
         }
-        let is_over = batch.last_offset() < self.expires_below
-            && batch.delete_horizon_ms().is_some_and(|over| over <= self.wall.0);
-        let is_over = is_over || marks::planted!("engine: compaction drops tombstones at once");
+        let is_expired = batch.last_offset() < self.keeps_tombstones_from
+            && batch.delete_horizon_ms().is_some_and(|horizon| horizon <= self.wall.0);
+        let is_expired = is_expired || marks::planted!("engine: compaction drops tombstones at once");
         let opened = self.open(io, throttle, batch).await?;
         let mut walk = Walk::default();
-        while self.keep_next(&opened, &mut walk, is_over)? {
-            throttle.pause(io, 0).await?;
+        while self.keep_next(&opened, &mut walk, is_expired)? {
+            throttle.yield_if_due(io, 0).await?;
         }
-        // A tombstone gets its horizon when everything older with its key is gone, which is known of whole batches only.
+        // A tombstone gets its delete horizon once all older records with its key are removed. That is certain only if the offset
+        // map covers the whole batch.
         let horizon = self.wall.0.saturating_add(self.delete_retention_ms);
         let thinned = self.thinner.decide(&opened, (batch.last_offset() < self.upto).then_some(horizon));
         while thinned == Thinned::Rebuilt && !self.thinner.rebuild(&opened) {
-            throttle.pause(io, 0).await?;
+            throttle.yield_if_due(io, 0).await?;
         }
         Ok(thinned)
     }
 
-    /// Hashes the keys of the next records as far as they are `wanted`; true while there are more records.
+    /// Hashes the keys of the next piece of records, where their offsets are `wanted`. Returns whether more records follow.
     fn hash_next(
         &mut self,
         opened: &Opened<'_>,
@@ -226,43 +243,48 @@ impl Filter {
     ) -> Result<bool, BatchError> {
         let Filter { keys, hashes, thinner, .. } = self;
         hashes.clear();
-        let goes_on = thinner.look(opened, walk, CLEAN_RECORDS, |record| {
+        let has_more = thinner.look(opened, walk, CLEAN_RECORDS, |record| {
             let key = record.key.filter(|_| wanted(record.offset));
             hashes.push(key.map(|key| (keys.hash(key), record.offset)));
         })?;
-        keys.touch(hashes.iter().flatten().map(|&(key, _)| key));
-        Ok(goes_on)
+        keys.prefetch(hashes.iter().flatten().map(|&(key, _)| key));
+        Ok(has_more)
     }
 
-    /// Notes which of the next records stay; true while there are more.
-    fn keep_next(&mut self, opened: &Opened<'_>, walk: &mut Walk, is_over: bool) -> Result<bool, BatchError> {
+    /// Decides which records of the next piece are retained. Returns whether more records follow.
+    fn keep_next(&mut self, opened: &Opened<'_>, walk: &mut Walk, is_expired: bool) -> Result<bool, BatchError> {
         let mut ahead = *walk;
-        // What the bits know nobody has to ask for by its key.
+        // Records that the bitmap of live offsets covers need no lookup by key.
         let (upto, known) = (self.upto, self.live.as_ref().map_or(self.upto..self.upto, LiveOffsets::range));
         self.hash_next(opened, &mut ahead, |offset| offset < upto && !known.contains(&offset))?;
         let Filter { keys, live, hashes, thinner, .. } = self;
         let mut hashes = hashes.iter();
         thinner.keep(opened, walk, CLEAN_RECORDS, |record| {
             let key = hashes.next().copied().flatten();
-            // As in Kafka, records without a key, from before the topic was compacted, go.
+            // As in Kafka, records without a key, from before the topic was compacted, are removed.
             record.offset >= upto
                 || record.key.is_some()
-                    && (record.has_value || !is_over)
-                    && is_newest(record.offset, keys, live.as_ref(), key)
+                    && (record.has_value || !is_expired)
+                    && is_latest(record.offset, keys, live.as_ref(), key)
         })
     }
 
-    async fn open<'a>(&mut self, io: &Io, throttle: &mut Throttle, batch: &BatchView<'a>) -> Result<Opened<'a>, Stuck> {
+    async fn open<'a>(
+        &mut self,
+        io: &Io,
+        throttle: &mut Throttle,
+        batch: &BatchView<'a>,
+    ) -> Result<Opened<'a>, FilterError> {
         let mut opened = self.thinner.open(batch, &self.limits)?;
         while !self.thinner.unpack(&mut opened)? {
-            throttle.pause(io, 0).await?;
+            throttle.yield_if_due(io, 0).await?;
         }
         Ok(opened)
     }
 }
 
-/// Whether a batch is part of a transaction that was aborted.
-fn is_aborted(aborted: &ByProducer, batch: &BatchView<'_>) -> bool {
+/// Whether a batch is part of an aborted transaction.
+fn is_aborted(aborted: &AbortedTransactions, batch: &BatchView<'_>) -> bool {
     if aborted.is_empty() || !batch.is_transactional() || batch.is_control() {
         return false;
     }
@@ -271,13 +293,13 @@ fn is_aborted(aborted: &ByProducer, batch: &BatchView<'_>) -> bool {
     ended.is_some_and(|(_, first)| *first <= offset)
 }
 
-/// Whether no newer record has this one's key, which was looked for unless the bits know.
-fn is_newest(offset: i64, keys: &OffsetMap, live: Option<&LiveOffsets>, key: Option<(KeyHash, i64)>) -> bool {
+/// Whether no later record has this record's key. `key` is `None` if `live` covers the record.
+fn is_latest(offset: i64, keys: &OffsetMap, live: Option<&LiveOffsets>, key: Option<(KeyHash, i64)>) -> bool {
     let is_missed = marks::planted!("engine: compaction takes the newest record of a key too");
     match key {
-        Some((key, _)) if is_missed => keys.newest(key).is_none(),
-        Some((key, _)) => keys.newest(key).is_none_or(|newest| newest <= offset),
-        None => !is_missed && live.is_some_and(|live| live.has(offset)),
+        Some((key, _)) if is_missed => keys.latest_offset(key).is_none(),
+        Some((key, _)) => keys.latest_offset(key).is_none_or(|newest| newest <= offset),
+        None => !is_missed && live.is_some_and(|live| live.contains(offset)),
     }
 }
 
@@ -290,7 +312,7 @@ mod tests {
     use std::rc::Rc;
 
     #[test]
-    fn the_key_map_grows_by_one_chunk_per_turn() {
+    fn the_offset_map_grows_by_one_chunk_per_turn() {
         let io = Io::new(Box::new(SimWorld::new(1).driver()));
         let keys = OffsetMap::new(7, u64::MAX, 8 * CHUNK_BYTES);
         let mut filter = Filter::new(keys, 0, io.wall(), 0, BTreeSet::new(), BTreeMap::new());
@@ -300,12 +322,12 @@ mod tests {
         (0..100).for_each(|key| batch.append(0, Some(&[key]), None, &[]));
 
         let task_io = io.clone();
-        let learned = io.spawn_for_result(async move {
-            filter.learn(&task_io, &mut throttle, &BatchView::parse(&batch.build()).unwrap().0).await.unwrap()
+        let mapped = io.spawn_for_result(async move {
+            filter.map_batch(&task_io, &mut throttle, &BatchView::parse(&batch.build()).unwrap().0).await.unwrap()
         });
         let turns = (0..100).position(|_| {
             io.turn(&mut Vec::new());
-            learned.take().is_some()
+            mapped.take().is_some()
         });
         assert_eq!(turns, Some(8));
     }

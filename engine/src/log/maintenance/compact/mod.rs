@@ -1,24 +1,26 @@
-//! Compaction of one log: of all records with one key the newest stays, where it was. Which log is due and how its
-//! segments are grouped is `choose`, pure; `keys` knows the newest offset of each key within a budget of memory; `pass` reads
-//! segments and writes what stays of them beside them; `swap` puts that in their place so that a crash at any step is
-//! finished or undone by a start; `format::cleaner_checkpoint` is what is remembered of it. Deliberately elsewhere: when a pass runs and what it
-//! means for the log in memory (`set/compact.rs`), and which batch is a producer's last, which the owner says.
+//! Log compaction: of all records with the same key, only the newest is kept, at its original offset.
+//!
+//! `cleaner` runs the passes, and `choose` decides which segments they cover. A `pass` builds an `offset_map` of the dirty
+//! records, and then copies each group of segments through the `filter` into a new file. `swap` replaces the group by that file,
+//! in steps that recovery can complete or undo.
 //!
 //! ```text
-//!   start            first dirty            upto                active
-//!   | cleaned before | read into the keys   | not yet, or too   | never
-//!   |                |                      | young, or no room |
-//!   └──── every segment in here is written anew ──┘
+//!   log start         first dirty offset        first uncleanable offset      active segment
+//!   | cleaned before  | read into the map       | unstable, too young, or     | never cleaned
+//!   |                 |                         | no room in the map          |
+//!   └──────── these segments are rewritten ─────┘
 //! ```
 //!
-//! A batch keeps base offset, last offset and producer. The last batch of what takes a segment's place is kept even without
-//! records, unlike in Kafka: so segments join without a hole, and the file itself says whose place it takes.
+//! A batch keeps its base offset, last offset and producer. Unlike in Kafka, the last batch of a new segment is kept even without
+//! records. Segments therefore have no gaps between them, and a `.swap` file itself shows which segments it replaces.
 
-pub(crate) mod choose;
-pub(crate) mod filter;
-pub(crate) mod offset_map;
+mod choose;
+pub(crate) mod cleaner;
+mod filter;
+mod offset_map;
 pub(crate) mod output;
 pub(crate) mod pass;
 mod source_reader;
+pub(crate) mod steps;
 pub(crate) mod swap;
 pub(crate) mod throttle;

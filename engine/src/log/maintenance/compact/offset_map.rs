@@ -1,70 +1,72 @@
-//! The newest offset of each key, in a fixed amount of memory: 128 bits of hash instead of the key. Two keys with one hash
-//! would be taken for one; with a random seed that happens to one pass over 10^9 keys in 10^20.
+//! The latest offset of each key, in a bounded amount of memory (Kafka's `SkimpyOffsetMap`).
+//!
+//! It stores a 128-bit hash instead of the key, so two keys with the same hash would be confused. With a random seed, that happens
+//! in one of 10^20 passes over 10^9 keys.
 
 use crate::shard::Io;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
 
-/// Bytes of one slot: hash, and the offset plus one, so that zeros are an empty slot.
+/// A slot has the hash, and the offset plus one, so that an empty slot is all zeros.
 const SLOT_BYTES: usize = 24;
-/// Slots in use at most, of four.
-const LOAD_OF_FOUR: usize = 3;
-/// Slots that are made and given back together, 768 KiB: all at once would be milliseconds for whoever waits.
+/// The maximum load factor, in quarters.
+const LOAD_QUARTERS: usize = 3;
+/// Slots are allocated and freed in chunks of 768 KiB. Doing all at once would block the shard for milliseconds.
 const CHUNK_SLOTS: usize = 1 << 15;
 pub(super) const CHUNK_BYTES: usize = CHUNK_SLOTS * SLOT_BYTES;
-/// However small the budget, so many keys fit.
+/// This many keys fit, however small the budget is.
 const KEYS_MIN: usize = 64;
-/// A bit for every offset may take so small a part of what the keys take.
-const LIVE_PART: usize = 4;
+/// The bitmap of [`LiveOffsets`] may take at most the map's size divided by this.
+const BITMAP_SIZE_DIVISOR: usize = 4;
 
-/// A hash of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KeyHash(u64, u64);
+pub(super) struct KeyHash(u64, u64);
 
-pub(crate) struct OffsetMap {
+/// A hash table with linear probing.
+pub(super) struct OffsetMap {
     seed: u64,
     slots: usize,
-    /// Empty until one of its slots is used.
+    /// A chunk is empty until one of its slots is used.
     chunks: Vec<Vec<[u64; 3]>>,
     used: usize,
 }
 
 impl OffsetMap {
-    /// Room for `keys` keys, as far as `budget_bytes` allow.
-    pub(crate) fn new(seed: u64, keys: u64, budget_bytes: usize) -> OffsetMap {
+    /// A map for `keys` keys, or as many as `budget_bytes` allow.
+    pub(super) fn new(seed: u64, keys: u64, budget_bytes: usize) -> OffsetMap {
         let affordable = budget_bytes / SLOT_BYTES;
-        let wanted = usize::try_from(keys).unwrap_or(usize::MAX).saturating_mul(4) / LOAD_OF_FOUR + 1;
-        let slots = wanted.min(affordable).max(KEYS_MIN * 4 / LOAD_OF_FOUR + 1);
+        let wanted = usize::try_from(keys).unwrap_or(usize::MAX).saturating_mul(4) / LOAD_QUARTERS + 1;
+        let slots = wanted.min(affordable).max(KEYS_MIN * 4 / LOAD_QUARTERS + 1);
         OffsetMap { seed, slots, chunks: vec![Vec::new(); slots.div_ceil(CHUNK_SLOTS)], used: 0 }
     }
 
     /// The memory that it takes when it is full.
-    pub(crate) fn capacity_bytes(&self) -> usize {
+    pub(super) fn capacity_bytes(&self) -> usize {
         self.slots * SLOT_BYTES
     }
 
-    pub(crate) fn hash(&self, key: &[u8]) -> KeyHash {
+    pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
         let hash = XxHash3_128::oneshot_with_seed(self.seed, key);
         KeyHash((hash >> 64) as u64, hash as u64)
     }
 
-    /// Brings what is known of these keys near, all at once: one after the other, each would be waited for.
-    pub(crate) fn touch(&self, keys: impl Iterator<Item = KeyHash>) {
-        // Independent loads, which a processor has in flight together; the sum keeps them from being left out.
-        let sum = keys.fold(0_u64, |sum, key| sum.wrapping_add(self.slot(self.home(key))[2]));
+    /// Loads these keys' slots into the CPU cache together, instead of waiting for one cache miss after the other.
+    pub(super) fn prefetch(&self, keys: impl Iterator<Item = KeyHash>) {
+        // The loads are independent, so the CPU overlaps them. The sum keeps the compiler from removing them.
+        let sum = keys.fold(0_u64, |sum, key| sum.wrapping_add(self.slot(self.first_slot(key))[2]));
         std::hint::black_box(sum);
     }
 
-    /// Whether [`OffsetMap::note`] would allocate a chunk for this key.
-    pub(crate) fn needs_chunk(&self, key: KeyHash) -> bool {
-        self.chunks[self.home(key) / CHUNK_SLOTS].is_empty()
+    /// Whether [`OffsetMap::put`] would allocate a chunk for this key.
+    pub(super) fn needs_chunk(&self, key: KeyHash) -> bool {
+        self.chunks[self.first_slot(key) / CHUNK_SLOTS].is_empty()
     }
 
-    /// Notes that the newest record with this key is at `offset`; false when there is no room for one more key.
-    pub(crate) fn note(&mut self, key: KeyHash, offset: i64) -> bool {
-        let at = self.place(key);
+    /// Records `offset` as the latest for the key. Returns false if the key is new and the map is full.
+    pub(super) fn put(&mut self, key: KeyHash, offset: i64) -> bool {
+        let at = self.find_slot(key);
         if self.slot(at)[2] == 0 {
-            if self.used * 4 >= self.slots * LOAD_OF_FOUR {
+            if self.used * 4 >= self.slots * LOAD_QUARTERS {
                 return false;
             }
             self.used += 1;
@@ -78,30 +80,29 @@ impl OffsetMap {
         true
     }
 
-    /// Offset of the newest record with this key.
-    pub(crate) fn newest(&self, key: KeyHash) -> Option<i64> {
-        let [_, _, offset] = self.slot(self.place(key));
+    pub(super) fn latest_offset(&self, key: KeyHash) -> Option<i64> {
+        let [_, _, offset] = self.slot(self.find_slot(key));
         (offset as i64).checked_sub(1).filter(|offset| *offset >= 0)
     }
 
-    /// Number of keys.
-    pub(crate) fn len(&self) -> usize {
+    /// The number of keys.
+    pub(super) fn len(&self) -> usize {
         self.used
     }
 
-    /// Gives the memory back, a piece a turn.
-    pub(crate) async fn give_back(&mut self, io: &Io) {
+    /// Frees one chunk in each turn of the event loop.
+    pub(super) async fn free_memory(&mut self, io: &Io) {
         for chunk in std::mem::take(&mut self.chunks) {
             drop(chunk);
             io.yield_now().await;
         }
     }
 
-    /// The offsets that the keys have, all of which lie in `from..upto`; none where a bit for each of these would be too much
-    /// beside the keys. A chunk a turn.
-    pub(crate) async fn live(&self, io: &Io, from: i64, upto: i64) -> Option<LiveOffsets> {
+    /// The offsets in the map, which are all in `from..upto`, as a bitmap. `None` if that would be too large. It processes one chunk in
+    /// each turn of the event loop.
+    pub(super) async fn live_offsets(&self, io: &Io, from: i64, upto: i64) -> Option<LiveOffsets> {
         let span = usize::try_from(upto - from).ok()?;
-        if span / 8 > self.slots * SLOT_BYTES / LIVE_PART {
+        if span / 8 > self.slots * SLOT_BYTES / BITMAP_SIZE_DIVISOR {
             return None;
         }
         let mut live = LiveOffsets { from, upto, bits: vec![0; span.div_ceil(64)] };
@@ -112,8 +113,8 @@ impl OffsetMap {
         Some(live)
     }
 
-    /// Where the search for a key begins.
-    fn home(&self, key: KeyHash) -> usize {
+    /// The slot at which probing for the key starts.
+    fn first_slot(&self, key: KeyHash) -> usize {
         ((u128::from(key.0) * self.slots as u128) >> 64) as usize
     }
 
@@ -121,9 +122,9 @@ impl OffsetMap {
         self.chunks[at / CHUNK_SLOTS].get(at % CHUNK_SLOTS).copied().unwrap_or_default()
     }
 
-    /// The slot that holds the key or would: the search ends because a quarter of the slots is empty.
-    fn place(&self, key: KeyHash) -> usize {
-        let mut at = self.home(key);
+    /// The slot that has the key, or would get it. Probing ends because a quarter of the slots is empty.
+    fn find_slot(&self, key: KeyHash) -> usize {
+        let mut at = self.first_slot(key);
         while let slot = self.slot(at)
             && slot[2] != 0
             && slot[..2] != [key.0, key.1]
@@ -137,18 +138,17 @@ impl OffsetMap {
     }
 }
 
-/// One bit an offset: whether the newest record of a key is there. For what the keys were learned from this says the same as
-/// [`OffsetMap::newest`], without a key.
+/// One bit for each dirty offset: whether its record is the latest with its key. It saves hashing those keys a second time.
 #[derive(Clone, Debug)]
-pub(crate) struct LiveOffsets {
+pub(super) struct LiveOffsets {
     from: i64,
     upto: i64,
     bits: Vec<u64>,
 }
 
 impl LiveOffsets {
-    /// What it says something about.
-    pub(crate) fn range(&self) -> Range<i64> {
+    /// The offsets that the bitmap covers.
+    pub(super) fn range(&self) -> Range<i64> {
         self.from..self.upto
     }
 
@@ -156,14 +156,14 @@ impl LiveOffsets {
         self.range().contains(&offset)
     }
 
-    pub(crate) fn has(&self, offset: i64) -> bool {
+    pub(super) fn contains(&self, offset: i64) -> bool {
         let at = (offset - self.from) as usize;
         self.covers(offset) && self.bits[at / 64] >> (at % 64) & 1 == 1
     }
 
-    /// Whether nothing of `first..=last` is.
-    pub(crate) fn has_none(&self, first: i64, last: i64) -> bool {
-        self.covers(first) && self.covers(last) && !(first..=last).any(|offset| self.has(offset))
+    /// Whether the bitmap covers `first..=last`, and none of those offsets is live.
+    pub(super) fn contains_none(&self, first: i64, last: i64) -> bool {
+        self.covers(first) && self.covers(last) && !(first..=last).any(|offset| self.contains(offset))
     }
 
     fn set(&mut self, offset: i64) {
@@ -180,7 +180,7 @@ mod tests {
     use std::collections::HashMap;
 
     #[test]
-    fn it_is_a_map_until_it_is_full() {
+    fn behaves_like_a_hash_map_until_it_is_full() {
         let mut keys = OffsetMap::new(7, 1 << 20, 30_000);
         let mut oracle = HashMap::new();
         let mut state = 1_u64;
@@ -188,62 +188,66 @@ mod tests {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             let key = ((state >> 33) % 1300).to_be_bytes();
             let hash = keys.hash(&key);
-            assert_eq!(keys.newest(hash), oracle.get(&key).copied());
+            assert_eq!(keys.latest_offset(hash), oracle.get(&key).copied());
             let is_known = oracle.contains_key(&key);
-            let noted = keys.note(hash, offset);
-            assert!(noted || !is_known, "a known key always has room");
-            if noted {
+            let is_stored = keys.put(hash, offset);
+            assert!(is_stored || !is_known, "a known key always has room");
+            if is_stored {
                 oracle.insert(key, offset);
             }
         }
         assert_eq!(keys.len(), oracle.len());
-        assert_eq!(keys.len(), 30_000 / SLOT_BYTES * LOAD_OF_FOUR / 4 + 1, "three quarters of the slots");
+        assert_eq!(keys.len(), 30_000 / SLOT_BYTES * LOAD_QUARTERS / 4 + 1, "three quarters of the slots");
     }
 
     #[test]
-    fn what_is_live_is_what_is_newest() {
+    fn the_live_offsets_are_the_latest_offsets_of_the_keys() {
         let world = crate::io::sim::SimWorld::new(1);
         let io = Io::new(Box::new(world.driver()));
         let mut keys = OffsetMap::new(7, 5_000, 1 << 20);
         let mut newest = HashMap::new();
         for offset in 1_000..6_000_i64 {
             let key = (offset.wrapping_mul(2_654_435_761) % 997).to_be_bytes();
-            assert!(keys.note(keys.hash(&key), offset));
+            assert!(keys.put(keys.hash(&key), offset));
             newest.insert(key, offset);
         }
-        let asked = io.clone();
-        let live = io.block_on(async move { keys.live(&asked, 1_000, 6_000).await }, drop).unwrap();
+        let task_io = io.clone();
+        let live = io.block_on(async move { keys.live_offsets(&task_io, 1_000, 6_000).await }, drop).unwrap();
         let live_offsets: std::collections::BTreeSet<i64> = newest.into_values().collect();
         for offset in 0..7_000 {
-            assert_eq!(live.has(offset), live_offsets.contains(&offset), "{offset}");
+            assert_eq!(live.contains(offset), live_offsets.contains(&offset), "{offset}");
         }
         let first = *live_offsets.first().unwrap();
-        assert!(live.has_none(1_000, first - 1) && !live.has_none(1_000, first) && !live.has_none(999, 1_000));
+        assert!(
+            live.contains_none(1_000, first - 1)
+                && !live.contains_none(1_000, first)
+                && !live.contains_none(999, 1_000)
+        );
     }
 
     #[test]
-    fn few_keys_of_many_offsets_have_no_bits() {
+    fn a_small_map_of_many_offsets_gets_no_bitmap() {
         let world = crate::io::sim::SimWorld::new(1);
         let io = Io::new(Box::new(world.driver()));
-        let asked = io.clone();
+        let task_io = io.clone();
         let keys = OffsetMap::new(7, 1 << 40, 24 << 10);
-        assert!(io.block_on(async move { keys.live(&asked, 0, 1 << 40).await }, drop).is_none());
+        assert!(io.block_on(async move { keys.live_offsets(&task_io, 0, 1 << 40).await }, drop).is_none());
     }
 
     #[test]
-    fn memory_follows_the_keys_and_ends_with_the_budget() {
+    fn memory_grows_with_the_keys_up_to_the_budget() {
         assert!(OffsetMap::new(0, 1000, 1 << 30).slots < 1500);
         assert_eq!(OffsetMap::new(0, u64::MAX, 24 << 10).slots, 1024);
         let mut large = OffsetMap::new(0, 1 << 20, 1 << 30);
-        assert!(large.chunks.iter().all(Vec::is_empty), "nothing is held before it is used");
-        assert!((0..1 << 20).all(|key: u64| large.note(large.hash(&key.to_be_bytes()), key as i64)));
-        assert!((0..1 << 20).all(|key: u64| large.newest(large.hash(&key.to_be_bytes())) == Some(key as i64)));
+        assert!(large.chunks.iter().all(Vec::is_empty), "no chunk is allocated before it is used");
+        assert!((0..1 << 20).all(|key: u64| large.put(large.hash(&key.to_be_bytes()), key as i64)));
+        assert!((0..1 << 20).all(|key: u64| large.latest_offset(large.hash(&key.to_be_bytes())) == Some(key as i64)));
         let mut none = OffsetMap::new(0, 0, 0);
-        assert!((0..KEYS_MIN as u64).all(|key| none.note(KeyHash(key, key), 1)));
+        assert!((0..KEYS_MIN as u64).all(|key| none.put(KeyHash(key, key), 1)));
     }
 
     #[test]
-    fn the_seed_decides() {
+    fn the_hash_depends_on_the_seed() {
         let (a, b) = (OffsetMap::new(1, 1, 1000), OffsetMap::new(2, 1, 1000));
         assert_ne!(a.hash(b"key"), b.hash(b"key"));
         assert_eq!(a.hash(b"key"), a.hash(b"key"));

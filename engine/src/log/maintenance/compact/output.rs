@@ -1,4 +1,4 @@
-//! The file that takes the place of a group of segments, while it is written: whole blocks, with its index beside it in memory.
+//! Writes a new segment file for compaction, a repair or a format conversion, in whole blocks, and builds its index in memory.
 
 use super::pass::CleanError;
 use super::throttle::Throttle;
@@ -17,16 +17,16 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// Bytes of one write.
+/// The size of one write.
 const WRITE_BYTES: usize = READ_BYTES;
 
 pub(crate) struct Output {
     file: Rc<OpenFile>,
     path: PathBuf,
-    /// Where the staged bytes go.
+    /// The file position of the next write.
     at: u64,
     staged: Buf,
-    /// Whole buffers that wait to be written.
+    /// Full buffers that have yet to be written.
     full: Vec<Buf>,
     index: SegmentIndex,
     interval_bytes: u32,
@@ -34,18 +34,18 @@ pub(crate) struct Output {
 
 impl Output {
     pub(crate) async fn create(io: &Io, path: PathBuf, base: i64, interval_bytes: u32) -> Result<Output, CleanError> {
-        let made = async {
-            // What an earlier attempt left.
+        let created = async {
+            // An earlier attempt may have left the file.
             file_ops::unlink(io, &path).await?;
             OpenFile::open(io, &path, file_ops::create_mode(io)).await
         };
-        let file = made.await.map_err(|error| CleanError::Io { file: path.clone(), error })?;
+        let file = created.await.map_err(|error| CleanError::Io { file: path.clone(), error })?;
         let staged = Buf::with_capacity(WRITE_BYTES);
         let index = SegmentIndex::new(base);
         Ok(Output { file, path, at: 0, staged, full: Vec::new(), index, interval_bytes })
     }
 
-    /// Bytes of batches so far.
+    /// The size of the batches so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.index.bytes
     }
@@ -55,14 +55,14 @@ impl Output {
         self.index.header_crc
     }
 
-    /// Whether Kafka's index files would surely have room for a segment of `bytes` behind what is there: it has an entry each
-    /// `index_interval_bytes` at most, and no batch is smaller than its header.
-    pub(super) fn indexes_take(&self, bytes: u64, config: &LogConfig) -> bool {
+    /// Whether Kafka's index files are certain to have room for `bytes` more. They get at most one entry for each
+    /// `index.interval.bytes`, and for each batch.
+    pub(super) fn indexes_have_room(&self, bytes: u64, config: &LogConfig) -> bool {
         let entries = bytes / u64::from(config.index_interval_bytes.max(HEADER_LEN as u32)) + 1;
         KafkaIndexes::of(&self.index).have_room_for(entries, config.segment_index_bytes)
     }
 
-    /// Takes a batch behind the others.
+    /// Buffers a batch, and adds it to the index.
     pub(crate) fn append(&mut self, batch: &[u8]) {
         let Some(raw) = batch.first_chunk() else { unreachable!("a batch has a header") };
         let header = BatchHeader::decode(raw);
@@ -80,7 +80,7 @@ impl Output {
         }
     }
 
-    /// Writes what is whole.
+    /// Writes the full buffers.
     pub(crate) async fn flush(&mut self, io: &Io, throttle: &mut Throttle) -> Result<(), CleanError> {
         for buf in std::mem::take(&mut self.full) {
             self.write(io, throttle, buf).await?;
@@ -91,11 +91,11 @@ impl Output {
     async fn write(&mut self, io: &Io, throttle: &mut Throttle, buf: Buf) -> Result<(), CleanError> {
         let mut rest = buf.freeze();
         while !rest.is_empty() {
-            let (turn, len) = throttle.turn(io, 0, rest.len()).await?;
+            let (permit, len) = throttle.acquire(io, 0, rest.len()).await?;
             let op = Op::WriteV { file: self.file.id, at: self.at, bufs: vec![rest.slice(0..len)] };
             let done = io.call(op).await.result;
-            drop(turn);
-            throttle.rested(io);
+            drop(permit);
+            throttle.reset_time_slice(io);
             done.map_err(|error| self.failed(error))?;
             self.at += len as u64;
             rest = rest.slice(len..rest.len());
@@ -103,7 +103,7 @@ impl Output {
         Ok(())
     }
 
-    /// Writes the rest and makes all of it durable; the index of what there is.
+    /// Writes the rest, flushes the file, and returns its index.
     pub(crate) async fn finish(mut self, io: &Io, throttle: &mut Throttle) -> Result<SegmentIndex, CleanError> {
         self.flush(io, throttle).await?;
         let mut rest = std::mem::replace(&mut self.staged, Buf::with_capacity(0));

@@ -1,4 +1,4 @@
-//! The batches of a sealed segment, one after the other, each proven before it is shown.
+//! Reads the batches of a sealed segment in order, and verifies each before it returns it.
 
 use super::pass::{CleanError, Source};
 use super::throttle::Throttle;
@@ -14,26 +14,27 @@ use records::batch::layout::HEADER_LEN;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// See the module. Alternate [`SourceReader::fill`], which waits, and [`SourceReader::next`] until it has none.
+/// Calling order: [`SourceReader::fill`], then [`SourceReader::next`] until it returns `None`, and so on.
 pub(super) struct SourceReader {
     file: Rc<OpenFile>,
     path: PathBuf,
     limit: u64,
     position: u64,
-    /// Lowest offset that the next batch may have.
+    /// The lowest base offset that the next batch may have.
     expected: i64,
-    /// Exclusive end of the segment's offsets.
+    /// The offset after the segment's last record.
     end: i64,
-    /// The chained checksum of the headers so far, and the sealed index's for all of them.
-    chain: u32,
-    sealed_chain: Option<u32>,
+    /// The chained checksum of the batch headers so far, and that of all headers according to the index.
+    header_crc: u32,
+    sealed_header_crc: Option<u32>,
     buf: Option<Buf>,
     buf_at: u64,
-    /// The fewest bytes to read at a time: room for two of the largest batches so far.
-    wanted: usize,
-    /// Where the last read was to end.
+    /// Room for two of the largest batches so far.
+    read_bytes_min: usize,
+    /// The file position at which the last read was meant to end.
     read_end: u64,
-    has_moved: bool,
+    /// A batch was returned since the last read.
+    has_advanced: bool,
 }
 
 impl SourceReader {
@@ -42,11 +43,11 @@ impl SourceReader {
         let file = OpenFile::open(io, &source.path, read_mode(io)).await.map_err(failed)?;
         let index = names::index(names::parent(&source.path), source.base);
         let index = read_index(io, &index).await;
-        let is_its =
+        let matches_source =
             |it: &SegmentIndex| (it.base_offset, it.end_offset, it.bytes) == (source.base, source.end, source.bytes);
         Ok(SourceReader {
-            chain: 0,
-            sealed_chain: index.filter(is_its).map(|index| index.header_crc),
+            header_crc: 0,
+            sealed_header_crc: index.filter(matches_source).map(|index| index.header_crc),
             file,
             path: source.path.clone(),
             limit: source.bytes,
@@ -55,40 +56,42 @@ impl SourceReader {
             end: source.end,
             buf: None,
             buf_at: 0,
-            wanted: 0,
+            read_bytes_min: 0,
             read_end: 0,
-            has_moved: true,
+            has_advanced: true,
         })
     }
 
-    /// Reads on; false at the segment's end.
+    /// Reads the next part of the file. Returns false at the end of the segment.
     pub(super) async fn fill(&mut self, io: &Io, throttle: &mut Throttle) -> Result<bool, CleanError> {
         if self.position >= self.limit {
-            // The new segment's index would vouch for the damage.
-            if self.sealed_chain.is_some_and(|sealed| sealed != self.chain) {
+            // Otherwise the new segment's index would make the corrupt header look valid.
+            if self.sealed_header_crc.is_some_and(|sealed| sealed != self.header_crc) {
                 return Err(self.damaged("a base offset or a leader epoch before it does not match the sealed index"));
             }
             return Ok(false);
         }
-        if !self.has_moved && self.read_end >= self.limit.min(self.file.len) {
+        if !self.has_advanced && self.read_end >= self.limit.min(self.file.len) {
             return Err(self.damaged("the file ends inside a batch"));
         }
+
         let at = self.position - self.position % BLOCK_BYTES;
-        let most = (self.limit - at).next_multiple_of(BLOCK_BYTES);
-        let [len_min, len] = [self.wanted, self.wanted.max(READ_BYTES)].map(|len| (len as u64).min(most) as usize);
-        let (turn, len) = throttle.turn(io, len_min, len).await?;
+        let remaining = (self.limit - at).next_multiple_of(BLOCK_BYTES);
+        let [len_min, len] =
+            [self.read_bytes_min, self.read_bytes_min.max(READ_BYTES)].map(|len| (len as u64).min(remaining) as usize);
+        let (permit, len) = throttle.acquire(io, len_min, len).await?;
         self.read_end = at + len as u64;
         self.buf = None;
         let failed = |error| CleanError::Io { file: self.path.clone(), error };
         self.buf = Some(read_at(&self.file, at, len).await.map_err(failed)?);
-        drop(turn);
-        throttle.rested(io);
+        drop(permit);
+        throttle.reset_time_slice(io);
         self.buf_at = at;
-        self.has_moved = false;
+        self.has_advanced = false;
         Ok(true)
     }
 
-    /// The next batch that lies in what was read.
+    /// The next batch, if it is completely in the buffer.
     pub(super) fn next(&mut self) -> Result<Option<BatchView<'_>>, CleanError> {
         let Some(buf) = &self.buf else { return Ok(None) };
         let skip = (self.position - self.buf_at) as usize;
@@ -100,10 +103,11 @@ impl SourceReader {
         if bytes.len() < HEADER_LEN {
             return Ok(None);
         }
+
         match parse_batch(bytes, remaining, self.expected, true) {
             Parsed::Partial(needed) => {
                 let twice = (2 * needed).next_multiple_of(BLOCK_BYTES as usize) + BLOCK_BYTES as usize;
-                self.wanted = self.wanted.max(twice);
+                self.read_bytes_min = self.read_bytes_min.max(twice);
                 Ok(None)
             }
             Parsed::Bad(stop) => {
@@ -114,10 +118,11 @@ impl SourceReader {
                 Err(self.damaged("the batch extends past the end of its segment"))
             }
             Parsed::Batch(view) => {
-                self.chain = bytes.first_chunk().map_or(self.chain, |header| chain_header_crc(self.chain, header));
+                self.header_crc =
+                    bytes.first_chunk().map_or(self.header_crc, |header| chain_header_crc(self.header_crc, header));
                 self.position += view.size_bytes() as u64;
                 self.expected = view.next_offset();
-                self.has_moved = true;
+                self.has_advanced = true;
                 Ok(Some(view))
             }
         }

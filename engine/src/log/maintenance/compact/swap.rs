@@ -1,20 +1,21 @@
-//! Putting a cleaned file in the place of the segments that it was made of, with Kafka's names for the steps:
+//! Replaces a group of segments by their cleaned file, with Kafka's file names for the steps.
 //!
-//! ```text
-//!   <base>.log.cleaned   written, flushed          a crash: removed, nothing happened
-//!   <base>.log.swap      renamed, durably          a crash: the rest is done by the next start
-//!                        indexes and segments in its range removed, durably
-//!   <base>.log           renamed, durably
-//! ```
-//! The last batch of the file says where its range ends. An index goes before its segment: it would vouch for bytes that are
-//! not there any more. So would Kafka's, if the folder went back to it.
+//! | Step | After a crash, recovery |
+//! |---|---|
+//! | `<base>.log.cleaned` is written and flushed | Deletes it |
+//! | It is durably renamed to `<base>.log.swap` | Takes the remaining steps |
+//! | The indexes and segments in its range are durably deleted | Takes the remaining step |
+//! | It is durably renamed to `<base>.log` | |
+//!
+//! The file's last batch shows where its range ends. Indexes are deleted first, because they describe bytes that are about to
+//! change. That includes Kafka's indexes, in case the directory is handed back to Kafka.
 
 use crate::log::disk::{file_ops, names};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// The point of no return.
+/// Once this has succeeded, recovery would complete the swap.
 pub(crate) async fn commit(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     if marks::planted!("engine: remove what compaction read before its swap is durable") {
         return Ok(());
@@ -23,18 +24,18 @@ pub(crate) async fn commit(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     file_ops::sync_dir(io, dir).await
 }
 
-/// Takes back what [`commit`] began.
+/// Undoes a [`commit`] that has failed.
 pub(crate) async fn undo(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     file_ops::unlink(io, &names::cleaned(dir, base)).await?;
     file_ops::unlink(io, &names::swap(dir, base)).await?;
     file_ops::sync_dir(io, dir).await
 }
 
-/// The rest, which can be repeated: `others` are the segments in its range but for the first.
+/// Completes a committed swap, and can be repeated. `others` are the base offsets of the replaced segments after the first.
 pub(crate) async fn finish(io: &Io, dir: &Path, base: i64, others: &[i64]) -> io::Result<()> {
-    for &of in [base].iter().chain(others) {
-        file_ops::unlink(io, &names::index(dir, of)).await?;
-        for path in names::kafka_indexes(dir, of) {
+    for &segment in [base].iter().chain(others) {
+        file_ops::unlink(io, &names::index(dir, segment)).await?;
+        for path in names::kafka_indexes(dir, segment) {
             file_ops::unlink(io, &path).await?;
         }
     }

@@ -1,4 +1,4 @@
-//! How a pass goes about: clients first, never faster than so many bytes a second, and never beside a clean stop.
+//! Paces a compaction pass or a repair: it yields the disk and the CPU to clients, observes a rate limit, and ends at a shutdown.
 
 use super::pass::CleanError;
 use crate::log::device::KeyMemoryTicket;
@@ -9,19 +9,19 @@ use crate::time::Mono;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// See the module.
+/// The throttle of one pass.
 pub(crate) struct Throttle {
     class: Class,
     scheduler: DiskScheduler,
     /// It may change at any time.
     bytes_per_s: Rc<Cell<u64>>,
-    closing: Rc<Cell<bool>>,
-    /// Set by the log when it needs its files for something else.
+    is_closing: Rc<Cell<bool>>,
+    /// Set when the log needs its files for something else.
     stop: Rc<Cell<bool>>,
-    /// When bytes were read or written last, and how many, times the passes that share the rate: the next ones wait until these were worth their time.
-    last: (Mono, usize),
-    /// When everybody else had a turn last, and what was gone through since, in bytes.
-    slice: (Mono, usize),
+    /// The time of the last read or write, and its bytes times the number of passes that share the rate.
+    last_io: (Mono, usize),
+    /// When the task last yielded to the shard's other work, and the bytes that it has processed since.
+    time_slice: (Mono, usize),
     /// A compaction's share of the cleaner's memory, and thereby of its rate.
     ticket: Option<KeyMemoryTicket>,
 }
@@ -32,69 +32,77 @@ impl Throttle {
         class: Class,
         scheduler: DiskScheduler,
         bytes_per_s: Rc<Cell<u64>>,
-        closing: Rc<Cell<bool>>,
+        is_closing: Rc<Cell<bool>>,
         stop: Rc<Cell<bool>>,
     ) -> Throttle {
         let now = io.now();
-        Throttle { class, scheduler, bytes_per_s, closing, stop, last: (now, 0), slice: (now, 0), ticket: None }
+        Throttle {
+            class,
+            scheduler,
+            bytes_per_s,
+            is_closing,
+            stop,
+            last_io: (now, 0),
+            time_slice: (now, 0),
+            ticket: None,
+        }
     }
 
-    /// Waits until the passes of other shards leave enough key memory, and holds it from then on.
-    pub(crate) async fn admit(&mut self, io: &Io, ticket: KeyMemoryTicket) -> Result<(), CleanError> {
+    /// Waits until the passes of other shards leave enough of the dedupe buffer, and holds that share from then on.
+    pub(crate) async fn wait_for_memory(&mut self, io: &Io, ticket: KeyMemoryTicket) -> Result<(), CleanError> {
         while !ticket.is_admitted() {
-            self.check()?;
+            self.check_stopped()?;
             io.sleep_until(io.now().plus_millis(CLEAN_WAIT_MS)).await;
         }
         self.ticket = Some(ticket);
         Ok(())
     }
 
-    /// Waits for the right to read or write, and returns how many of `bytes` the operation should move.
-    pub(crate) async fn turn(
+    /// Waits until a read or write may start. Returns a permit to hold during it, and how many of `bytes` it should transfer.
+    pub(crate) async fn acquire(
         &mut self,
         io: &Io,
         bytes_min: usize,
         bytes: usize,
     ) -> Result<(Permit, usize), CleanError> {
-        while let Some(next) = self.next().filter(|&next| next > io.now() && !self.is_stopped()) {
+        while let Some(next) = self.next_io_at().filter(|&next| next > io.now() && !self.is_stopped()) {
             io.sleep_until(next.min(io.now().plus_millis(CLEAN_WAIT_MS))).await;
         }
         let bytes = self.scheduler.admit(io, Background::Maintenance, bytes).await.max(bytes_min);
-        self.last = (io.now(), bytes * self.ticket.as_ref().map_or(1, KeyMemoryTicket::passes));
-        self.check()?;
+        self.last_io = (io.now(), bytes * self.ticket.as_ref().map_or(1, KeyMemoryTicket::passes));
+        self.check_stopped()?;
         Ok((self.class.acquire().await, bytes))
     }
 
-    /// When the next bytes may be read or written, as things stand; at once where there is no bound.
-    fn next(&self) -> Option<Mono> {
-        let (at, bytes) = self.last;
+    /// When the rate allows the next read or write. `None` if it allows one at once.
+    fn next_io_at(&self) -> Option<Mono> {
+        let (at, bytes) = self.last_io;
         let cost_ns = (bytes as u64).saturating_mul(1_000_000_000) / self.bytes_per_s.get().max(1);
         (cost_ns > 0).then(|| Mono(at.0.saturating_add(cost_ns)))
     }
 
-    /// Others had their turn while something was waited for.
-    pub(super) fn rested(&mut self, io: &Io) {
-        self.slice = (io.now(), 0);
+    /// The task has just waited, so the shard's other work has run.
+    pub(super) fn reset_time_slice(&mut self, io: &Io) {
+        self.time_slice = (io.now(), 0);
     }
 
-    /// Between two pieces of work, the last of which went through `bytes`: once they took long enough, everything else that
-    /// is ready goes first.
-    pub(crate) async fn pause(&mut self, io: &Io, bytes: usize) -> Result<(), CleanError> {
-        self.slice.1 += bytes;
-        let (began, bytes) = self.slice;
+    /// Call it after processing `bytes`. Once the time slice is used up, it yields to the shard's other work.
+    pub(crate) async fn yield_if_due(&mut self, io: &Io, bytes: usize) -> Result<(), CleanError> {
+        self.time_slice.1 += bytes;
+        let (began, bytes) = self.time_slice;
         if bytes < CLEAN_SLICE_BYTES && io.now().0 < began.0 + CLEAN_SLICE_US * 1_000 {
             return Ok(());
         }
         io.yield_now().await;
-        self.rested(io);
-        self.check()
+        self.reset_time_slice(io);
+        self.check_stopped()
     }
 
     fn is_stopped(&self) -> bool {
-        self.closing.get() || self.stop.get()
+        self.is_closing.get() || self.stop.get()
     }
 
-    pub(super) fn check(&self) -> Result<(), CleanError> {
+    pub(super) fn check_stopped(&self) -> Result<(), CleanError> {
         if self.is_stopped() { Err(CleanError::Stopped) } else { Ok(()) }
     }
 }

@@ -1,4 +1,4 @@
-//! Where a repair task waits for the log's owner to supply batches.
+//! Passes a repair task's requests for batches to the set's caller, and its responses back.
 
 use super::fetch::{Accepted, RepairFetch};
 use super::{RepairError, RepairEvent};
@@ -11,18 +11,17 @@ use std::rc::Rc;
 /// A set's events, which its repair tasks add to.
 pub(crate) type Events = Rc<RefCell<VecDeque<(LogId, RepairEvent)>>>;
 
-/// Shared by a log and its repair task.
+/// Shared by a repair pass and its task.
 pub(crate) struct Exchange {
     /// `None` if there is no other replica to ask.
     id: Option<LogId>,
     events: Events,
-    want: RefCell<Option<RepairFetch>>,
+    pending: RefCell<Option<RepairFetch>>,
     accepted: Cell<Option<Accepted>>,
-    /// The task waits for the gate's only permit, which is held here until the owner responds.
+    /// The task waits for the gate's only permit, which is held here until the caller responds.
     gate: Class,
     permit: Cell<Option<Permit>>,
-    /// The task's throttle checks it between reads and writes.
-    pub(crate) is_cancelled: Rc<Cell<bool>>,
+    is_cancelled: Rc<Cell<bool>>,
 }
 
 impl Exchange {
@@ -30,30 +29,31 @@ impl Exchange {
         Exchange { id: Some(id), events, ..Exchange::without_peers(io) }
     }
 
-    /// One that supplies nothing, and needs no owner.
+    /// An exchange that supplies nothing, and needs no caller.
     pub(crate) fn without_peers(io: &Io) -> Exchange {
-        let (events, want, accepted, permit, is_cancelled) = Default::default();
-        Exchange { id: None, events, want, accepted, gate: Class::new(io, 1), permit, is_cancelled }
+        let (events, pending, accepted, permit, is_cancelled) = Default::default();
+        Exchange { id: None, events, pending, accepted, gate: Class::new(io, 1), permit, is_cancelled }
     }
 
-    pub(super) async fn fetch(&self, want: &RepairFetch) -> Result<Accepted, RepairError> {
+    pub(super) async fn fetch(&self, request: &RepairFetch) -> Result<Accepted, RepairError> {
         if let Some(id) = self.id.filter(|_| !self.is_cancelled.get()) {
             self.permit.set(Some(self.gate.acquire().await));
-            let (offsets, next_epoch) = (want.from..want.hole.offsets.end, want.hole.epoch_after.unwrap_or(-1));
+            let (offsets, next_epoch) =
+                (request.from..request.hole.offsets.end, request.hole.epoch_after.unwrap_or(-1));
             self.events.borrow_mut().push_back((id, RepairEvent::Wanted { offsets, next_epoch }));
-            self.want.replace(Some(want.clone()));
+            self.pending.replace(Some(request.clone()));
             drop(self.gate.acquire().await);
         }
 
         if self.is_cancelled.get() {
             return Err(RepairError::log_changed());
         }
-        self.accepted.take().ok_or(RepairError::NoCopy(want.from))
+        self.accepted.take().ok_or(RepairError::NoCopy(request.from))
     }
 
-    /// After an error, the task keeps waiting.
+    /// Validates a response, and wakes the task if it is accepted. After an error, the task keeps waiting.
     pub(crate) fn supply(&self, records: &[u8], peer_epoch: i32) -> Result<(), String> {
-        let accepted = self.want.borrow().as_ref().map(|want| want.accept(records, peer_epoch));
+        let accepted = self.pending.borrow().as_ref().map(|request| request.accept(records, peer_epoch));
         if let Some(accepted) = accepted {
             self.accepted.set(Some(accepted?));
             self.resume();
@@ -61,13 +61,23 @@ impl Exchange {
         Ok(())
     }
 
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.is_cancelled.get()
+    }
+
+    /// For the task's throttle, which checks it between reads and writes.
+    pub(super) fn cancel_flag(&self) -> Rc<Cell<bool>> {
+        Rc::clone(&self.is_cancelled)
+    }
+
     pub(crate) fn cancel(&self) {
         self.is_cancelled.set(true);
         self.resume();
     }
 
+    /// Wakes the task, with whatever has been supplied.
     pub(crate) fn resume(&self) {
-        self.want.take();
+        self.pending.take();
         self.permit.take();
     }
 }

@@ -1,6 +1,6 @@
 //! Decides whether a replica's batches are the ones that a hole has lost. The replica may be stale, with other records at these offsets.
 //!
-//! An offset and a leader epoch identify one record. So a batch is accepted on the first of these grounds that applies:
+//! An offset and a leader epoch identify one record. So a batch is accepted for the first of these reasons that applies:
 //!
 //! 1. The segment's index gives the same epoch for its offset.
 //! 2. The replica has a batch of the epoch that follows the hole, or this batch is one. Up to there, both logs are copies of that
@@ -89,22 +89,22 @@ mod tests {
     use super::*;
     use crate::log::format::filler::empty_batches;
 
-    fn want(epoch_before: i32, epoch_after: i32, expected: Expected) -> RepairFetch {
+    fn hole_between(epoch_before: i32, epoch_after: i32, expected: Expected) -> RepairFetch {
         let hole =
             Hole { positions: 0..0, offsets: 10..20, epoch_before: Some(epoch_before), epoch_after: Some(epoch_after) };
         RepairFetch { from: 10, hole, expected }
     }
 
     /// How far the hole is filled, and whether provisionally.
-    fn filled(want: &RepairFetch, batches: &[(i64, i64, i32)], peer_epoch: i32) -> Option<(i64, bool)> {
+    fn filled(request: &RepairFetch, batches: &[(i64, i64, i32)], peer_epoch: i32) -> Option<(i64, bool)> {
         let records: Vec<u8> =
             batches.iter().flat_map(|&(base, end, epoch)| empty_batches(&(base..end), epoch)).collect();
-        want.accept(&records, peer_epoch).ok().map(|accepted| (accepted.end, accepted.is_provisional))
+        request.accept(&records, peer_epoch).ok().map(|accepted| (accepted.end, accepted.is_provisional))
     }
 
     #[test]
     fn a_stale_replicas_batches_are_refused() {
-        let within_an_epoch = want(3, 3, Expected::default());
+        let within_an_epoch = hole_between(3, 3, Expected::default());
         assert_eq!(filled(&within_an_epoch, &[(10, 15, 3), (15, 20, 3), (20, 25, 3)], 0), Some((20, false)));
         assert_eq!(filled(&within_an_epoch, &[(10, 15, 3), (15, 20, 4)], 99), Some((15, false)));
         for stale in [(10, 15, 2), (10, 15, 4), (9, 15, 3), (10, 21, 3)] {
@@ -115,12 +115,12 @@ mod tests {
     #[test]
     fn a_hole_with_a_leader_change_needs_evidence() {
         let tail = [(10, 15, 3), (15, 20, 3)];
-        assert_eq!(filled(&want(3, 4, Expected::default()), &tail, 3), None);
-        assert_eq!(filled(&want(3, 4, Expected::default()), &tail, 4), Some((20, false)));
+        assert_eq!(filled(&hole_between(3, 4, Expected::default()), &tail, 3), None);
+        assert_eq!(filled(&hole_between(3, 4, Expected::default()), &tail, 4), Some((20, false)));
 
         let checkpointed = Expected { proof: Some((30, 0)), ..Expected::default() };
-        assert_eq!(filled(&want(3, 4, checkpointed.clone()), &tail, 0), Some((20, true)));
+        assert_eq!(filled(&hole_between(3, 4, checkpointed.clone()), &tail, 0), Some((20, true)));
         let indexed = Expected { epochs: Some(vec![(3, 0), (4, 15)]), ..checkpointed };
-        assert_eq!(filled(&want(3, 4, indexed), &tail, 99), Some((15, false)));
+        assert_eq!(filled(&hole_between(3, 4, indexed), &tail, 99), Some((15, false)));
     }
 }

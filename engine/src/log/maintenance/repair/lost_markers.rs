@@ -42,7 +42,7 @@ impl OpenTransactions {
 
 /// A transaction whose marker may have been in the hole.
 #[derive(Clone, Copy, Debug)]
-struct Doubt {
+struct UncertainTransaction {
     producer_id: i64,
     epoch: i16,
     is_committed: bool,
@@ -51,7 +51,7 @@ struct Doubt {
     likelihood: Likelihood,
 }
 
-/// How likely a marker is to be lost. A hole may have too few offsets for all that are in doubt.
+/// How likely a marker is to be lost. A hole may have too few offsets for all uncertain ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Likelihood {
     Certain,
@@ -60,23 +60,23 @@ enum Likelihood {
     Unlikely,
 }
 
-/// The markers for one hole. Show it the batches after the hole until it [is decided](LostMarkers::is_decided) or the log ends.
+/// The markers for one hole. Pass it the batches after the hole until it [is decided](LostMarkers::is_decided) or the log ends.
 #[derive(Debug)]
 pub(super) struct LostMarkers {
     offsets: Range<i64>,
     timestamp: i64,
     /// By offset.
     batches: BTreeMap<i64, Vec<u8>>,
-    undecided: Vec<Doubt>,
+    undecided: Vec<UncertainTransaction>,
     /// Those that need a marker.
-    needy: Vec<Doubt>,
+    needing_marker: Vec<UncertainTransaction>,
 }
 
 impl LostMarkers {
     pub(super) fn new(offsets: Range<i64>, open: &OpenTransactions, known: &KnownTransactions) -> LostMarkers {
-        let (batches, undecided, needy) = Default::default();
+        let (batches, undecided, needing_marker) = Default::default();
         let mut markers =
-            LostMarkers { offsets: offsets.clone(), timestamp: open.timestamp, batches, undecided, needy };
+            LostMarkers { offsets: offsets.clone(), timestamp: open.timestamp, batches, undecided, needing_marker };
         for &AbortedTransaction { producer_id, last, .. } in
             known.aborted.iter().filter(|it| offsets.contains(&it.last))
         {
@@ -97,7 +97,7 @@ impl LostMarkers {
             let later = others.filter(|&(id, first)| id == producer_id && first > latest);
             let ends_before = later.map(|(_, first)| first).min().unwrap_or(i64::MAX);
             let is_committed = is_known || ends_before <= known.upto;
-            markers.undecided.push(Doubt {
+            markers.undecided.push(UncertainTransaction {
                 producer_id,
                 epoch,
                 is_committed,
@@ -115,19 +115,19 @@ impl LostMarkers {
     /// Breaks once it is decided.
     pub(super) fn note_later(&mut self, batch: &BatchView<'_>) -> ControlFlow<()> {
         if let Some(at) = self.undecided.iter().position(|it| it.producer_id == batch.header().producer_id) {
-            let doubt = self.undecided[at];
-            let bumps = i32::from(batch.header().producer_epoch) - i32::from(doubt.epoch);
+            let txn = self.undecided[at];
+            let bumps = i32::from(batch.header().producer_epoch) - i32::from(txn.epoch);
             match Marker::of(batch) {
                 // A producer gets a new epoch only after its transaction has ended.
-                next if batch.base_offset() >= doubt.ends_before || (next.is_none() && bumps != 0) => {
-                    self.needy.push(Doubt { likelihood: Likelihood::Certain, ..doubt });
+                next if batch.base_offset() >= txn.ends_before || (next.is_none() && bumps != 0) => {
+                    self.needing_marker.push(UncertainTransaction { likelihood: Likelihood::Certain, ..txn });
                 }
                 None => {
                     self.undecided[at].likelihood = Likelihood::Possible;
                     return ControlFlow::Continue(());
                 }
-                Some(next) if next.is_commit == doubt.is_committed || (next.is_commit && bumps == 1) => {}
-                Some(_) => self.needy.push(doubt),
+                Some(next) if next.is_commit == txn.is_committed || (next.is_commit && bumps == 1) => {}
+                Some(_) => self.needing_marker.push(txn),
             }
             self.undecided.remove(at);
         }
@@ -137,11 +137,12 @@ impl LostMarkers {
     /// The markers by offset, which is not in their headers yet. Guesses are logged under the log's directory `dir`.
     pub(super) fn into_batches(mut self, dir: &Path) -> BTreeMap<i64, Vec<u8>> {
         let (dir, start) = (dir.display(), self.offsets.start);
-        let mut needy = std::mem::take(&mut self.needy);
-        needy.extend(self.undecided.iter().map(|doubt| Doubt { likelihood: Likelihood::Possible, ..*doubt }));
-        needy.sort_by_key(|doubt| (doubt.ends_before.min(self.offsets.end), doubt.likelihood));
+        let mut needing_marker = std::mem::take(&mut self.needing_marker);
+        needing_marker
+            .extend(self.undecided.iter().map(|txn| UncertainTransaction { likelihood: Likelihood::Possible, ..*txn }));
+        needing_marker.sort_by_key(|txn| (txn.ends_before.min(self.offsets.end), txn.likelihood));
 
-        for doubt @ Doubt { producer_id, .. } in needy {
+        for txn @ UncertainTransaction { producer_id, .. } in needing_marker {
             let Some(offset) = self.offsets.clone().find(|offset| !self.batches.contains_key(offset)) else {
                 tracing::error!(
                     "{dir}: the transaction of producer {producer_id} that is open at offset {start} may have lost its marker, and \
@@ -149,12 +150,12 @@ impl LostMarkers {
                 );
                 continue;
             };
-            if !doubt.is_committed {
+            if !txn.is_committed {
                 tracing::error!(
                     "{dir}: the transaction of producer {producer_id} that is open at offset {start} may have lost its marker, and is aborted"
                 );
             }
-            self.put(offset, (producer_id, doubt.epoch), Marker { is_commit: doubt.is_committed, ..ABORT });
+            self.put(offset, (producer_id, txn.epoch), Marker { is_commit: txn.is_committed, ..ABORT });
         }
         self.batches
     }

@@ -1,20 +1,22 @@
-//! Repairing corrupt or missing ranges of a log with batches from other replicas.
+//! Repairs corrupt or missing ranges of a log with batches from other replicas.
 //!
 //! ```text
 //!   damaged segment   | intact | ////// | intact | /// | intact |      survey: finds the holes
-//!                         |        ^         |      ^       |          want:   validates a replica's batches
+//!                         |        ^         |      ^       |          fetch:  validates a replica's batches
 //!   temporary file    | copied | fetched | copied | ... | copied |     rebuild: writes and verifies the new file
 //! ```
 //!
-//! The damaged file is untouched until its replacement is complete and verified. When a repair runs, and how its result goes into
-//! service, is in `set/repair.rs`. Fetching from the replicas is up to the log's owner.
+//! The damaged file is untouched until its replacement is complete and verified. The `repairer` decides when a segment is
+//! rebuilt, and installs the result. The set's caller fetches the batches from the other replicas, through the `exchange`.
 
 pub(crate) mod exchange;
 pub(crate) mod fetch;
 pub(crate) mod lost_markers;
 pub(crate) mod rebuild;
+pub(crate) mod repairer;
 pub(crate) mod salvage;
 pub(crate) mod survey;
+pub(crate) mod targets;
 mod window;
 
 use super::compact::pass::CleanError;

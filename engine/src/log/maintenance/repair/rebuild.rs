@@ -26,7 +26,7 @@ use std::rc::Rc;
 /// What is being repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// A sealed segment of a log that is in service.
+    /// A sealed segment of an online log.
     Sealed,
     /// A segment of a log that recovery made read-only, and any missing segments after it.
     Recovered,
@@ -45,7 +45,7 @@ pub(crate) struct SegmentRepair {
     pub(crate) is_compacted: bool,
     pub(crate) config: LogConfig,
     pub(crate) policy: RepairPolicy,
-    /// What no replica supplies is given up.
+    /// If present, the batches that no replica supplies are given up.
     pub(crate) salvage: Option<Salvage>,
     /// Makes the temporary names unique.
     pub(crate) serial: u64,
@@ -68,16 +68,16 @@ pub(crate) struct Rebuilt {
 }
 
 impl SegmentRepair {
-    /// Shows the survey to `surveyed` before it fetches anything. `None` means that the segment is intact.
+    /// Passes the survey to `on_survey` before it fetches anything. `None` means that the segment is intact.
     pub(crate) async fn run(
         mut self,
         io: Io,
         throttle: Throttle,
-        surveyed: impl FnOnce(Survey),
+        on_survey: impl FnOnce(Survey),
     ) -> Result<Option<Rebuilt>, RepairError> {
         let base = self.expected.offsets.start;
         let (mut window, survey) = self.survey(&io, throttle).await?;
-        surveyed(survey.clone());
+        on_survey(survey.clone());
         if survey.holes.is_empty() && self.target != Target::Start {
             return Ok(None);
         }
@@ -89,7 +89,7 @@ impl SegmentRepair {
         let (temporary, indexes, given_up, dir) = (Vec::new(), Vec::new(), Vec::new(), self.dir.clone());
         let rebuilt =
             Rebuilt { io, dir, temporary, indexes, file: None, is_changed: false, fetched_bytes: 0, given_up };
-        let files = Files {
+        let files = TemporaryFiles {
             job: &self,
             rebuilt,
             output: None,
@@ -99,7 +99,7 @@ impl SegmentRepair {
             is_proven: false,
         };
         let rebuild =
-            Rebuild { window, files, open, position: 0, has_skipped: false, is_provisional: false, is_doubtful: false };
+            Rebuild { window, files, open, position: 0, has_skipped: false, is_provisional: false, may_differ: false };
         Box::pin(rebuild.run(&survey)).await.map(Some)
     }
 
@@ -139,17 +139,17 @@ impl SegmentRepair {
 /// Merges intact and fetched batches.
 struct Rebuild<'a> {
     window: Window,
-    files: Files<'a>,
-    /// As of the last batch written.
+    files: TemporaryFiles<'a>,
+    /// The open transactions after the last batch that was written.
     open: OpenTransactions,
     /// The damaged file has been copied up to here.
     position: u64,
-    /// Deleted records were left out, so the proof cannot match.
+    /// Deleted records were left out, so the header checksum cannot match.
     has_skipped: bool,
-    /// Only the proof can show that the fetched batches are not a stale replica's.
+    /// Only the header checksum can show that the fetched batches are not a stale replica's.
     is_provisional: bool,
-    /// Only the proof can show that they were not compacted differently.
-    is_doubtful: bool,
+    /// Only the header checksum can show that they were not compacted differently.
+    may_differ: bool,
 }
 
 impl Rebuild<'_> {
@@ -164,14 +164,14 @@ impl Rebuild<'_> {
         let end = job.expected.offsets.end;
         if self.files.end < end {
             let epoch = job.expected.epoch_at(end - 1).unwrap_or(-1).max(self.files.last_epoch);
-            self.put_all(&empty_batches(&(end - 1..end), epoch)).await?;
+            self.append_all(&empty_batches(&(end - 1..end), epoch)).await?;
         }
 
         if !self.files.is_proven {
             if self.is_provisional {
                 return Err(job.failed("the other replica's batches do not match the checkpoint"));
             }
-            if self.is_doubtful || (job.expected.proof.is_some() && !self.has_skipped) {
+            if self.may_differ || (job.expected.proof.is_some() && !self.has_skipped) {
                 job.check_may_differ()?;
                 self.files.rebuilt.is_changed = true;
             }
@@ -186,33 +186,34 @@ impl Rebuild<'_> {
 
     async fn fill(&mut self, hole: &Hole, survey: &Survey) -> Result<(), RepairError> {
         let job = self.files.job;
-        let mut want = RepairFetch {
+        let mut request = RepairFetch {
             from: hole.offsets.start.max(job.log_start),
             hole: hole.clone(),
             expected: job.expected.clone(),
         };
         if job.target == Target::Start && hole.positions.start == 0 {
             // The log start offset may be inside a batch.
-            want.hole.offsets.start = 0;
+            request.hole.offsets.start = 0;
         }
-        let is_partly_deleted = want.from > hole.offsets.start;
+        let is_partly_deleted = request.from > hole.offsets.start;
         self.has_skipped |= is_partly_deleted;
 
         let mut size = 0;
-        while want.from < hole.offsets.end {
+        while request.from < hole.offsets.end {
             // Fetching comes first, so that nothing is written while no replica has the records.
             let Accepted { batches, end, has_gaps, is_provisional } = match &job.salvage {
-                Some(salvage) => Box::pin(self.fetch_or_give_up(salvage, &want)).await?,
-                None => job.exchange.fetch(&want).await?,
+                Some(salvage) => Box::pin(self.fetch_or_give_up(salvage, &request)).await?,
+                None => job.exchange.fetch(&request).await?,
             };
             if has_gaps || job.is_compacted {
-                self.doubt(end)?;
+                self.note_may_differ(end)?;
             }
             self.is_provisional |= is_provisional;
             self.copy_until(hole.positions.start).await?;
-            self.put_all(&batches).await?;
+            self.append_all(&batches).await?;
             size += batches.len() as u64;
-            (want.from, want.hole.offsets.start, want.hole.epoch_before) = (end, end, Some(self.files.last_epoch));
+            (request.from, request.hole.offsets.start, request.hole.epoch_before) =
+                (end, end, Some(self.files.last_epoch));
         }
 
         // Only a hole before an intact batch has a known size.
@@ -221,7 +222,7 @@ impl Rebuild<'_> {
             && !is_partly_deleted
             && hole.positions.start + size != hole.positions.end
         {
-            self.doubt(hole.offsets.end)?;
+            self.note_may_differ(hole.offsets.end)?;
         }
         self.copy_until(hole.positions.start).await?;
         self.position = hole.positions.end;
@@ -230,15 +231,15 @@ impl Rebuild<'_> {
     }
 
     /// The next batches that any replica has. Those before them are given up.
-    async fn fetch_or_give_up(&mut self, salvage: &Salvage, want: &RepairFetch) -> Result<Accepted, RepairError> {
-        let (lost, accepted) = salvage::fetch_next(&self.files.job.exchange, want).await?;
+    async fn fetch_or_give_up(&mut self, salvage: &Salvage, request: &RepairFetch) -> Result<Accepted, RepairError> {
+        let (lost, accepted) = salvage::fetch_next(&self.files.job.exchange, request).await?;
         if !lost.is_empty() {
             if !salvage.may_give_up(&lost) {
                 return Err(RepairError::NoCopy(lost.start));
             }
-            self.copy_until(want.hole.positions.start).await?;
-            let filler = salvage.filler(&mut self.window, &self.open, (want, &lost), &accepted.batches).await?;
-            self.put_all(&filler).await?;
+            self.copy_until(request.hole.positions.start).await?;
+            let filler = salvage.filler(&mut self.window, &self.open, (request, &lost), &accepted.batches).await?;
+            self.append_all(&filler).await?;
             self.files.rebuilt.is_changed = true;
             self.files.rebuilt.given_up.push(lost);
         }
@@ -246,8 +247,8 @@ impl Rebuild<'_> {
     }
 
     /// The fetched batches below `end` may differ from the lost ones.
-    fn doubt(&mut self, end: i64) -> Result<(), RepairError> {
-        self.is_doubtful = true;
+    fn note_may_differ(&mut self, end: i64) -> Result<(), RepairError> {
+        self.may_differ = true;
         if !self.files.job.expected.has_proof_of(end - 1) {
             self.files.job.check_may_differ()?;
             self.files.rebuilt.is_changed = true;
@@ -263,22 +264,22 @@ impl Rebuild<'_> {
                 return Err(self.files.job.failed("a batch that was intact cannot be read again"));
             };
             self.position += batch.len() as u64;
-            self.put_all(&batch).await?;
+            self.append_all(&batch).await?;
         }
         Ok(())
     }
 
-    async fn put_all(&mut self, batches: &[u8]) -> Result<(), RepairError> {
+    async fn append_all(&mut self, batches: &[u8]) -> Result<(), RepairError> {
         for batch in iter_batches(batches).map_while(Result::ok) {
             self.open.note(&batch);
-            self.files.put(&batch, &mut self.window.throttle).await?;
+            self.files.append(&batch, &mut self.window.throttle).await?;
         }
         Ok(())
     }
 }
 
 /// The temporary files, while they are written.
-struct Files<'a> {
+struct TemporaryFiles<'a> {
     job: &'a SegmentRepair,
     rebuilt: Rebuilt,
     output: Option<Output>,
@@ -286,14 +287,15 @@ struct Files<'a> {
     intact_end: i64,
     end: i64,
     last_epoch: i32,
+    /// The batch headers match [`Expected::proof`].
     is_proven: bool,
 }
 
-impl Files<'_> {
-    async fn put(&mut self, batch: &BatchView<'_>, throttle: &mut Throttle) -> Result<(), RepairError> {
+impl TemporaryFiles<'_> {
+    async fn append(&mut self, batch: &BatchView<'_>, throttle: &mut Throttle) -> Result<(), RepairError> {
         let (job, io) = (self.job, self.rebuilt.io.clone());
 
-        // A hole can span many missing segments. Files for those get new names, and must not overlap the damaged file.
+        // A hole can span many missing segments. TemporaryFiles for those get new names, and must not overlap the damaged file.
         let size = self.output.as_ref().map_or(0, Output::bytes);
         let is_beyond_original =
             job.target != Target::Sealed && self.end >= self.intact_end && !job.expected.has_proof_of(self.end);

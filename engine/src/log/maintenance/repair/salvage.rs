@@ -29,7 +29,7 @@ pub(crate) struct Salvage {
     /// The base offsets of the log's segments, and the index of the damaged one.
     pub(crate) bases: Vec<i64>,
     pub(crate) at: usize,
-    /// The offsets of the owner's snapshots.
+    /// The offsets of the log's producer snapshots.
     pub(crate) snapshots: Vec<i64>,
     pub(crate) known: Rc<KnownTransactions>,
     /// The only offsets that may be given up, if they are limited.
@@ -41,7 +41,7 @@ impl Salvage {
         self.accepted.as_ref().is_none_or(|ranges| ranges.iter().any(|it| it.start <= lost.start && lost.end <= it.end))
     }
 
-    /// The transactions that are open where the damaged segment begins. Finding them means reading the log up to there: the owner
+    /// The transactions that are open where the damaged segment begins. Finding them means reading the log up to there: the caller
     /// knows nothing of a committed transaction whose producer has expired.
     pub(super) async fn open_before(&self, window: &mut Window) -> Result<OpenTransactions, RepairError> {
         let mut open = OpenTransactions::default();
@@ -58,10 +58,10 @@ impl Salvage {
         &self,
         window: &mut Window,
         open: &OpenTransactions,
-        (want, lost): (&RepairFetch, &Range<i64>),
+        (request, lost): (&RepairFetch, &Range<i64>),
         supplied: &[u8],
     ) -> Result<Vec<u8>, RepairError> {
-        let (hole, size) = (&want.hole, want.hole.positions.end - want.hole.positions.start);
+        let (hole, size) = (&request.hole, request.hole.positions.end - request.hole.positions.start);
         let is_one_data_batch =
             size != MARKER_BYTES && window.claimed_size(hole.positions.start, lost).await? == Some(size as usize);
         let none = OpenTransactions::default();
@@ -87,7 +87,7 @@ impl Salvage {
         Ok(batches.into_values().flatten().collect())
     }
 
-    /// Sets the damaged file aside, and logs the loss.
+    /// Copies the damaged file to the `-stray` directory, and logs the loss.
     pub(super) async fn finish(&self, io: &Io, given_up: &[Range<i64>]) -> Result<(), RepairError> {
         let [path, copy] = [&self.dir, &self.stray].map(|dir| names::segment(dir, self.bases[self.at]));
         // A bad sector makes the copy fail, and must not keep the partition offline.
@@ -117,7 +117,7 @@ impl Salvage {
         Ok(())
     }
 
-    /// Shows the intact batches of these segments, from `position` in the first. The window ends up on the damaged segment again.
+    /// Calls `each` for the intact batches of these segments, from `position` in the first. The window ends up on the damaged segment again.
     async fn visit(
         &self,
         window: &mut Window,
@@ -143,12 +143,15 @@ impl Salvage {
 
 /// The first batches of the hole that any replica has, and the offsets before them. A replica does not say where its own damage
 /// ends, so that is searched for: in doubling steps, then by bisection.
-pub(super) async fn fetch_next(exchange: &Exchange, want: &RepairFetch) -> Result<(Range<i64>, Accepted), RepairError> {
-    let end = want.hole.offsets.end;
-    let (mut unknown, mut step, mut best) = (want.from..end, 0, Accepted { end, ..Accepted::default() });
+pub(super) async fn fetch_next(
+    exchange: &Exchange,
+    request: &RepairFetch,
+) -> Result<(Range<i64>, Accepted), RepairError> {
+    let end = request.hole.offsets.end;
+    let (mut unknown, mut step, mut best) = (request.from..end, 0, Accepted { end, ..Accepted::default() });
     while !unknown.is_empty() {
         let from = unknown.start + step.min((unknown.end - unknown.start) / 2);
-        match exchange.fetch(&RepairFetch { from, ..want.clone() }).await {
+        match exchange.fetch(&RepairFetch { from, ..request.clone() }).await {
             Ok(accepted) if !accepted.is_provisional => {
                 let first = iter_batches(&accepted.batches).map_while(Result::ok).next();
                 unknown.end = first.map_or(from, |batch| batch.base_offset().min(from));
@@ -159,5 +162,5 @@ pub(super) async fn fetch_next(exchange: &Exchange, want: &RepairFetch) -> Resul
             Err(error) => return Err(error),
         }
     }
-    Ok((want.from..unknown.end, best))
+    Ok((request.from..unknown.end, best))
 }

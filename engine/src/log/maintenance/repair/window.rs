@@ -64,7 +64,7 @@ impl Window {
         if position + size as u64 > self.file_len() {
             return Ok(None);
         }
-        self.throttle.pause(&self.io, size).await?;
+        self.throttle.yield_if_due(&self.io, size).await?;
         let parsed = BatchView::parse(self.bytes(position, size).await?).ok();
         Ok(parsed.map(|(batch, _)| batch).filter(|batch| batch.check_crc().is_ok()))
     }
@@ -80,7 +80,7 @@ impl Window {
 
         position += 1;
         while position + HEADER_LEN as u64 <= self.file_len() {
-            self.throttle.pause(&self.io, BLOCK_BYTES as usize).await?;
+            self.throttle.yield_if_due(&self.io, BLOCK_BYTES as usize).await?;
             let bytes = self.bytes(position, BLOCK_BYTES as usize + HEADER_LEN).await?;
             match bytes.windows(HEADER_LEN).position(|header| claimed_size(header, bases).is_some()) {
                 Some(found) => return Ok(position + found as u64),
@@ -110,7 +110,7 @@ impl Window {
     async fn read(&mut self, mut position: u64) -> Result<(), RepairError> {
         let Some(file) = &self.file else { unreachable!("a missing file has no bytes to read") };
         let (end, mut step) = (file.len.min(position + READ_BYTES as u64), READ_BYTES);
-        let _turn = self.throttle.turn(&self.io, READ_BYTES, READ_BYTES).await?;
+        let _permit = self.throttle.acquire(&self.io, READ_BYTES, READ_BYTES).await?;
         while position < end {
             match read_at(file, position, step).await {
                 Ok(read) => self.buffer.extend_from_slice(read.as_slice()),

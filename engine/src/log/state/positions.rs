@@ -1,0 +1,130 @@
+//! The offsets that delimit a log, and the one place where their order is asserted.
+//!
+//! ```text
+//!   log start         local start                 durable                 end
+//!       | not on this     | survives a crash, as     | appended, not yet    |
+//!       | replica         | the topic defines it     | acknowledged         |
+//! ```
+//! The high watermark depends on other replicas, so the broker keeps it.
+
+use log_types::Offset;
+use std::path::Path;
+
+/// `log_start <= local_start <= durable <= end`
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Positions {
+    log_start: Offset,
+    local_start: Offset,
+    durable: Offset,
+    end: Offset,
+}
+
+impl Positions {
+    /// The positions of a log whose records `start..end` are all on disk.
+    pub(crate) fn new(start: i64, end: i64) -> Positions {
+        Positions { log_start: Offset(start), local_start: Offset(start), durable: Offset(end), end: Offset(end) }
+    }
+
+    /// The log start offset: records below it were deleted on purpose. Checkpoints record this offset.
+    pub(crate) fn log_start(&self) -> i64 {
+        self.log_start.0
+    }
+
+    /// The first offset that this replica can read. It exceeds the log start offset while the oldest segments are missing.
+    pub(crate) fn local_start(&self) -> i64 {
+        self.local_start.0
+    }
+
+    /// The offset below which every record is durable.
+    pub(crate) fn durable(&self) -> i64 {
+        self.durable.0
+    }
+
+    /// The log end offset, which the next record gets.
+    pub(crate) fn end(&self) -> i64 {
+        self.end.0
+    }
+
+    /// The log start offset, if the segments from there to the local start are missing.
+    pub(crate) fn missing_start(&self) -> Option<i64> {
+        (self.log_start < self.local_start).then_some(self.log_start.0)
+    }
+
+    /// Records that the segments from `start` to the local start are missing. `None` accepts their loss.
+    pub(crate) fn set_missing_start(&mut self, start: Option<i64>) {
+        self.log_start = start.map_or(self.local_start, Offset);
+    }
+
+    /// A repair has restored the missing oldest segments.
+    pub(crate) fn restore_local_start(&mut self) {
+        self.local_start = self.log_start;
+    }
+
+    /// Retention or DeleteRecords has deleted the records below `start`, including any that were missing.
+    pub(crate) fn advance_start(&mut self, start: i64) {
+        (self.log_start, self.local_start) = (Offset(start), Offset(start));
+    }
+
+    pub(crate) fn advance_durable(&mut self, durable: i64) {
+        self.durable = Offset(durable);
+    }
+
+    pub(super) fn advance_end(&mut self, end: i64) {
+        self.end = Offset(end);
+    }
+
+    /// Lowers every position to at most `end`.
+    pub(super) fn truncate_to(&mut self, end: i64) {
+        for position in [&mut self.log_start, &mut self.local_start, &mut self.durable, &mut self.end] {
+            *position = Offset(end).min(*position);
+        }
+    }
+
+    /// Panics if the positions of the log in `dir` are out of order. The set calls it whenever it has processed a log.
+    pub(crate) fn assert_order(&self, dir: &Path) {
+        let Positions { log_start, local_start, durable, end } = *self;
+        assert!(log_start <= local_start && local_start <= durable && durable <= end, "{}: {self:?}", dir.display());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offsets(positions: &Positions) -> [i64; 4] {
+        positions.assert_order(Path::new("t-0"));
+        [positions.log_start(), positions.local_start(), positions.durable(), positions.end()]
+    }
+
+    #[test]
+    fn truncation_lowers_every_position_above_the_new_end() {
+        let mut positions = Positions::new(10, 20);
+        positions.advance_end(30);
+        positions.truncate_to(25);
+        assert_eq!(offsets(&positions), [10, 10, 20, 25]);
+        positions.truncate_to(8);
+        assert_eq!(offsets(&positions), [8, 8, 8, 8]);
+    }
+
+    #[test]
+    fn missing_segments_stay_missing_until_they_are_restored_or_deleted() {
+        let mut positions = Positions::new(10, 20);
+        positions.set_missing_start(Some(4));
+        assert_eq!((offsets(&positions), positions.missing_start()), ([4, 10, 20, 20], Some(4)));
+
+        let mut restored = positions;
+        restored.restore_local_start();
+        assert_eq!((offsets(&restored), restored.missing_start()), ([4, 4, 20, 20], None));
+
+        positions.advance_start(12);
+        assert_eq!((offsets(&positions), positions.missing_start()), ([12, 12, 20, 20], None));
+    }
+
+    #[test]
+    #[should_panic(expected = "t-0")]
+    fn a_start_above_the_durable_offset_is_a_bug() {
+        let mut positions = Positions::new(0, 5);
+        positions.advance_start(6);
+        offsets(&positions);
+    }
+}

@@ -1,0 +1,66 @@
+//! What a checkpoint records about a log.
+//!
+//! The *recovery point* is the offset up to which the log is certain to survive a power failure. If recovery finds less, it
+//! reports data loss instead of truncating. A checkpoint's log start offset never exceeds its recovery point, so no
+//! recovered log ends below its start.
+
+use super::Log;
+use crate::log::format::checkpoint::CheckpointEntry;
+use crate::log::write::writer::SegmentWriter;
+
+impl Log {
+    /// The log's entry in a checkpoint that is taken now. `is_clean` marks the last checkpoint of a clean shutdown, when
+    /// everything is flushed.
+    pub(crate) fn checkpoint_entry(&self, is_clean: bool) -> CheckpointEntry {
+        let is_flushed = is_clean && self.status.is_stable();
+        let recovery_point = if is_flushed { self.positions.durable() } else { self.recovery_point() };
+        let start = self.positions.log_start().min(recovery_point);
+
+        let durable = match marks::planted!("engine: the checkpoint promises the log's end") {
+            true => self.positions.end(),
+            false => recovery_point,
+        };
+        let active_bytes = if is_clean { self.segments.back().map_or(0, |active| active.bytes) } else { 0 };
+        let header_proof = self.header_proof(durable);
+        CheckpointEntry { uid: self.topic_id, partition: self.partition, start, durable, active_bytes, header_proof }
+    }
+
+    pub(crate) fn recovery_point(&self) -> i64 {
+        if let Some(recovery_point) = self.truncation.old_recovery_point
+            && !marks::planted!("engine: promise an offset in a gap during a cut")
+        {
+            return recovery_point;
+        }
+        if let Some((recovery_point, _)) = self.inherited_proof() {
+            return recovery_point;
+        }
+        // A damaged log keeps its recovery point, or the next recovery would not notice what is missing.
+        if self.needs_fsync() || self.integrity.is_damaged() {
+            return self.positions.durable();
+        }
+
+        // Without an fsync before the acknowledgement, only sealed segments are certain to survive.
+        let sealed = self.segments.iter().take_while(|segment| segment.is_sealed).last().map(|sealed| sealed.end);
+        let oldest = self.segments.front().map_or(self.positions.local_start(), |oldest| oldest.base);
+        sealed.unwrap_or(oldest).min(self.positions.durable())
+    }
+
+    /// The base offset of the segment whose durable part ends at `recovery_point`, and the chained checksum of its batch
+    /// headers up to there. `None` if that segment is sealed, because its index then has the checksum.
+    fn header_proof(&self, recovery_point: i64) -> Option<(i64, u32)> {
+        if let Some((inherited_point, proof)) = self.inherited_proof() {
+            return (inherited_point == recovery_point).then_some(proof);
+        }
+        let ends_there =
+            |writer: &&SegmentWriter| writer.base < recovery_point && writer.durable().offset == recovery_point;
+        self.writers.iter().find(ends_there).map(|writer| (writer.base, writer.durable().header_crc))
+    }
+
+    /// The recovery point and header checksum that a damaged log was recovered with. Checkpoints repeat them, because a
+    /// checksum of the damaged headers would make the next recovery accept those.
+    fn inherited_proof(&self) -> Option<(i64, (i64, u32))> {
+        let hints = self.integrity.recovery_hints()?;
+        let durable = self.positions.local_start()..=self.positions.durable();
+        hints.recovery_point.filter(|offset| durable.contains(offset)).zip(hints.header_proof)
+    }
+}

@@ -1,0 +1,113 @@
+//! Tracks a log's producer state snapshots: those on disk, and the one that waits to be written.
+
+use crate::log::limits::SNAPSHOTS_KEPT;
+use crate::time::Mono;
+
+/// The caller's state after all records below `offset`. The engine does not interpret the bytes.
+pub(crate) struct Snapshot {
+    pub(crate) offset: i64,
+    pub(crate) bytes: Vec<u8>,
+}
+
+#[derive(Default)]
+pub(crate) struct Snapshots {
+    /// The offsets of the snapshots that are on disk or being written, ascending.
+    offsets: Vec<i64>,
+    pending: Option<Snapshot>,
+    is_writing: bool,
+    /// The earliest time of the next write after a failure.
+    retry_at: Mono,
+}
+
+impl Snapshots {
+    /// `offsets` are those of the files that recovery found, ascending.
+    pub(crate) fn recovered(offsets: Vec<i64>) -> Snapshots {
+        Snapshots { offsets, ..Snapshots::default() }
+    }
+
+    pub(crate) fn offsets(&self) -> &[i64] {
+        &self.offsets
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.is_writing
+    }
+
+    /// Queues a snapshot, in place of any that has not been written yet.
+    pub(crate) fn queue(&mut self, snapshot: Snapshot) {
+        self.pending = Some(snapshot);
+    }
+
+    pub(crate) fn is_write_due(&self, now: Mono) -> bool {
+        self.pending.is_some() && !self.is_writing && self.retry_at <= now
+    }
+
+    /// Returns the snapshot to write, and the offsets of the old ones to delete afterwards.
+    pub(crate) fn begin_write(&mut self) -> Option<(Snapshot, Vec<i64>)> {
+        let snapshot = self.pending.take()?;
+        self.is_writing = true;
+        self.offsets.retain(|&offset| offset != snapshot.offset);
+        self.offsets.push(snapshot.offset);
+        self.offsets.sort_unstable();
+
+        let excess = self.offsets.len().saturating_sub(SNAPSHOTS_KEPT);
+        Some((snapshot, self.offsets.drain(..excess).collect()))
+    }
+
+    pub(crate) fn end_write(&mut self) {
+        self.is_writing = false;
+    }
+
+    /// Queues a snapshot again that could not be written, unless a newer one is queued.
+    pub(crate) fn retry(&mut self, snapshot: Snapshot, at: Mono) {
+        self.offsets.retain(|&offset| offset != snapshot.offset);
+        self.pending.get_or_insert(snapshot);
+        self.retry_at = at;
+    }
+
+    /// Forgets the snapshots above the new log end offset `end`, and returns the offsets of their files.
+    pub(crate) fn truncate_to(&mut self, end: i64) -> Vec<i64> {
+        self.pending.take_if(|snapshot| snapshot.offset > end);
+        self.offsets.extract_if(.., |offset| *offset > end).collect()
+    }
+
+    /// All snapshot files are about to be deleted.
+    pub(crate) fn forget_files(&mut self) {
+        self.offsets.clear();
+    }
+
+    pub(crate) fn discard_pending(&mut self) {
+        self.pending = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(offset: i64) -> Snapshot {
+        Snapshot { offset, bytes: Vec::new() }
+    }
+
+    #[test]
+    fn a_write_makes_the_oldest_snapshot_obsolete() {
+        let mut snapshots = Snapshots::recovered(vec![10, 20]);
+        snapshots.queue(at(25));
+        snapshots.queue(at(30));
+        let (snapshot, obsolete) = snapshots.begin_write().unwrap();
+        assert_eq!((snapshot.offset, obsolete, snapshots.offsets()), (30, vec![10], &[20, 30][..]));
+    }
+
+    #[test]
+    fn a_failed_write_is_retried_later_unless_it_is_truncated() {
+        let mut snapshots = Snapshots::recovered(vec![10]);
+        snapshots.queue(at(30));
+        let (snapshot, _) = snapshots.begin_write().unwrap();
+        snapshots.end_write();
+        snapshots.retry(snapshot, Mono(5));
+        assert_eq!([Mono(4), Mono(5)].map(|now| snapshots.is_write_due(now)), [false, true]);
+
+        assert_eq!(snapshots.truncate_to(5), [10]);
+        assert!(!snapshots.is_write_due(Mono(5)));
+    }
+}

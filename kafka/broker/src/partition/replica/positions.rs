@@ -137,7 +137,9 @@ impl LogPositions {
 
     /// Storage could not write the records from `log_end` on, and has dropped them. None of them was durable.
     pub(crate) fn drop_unflushed(&mut self, log_end: Offset) {
-        self.log_end = log_end;
+        // `log_end` is lower only if storage has combined this with a requested truncation. Its next event then reports that
+        // truncation, and all offsets are reloaded.
+        self.log_end = log_end.max(self.durable);
         self.check_order();
     }
 
@@ -215,6 +217,15 @@ mod tests {
 
         positions.drop_unflushed(Offset(30));
         assert_eq!(offsets(&positions), [10, 10, 20, 30, 30]);
+    }
+
+    #[test]
+    fn a_failed_write_during_a_truncation_keeps_the_order() {
+        let mut positions = LogPositions::new(bounds(0, 30, 40), Offset(25));
+        positions.drop_unflushed(Offset(20));
+        assert_eq!(offsets(&positions), [0, 0, 25, 30, 30]);
+        positions.reload(bounds(0, 20, 20));
+        assert_eq!(offsets(&positions), [0, 0, 20, 20, 20]);
     }
 
     #[test]

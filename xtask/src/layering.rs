@@ -1,6 +1,7 @@
 //! Which crate may depend on which: docs/architecture.md's picture as a table, held against every Cargo.toml.
 
 mod broker;
+mod engine;
 
 use std::fs;
 use std::path::Path;
@@ -114,6 +115,7 @@ const TESTS_MAY: &[(&str, &[&str])] = &[
 /// Names every dependency that points the wrong way and every crate the table does not know.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
     let mut wrong = broker::check(root)?;
+    wrong.extend(engine::check(root)?);
     for member in members(root)? {
         let manifest = read(&root.join(&member).join("Cargo.toml"))?;
         // Packages are named as their folders, also those that lie inside another's.

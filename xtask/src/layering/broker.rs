@@ -31,7 +31,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
 }
 
 /// The module behind each name that `lib.rs` re-exports.
-fn exports(lib: &str) -> BTreeMap<&str, &str> {
+pub(super) fn exports(lib: &str) -> BTreeMap<&str, &str> {
     let items = lib.split("\npub use ").skip(1).filter_map(|rest| rest.split(';').next());
     items.flat_map(|item| item.split(',').filter_map(|it| Some((words(it).last()?, words(item).next()?)))).collect()
 }
@@ -64,7 +64,7 @@ fn violations(file: &str, text: &str, exports: &BTreeMap<&str, &str>) -> Vec<Str
 }
 
 /// `a` for text that starts with `a::b`; `a` and `d` for `{a::{b, c}, d}`.
-fn first_segments(path: &str) -> Vec<&str> {
+pub(super) fn first_segments(path: &str) -> Vec<&str> {
     let (mut segments, mut depth) = (Vec::from_iter(words(path).next()), 0);
     for (at, char) in path.char_indices() {
         depth += i32::from(char == '{') - i32::from(char == '}');
@@ -78,7 +78,7 @@ fn first_segments(path: &str) -> Vec<&str> {
     segments
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|char: char| !char.is_alphanumeric() && !"_*".contains(char)).filter(|word| !word.is_empty())
 }
 

@@ -295,7 +295,7 @@ impl TemporaryFiles<'_> {
     async fn append(&mut self, batch: &BatchView<'_>, throttle: &mut Throttle) -> Result<(), RepairError> {
         let (job, io) = (self.job, self.rebuilt.io.clone());
 
-        // A hole can span many missing segments. TemporaryFiles for those get new names, and must not overlap the damaged file.
+        // A hole can span many missing segments. Files for those get new names, and must not overlap the damaged file.
         let size = self.output.as_ref().map_or(0, Output::bytes);
         let is_beyond_original =
             job.target != Target::Sealed && self.end >= self.intact_end && !job.expected.has_proof_of(self.end);

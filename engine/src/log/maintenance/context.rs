@@ -38,8 +38,8 @@ pub(crate) enum JobOutcome {
 }
 
 impl JobOutcome {
-    /// Whether it ends a task that was started by [`Context::spawn_for`]. The other tasks change none of the log's files, so
-    /// a truncation or deletion does not wait for them.
+    /// Whether it ends a task that was started by [`Context::spawn_for`]. The other tasks change none of the log's
+    /// files, so a truncation or deletion does not wait for them.
     pub(crate) fn ends_log_task(&self) -> bool {
         !matches!(self, JobOutcome::RepairProgress(_) | JobOutcome::ReadBack(_))
     }

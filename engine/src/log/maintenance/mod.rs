@@ -9,8 +9,8 @@
 //! | [`Repairer`] | Rebuilds corrupt or missing segments from other replicas |
 //! | [`Relocator`] | Moves logs between log directories |
 //!
-//! A job never sees the log set. The set calls it with a [`Context`] and the logs concerned. The job starts tasks, whose
-//! results come back to it as [`JobOutcome`]s, and returns an action if the set has to do something.
+//! A job never sees the log set. The set calls it with a [`Context`] and the logs concerned. The job starts tasks,
+//! whose results come back to it as [`JobOutcome`]s, and returns an action if the set has to do something.
 //!
 //! Retention has no state of its own: `retention` chooses the segments, and `segment_removal` deletes their files.
 

@@ -1,4 +1,5 @@
-//! Chooses the segments that time and size retention delete, as a pure function (Kafka's `UnifiedLog.deleteOldSegments`).
+//! Chooses the segments that time and size retention delete, as a pure function (Kafka's
+//! `UnifiedLog.deleteOldSegments`).
 
 use crate::log::config::LogConfig;
 use crate::time::Wall;
@@ -24,7 +25,8 @@ pub(crate) struct Choice {
 
 /// Decides for a log with these `segments`, oldest first. The last is the active segment.
 ///
-/// A segment without timestamps never expires. Kafka uses its modification time, which changes when a directory is copied.
+/// A segment without timestamps never expires. Kafka uses its modification time, which changes when a directory is
+/// copied.
 pub(crate) fn choose(segments: &[Candidate], wall: Wall, config: &LogConfig) -> Choice {
     if !config.delete_policy {
         return Choice::default();

@@ -1,8 +1,8 @@
 //! Removes the files of a log's segments below its log start offset: it recycles a few, and gives the others Kafka's
 //! `.deleted` suffix.
 //!
-//! A checkpoint with the new log start offset is made durable first. Recovery then knows that any segment left below it is
-//! obsolete, whichever removals a crash has undone.
+//! A checkpoint with the new log start offset is made durable first. Recovery then knows that any segment left below it
+//! is obsolete, whichever removals a crash has undone.
 
 use crate::io::Op;
 use crate::log::disk::checkpoint_writer::SharedCheckpoint;
@@ -74,7 +74,8 @@ impl SegmentRemoval {
         let mut recycle_paths = if self.has_space_to_recycle(io).await { self.recycle_paths.iter() } else { [].iter() };
         for (at, segment) in self.segments.iter().enumerate() {
             if syncs_each && self.leaves_no_file && at + 1 == self.segments.len() {
-                // The last file waits for a checkpoint of the log end offset. The retry has the reserve's blocks for that.
+                // The last file waits for a checkpoint of the log end offset. The retry has the reserve's blocks for
+                // that.
                 removed.has_released_reserve =
                     io.call(Op::Unlink { path: names::reserve(&self.log_dir) }).await.result.is_ok()
                         && file_ops::sync_dir(io, &names::private(&self.log_dir)).await.is_ok();

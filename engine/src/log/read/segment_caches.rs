@@ -1,4 +1,5 @@
-//! A shard's caches of open segment files and loaded indexes. Whatever deletes or replaces a segment must invalidate both.
+//! A shard's caches of open segment files and loaded indexes. Whatever deletes or replaces a segment must invalidate
+//! both.
 
 use super::index_cache::IndexCache;
 use crate::log::config::LogId;

@@ -1,5 +1,6 @@
-//! Appends batches as the leader. An append only copies the batch into the log's tail cache and queues the log. The next pump
-//! commits it (`commit.rs`), and [`LogEvent::Durable`](crate::log::LogEvent::Durable) reports when it can be acknowledged.
+//! Appends batches as the leader. An append only copies the batch into the log's tail cache and queues the log. The
+//! next pump commits it (`commit.rs`), and [`LogEvent::Durable`](crate::log::LogEvent::Durable) reports when it can be
+//! acknowledged.
 
 use super::LogSet;
 use crate::log::config::LogId;
@@ -17,8 +18,8 @@ impl LogSet {
         Ok(self.append_checked(id, &summary, BatchBytes::Borrowed(batch.bytes)))
     }
 
-    /// Like [`LogSet::append`], for a batch that was received into a [lease](LogSet::lease). Nothing is copied unless the lease
-    /// has been revoked. An error returns the batch.
+    /// Like [`LogSet::append`], for a batch that was received into a [lease](LogSet::lease). Nothing is copied unless
+    /// the lease has been revoked. An error returns the batch.
     pub fn append_leased(&mut self, id: LogId, batch: LeasedAppend) -> Result<AppendInfo, (AppendError, LeasedAppend)> {
         let summary = BatchSummary::from(&batch);
         match self.check_append(id, &summary) {
@@ -29,8 +30,8 @@ impl LogSet {
 
     /// Lends the next `len` bytes of the log's tail cache, so that a batch can be received from the socket in place.
     ///
-    /// Any other append revokes the lease, and [`LogSet::append_leased`] then copies the batch. Returns `None` if the log would
-    /// refuse such a batch now, or would roll for it.
+    /// Any other append revokes the lease, and [`LogSet::append_leased`] then copies the batch. Returns `None` if the
+    /// log would refuse such a batch now, or would roll for it.
     pub fn lease(&mut self, id: LogId, len: usize) -> Option<Lease> {
         self.memory.check_capacity(len, &self.limits).ok()?;
         let log = self.logs.get_mut(id)?;

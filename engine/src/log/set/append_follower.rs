@@ -1,4 +1,5 @@
-//! Appends batches that a follower has fetched. They keep the leader's offsets, which have gaps if its log is compacted.
+//! Appends batches that a follower has fetched. They keep the leader's offsets, which have gaps if its log is
+//! compacted.
 //!
 //! `format/gaps.rs` decides where a segment may have a gap. Once in memory, such a batch is written like any other.
 

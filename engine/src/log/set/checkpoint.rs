@@ -1,7 +1,8 @@
-//! Writes the checkpoints that record each log's start offset and recovery point: one file for each shard and log directory.
+//! Writes the checkpoints that record each log's start offset and recovery point: one file for each shard and log
+//! directory.
 //!
-//! They are the counterpart of Kafka's `log-start-offset-checkpoint` and `recovery-point-offset-checkpoint`. A checkpoint's
-//! contents are captured when its job is created, and the jobs of a directory write in that order.
+//! They are the counterpart of Kafka's `log-start-offset-checkpoint` and `recovery-point-offset-checkpoint`. A
+//! checkpoint's contents are captured when its job is created, and the jobs of a directory write in that order.
 
 use super::LogSet;
 use super::dirs::DirState;
@@ -132,7 +133,8 @@ impl LogSet {
         });
     }
 
-    /// Captures a checkpoint of the log directory `index`. `taken` is a log that is [out of its slot](crate::log::state::Logs::take).
+    /// Captures a checkpoint of the log directory `index`. `taken` is a log that is
+    /// [out of its slot](crate::log::state::Logs::take).
     pub(super) fn checkpoint_job(&self, index: usize, taken: Option<&Log>) -> CheckpointJob {
         self.capture_checkpoint(&self.dirs[index], taken, false)
     }
@@ -142,8 +144,8 @@ impl LogSet {
         self.capture_checkpoint(dir, None, true)
     }
 
-    /// The checkpoint that a removal of segments from `taken` waits for. A checkpoint has an entry for every log, so all waiting
-    /// removals share one.
+    /// The checkpoint that a removal of segments from `taken` waits for. A checkpoint has an entry for every log, so
+    /// all waiting removals share one.
     pub(super) fn removal_checkpoint(&self, taken: &Log) -> SharedCheckpoint {
         let dir = &self.dirs[taken.dir.log_dir];
         let waiting = dir.checkpoint.for_removals.take();
@@ -170,7 +172,8 @@ impl LogSet {
         }
     }
 
-    /// Recovery uses the newest checkpoint that has an entry for a log, so leaving a log out keeps an older entry in force.
+    /// Recovery uses the newest checkpoint that has an entry for a log, so leaving a log out keeps an older entry in
+    /// force.
     fn belongs_in_checkpoint(&self, log: &Log, dir: &DirState) -> bool {
         let is_arriving = matches!(log.status, LogStatus::Switching { is_started: true })
             && self.jobs.relocator.destination(log.id) == Some(dir.path.as_path());

@@ -1,5 +1,6 @@
-//! Decides how a log's appended batches become durable: in the journal, where many logs share a flush, or directly in their
-//! segment. It describes the log's load to the [commit policy](crate::log::write::policy), and carries out the plan.
+//! Decides how a log's appended batches become durable: in the journal, where many logs share a flush, or directly in
+//! their segment. It describes the log's load to the [commit policy](crate::log::write::policy), and carries out the
+//! plan.
 
 use super::LogSet;
 use crate::log::config::LogId;
@@ -9,7 +10,8 @@ use crate::log::write::writer::{CreationState, SegmentWriter};
 use std::time::Duration;
 
 impl LogSet {
-    /// Assigns the batches that were appended since the last commit to the journal or to a direct write, or lets them wait.
+    /// Assigns the batches that were appended since the last commit to the journal or to a direct write, or lets them
+    /// wait.
     pub(super) fn plan_commit(&mut self, log: &mut Log) {
         // Only the active segment of an online log has a choice. Anything else has to reach its file soon.
         let may_choose = log.status.is_online() && !self.is_closing.get();
@@ -77,8 +79,8 @@ impl LogSet {
         }
     }
 
-    /// A commit has completed, and is about to be acknowledged. On a busy log, the next commit [lingers](Linger) for the batches
-    /// that producers send in response.
+    /// A commit has completed, and is about to be acknowledged. On a busy log, the next commit [lingers](Linger) for
+    /// the batches that producers send in response.
     pub(super) fn linger_after_commit(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
         let Some(log) = self.logs.get_any_mut(id) else { return };
         let Some(writer) = log.writers.back() else { return };
@@ -89,8 +91,8 @@ impl LogSet {
     }
 }
 
-/// The write-back of journaled batches must not run out of space, which only preallocation guarantees. A recycled file is
-/// excluded because, after a replay, its old batches would directly follow the replayed ones.
+/// The write-back of journaled batches must not run out of space, which only preallocation guarantees. A recycled file
+/// is excluded because, after a replay, its old batches would directly follow the replayed ones.
 fn may_use_journal(log: &Log) -> bool {
     log.config.may_journal && !log.dir.lacks_fallocate && log.writers.back().is_some_and(|writer| !writer.is_recycled)
 }

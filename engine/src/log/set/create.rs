@@ -1,12 +1,13 @@
-//! Creates the files of new segments, through the states of [`CreationState`], and prepares a spare file for a busy log.
+//! Creates the files of new segments, through the states of [`CreationState`], and prepares a spare file for a busy
+//! log.
 //!
-//! A segment is written only once its file is durable under its name. Until then, small batches become durable in the journal,
-//! together with a *creation* record from which recovery can create the file. A *confirmation* record cancels that once the file
-//! is durable.
+//! A segment is written only once its file is durable under its name. Until then, small batches become durable in the
+//! journal, together with a *creation* record from which recovery can create the file. A *confirmation* record cancels
+//! that once the file is durable.
 //!
-//! While a creation record is in force, only the journal acknowledges batches of the segment, its log is not quiescent, and a
-//! deletion of the log is not reported. So the journal has everything that was acknowledged, and a replay restores nothing whose
-//! removal was reported.
+//! While a creation record is in force, only the journal acknowledges batches of the segment, its log is not quiescent,
+//! and a deletion of the log is not reported. So the journal has everything that was acknowledged, and a replay
+//! restores nothing whose removal was reported.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -36,7 +37,8 @@ const SPARE_RATE_MIN: u64 = 64 << 10;
 pub(super) struct Creations {
     /// Held while a partition directory is being created.
     dir_permits: Class,
-    /// New logs whose first batches are in the journal, and whose files wait to be flushed. Nothing else waits for these.
+    /// New logs whose first batches are in the journal, and whose files wait to be flushed. Nothing else waits for
+    /// these.
     background: VecDeque<LogId>,
     /// Those that a write or a change of state waits for.
     urgent: VecDeque<LogId>,
@@ -66,18 +68,20 @@ impl Creations {
 }
 
 impl LogSet {
-    /// Allocates the file of the oldest segment that lacks one. Files are created in order, so that a power failure leaves no gap.
+    /// Allocates the file of the oldest segment that lacks one. Files are created in order, so that a power failure
+    /// leaves no gap.
     pub(super) fn allocate_segment(&mut self, log: &mut Log) {
         let Some(at) = first_uncreated(log).filter(|at| log.writers[*at].wants_file()) else { return };
 
-        // Recovery of an adopted log accepts any gap. It would take the lost end of the previous segment for one, and a follower
-        // would never fetch those records again.
+        // Recovery of an adopted log accepts any gap. It would take the lost end of the previous segment for one, and a
+        // follower would never fetch those records again.
         let may_hide_loss = log.dir.is_adopted && log.replication.has_followed;
         if self.deletions.occupies(&log.name.dir) || (may_hide_loss && at > 0 && !log.writers[at - 1].is_synced()) {
             return;
         }
 
-        // Where gaps are accepted, recovery could not tell a recycled file's old bytes from a batch.
+        // Where gaps are accepted, recovery could take a batch inside an old record's value for the next one, so a
+        // recycled file is unsafe.
         let (base, has_gap) = (log.writers[at].base, log.writers[at].needs_gaps_file);
         let path = names::segment(&log.name.dir, base);
         let needs_zeros = (has_gap || may_hide_loss) && !marks::planted!("engine: put gaps into a recycled file");
@@ -111,7 +115,8 @@ impl LogSet {
                 None => NewSegment::create_with_dir(&io, path, (topic_id, partition), reserved).await?,
             };
 
-            // Otherwise a power failure could bring back another shard's deleted log under this name, and block a replay.
+            // Otherwise a power failure could bring back another shard's deleted log under this name, and block a
+            // replay.
             if segment.has_new_dir()
                 && devices.has_pending_rename()
                 && let Err(error) = file_ops::sync_dir(&io, names::parent(&dir)).await
@@ -135,7 +140,8 @@ impl LogSet {
         }
     }
 
-    /// Takes the next step with the log's new segment. Unless the log goes offline, it is not quiescent before the last one.
+    /// Takes the next step with the log's new segment. Unless the log goes offline, it is not quiescent before the last
+    /// one.
     pub(super) fn advance_creation(&mut self, log: &mut Log) {
         let Some(at) = first_uncreated(log) else { return };
         let writer = &mut log.writers[at];
@@ -164,8 +170,8 @@ impl LogSet {
         }
     }
 
-    /// The segment's first batches are in the journal. A rolled log's file is flushed at once. New logs come by the thousand, so
-    /// they queue, and hold no descriptor meanwhile.
+    /// The segment's first batches are in the journal. A rolled log's file is flushed at once. New logs come by the
+    /// thousand, so they queue, and hold no descriptor meanwhile.
     fn queue_creation(&mut self, log: &mut Log, at: usize) {
         let (Some(segment), writer) = (&mut log.new_segment, &log.writers[at]) else { return };
         (segment.file, segment.permit) = (None, None);
@@ -237,7 +243,8 @@ impl LogSet {
                 (writer.creation, writer.reserved, writer.is_recycled) = (CreationState::Absent, 0, false);
                 self.handle_open_failure(id, base, error);
             }
-            // Batches that the journal has acknowledged cannot be dropped: a shortage is waited out, and any other error fences.
+            // Batches that the journal has acknowledged cannot be dropped: a shortage is waited out, and any other
+            // error fences.
             Err(error) => {
                 log.new_segment = Some(segment);
                 // A shutdown does not wait for space. The journal then stays for the next startup.
@@ -324,7 +331,8 @@ fn record_allocated(log: &mut Log, base: i64, mut segment: Box<NewSegment>) {
     (writer.reserved, writer.is_recycled) = (segment.reserved, segment.is_recycled);
     log.dir.lacks_fallocate |= segment.lacks_fallocate;
 
-    // See `markers.rs`. Without an fsync, a log may lose its newest segments in any crash, so a marker would prove nothing.
+    // See `markers.rs`. Without an fsync, a log may lose its newest segments in any crash, so a marker would prove
+    // nothing.
     let needs_marker = log.replication.is_replicated && log.needs_fsync();
     segment.marker = needs_marker.then(|| markers::path(log.name.data_dir(), log.topic_id, log.partition, base));
     assert!(log.new_segment.replace(segment).is_none(), "segments are created in order");

@@ -1,6 +1,7 @@
 //! Deletes a whole log. As in Kafka, its directory is renamed with a `-delete` suffix first, and removed after a delay.
 //!
-//! [`DeletionStep`] lists the steps. A new log of the same name may be created at once, but touches no file until the rename.
+//! [`DeletionStep`] lists the steps. A new log of the same name may be created at once, but touches no file until the
+//! rename.
 
 use super::LogSet;
 use super::journal::Confirmation;
@@ -59,13 +60,14 @@ impl Deletions {
 }
 
 impl LogSet {
-    /// Deletes the log. [`LogEvent::Deleted`] follows once its files are removed, after `file.delete.delay.ms`. A new log may take
-    /// its name at once.
+    /// Deletes the log. [`LogEvent::Deleted`] follows once its files are removed, after `file.delete.delay.ms`. A new
+    /// log may take its name at once.
     pub fn delete(&mut self, id: LogId) {
         self.start_deletion(id, Disposal::Remove);
     }
 
-    /// Removes the log from the set, and keeps its directory with Kafka's `-stray` suffix. That frees its name for another topic.
+    /// Removes the log from the set, and keeps its directory with Kafka's `-stray` suffix. That frees its name for
+    /// another topic.
     pub fn rename_to_stray(&mut self, id: LogId) {
         self.start_deletion(id, Disposal::KeepAsStray);
     }
@@ -144,7 +146,8 @@ impl LogSet {
         self.detach_from_journal(id);
     }
 
-    /// Frees the log's name once no replay of the journal could create its directory again, and starts the delayed removal.
+    /// Frees the log's name once no replay of the journal could create its directory again, and starts the delayed
+    /// removal.
     pub(super) fn finish_deletion(&mut self, log: &mut Log, disposal: Disposal, is_renamed: bool) {
         let dir = &mut self.dirs[log.dir.log_dir];
         let confirmation = dir.confirm_creation(log);
@@ -187,8 +190,8 @@ impl LogSet {
     }
 }
 
-/// Durably renames a partition directory, if it is this log's. A log that was never written has none, and another log may have
-/// the name by now.
+/// Durably renames a partition directory, if it is this log's. A log that was never written has none, and another log
+/// may have the name by now.
 async fn rename_dir(io: &Io, (from, to): (&Path, &Path), topic_id: &[u8; 16], partition: i32) -> io::Result<()> {
     let rename = async || {
         if !partition_dir::belongs_to(io, from, topic_id, partition).await? {

@@ -1,4 +1,5 @@
-//! What a set keeps for each of its log directories. A log refers to its own by index, which is cheaper than comparing paths.
+//! What a set keeps for each of its log directories. A log refers to its own by index, which is cheaper than comparing
+//! paths.
 
 use super::checkpoint::DirCheckpoint;
 use super::journal::ShardJournal;

@@ -5,7 +5,8 @@ use crate::log::config::LogId;
 use crate::log::maintenance::retention::{Candidate, choose};
 
 impl LogSet {
-    /// Rolls an active segment of at least `bytes_min` that begins below the log start offset, so that it can be deleted.
+    /// Rolls an active segment of at least `bytes_min` that begins below the log start offset, so that it can be
+    /// deleted.
     pub(crate) fn roll_below_start(&mut self, id: LogId, bytes_min: u64) {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return };
         let start = log.positions.local_start();
@@ -15,7 +16,8 @@ impl LogSet {
         }
     }
 
-    /// Applies retention to a fenced log, which [`LogSet::check_retention`] skips. It cannot roll, so its last file stays.
+    /// Applies retention to a fenced log, which [`LogSet::check_retention`] skips. It cannot roll, so its last file
+    /// stays.
     pub(crate) fn apply_retention_to_fenced(&mut self, id: LogId) {
         let Some(log) = self.logs.get(id).filter(|log| log.status.is_fenced()) else { return };
 

@@ -1,10 +1,10 @@
 //! Handles I/O errors and resource shortages.
 //!
-//! A failed write or flush is never retried: the kernel may have dropped the pages, and a second attempt would only appear to
-//! succeed. The log is fenced until a restart has recovered it from disk.
+//! A failed write or flush is never retried: the kernel may have dropped the pages, and a second attempt would only
+//! appear to succeed. The log is fenced until a restart has recovered it from disk.
 //!
-//! A [`Shortage`], such as a full disk, loses nothing that was acknowledged. The unwritten batches are truncated, and the log is
-//! suspended until a probe finds the resource available.
+//! A [`Shortage`], such as a full disk, loses nothing that was acknowledged. The unwritten batches are truncated, and
+//! the log is suspended until a probe finds the resource available.
 
 use super::LogSet;
 use super::tasks::LogOutcome;
@@ -45,7 +45,8 @@ impl IoFailure {
 pub(super) struct Shortages {
     /// The logs that refuse appends.
     logs: BTreeSet<LogId>,
-    /// The [requests](crate::log::disk::descriptors::Descriptors::requests) to close idle files that this shard has served.
+    /// The [requests](crate::log::disk::descriptors::Descriptors::requests) to close idle files that this shard has
+    /// served.
     descriptor_requests: u64,
 }
 
@@ -93,7 +94,8 @@ impl LogSet {
             self.close_idle_files();
         }
 
-        // A truncation that was requested and has not started is carried out together with the one that follows the drain.
+        // A truncation that was requested and has not started is carried out together with the one that follows the
+        // drain.
         let Some(log) = self.logs.get_any_mut(id) else { return };
         log.truncation.deferred_to = match log.status {
             LogStatus::Online => None,
@@ -116,8 +118,8 @@ impl LogSet {
         }
     }
 
-    /// Handles a failure to open a file. While other files can be closed to free a descriptor, the log stays online for a
-    /// limited time. Returns whether it does.
+    /// Handles a failure to open a file. While other files can be closed to free a descriptor, the log stays online for
+    /// a limited time. Returns whether it does.
     pub(super) fn wait_for_descriptor(&mut self, id: LogId, failure: IoFailure) -> bool {
         let may_help = Shortage::of(&failure.error) == Some(Shortage::Files) && self.close_idle_files();
         let Some(log) = self.logs.get_any_mut(id) else { return false };

@@ -8,7 +8,8 @@ use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::mem;
 
 impl LogSet {
-    /// Expires the read cache. Once the idle check is due, releases what the logs hold that had no append for `idle_ms`.
+    /// Expires the read cache. Once the idle check is due, releases what the logs hold that had no append for
+    /// `idle_ms`.
     pub(super) fn release_idle_resources(&mut self) {
         if self.reads.expire_cache(self.now) {
             self.memory.schedule_idle_check(self.now.plus_millis(self.limits.idle_ms));
@@ -54,8 +55,9 @@ impl LogSet {
         }
     }
 
-    /// Frees descriptors after the process has run out of them. Closes the files that have nothing to write, and starts the
-    /// write-back of journaled batches, so that their files can be closed next time. Returns false if neither was possible.
+    /// Frees descriptors after the process has run out of them. Closes the files that have nothing to write, and starts
+    /// the write-back of journaled batches, so that their files can be closed next time. Returns false if neither was
+    /// possible.
     pub(super) fn close_idle_files(&mut self) -> bool {
         let mut frees_any = self.reads.segments.files.borrow_mut().clear();
         for log in self.logs.iter_mut() {

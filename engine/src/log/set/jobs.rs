@@ -1,5 +1,5 @@
-//! Connects the set to its [background jobs](crate::log::maintenance): the entry points for compaction, read-back and moves, and
-//! the actions that those jobs ask for. `repair.rs` does the same for repairs.
+//! Connects the set to its [background jobs](crate::log::maintenance): the entry points for compaction, read-back and
+//! moves, and the actions that those jobs ask for. `repair.rs` does the same for repairs.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -26,16 +26,16 @@ impl LogSet {
         self.logs.get(id).map_or(0, |log| log.cleaner_checkpoint.first_dirty)
     }
 
-    /// While `on`, new passes keep tombstones and transaction markers however old they are, because an absent replica has yet to
-    /// fetch them.
+    /// While `on`, new passes keep tombstones and transaction markers however old they are, because an absent replica
+    /// has yet to fetch them.
     pub fn keep_tombstones(&mut self, id: LogId, on: bool) {
         if let Some(log) = self.logs.get_mut(id) {
             log.replication.keeps_tombstones = on;
         }
     }
 
-    /// Sets the lowest [`LogSet::first_dirty`] of the other replicas. New passes keep the tombstones and markers whose records one
-    /// of those may still have, so that a repair can combine the batches of any two replicas.
+    /// Sets the lowest [`LogSet::first_dirty`] of the other replicas. New passes keep the tombstones and markers whose
+    /// records one of those may still have, so that a repair can combine the batches of any two replicas.
     pub fn set_peers_first_dirty(&mut self, id: LogId, offset: i64) {
         if let Some(log) = self.logs.get_mut(id) {
             log.replication.peers_first_dirty = offset;
@@ -47,7 +47,8 @@ impl LogSet {
         self.jobs.cleaner.reconfigure(pace, &self.limits, self.now);
     }
 
-    /// Verifies the log's segment files, even where their batches are cached. Any damage makes [`LogSet::needs_repair`] true.
+    /// Verifies the log's segment files, even where their batches are cached. Any damage makes [`LogSet::needs_repair`]
+    /// true.
     pub fn read_back(&mut self, id: LogId) {
         let (jobs, logs, cx) = self.split_for_jobs();
         if let Some(log) = logs.get(id) {
@@ -56,7 +57,8 @@ impl LogSet {
         }
     }
 
-    /// Whether [`LogSet::read_back`] has finished. `None` if it was never called, or was interrupted and must be called again.
+    /// Whether [`LogSet::read_back`] has finished. `None` if it was never called, or was interrupted and must be called
+    /// again.
     pub fn is_read_back(&self, id: LogId) -> Option<bool> {
         self.jobs.read_backs.is_finished(self.logs.get(id)?.id)
     }
@@ -167,13 +169,15 @@ impl LogSet {
         let (jobs, _, mut cx) = self.split_for_jobs();
         match jobs.relocator.poll(&mut cx, log) {
             Some(relocate::PollAction::StopCompaction) => jobs.cleaner.stop(log.id),
-            Some(relocate::PollAction::LeaveJournal) => {
-                if self.invalidate_journal_records(log) {
-                    let (jobs, _, mut cx) = self.split_for_jobs();
-                    jobs.relocator.begin_switch(&mut cx, log);
-                }
-            }
+            Some(relocate::PollAction::LeaveJournal) => self.try_begin_switch(log),
             None => {}
+        }
+    }
+
+    fn try_begin_switch(&mut self, log: &mut Log) {
+        if self.invalidate_journal_records(log) {
+            let (jobs, _, mut cx) = self.split_for_jobs();
+            jobs.relocator.begin_switch(&mut cx, log);
         }
     }
 

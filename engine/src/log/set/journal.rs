@@ -1,8 +1,8 @@
-//! One shard's side of a log directory's [journal](crate::log::write::journal), a write-ahead log in which the small batches of
-//! many partitions share one flush.
+//! One shard's side of a log directory's [journal](crate::log::write::journal), a write-ahead log in which the small
+//! batches of many partitions share one flush.
 //!
-//! This module submits the records of the shard's logs, and applies their completions. `journal/file.rs` does the I/O that falls
-//! to this shard, and `write_back.rs` later writes the batches to their segments.
+//! This module submits the records of the shard's logs, and applies their completions. `journal/file.rs` does the I/O
+//! that falls to this shard, and `write_back.rs` later writes the batches to their segments.
 
 mod file;
 
@@ -89,7 +89,8 @@ impl ShardJournal {
         self.count_in_flight(log);
     }
 
-    /// Has the log processed again when the window has room. A record of this shard completes before that, and wakes the shard.
+    /// Has the log processed again when the window has room. A record of this shard completes before that, and wakes
+    /// the shard.
     pub(super) fn wait_for_room(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.journal.is_waiting, true) {
             self.waiting.push_back(log.id);
@@ -294,10 +295,11 @@ impl LogSet {
         }
     }
 
-    /// Returns true once a replay of the journal cannot write to the log's files. A truncation or a move waits for that.
+    /// Returns true once a replay of the journal cannot write to the log's files. A truncation or a move waits for
+    /// that.
     ///
-    /// Until then, each call takes the next step: the log's journaled batches are flushed to their segments, and then an
-    /// invalidation record cancels its earlier records.
+    /// Until then, each call takes the next step: the log's journaled batches are flushed to their segments, and then
+    /// an invalidation record cancels its earlier records.
     pub(super) fn invalidate_journal_records(&mut self, log: &mut Log) -> bool {
         assert_eq!(log.journal.in_flight, 0, "the log is quiescent");
         if !log.journal.may_have_records {

@@ -1,9 +1,9 @@
 //! Detects the loss of a replicated log's newest segments, which no checkpoint covers yet.
 //!
-//! Recovery notices a lost segment by the checkpoint, which is seconds old. A log that has lost a newer segment looks complete,
-//! and as the leader it would make the other replicas truncate. So an empty *marker* file names each new segment before anything
-//! but the journal acknowledges its records. The marker is outside the partition directory, which may be lost as a whole, and is
-//! removed once a checkpoint covers the segment.
+//! Recovery notices a lost segment by the checkpoint, which is seconds old. A log that has lost a newer segment looks
+//! complete, and as the leader it would make the other replicas truncate. So an empty *marker* file names each new
+//! segment before anything but the journal acknowledges its records. The marker is outside the partition directory,
+//! which may be lost as a whole, and is removed once a checkpoint covers the segment.
 
 use super::LogSet;
 use super::dirs::DirState;
@@ -63,10 +63,12 @@ impl LogSet {
         Ok(parsed.map(|(topic_id, partition, _)| (topic_id, partition)).collect())
     }
 
-    /// The topic ids and partitions that had a new segment whose records this set lacks: the log ends before the segment, or is
-    /// not in this set at all. Call it once, after adopting the recovered logs. `is_own` says which partitions belong to this set.
+    /// The topic ids and partitions that had a new segment whose records this set lacks: the log ends before the
+    /// segment, or is not in this set at all. Call it once, after adopting the recovered logs. `is_own` says which
+    /// partitions belong to this set.
     ///
-    /// A log that starts after such a segment gets a [missing start](LogSet::missing_start), unless a checkpoint has its start.
+    /// A log that starts after such a segment gets a [missing start](LogSet::missing_start), unless a checkpoint has
+    /// its start.
     pub async fn lost_segments(&mut self, is_own: impl Fn([u8; 16], i32) -> bool) -> io::Result<Vec<([u8; 16], i32)>> {
         let (mut lost, unverified) = (Vec::new(), std::mem::take(&mut self.startup.unverified));
         for dir in self.dirs.iter_mut() {
@@ -102,8 +104,8 @@ impl LogSet {
         Ok(lost)
     }
 
-    /// Removes the markers that [`LogSet::lost_segments`] found without a log, unless the log has been created since. Call it once
-    /// all assigned partitions have their logs: the others were deleted, not lost.
+    /// Removes the markers that [`LogSet::lost_segments`] found without a log, unless the log has been created since.
+    /// Call it once all assigned partitions have their logs: the others were deleted, not lost.
     pub fn remove_orphaned_markers(&mut self) {
         for (identity, path) in std::mem::take(&mut self.startup.orphaned_markers) {
             if !self.logs.iter().any(|log| (log.topic_id, log.partition) == identity) {

@@ -1,7 +1,7 @@
 //! Bounds the memory in the tail caches of all logs.
 //!
-//! Unwritten batches cannot be evicted, so appends are refused as busy when there are too many. Written batches stay for
-//! consumers and followers that keep up, and are evicted oldest first.
+//! Unwritten batches cannot be evicted, so appends are refused as busy when there are too many. Written batches stay
+//! for consumers and followers that keep up, and are evicted oldest first.
 
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
@@ -101,8 +101,8 @@ impl LogSet {
         self.memory.copied_bytes
     }
 
-    /// Counts the bytes that were copied because direct I/O writes whole blocks: less than a block for each new chunk of a tail
-    /// cache, and for each write.
+    /// Counts the bytes that were copied because direct I/O writes whole blocks: less than a block for each new chunk
+    /// of a tail cache, and for each write.
     pub fn partial_block_bytes(&self) -> u64 {
         self.memory.partial_block_bytes
     }
@@ -150,8 +150,8 @@ impl LogSet {
     }
 }
 
-/// Evicts the log's oldest chunk if it is written, and returns the bytes freed. The chunk that is being appended to is evicted
-/// only when everything is written.
+/// Evicts the log's oldest chunk if it is written, and returns the bytes freed. The chunk that is being appended to is
+/// evicted only when everything is written.
 fn evict_oldest_chunk(log: &mut Log) -> Option<usize> {
     let Log { tail, writers, .. } = log;
     let older = tail.evict_oldest(|base, end| {

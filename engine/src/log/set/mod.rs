@@ -1,7 +1,7 @@
 //! All partition logs of one shard, as one state machine: the counterpart of Kafka's `LogManager`.
 //!
-//! The *caller* is the set's owner: the broker's partition layer, or the embedded API. Its commands change state in memory and never wait.
-//! They queue the log, and [`LogSet::pump`] then starts the I/O that is due.
+//! The *caller* is the set's owner: the broker's partition layer, or the embedded API. Its commands change state in
+//! memory and never wait. They queue the log, and [`LogSet::pump`] then starts the I/O that is due.
 //!
 //! | To follow | Read |
 //! |---|---|
@@ -204,8 +204,8 @@ impl LogSet {
 
     /// Declares that the log has replicas on other nodes, from which it can be repaired.
     ///
-    /// From now on, a lost segment file is left to repair instead of fencing the log, each new segment gets a marker file, and
-    /// compaction keeps the first batch of each leader epoch.
+    /// From now on, a lost segment file is left to repair instead of fencing the log, each new segment gets a marker
+    /// file, and compaction keeps the first batch of each leader epoch.
     pub fn mark_replicated(&mut self, id: LogId) {
         self.set_replicated(id, true);
     }
@@ -252,8 +252,8 @@ impl LogSet {
         segments.map(|segment| (segment.base, segment.max_timestamp)).collect()
     }
 
-    /// The largest timestamp in the log, in milliseconds, and the offset of its record. If the records were not decoded, that
-    /// is the last offset of their batch.
+    /// The largest timestamp in the log, in milliseconds, and the offset of its record. If the records were not
+    /// decoded, that is the last offset of their batch.
     ///
     /// `None` if no batch has a timestamp. A segment that only stands in for lost offsets does not count.
     pub fn max_timestamp(&self, id: LogId) -> Option<(i64, i64)> {

@@ -29,7 +29,8 @@ pub struct DiskWork {
     pub unwritten_bytes: u64,
 }
 
-/// The purpose of a pending operation. `base` is a segment's base offset; `range` and `upto` are byte positions in its file.
+/// The purpose of a pending operation. `base` is a segment's base offset; `range` and `upto` are byte positions in its
+/// file.
 #[derive(Debug)]
 pub(super) enum LogOp {
     Write {

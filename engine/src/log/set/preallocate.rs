@@ -1,5 +1,5 @@
-//! Preallocates space beyond a segment's end, and releases it: when the log is idle, and on a full disk before any producer is
-//! refused.
+//! Preallocates space beyond a segment's end, and releases it: when the log is idle, and on a full disk before any
+//! producer is refused.
 //!
 //! With preallocated space, a commit need not change the file's length, and a write-back cannot find the disk full.
 
@@ -62,8 +62,8 @@ impl DirState {
 }
 
 impl LogSet {
-    /// Makes all shards release the space that they have preallocated in the log directory `data`. The future completes when they
-    /// have, or after `timeout_ms`.
+    /// Makes all shards release the space that they have preallocated in the log directory `data`. The future completes
+    /// when they have, or after `timeout_ms`.
     pub fn release_space(&self, data: &Path, timeout_ms: u64) -> impl Future<Output = ()> + use<> {
         let (io, device) = (self.io.clone(), self.dirs.find(data).map(|dir| Rc::clone(&dir.device)));
         async move {
@@ -114,7 +114,8 @@ impl LogSet {
             // From now on the file is only lengthened, which guarantees no space.
             Err(error) if used_fallocate && file_ops::is_unsupported(&error) => log.dir.lacks_fallocate = true,
 
-            // After a shortage, ask for only the space that is needed, then wait for all shards to release theirs, then give up.
+            // After a shortage, ask for only the space that is needed, then wait for all shards to release theirs, then
+            // give up.
             Err(error) if Shortage::of(&error).is_some() && !writer.skips_preallocation => {
                 writer.skips_preallocation = true;
             }
@@ -124,8 +125,8 @@ impl LogSet {
         }
     }
 
-    /// If `error` is the writer's first to report a full disk, has it try again after all shards have released their space.
-    /// Returns whether it does.
+    /// If `error` is the writer's first to report a full disk, has it try again after all shards have released their
+    /// space. Returns whether it does.
     pub(super) fn wait_for_space_release(&mut self, id: LogId, base: i64, error: &io::Error) -> bool {
         let is_disk_full = Shortage::of(error) == Some(Shortage::Room);
         let Some(log) = self.logs.get_mut(id).filter(|_| is_disk_full) else { return false };
@@ -221,8 +222,8 @@ impl LogSet {
         writer.resizing = Resizing::No;
         match result {
             Ok(()) => marks::reached!("engine: preallocated space was released"),
-            // The file may still have its old length. Zeros there do no harm, but a recycled file's old batches would, so it is
-            // opened again to find out.
+            // The file may still have its old length. Zeros there do no harm, but a recycled file's old batches would,
+            // so it is opened again to find out.
             Err(error) if Shortage::of(&error).is_some() && writer.is_recycled => writer.file = WriterFile::Closed,
             Err(error) if Shortage::of(&error).is_some() => {}
             Err(error) => self.fence(id, &IoFailure::new("release space", base, error)),
@@ -243,7 +244,8 @@ impl LogSet {
     }
 }
 
-/// Requests a trim of the space that an idle log has preallocated for a rate that it no longer has. Returns whether there is any.
+/// Requests a trim of the space that an idle log has preallocated for a rate that it no longer has. Returns whether
+/// there is any.
 pub(super) fn request_idle_trim(log: &mut Log) -> bool {
     let has_surplus =
         |writer: &&mut SegmentWriter| !writer.is_recycled && writer.reserved > writer.appended + 2 * GROW_SLOW_MAX;

@@ -1,7 +1,7 @@
 //! Reads batches for a fetch, and looks up timestamps for ListOffsets.
 //!
-//! Batches in the tail cache are returned at once. For older ones the caller gets a [`ReadPlan`], and runs it in a task when its
-//! memory budget allows.
+//! Batches in the tail cache are returned at once. For older ones the caller gets a [`ReadPlan`], and runs it in a task
+//! when its memory budget allows.
 
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
@@ -60,25 +60,27 @@ impl DiskReads {
 }
 
 impl LogSet {
-    /// Reads whole batches, starting with the one that contains the offset `from`, and stopping before any that contains `upto`
-    /// or a later offset.
+    /// Reads whole batches, starting with the one that contains the offset `from`, and stopping before any that
+    /// contains `upto` or a later offset.
     ///
-    /// The result has at most `max_bytes`, unless the first batch alone is larger and `at_least_one` is set. After an I/O error,
-    /// and during a truncation, only durable batches are read.
+    /// The result has at most `max_bytes`, unless the first batch alone is larger and `at_least_one` is set. After an
+    /// I/O error, and during a truncation, only durable batches are read.
     pub fn read(&self, id: LogId, from: i64, max_bytes: usize, upto: i64, at_least_one: bool) -> Read {
         self.logs.get(id).map_or(Read::OutOfRange, |log| log.read(from, max_bytes, upto, at_least_one))
     }
 
     /// Runs a plan from [`LogSet::read`]. Await the result in a task.
     ///
-    /// Every batch's checksum is verified. An empty result means that the log no longer has a batch at or after the offset.
+    /// Every batch's checksum is verified. An empty result means that the log no longer has a batch at or after the
+    /// offset.
     pub fn read_disk(&mut self, plan: ReadPlan) -> impl Future<Output = Result<Vec<Slice>, ReadError>> + 'static {
         // The read cache and the tail caches share one budget.
         self.evict_over_budget();
         self.disk_reader(plan.id).read(plan)
     }
 
-    /// Finds the first batch whose largest timestamp is at least `timestamp`, in milliseconds. Await the result in a task.
+    /// Finds the first batch whose largest timestamp is at least `timestamp`, in milliseconds. Await the result in a
+    /// task.
     ///
     /// The caller finds the record within the batch, and checks it against the high watermark.
     pub fn lookup_time(
@@ -96,7 +98,8 @@ impl LogSet {
 
         let reader = self.disk_reader(id);
         async move {
-            // The segment that is being truncated is in no plan, so "not found" could be wrong. The pause paces the retries.
+            // The segment that is being truncated is in no plan, so "not found" could be wrong. The pause paces the
+            // retries.
             if is_truncating {
                 reader.io.sleep_until(reader.io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
                 return Err(ReadError::Gone);
@@ -111,8 +114,8 @@ impl LogSet {
         }
     }
 
-    /// The bytes that were read from disk and are still referenced on any thread, such as by unsent responses. The read cache
-    /// has its own bound, and is not counted.
+    /// The bytes that were read from disk and are still referenced on any thread, such as by unsent responses. The read
+    /// cache has its own bound, and is not counted.
     pub fn read_held_bytes(&self) -> usize {
         self.reads.held.bytes().saturating_sub(self.reads.cache_bytes())
     }

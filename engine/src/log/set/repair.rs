@@ -1,5 +1,5 @@
-//! The entry points for [repairing](crate::log::maintenance::repair) a log from other replicas, and the actions that a repair asks
-//! of the set. The caller fetches the batches.
+//! The entry points for [repairing](crate::log::maintenance::repair) a log from other replicas, and the actions that a
+//! repair asks of the set. The caller fetches the batches.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -15,7 +15,8 @@ use log_types::{KnownTransactions, RepairError, RepairEvent, RepairPolicy};
 use std::ops::Range;
 
 impl LogSet {
-    /// The logs in which a read, the scrubber or compaction has failed since their last repair. A log may be listed repeatedly.
+    /// The logs in which a read, the scrubber or compaction has failed since their last repair. A log may be listed
+    /// repeatedly.
     pub fn suspect_logs(&self) -> Vec<LogId> {
         let has_segment =
             |log: &Log, base: i64| log.floor_segment(base).is_some_and(|at| log.segments[at].base == base);
@@ -29,20 +30,22 @@ impl LogSet {
         self.logs.get(id).is_some_and(|log| targets::needs_repair(log, &self.reads.suspects))
     }
 
-    /// The most offsets that [`LogSet::salvage`] would give up. `None` unless recovery made the log read-only, and a repair pass
-    /// has found the bounds of all its damage.
+    /// The most offsets that [`LogSet::salvage`] would give up. `None` unless recovery made the log read-only, and a
+    /// repair pass has found the bounds of all its damage.
     pub fn unreadable_offsets(&self, id: LogId) -> Option<i64> {
         targets::unreadable_offsets(self.logs.get(id)?)
     }
 
-    /// The offsets that cannot be read, in ascending order. `None` until a repair pass has found the bounds of all known damage.
+    /// The offsets that cannot be read, in ascending order. `None` until a repair pass has found the bounds of all
+    /// known damage.
     pub fn damaged_offsets(&self, id: LogId) -> Option<Vec<Range<i64>>> {
         targets::damaged_offsets(self.logs.get(id)?, &self.reads.suspects)
     }
 
     /// Starts a pass over the log's damaged segments, unless one is running. Appends and reads continue.
     ///
-    /// The pass makes its requests through [`LogSet::poll_repair`], and ends with [`RepairEvent::Ended`] unless the log is deleted.
+    /// The pass makes its requests through [`LogSet::poll_repair`], and ends with [`RepairEvent::Ended`] unless the log
+    /// is deleted.
     pub fn repair(&mut self, id: LogId, policy: RepairPolicy) {
         let (jobs, logs, mut cx) = self.split_for_jobs();
         if let Some(log) = logs.get_mut(id).filter(|_| !jobs.repairer.is_repairing(id)) {
@@ -57,14 +60,15 @@ impl LogSet {
         self.jobs.repairer.allow_salvage(id, known);
     }
 
-    /// Like [`LogSet::salvage`], also for an online log. A segment that would lose offsets outside of `accepted` is left as it is.
+    /// Like [`LogSet::salvage`], also for an online log. A segment that would lose offsets outside of `accepted` is
+    /// left as it is.
     pub fn skip_damage(&mut self, id: LogId, known: KnownTransactions, accepted: &[Range<i64>]) {
         self.salvage(id, known);
         self.jobs.repairer.accept_loss(id, accepted);
     }
 
-    /// Responds to [`RepairEvent::Wanted`] with another replica's batches. `peer_epoch` is that replica's highest leader epoch up
-    /// to `next_epoch`.
+    /// Responds to [`RepairEvent::Wanted`] with another replica's batches. `peer_epoch` is that replica's highest
+    /// leader epoch up to `next_epoch`.
     ///
     /// An error says why the batches were refused. The repair then waits for others.
     pub fn supply(&mut self, id: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String> {

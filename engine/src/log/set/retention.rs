@@ -29,8 +29,8 @@ const RECYCLED_PER_SHARD_MAX: usize = 8;
 pub(super) type RemovalCheckpoints = BTreeMap<usize, SharedCheckpoint>;
 
 impl LogSet {
-    /// Keeps retention from deleting the records at and above `offset`, and has no other effect. It replaces the previous offset of
-    /// the same `hold`; `i64::MAX` releases the hold.
+    /// Keeps retention from deleting the records at and above `offset`, and has no other effect. It replaces the
+    /// previous offset of the same `hold`; `i64::MAX` releases the hold.
     pub fn set_retention_hold(&mut self, id: LogId, hold: RetentionHold, offset: i64) {
         if let Some(log) = self.logs.get_mut(id) {
             log.retention.holds.set(hold, Offset(offset));
@@ -104,7 +104,8 @@ impl LogSet {
         }
     }
 
-    /// Starts to remove the files of the log's obsolete segments. Any that become obsolete meanwhile wait for the next removal.
+    /// Starts to remove the files of the log's obsolete segments. Any that become obsolete meanwhile wait for the next
+    /// removal.
     pub(super) fn remove_obsolete_files(&mut self, id: LogId, checkpoints: &mut RemovalCheckpoints) {
         let is_due = self.logs.get(id).is_some_and(|log| {
             let obsolete = &log.retention.obsolete;

@@ -1,4 +1,5 @@
-//! Seals a rolled segment once all of it is flushed: trims its file to its size, writes its index, and closes its descriptor.
+//! Seals a rolled segment once all of it is flushed: trims its file to its size, writes its index, and closes its
+//! descriptor.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -97,7 +98,8 @@ impl LogSet {
         };
         let Some(log) = self.logs.get_mut(id) else { return };
 
-        // A segment below the log start offset must not wait for space for its index, because only its deletion may free any.
+        // A segment below the log start offset must not wait for space for its index, because only its deletion may
+        // free any.
         let may_delete = shortage == Shortage::Room && log.status.is_stable() && !self.is_closing.get();
         let start = log.positions.local_start();
         if let Some(segment) = log.segment_mut(base).filter(|segment| may_delete && segment.end <= start) {
@@ -163,7 +165,8 @@ pub(super) async fn seal_file(
     Ok(found)
 }
 
-/// Copies a lost file back from its descriptor. It does not wait for space, because the descriptor would keep a full disk full.
+/// Copies a lost file back from its descriptor. It does not wait for space, because the descriptor would keep a full
+/// disk full.
 async fn restore(io: &Io, file: &OpenFile, path: &Path, index: &SegmentIndex) -> SealedFile {
     let (name, cause) = (path.display(), lost_file::error());
     match lost_file::restore(io, file, path, index).await {

@@ -1,5 +1,5 @@
-//! A clean shutdown: flushes all logs, seals the segments that were written, removes the journals, and writes checkpoints that
-//! let the next startup skip log recovery.
+//! A clean shutdown: flushes all logs, seals the segments that were written, removes the journals, and writes
+//! checkpoints that let the next startup skip log recovery.
 
 use super::LogSet;
 use super::seal::{SealedFile, seal_file};
@@ -38,8 +38,8 @@ pub enum ShutdownError {
 
 /// A set that is shutting down. It takes as long as it keeps making progress.
 ///
-/// Calling order: [`Shutdown::handle`] for each completion of `Owner::Log`, and [`Shutdown::poll`] once per turn until it returns
-/// the result. Park no longer than [`Shutdown::next_deadline`].
+/// Calling order: [`Shutdown::handle`] for each completion of `Owner::Log`, and [`Shutdown::poll`] once per turn until
+/// it returns the result. Park no longer than [`Shutdown::next_deadline`].
 pub struct Shutdown {
     set: LogSet,
     /// Without further progress by then, the disk counts as stuck.
@@ -80,7 +80,8 @@ impl Shutdown {
         self.progress.steps.get()
     }
 
-    /// The logs that still have to be flushed or, after that, the segments that still have to be sealed. It visits every log.
+    /// The logs that still have to be flushed or, after that, the segments that still have to be sealed. It visits
+    /// every log.
     pub fn remaining(&self) -> usize {
         if self.is_finishing { self.progress.unsealed_segments.get() } else { self.set.undrained_logs().count() }
     }
@@ -139,7 +140,8 @@ impl Shutdown {
 }
 
 impl LogSet {
-    /// Begins a clean shutdown. Its first step must complete by `deadline`, and each step allows the same time for the next.
+    /// Begins a clean shutdown. Its first step must complete by `deadline`, and each step allows the same time for the
+    /// next.
     pub fn begin_shutdown(mut self, deadline: Mono) -> Shutdown {
         self.is_closing.set(true);
         self.logs.iter_mut().for_each(|log| self.run_queue.push(log));
@@ -209,8 +211,8 @@ fn is_log_drained(log: &Log) -> bool {
 fn take_unsealed(log: &mut Log, segments: &mut Vec<UnsealedSegment>) {
     let was_written = |writer: &SegmentWriter| writer.reserved > 0 && writer.is_created();
     let (written, idle): (VecDeque<_>, _) = log.writers.drain(..).partition(was_written);
-    // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for a repair.
-    // An adopted log is the exception, because Kafka may rewrite its segments before the next startup.
+    // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for
+    // a repair. An adopted log is the exception, because Kafka may rewrite its segments before the next startup.
     if !log.dir.is_adopted {
         log.writers = idle;
     }

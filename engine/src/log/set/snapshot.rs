@@ -10,10 +10,11 @@ use crate::log::shortage::Shortage;
 use crate::log::state::{Log, Snapshot};
 
 impl LogSet {
-    /// Stores the caller's state after all records below the offset `upto`. Recovery returns the newest snapshot that is not above
-    /// the log end offset.
+    /// Stores the caller's state after all records below the offset `upto`. Recovery returns the newest snapshot that
+    /// is not above the log end offset.
     ///
-    /// It is written in the background, and replaces one that is still waiting. A log that was never written to stores none.
+    /// It is written in the background, and replaces one that is still waiting. A log that was never written to stores
+    /// none.
     pub fn put_snapshot(&mut self, id: LogId, upto: i64, bytes: Vec<u8>) {
         let Some(log) = self.logs.get_mut(id) else { return };
         log.snapshots.queue(Snapshot { offset: upto, bytes });

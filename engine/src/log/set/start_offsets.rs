@@ -1,5 +1,5 @@
-//! Advances log start offsets, and tracks those that no durable checkpoint has yet. Until then, a crash would bring the deleted
-//! records back, so DeleteRecords must not be acknowledged.
+//! Advances log start offsets, and tracks those that no durable checkpoint has yet. Until then, a crash would bring the
+//! deleted records back, so DeleteRecords must not be acknowledged.
 
 use super::LogSet;
 use crate::log::config::LogId;
@@ -55,8 +55,8 @@ impl PendingStarts {
 }
 
 impl LogSet {
-    /// Advances the log start offset (DeleteRecords), and deletes the segments below it. The offset never decreases, and never
-    /// passes a record that is not durable or is being truncated.
+    /// Advances the log start offset (DeleteRecords), and deletes the segments below it. The offset never decreases,
+    /// and never passes a record that is not durable or is being truncated.
     ///
     /// The change is durable once there is no [`LogSet::previous_start`].
     pub fn advance_start(&mut self, id: LogId, new_start: i64) {
@@ -70,7 +70,8 @@ impl LogSet {
 
     /// The start offset that a crash would bring back, until a durable checkpoint has the log's current one.
     ///
-    /// Without [`Durability::Fsync`](crate::log::Durability::Fsync), a checkpoint's start offset never exceeds the sealed segments.
+    /// Without [`Durability::Fsync`](crate::log::Durability::Fsync), a checkpoint's start offset never exceeds the
+    /// sealed segments.
     pub fn previous_start(&self, id: LogId) -> Option<i64> {
         self.starts.previous.get(&id).copied()
     }
@@ -85,8 +86,8 @@ impl LogSet {
         self.logs.get(id)?.positions.missing_start()
     }
 
-    /// Declares that the log starts at `start`, although its oldest segments are missing. Checkpoints keep that offset, so that
-    /// the next recovery misses them too. `None` accepts their loss.
+    /// Declares that the log starts at `start`, although its oldest segments are missing. Checkpoints keep that offset,
+    /// so that the next recovery misses them too. `None` accepts their loss.
     pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
         let Some(log) = self.logs.get(id) else { return };
         let local_start = log.positions.local_start();

@@ -1,5 +1,5 @@
-//! File operations that take several steps run as tasks. A task changes no state of the set: it ends with one outcome, which
-//! the next pump handles.
+//! File operations that take several steps run as tasks. A task changes no state of the set: it ends with one outcome,
+//! which the next pump handles.
 
 use super::LogSet;
 use super::dirs::DirState;

@@ -1,4 +1,5 @@
-//! Truncates a log's suffix: for a follower that has diverged from its leader, or to drop unacknowledged batches after a full disk.
+//! Truncates a log's suffix: for a follower that has diverged from its leader, or to drop unacknowledged batches after
+//! a full disk.
 //!
 //! 1. The log enters [`LogStatus::Truncating`], and its I/O completes.
 //! 2. Its journal records are invalidated, so that a replay cannot restore the suffix.
@@ -68,9 +69,9 @@ pub(super) struct TruncationJob {
 impl LogSet {
     /// Truncates the log for a leader whose `epoch` ends at `leader_end` (KIP-101, KIP-279). Neither may be negative.
     ///
-    /// The log is truncated to `leader_end`, or to the start of its own next epoch if that is lower. If the logs diverge below
-    /// the log start offset, it is [truncated fully](LogSet::truncate_fully_and_start_at). [`LogEvent::Truncated`] follows, even
-    /// if nothing is removed.
+    /// The log is truncated to `leader_end`, or to the start of its own next epoch if that is lower. If the logs
+    /// diverge below the log start offset, it is [truncated fully](LogSet::truncate_fully_and_start_at).
+    /// [`LogEvent::Truncated`] follows, even if nothing is removed.
     ///
     /// A log that refuses appends returns that error, and is not changed.
     pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
@@ -83,8 +84,8 @@ impl LogSet {
             .filter(|_| !marks::planted!("engine: cut where the leader's epoch ends, whatever ours does"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.positions.end()));
 
-        // The first segment may have batches of the divergent epoch below the log start offset, from which recovery would
-        // rebuild that epoch's entry.
+        // The first segment may have batches of the divergent epoch below the log start offset, from which recovery
+        // would rebuild that epoch's entry.
         let start = log.positions.local_start();
         if to < start || next_epoch_start == Some(start) {
             return self.truncate_fully_and_start_at(id, to);
@@ -93,11 +94,11 @@ impl LogSet {
         Ok(())
     }
 
-    /// Durably removes every batch that contains `to_offset` or a later offset (Kafka's `truncateTo`), but nothing below the log
-    /// start offset. Meanwhile, appends fail with [`AppendError::Busy`].
+    /// Durably removes every batch that contains `to_offset` or a later offset (Kafka's `truncateTo`), but nothing
+    /// below the log start offset. Meanwhile, appends fail with [`AppendError::Busy`].
     ///
-    /// [`LogEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is inside a
-    /// batch or in a gap.
+    /// [`LogEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
+    /// inside a batch or in a gap.
     pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
         let Some(log) = self.logs.get_mut(id) else { return };
         if !log.status.is_stable() && !log.status.is_switching() {
@@ -118,8 +119,8 @@ impl LogSet {
         }
     }
 
-    /// Makes the truncation that was just requested keep the batches that it removes. Returns the new `-stray` directory that
-    /// they go to, or `None` if nothing is being removed.
+    /// Makes the truncation that was just requested keep the batches that it removes. Returns the new `-stray`
+    /// directory that they go to, or `None` if nothing is being removed.
     pub fn keep_truncated(&mut self, id: LogId) -> Option<PathBuf> {
         let log = self.logs.get_mut(id)?;
         let LogStatus::Truncating { cause: TruncationCause::Requested, is_started: false, .. } = log.status else {
@@ -136,8 +137,8 @@ impl LogSet {
         if !log.is_quiescent() || !is_written {
             return;
         }
-        // A full truncation deletes by directory listing and rewrites the partition's checkpoint entry, so a deleted predecessor
-        // must be out of the way.
+        // A full truncation deletes by directory listing and rewrites the partition's checkpoint entry, so a deleted
+        // predecessor must be out of the way.
         let is_full = log.truncation.restart_at.is_some();
         if (is_full && self.deletions.has_predecessor(log)) || !self.invalidate_journal_records(log) {
             return;
@@ -321,8 +322,8 @@ async fn truncation_task(io: Io, job: Box<TruncationJob>) -> LogOutcome {
     LogOutcome::Truncated { job, result }
 }
 
-/// The pause follows the failed attempt instead of preceding the next. Otherwise the next attempt's checkpoint would be written
-/// late, and overwrite newer ones.
+/// The pause follows the failed attempt instead of preceding the next. Otherwise the next attempt's checkpoint would be
+/// written late, and overwrite newer ones.
 pub(super) async fn back_off_after_shortage(io: &Io, result: &io::Result<()>) {
     if result.as_ref().is_err_and(|error| Shortage::of(error).is_some()) {
         io.sleep_until(io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
@@ -354,7 +355,8 @@ impl TruncationJob {
             stray_segments::preserve_bytes(io, path, remaining.bytes..*bytes, &copy).await?;
         }
 
-        // Shorten the file only now that its index is durably gone. Recovery would trust an index that a crash brought back.
+        // Shorten the file only now that its index is durably gone. Recovery would trust an index that a crash brought
+        // back.
         if self.remaining.has_file {
             let file = OpenFile::open(io, path, OpenMode::Write).await?;
             file_ops::set_len(io, &file, remaining.bytes).await?;

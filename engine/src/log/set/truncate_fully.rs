@@ -1,5 +1,5 @@
-//! Removes all of a log's records, and restarts it at another offset. A follower does so when its log ends below the leader's
-//! log start offset.
+//! Removes all of a log's records, and restarts it at another offset. A follower does so when its log ends below the
+//! leader's log start offset.
 //!
 //! It waits for the log's I/O like any truncation (`truncate.rs`), and reads no segment.
 //!
@@ -34,13 +34,15 @@ pub(super) enum FullTruncationStep {
 }
 
 impl LogSet {
-    /// Durably removes all batches, snapshots and leader epochs. The log then starts and ends at `offset`, which may be above or
-    /// below its old offsets, but not negative.
+    /// Durably removes all batches, snapshots and leader epochs. The log then starts and ends at `offset`, which may be
+    /// above or below its old offsets, but not negative.
     ///
-    /// Meanwhile, appends fail with [`AppendError::Busy`]. [`LogEvent::Truncated`] follows, and then `StartMoved` if the start
-    /// offset has risen. An earlier crash leaves the same result, or a prefix of the old log; on a full disk, a suffix.
+    /// Meanwhile, appends fail with [`AppendError::Busy`]. [`LogEvent::Truncated`] follows, and then `StartMoved` if
+    /// the start offset has risen. An earlier crash leaves the same result, or a prefix of the old log; on a full disk,
+    /// a suffix.
     ///
-    /// A log that refuses appends returns that error, and is not changed. The exception is a log that only waits for disk space.
+    /// A log that refuses appends returns that error, and is not changed. The exception is a log that only waits for
+    /// disk space.
     pub fn truncate_fully_and_start_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
         assert!(offset >= 0, "a log cannot start at {offset}");
         let log = self.logs.get_mut(id).ok_or(AppendError::Deleted)?;
@@ -60,7 +62,8 @@ impl LogSet {
     pub(super) fn start_full_truncation(&mut self, log: &mut Log) {
         self.memory.discard_tail(log);
         self.reads.segments.invalidate_log(log.id);
-        // The old batches in a recycled file may be above the new start offset, where recovery would take them for new ones.
+        // The old batches in a recycled file may be above the new start offset, where recovery would take them for new
+        // ones.
         if !marks::planted!("engine: recycle the files of a log that was emptied") {
             self.tasks.unlink_spares(log.spares.take_all());
         }
@@ -135,7 +138,8 @@ impl LogSet {
     }
 }
 
-/// Frees space for the checkpoint. As in retention, segments that are deleted oldest first need no checkpoint themselves.
+/// Frees space for the checkpoint. As in retention, segments that are deleted oldest first need no checkpoint
+/// themselves.
 async fn delete_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
     let mut bases = names::offsets(&file_ops::list(io, dir).await?, FileKind::Segment);
     bases.pop();
@@ -154,8 +158,8 @@ async fn delete_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     file_ops::sync_dir(io, dir).await
 }
 
-/// Deletes the segments and every file that describes them. It lists the directory, which may still have segments that retention
-/// has already dropped from the log.
+/// Deletes the segments and every file that describes them. It lists the directory, which may still have segments that
+/// retention has already dropped from the log.
 async fn delete_contents(io: &Io, dir: &Path, stray_dir: Option<&Path>) -> io::Result<()> {
     let entries = file_ops::list(io, dir).await?;
     for entry in &entries {

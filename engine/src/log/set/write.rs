@@ -49,8 +49,8 @@ impl LogSet {
         self.prepare_spare(log);
     }
 
-    /// Writes and flushes only the batches that are durable in the journal. They may have been acknowledged, so they must reach
-    /// their segment even if the rest is dropped.
+    /// Writes and flushes only the batches that are durable in the journal. They may have been acknowledged, so they
+    /// must reach their segment even if the rest is dropped.
     pub(super) fn write_journaled(&mut self, log: &mut Log) {
         for at in 0..log.writers.len() {
             if !log.writers[at].has_unflushed_journal_data() {
@@ -170,7 +170,8 @@ impl LogSet {
                 writer.failed(&range);
                 let failure = IoFailure::new("write", base, error);
 
-                // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is broken.
+                // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is
+                // broken.
                 let is_draining = matches!(
                     log.status,
                     LogStatus::Draining(_) | LogStatus::Truncating { cause: TruncationCause::Shortage(_), .. }
@@ -203,8 +204,8 @@ impl LogSet {
         }
     }
 
-    /// Advances the durable offset over the batches whose commits have completed. The caller acknowledges them when it gets the
-    /// event.
+    /// Advances the durable offset over the batches whose commits have completed. The caller acknowledges them when it
+    /// gets the event.
     pub(super) fn publish_durable_offset(&mut self, log: &mut Log) {
         if log.status.is_offline() || log.status.is_truncating() {
             return;
@@ -231,14 +232,14 @@ impl LogSet {
         log.uses_page_cache() && !log.writers[at].is_recycled && self.io.caps().direct
     }
 
-    /// Closes the writer's file if it has to be reopened with or without `O_DIRECT`. Files are created for direct writes, and a
-    /// topic's durability may change.
+    /// Closes the writer's file if it has to be reopened with or without `O_DIRECT`. Files are created for direct
+    /// writes, and a topic's durability may change.
     fn close_if_wrong_mode(&self, log: &mut Log, at: usize) {
         let (wants_page_cache, writer) = (self.wants_page_cache(log, at), &mut log.writers[at]);
         if writer.is_cached == wants_page_cache || open_file(writer).is_none() {
             return;
         }
-        // Linux reports an error in writing back the page cache only to a descriptor that was open at the time.
+        // The descriptor that wrote to the page cache stays open until the flush, so that it gets any write-back error.
         let is_flushed = !writer.is_cached || writer.synced() == writer.written();
         if writer.is_quiet() && is_flushed && !writer.has_lost_file {
             writer.file = WriterFile::Closed;
@@ -306,7 +307,8 @@ impl LogSet {
         let is_shortage = Shortage::of(&error).is_some();
         let is_waiting = self.wait_for_descriptor(id, IoFailure::new("open", base, error));
 
-        // Batches that are durable in the journal cannot be dropped, so their file is retried for as long as a shortage lasts.
+        // Batches that are durable in the journal cannot be dropped, so their file is retried for as long as a shortage
+        // lasts.
         let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) else { return };
         let retries = is_waiting || (is_shortage && writer.has_unflushed_journal_data());
         writer.file = if retries { WriterFile::Opening } else { WriterFile::Closed };

@@ -1,5 +1,5 @@
-//! Writes back batches that were acknowledged before they were durable in their segment: those in the journal, or in the page
-//! cache.
+//! Writes back batches that were acknowledged before they were durable in their segment: those in the journal, or in
+//! the page cache.
 //!
 //! | Batches | Action | When |
 //! |---|---|---|
@@ -8,8 +8,8 @@
 //! | In the journal | Write and flush | They take half of the shard's write buffer; the log that is due next goes first |
 //! | In the page cache | Flush | Once per twice `write_back_bytes` |
 //!
-//! Each log has its own [phase](crate::log::write::policy::Stagger) in these periods, which spreads the work evenly. The
-//! [device](crate::log::device) bounds the write-backs in flight over all shards.
+//! Each log has its own [phase](crate::log::write::policy::Stagger) in these periods, which spreads the work evenly.
+//! The [device](crate::log::device) bounds the write-backs in flight over all shards.
 
 use super::LogSet;
 use super::dirs::DirState;
@@ -57,7 +57,8 @@ impl ShardWriteBacks {
 }
 
 impl DirState {
-    /// Whether writes to the page cache have to wait. Only a shard with flushes of its own waits, so that their completions wake it.
+    /// Whether writes to the page cache have to wait. Only a shard with flushes of its own waits, so that their
+    /// completions wake it.
     pub(super) fn is_cache_full(&self) -> bool {
         self.write_backs.overdue_bytes > 0 && self.device.overdue_bytes() > OVERDUE_BYTES_MAX
     }
@@ -102,8 +103,8 @@ impl LogSet {
         self.dirs[log.dir.log_dir].write_backs.request(log);
     }
 
-    /// The bytes `written` of the segment at `base` were just written. If the log uses the page cache and they complete a period,
-    /// queues a flush.
+    /// The bytes `written` of the segment at `base` were just written. If the log uses the page cache and they complete
+    /// a period, queues a flush.
     pub(super) fn flush_page_cache_if_due(&mut self, id: LogId, base: i64, written: Range<u64>) {
         let Some(log) = self.logs.get(id).filter(|log| log.uses_page_cache()) else { return };
         let period = 2 * self.policy.write_back_period();

@@ -1,5 +1,5 @@
-//! Appends a batch to a log in memory: rolls the active segment if necessary, copies the batch into the tail cache, and updates
-//! the index, the leader epoch cache and the log end offset. The set writes it to disk later.
+//! Appends a batch to a log in memory: rolls the active segment if necessary, copies the batch into the tail cache, and
+//! updates the index, the leader epoch cache and the log end offset. The set writes it to disk later.
 
 use super::{Log, Segment, SegmentIndexState};
 use crate::log::event::{AppendInfo, BatchBytes, BatchSummary, VerbatimError};
@@ -72,8 +72,8 @@ impl Log {
         should_roll(&params, &self.config)
     }
 
-    /// Validates a batch that was fetched from the leader. Recovery would stop at a batch with a bad checksum or a lower
-    /// offset, and an older leader epoch would corrupt the epoch cache.
+    /// Validates a batch that was fetched from the leader. Recovery would stop at a batch with a bad checksum or a
+    /// lower offset, and an older leader epoch would corrupt the epoch cache.
     pub(crate) fn validate_follower_batch(&self, batch: &BatchView<'_>) -> Result<BatchSummary, VerbatimError> {
         batch.check_crc().map_err(|_| VerbatimError::Checksum)?;
         let (base_offset, end) = (batch.base_offset(), self.positions.end());

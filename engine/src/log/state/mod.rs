@@ -1,7 +1,7 @@
 //! The in-memory state of one partition log, the counterpart of Kafka's `UnifiedLog`. Nothing here does I/O.
 //!
-//! [`LogStatus`] says what a log may do, and [`Positions`] which offsets it has. The log set (`set/`) and the background
-//! jobs (`maintenance/`) change that state and start the I/O that follows from it.
+//! [`LogStatus`] says what a log may do, and [`Positions`] which offsets it has. The log set (`set/`) and the
+//! background jobs (`maintenance/`) change that state and start the I/O that follows from it.
 
 mod append;
 mod logs;
@@ -127,8 +127,8 @@ impl Log {
         }
     }
 
-    /// Replaces the log by the result of recovering it again. Recovery knows only the files, so whatever the set and its
-    /// caller have assigned to the log carries over.
+    /// Replaces the log by the result of recovering it again. Recovery knows only the files, so whatever the set and
+    /// its caller have assigned to the log carries over.
     pub(crate) fn reopen(&mut self, mut recovered: Log) {
         assert_eq!(recovered.id, self.id, "a reopened log keeps its id");
         recovered.roll_jitter_ms = self.roll_jitter_ms;

@@ -75,8 +75,8 @@ impl Default for Replication {
     }
 }
 
-/// The details of a truncation. They are not part of [`LogStatus::Truncating`](super::LogStatus::Truncating), because they
-/// outlast a resource shortage or an I/O error that interrupts it.
+/// The details of a truncation. They are not part of [`LogStatus::Truncating`](super::LogStatus::Truncating), because
+/// they outlast a resource shortage or an I/O error that interrupts it.
 #[derive(Default)]
 pub(crate) struct PendingTruncation {
     /// The offset of a requested truncation that waits for the log to drain, or to finish a move.
@@ -85,7 +85,8 @@ pub(crate) struct PendingTruncation {
     pub(crate) restart_at: Option<i64>,
     /// The removed batches are kept in this `-stray` directory.
     pub(crate) stray_dir: Option<PathBuf>,
-    /// The recovery point that checkpoints keep until the new log end offset is known. The requested offset may be in a gap.
+    /// The recovery point that checkpoints keep until the new log end offset is known. The requested offset may be in a
+    /// gap.
     pub(crate) old_recovery_point: Option<i64>,
 }
 

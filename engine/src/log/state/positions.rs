@@ -30,7 +30,8 @@ impl Positions {
         self.log_start.0
     }
 
-    /// The first offset that this replica can read. It exceeds the log start offset while the oldest segments are missing.
+    /// The first offset that this replica can read. It exceeds the log start offset while the oldest segments are
+    /// missing.
     pub(crate) fn local_start(&self) -> i64 {
         self.local_start.0
     }

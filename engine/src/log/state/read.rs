@@ -42,8 +42,8 @@ impl Log {
         planned.take(PLAN_SEGMENTS_MAX).collect()
     }
 
-    /// Captures what a task needs to read `segment`. `start` finds the first position to read, if the index is in memory.
-    /// Returns `None` if the segment has nothing on disk, or is being truncated or replaced.
+    /// Captures what a task needs to read `segment`. `start` finds the first position to read, if the index is in
+    /// memory. Returns `None` if the segment has nothing on disk, or is being truncated or replaced.
     pub(crate) fn plan_segment(
         &self,
         segment: &Segment,
@@ -92,8 +92,8 @@ impl Log {
         let reaches = |segment: &&Segment| segment.max_timestamp >= timestamp;
         let (earlier, later) = segments.split_at(segments.iter().position(reaches).unwrap_or(segments.len()));
 
-        // An earlier segment may match after all if its largest timestamp is unknown. So may the end of the last one whose
-        // largest timestamp is known: see `SegmentIndex::start_before_time`.
+        // An earlier segment may match after all if its largest timestamp is unknown. So may the end of the last one
+        // whose largest timestamp is known: see `SegmentIndex::start_before_time`.
         let is_unknown = |segment: &Segment| segment.max_timestamp <= 0;
         let last_known = earlier.iter().rposition(|segment| !is_unknown(segment));
         let unsure = earlier.iter().enumerate().filter(|(at, segment)| Some(*at) == last_known || is_unknown(segment));

@@ -1,16 +1,16 @@
 //! What a checkpoint records about a log.
 //!
-//! The *recovery point* is the offset up to which the log is certain to survive a power failure. If recovery finds less, it
-//! reports data loss instead of truncating. A checkpoint's log start offset never exceeds its recovery point, so no
-//! recovered log ends below its start.
+//! The *recovery point* is the offset up to which the log is certain to survive a power failure. If recovery finds
+//! less, it reports data loss instead of truncating. A checkpoint's log start offset never exceeds its recovery point,
+//! so no recovered log ends below its start.
 
 use super::Log;
 use crate::log::format::checkpoint::CheckpointEntry;
 use crate::log::write::writer::SegmentWriter;
 
 impl Log {
-    /// The log's entry in a checkpoint that is taken now. `is_clean` marks the last checkpoint of a clean shutdown, when
-    /// everything is flushed.
+    /// The log's entry in a checkpoint that is taken now. `is_clean` marks the last checkpoint of a clean shutdown,
+    /// when everything is flushed.
     pub(crate) fn checkpoint_entry(&self, is_clean: bool) -> CheckpointEntry {
         let is_flushed = is_clean && self.status.is_stable();
         let recovery_point = if is_flushed { self.positions.durable() } else { self.recovery_point() };
@@ -45,8 +45,8 @@ impl Log {
         sealed.unwrap_or(oldest).min(self.positions.durable())
     }
 
-    /// The base offset of the segment whose durable part ends at `recovery_point`, and the chained checksum of its batch
-    /// headers up to there. `None` if that segment is sealed, because its index then has the checksum.
+    /// The base offset of the segment whose durable part ends at `recovery_point`, and the chained checksum of its
+    /// batch headers up to there. `None` if that segment is sealed, because its index then has the checksum.
     fn header_proof(&self, recovery_point: i64) -> Option<(i64, u32)> {
         if let Some((inherited_point, proof)) = self.inherited_proof() {
             return (inherited_point == recovery_point).then_some(proof);

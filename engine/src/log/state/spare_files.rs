@@ -7,8 +7,8 @@ use std::path::PathBuf;
 #[derive(Default)]
 pub(crate) struct SpareFiles {
     next: NextFile,
-    /// The earliest time of the next attempt to prepare a file. Immediate retries would starve a truncation, which waits
-    /// until the log has no tasks.
+    /// The earliest time of the next attempt to prepare a file. Immediate retries would starve a truncation, which
+    /// waits until the log has no tasks.
     retry_at: Mono,
     /// The files of segments that retention has deleted.
     recycled: Vec<PathBuf>,

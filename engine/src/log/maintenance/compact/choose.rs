@@ -1,5 +1,5 @@
-//! Pure decisions about compaction: whether a log is due, which range a pass may clean, and which segments are merged (Kafka's
-//! `LogCleanerManager` and `Cleaner.groupSegmentsBySize`).
+//! Pure decisions about compaction: whether a log is due, which range a pass may clean, and which segments are merged
+//! (Kafka's `LogCleanerManager` and `Cleaner.groupSegmentsBySize`).
 
 use crate::log::config::LogConfig;
 use crate::log::limits::SEGMENT_BYTES_MAX;
@@ -42,8 +42,8 @@ impl DirtyRange {
     }
 }
 
-/// The cleanable range of a log with these segments, oldest first, and the log start offset `start`. It ends at `end_max` at the
-/// latest. `None` if nothing can be cleaned.
+/// The cleanable range of a log with these segments, oldest first, and the log start offset `start`. It ends at
+/// `end_max` at the latest. `None` if nothing can be cleaned.
 pub(super) fn dirty_range(
     segments: &[Candidate],
     start: i64,
@@ -77,7 +77,8 @@ pub(super) fn dirty_range(
     Some(DirtyRange { from, upto, segments: count, ratio, is_overdue })
 }
 
-/// Whether a new segment at `base`, which has `bytes` so far, has room for all of the next one, in bytes and in relative offsets.
+/// Whether a new segment at `base`, which has `bytes` so far, has room for all of the next one, in bytes and in
+/// relative offsets.
 ///
 /// Kafka adds up the sizes before cleaning. Here a group grows until the new segment is full.
 pub(super) fn fits_in_group(base: i64, bytes: u64, next: &Range<i64>, next_bytes: u64, config: &LogConfig) -> bool {

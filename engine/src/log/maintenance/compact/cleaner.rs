@@ -1,14 +1,16 @@
 //! The log cleaner of one shard: it chooses the next log to compact, runs one pass at a time, and swaps the cleaned
 //! segments into the log (Kafka's `LogCleanerManager` and `CleanerThread`).
 //!
-//! Only the set's caller knows the last stable offset and the producers' state, so each pass begins with a request to it:
+//! Only the set's caller knows the last stable offset and the producers' state, so each pass begins with a request to
+//! it:
 //!
 //! ```text
 //!   poll ── Uncompacted ──▶ caller ── start ──▶ build the offset map
 //!                                                 └─▶ clean a group ─▶ commit ─▶ swap in memory ─▶ rename ─┐
 //!                                                       ▲──────────────── the next group ──────────────────┘
 //! ```
-//! A pass always has one task on its log, so a truncation or deletion [stops](Cleaner::stop) the pass and then waits for it.
+//! A pass always has one task on its log, so a truncation or deletion [stops](Cleaner::stop) the pass and then waits
+//! for it.
 
 use super::choose::{Candidate, DirtyRange, dirty_range};
 use super::filter::Filter;
@@ -43,8 +45,8 @@ pub struct CompactionPace {
     pub bytes_per_s: Option<u64>,
 }
 
-/// Calling order: [`Cleaner::poll`] in every pump, [`Cleaner::start`] when the caller responds, and [`Cleaner::handle`] for
-/// each [`Step`].
+/// Calling order: [`Cleaner::poll`] in every pump, [`Cleaner::start`] when the caller responds, and [`Cleaner::handle`]
+/// for each [`Step`].
 pub(crate) struct Cleaner {
     /// When to choose the next log; `None` if the cleaner is disabled.
     poll_at: Option<Mono>,
@@ -79,7 +81,8 @@ struct Backoff {
 pub(crate) enum Action {
     /// Segments were replaced in memory. Account for the freed tail cache, and restart any move of the log.
     SegmentsReplaced { freed_bytes: usize },
-    /// The new segment has its final name. Delete the segments that retention had to skip, then [continue](Cleaner::resume).
+    /// The new segment has its final name. Delete the segments that retention had to skip, then
+    /// [continue](Cleaner::resume).
     SwapFinished(Box<Pass>),
     /// The swap of the segment at `base` is half done, and only recovery can finish it.
     Fence { base: i64, error: io::Error },
@@ -310,7 +313,8 @@ fn new_filter(log: &Log, map: OffsetMap, first_dirty: i64, terms: CompactionTerm
     let replication = &log.replication;
     filter.keep_tombstones_from(if replication.keeps_tombstones { i64::MIN } else { replication.peers_first_dirty });
     if replication.is_replicated {
-        // A new replica builds its leader epoch cache from the batches alone, and as a leader it truncates followers by that.
+        // A new replica builds its leader epoch cache from the batches alone, and as a leader it truncates followers by
+        // that.
         filter.keep_batches_at(log.epochs.entries().iter().map(|(_, offset)| *offset));
     }
     filter
@@ -334,7 +338,8 @@ fn has_segments(log: &Log, sources: &[Source]) -> bool {
     log.segments.len() >= at + sources.len() && sources.iter().zip(log.segments.range(at..)).all(is_same)
 }
 
-/// The swap is durable, so the new segment replaces the group in memory. Until its file is renamed, reads use its descriptor.
+/// The swap is durable, so the new segment replaces the group in memory. Until its file is renamed, reads use its
+/// descriptor.
 fn swap_group(cx: &Context<'_>, log: &mut Log, pass: Box<Pass>, group: CleanedGroup) -> Action {
     let offsets = group.offsets();
     let CleanedGroup { sources, index, file } = group;

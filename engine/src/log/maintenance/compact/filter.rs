@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The first offset of each aborted transaction, by its producer id and its marker's offset.
 type AbortedTransactions = BTreeMap<(i64, i64), i64>;
 
-/// Calling order: [`Filter::map_batch`] for each dirty batch, [`Filter::finish_map`], then [`Filter::clean_batch`] for every batch.
+/// Calling order: [`Filter::map_batch`] for each dirty batch, [`Filter::finish_map`], then [`Filter::clean_batch`] for
+/// every batch.
 pub(super) struct Filter {
     keys: OffsetMap,
     live: Option<LiveOffsets>,
@@ -91,7 +92,8 @@ impl Filter {
         self.keys.len()
     }
 
-    /// Adds a batch's keys to the offset map. If that becomes full, returns the offset of the first record that did not fit.
+    /// Adds a batch's keys to the offset map. If that becomes full, returns the offset of the first record that did not
+    /// fit.
     pub(super) async fn map_batch(
         &mut self,
         io: &Io,
@@ -174,9 +176,9 @@ impl Filter {
         Ok(Thinned::Rebuilt)
     }
 
-    /// A transaction marker must outlive its transaction's records, and then stay a while for consumers that have read some of them. So
-    /// it gets a delete horizon in the first pass that finds no such record, and is removed by a pass after that time (Kafka's
-    /// `CleanedTransactionMetadata`).
+    /// A transaction marker must outlive its transaction's records, and then stay a while for consumers that have read
+    /// some of them. So it gets a delete horizon in the first pass that finds no such record, and is removed by a pass
+    /// after that time (Kafka's `CleanedTransactionMetadata`).
     async fn clean_marker(
         &mut self,
         io: &Io,
@@ -191,7 +193,8 @@ impl Filter {
             return Ok(Thinned::All);
         }
         if let Some(horizon) = batch.delete_horizon_ms() {
-            // Another replica keeps the transaction's records until it has also compacted those that superseded them here.
+            // Another replica keeps the transaction's records until it has also compacted those that superseded them
+            // here.
             let is_needed = offset >= self.keeps_tombstones_from || self.from > self.keeps_tombstones_from;
             return Ok(if horizon <= self.wall.0 && !is_needed { Thinned::Nothing } else { Thinned::All });
         }
@@ -224,8 +227,8 @@ impl Filter {
         while self.keep_next(&opened, &mut walk, is_expired)? {
             throttle.yield_if_due(io, 0).await?;
         }
-        // A tombstone gets its delete horizon once all older records with its key are removed. That is certain only if the offset
-        // map covers the whole batch.
+        // A tombstone gets its delete horizon once all older records with its key are removed. That is certain only if
+        // the offset map covers the whole batch.
         let horizon = self.wall.0.saturating_add(self.delete_retention_ms);
         let thinned = self.thinner.decide(&opened, (batch.last_offset() < self.upto).then_some(horizon));
         while thinned == Thinned::Rebuilt && !self.thinner.rebuild(&opened) {
@@ -234,7 +237,8 @@ impl Filter {
         Ok(thinned)
     }
 
-    /// Hashes the keys of the next piece of records, where their offsets are `wanted`. Returns whether more records follow.
+    /// Hashes the keys of the next piece of records, where their offsets are `wanted`. Returns whether more records
+    /// follow.
     fn hash_next(
         &mut self,
         opened: &Opened<'_>,

@@ -1,7 +1,7 @@
 //! The latest offset of each key, in a bounded amount of memory (Kafka's `SkimpyOffsetMap`).
 //!
-//! It stores a 128-bit hash instead of the key, so two keys with the same hash would be confused. With a random seed, that happens
-//! in one of 10^20 passes over 10^9 keys.
+//! It stores a 128-bit hash instead of the key, so two keys with the same hash would be confused. With a random seed,
+//! that happens in one of 10^20 passes over 10^9 keys.
 
 use crate::shard::Io;
 use std::ops::Range;
@@ -98,8 +98,8 @@ impl OffsetMap {
         }
     }
 
-    /// The offsets in the map, which are all in `from..upto`, as a bitmap. `None` if that would be too large. It processes one chunk in
-    /// each turn of the event loop.
+    /// The offsets in the map, which are all in `from..upto`, as a bitmap. `None` if that would be too large. It
+    /// processes one chunk in each turn of the event loop.
     pub(super) async fn live_offsets(&self, io: &Io, from: i64, upto: i64) -> Option<LiveOffsets> {
         let span = usize::try_from(upto - from).ok()?;
         if span / 8 > self.slots * SLOT_BYTES / BITMAP_SIZE_DIVISOR {
@@ -138,7 +138,8 @@ impl OffsetMap {
     }
 }
 
-/// One bit for each dirty offset: whether its record is the latest with its key. It saves hashing those keys a second time.
+/// One bit for each dirty offset: whether its record is the latest with its key. It saves hashing those keys a second
+/// time.
 #[derive(Clone, Debug)]
 pub(super) struct LiveOffsets {
     from: i64,

@@ -1,4 +1,5 @@
-//! Writes a new segment file for compaction, a repair or a format conversion, in whole blocks, and builds its index in memory.
+//! Writes a new segment file for compaction, a repair or a format conversion, in whole blocks, and builds its index in
+//! memory.
 
 use super::pass::CleanError;
 use super::throttle::Throttle;

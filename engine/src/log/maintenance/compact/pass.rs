@@ -1,4 +1,5 @@
-//! One compaction pass over a log: it builds the offset map from the dirty records, and then rewrites each group of segments.
+//! One compaction pass over a log: it builds the offset map from the dirty records, and then rewrites each group of
+//! segments.
 //!
 //! It writes only `.cleaned` files. The cleaner decides whether they replace the log's segments.
 
@@ -159,7 +160,8 @@ impl Pass {
         self.sources.get(self.cursor).is_none_or(|next| next.base >= self.upto)
     }
 
-    /// Cleans the next group of segments into one `.cleaned` file. `None` if the group is a single segment that loses nothing.
+    /// Cleans the next group of segments into one `.cleaned` file. `None` if the group is a single segment that loses
+    /// nothing.
     pub(super) async fn clean_group(&mut self, io: &Io) -> Result<Option<CleanedGroup>, CleanError> {
         let Some(first) = self.sources.get(self.cursor) else { return Ok(None) };
         let path = names::cleaned(&self.dir, first.base);
@@ -276,8 +278,8 @@ async fn add_epochs(epochs: &mut Vec<(i32, i64)>, io: &Io, source: &Source) {
 
 /// Merges the leader epochs of the old indexes with those `seen` in the retained batches.
 ///
-/// The old indexes know where an epoch began even if its first batch is removed. But one of them may be missing, and reads check
-/// every batch against the result.
+/// The old indexes know where an epoch began even if its first batch is removed. But one of them may be missing, and
+/// reads check every batch against the result.
 fn merge_epochs(mut known: Vec<(i32, i64)>, seen: &[(i32, i64)]) -> Vec<(i32, i64)> {
     for &(epoch, offset) in seen {
         match known.binary_search_by_key(&epoch, |&(epoch, _)| epoch) {

@@ -52,8 +52,8 @@ pub(super) async fn begin(io: &Io, mut pass: Box<Pass>, ticket: KeyMemoryTicket)
     }
 }
 
-/// Removes the `.cleaned` files of earlier passes. Recovery would take a later `.swap` file for part of a segment split that
-/// Kafka did not finish, and delete it although the segments that it replaces are gone.
+/// Removes the `.cleaned` files of earlier passes. Recovery would take a later `.swap` file for part of a segment split
+/// that Kafka did not finish, and delete it although the segments that it replaces are gone.
 async fn remove_leftovers(io: &Io, dir: &Path) -> io::Result<()> {
     for entry in file_ops::list(io, dir).await? {
         if let FileKind::Cleaned(_) = FileKind::of(&entry.name) {

@@ -5,10 +5,10 @@
 //! | `<base>.log.cleaned` is written and flushed | Deletes it |
 //! | It is durably renamed to `<base>.log.swap` | Takes the remaining steps |
 //! | The indexes and segments in its range are durably deleted | Takes the remaining step |
-//! | It is durably renamed to `<base>.log` | |
+//! | It is durably renamed to `<base>.log` | Has nothing to do |
 //!
-//! The file's last batch shows where its range ends. Indexes are deleted first, because they describe bytes that are about to
-//! change. That includes Kafka's indexes, in case the directory is handed back to Kafka.
+//! The file's last batch shows where its range ends. Indexes are deleted first, because they describe bytes that are
+//! about to change. That includes Kafka's indexes, in case the directory is handed back to Kafka.
 
 use crate::log::disk::{file_ops, names};
 use crate::shard::Io;
@@ -31,7 +31,8 @@ pub(crate) async fn undo(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
     file_ops::sync_dir(io, dir).await
 }
 
-/// Completes a committed swap, and can be repeated. `others` are the base offsets of the replaced segments after the first.
+/// Completes a committed swap, and can be repeated. `others` are the base offsets of the replaced segments after the
+/// first.
 pub(crate) async fn finish(io: &Io, dir: &Path, base: i64, others: &[i64]) -> io::Result<()> {
     for &segment in [base].iter().chain(others) {
         file_ops::unlink(io, &names::index(dir, segment)).await?;

@@ -1,4 +1,5 @@
-//! Paces a compaction pass or a repair: it yields the disk and the CPU to clients, observes a rate limit, and ends at a shutdown.
+//! Paces a compaction pass or a repair: it yields the disk and the CPU to clients, observes a rate limit, and ends at a
+//! shutdown.
 
 use super::pass::CleanError;
 use crate::log::device::KeyMemoryTicket;
@@ -58,7 +59,8 @@ impl Throttle {
         Ok(())
     }
 
-    /// Waits until a read or write may start. Returns a permit to hold during it, and how many of `bytes` it should transfer.
+    /// Waits until a read or write may start. Returns a permit to hold during it, and how many of `bytes` it should
+    /// transfer.
     pub(crate) async fn acquire(
         &mut self,
         io: &Io,

@@ -5,10 +5,10 @@
 //! | `<to>/t-0.<id>-future/` is created, and filled while appends continue | Deletes it |
 //! | It is flushed, gets a *moved* marker, and is renamed to `<to>/t-0/` | Keeps `<from>/t-0/` as the log |
 //! | `<from>/t-0/` is renamed to `<from>/t-0.<id>-delete/` | Keeps `<to>/t-0/` as the log |
-//! | The marker is deleted | |
+//! | The marker is deleted | Has nothing to do |
 //!
-//! Nothing is appended from the moment that the last bytes are copied until the old directory is durably renamed. So while both
-//! directories have the log's name, they have the same records.
+//! Nothing is appended from the moment that the last bytes are copied until the old directory is durably renamed. So
+//! while both directories have the log's name, they have the same records.
 
 use crate::io::{Op, OpenMode};
 use crate::log::dirs::partition_dir;
@@ -109,7 +109,8 @@ fn whole_blocks(mut buf: Buf, len: usize) -> Slice {
     buf.freeze()
 }
 
-/// Completes the copy of a sealed segment, all of which `check` has verified: compares it with the original's index, and copies that.
+/// Completes the copy of a sealed segment, all of which `check` has verified: compares it with the original's index,
+/// and copies that.
 pub(super) async fn complete_segment(
     io: &Io,
     from: &Path,
@@ -224,8 +225,8 @@ pub(crate) enum SwitchError {
 impl SwitchJob {
     pub(super) async fn run(self, io: &Io) -> Result<(), SwitchError> {
         let SwitchJob { checkpoint, from, deleted, future_dir, to, spares } = self;
-        // This comes first, because checkpoints must be written in the order in which they were captured. Without it, recovery would
-        // take the copy for a log that another broker wrote.
+        // This comes first, because checkpoints must be written in the order in which they were captured. Without it,
+        // recovery would take the copy for a log that another broker wrote.
         checkpoint.run(io).await.map_err(undone)?;
         // An earlier move away from this log directory may have left a directory of that name.
         file_ops::remove_dir_all(io, &deleted).await.map_err(undone)?;

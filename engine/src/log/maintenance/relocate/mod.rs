@@ -1,7 +1,7 @@
 //! Moves logs between log directories while they are in use (AlterReplicaLogDirs, KIP-113).
 //!
-//! The copy is Kafka's *future log*. Segments are copied batch by batch, and each batch is verified. When at most one step's
-//! worth is left, appends pause until the rest is flushed and copied and the directories are renamed. That takes
+//! The copy is Kafka's *future log*. Segments are copied batch by batch, and each batch is verified. When at most one
+//! step's worth is left, appends pause until the rest is flushed and copied and the directories are renamed. That takes
 //! milliseconds, however large the log is.
 //!
 //! The [`Relocator`] holds a shard's moves, `relocation` is the state machine of one move, and `files` has its I/O.
@@ -49,8 +49,8 @@ pub struct FutureLog {
     pub end: i64,
 }
 
-/// Calling order: [`Relocator::request`]; then [`Relocator::poll`] whenever the log is processed, and [`Relocator::handle`]
-/// for each [`Step`]. An action names the method that continues the move.
+/// Calling order: [`Relocator::request`]; then [`Relocator::poll`] whenever the log is processed, and
+/// [`Relocator::handle`] for each [`Step`]. An action names the method that continues the move.
 pub(crate) struct Relocator {
     moves: BTreeMap<LogId, Relocation>,
     /// A shard takes one step at a time, whatever the number of its moves.

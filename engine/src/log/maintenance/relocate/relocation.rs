@@ -41,7 +41,8 @@ pub(super) struct Relocation {
     is_busy: bool,
     /// The move is cancelled, and this follows once the future log is discarded.
     cancelled: Option<AfterCancel>,
-    /// The log has changed in a copied range, or the future log is being discarded, so a cancellation cannot be taken back.
+    /// The log has changed in a copied range, or the future log is being discarded, so a cancellation cannot be taken
+    /// back.
     is_outdated: bool,
     /// The rate limit, or a resource shortage, delays the next step until then.
     paused_until: Mono,
@@ -350,8 +351,8 @@ impl Relocation {
         self.spawn(cx, log, async move { Step::Finalized(job.run(&io).await) });
     }
 
-    /// Whether the copy has the batch headers that the segment's in-memory index records. A segment with an index file was
-    /// checked when its copy was completed.
+    /// Whether the copy has the batch headers that the segment's in-memory index records. A segment with an index file
+    /// was checked when its copy was completed.
     fn matches_index(&self, segment: &Segment) -> bool {
         let SegmentIndexState::Memory(index) = &segment.index else { return true };
         let check = self.copies.get(&segment.base).and_then(|copy| copy.check.as_ref());

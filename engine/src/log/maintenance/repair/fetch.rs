@@ -1,10 +1,13 @@
-//! Decides whether a replica's batches are the ones that a hole has lost. The replica may be stale, with other records at these offsets.
+//! Decides whether a replica's batches are the ones that a hole has lost. The replica may be stale, with other records
+//! at these offsets.
 //!
-//! An offset and a leader epoch identify one record. So a batch is accepted for the first of these reasons that applies:
+//! An offset and a leader epoch identify one record. So a batch is accepted for the first of these reasons that
+//! applies:
 //!
 //! 1. The segment's index gives the same epoch for its offset.
-//! 2. The replica has a batch of the epoch that follows the hole, or this batch is one. Up to there, both logs are copies of that
-//!    epoch's leader. High watermarks would not show this: after an unclean election, replicas know different records as committed.
+//! 2. The replica has a batch of the epoch that follows the hole, or this batch is one. Up to there, both logs are
+//!    copies of that epoch's leader. High watermarks would not show this: after an unclean election, replicas know
+//!    different records as committed.
 //! 3. Provisionally: the rebuilt segment will be checked against the chained checksum of its headers.
 
 use super::survey::{Expected, Hole};

@@ -1,11 +1,12 @@
 //! Decides which transaction markers take the place of batches that are [given up](super::salvage).
 //!
-//! Without its marker, a transaction shares the outcome of its producer's next one, or blocks `read_committed` consumers forever.
+//! Without its marker, a transaction shares the outcome of its producer's next one, or blocks `read_committed`
+//! consumers forever.
 //!
-//! | a transaction that is open at the hole | gets a marker there |
+//! | A transaction that is open at the hole | The marker that it gets there |
 //! |---|---|
 //! | known to be aborted within the hole | ABORT, at the original offset |
-//! | known to be aborted later, or still open | no |
+//! | known to be aborted later, or still open | none |
 //! | known to be committed | COMMIT, unless one follows before its producer's next aborted or open transaction |
 //! | unknown | ABORT, unless the next marker is one, or its epoch shows that it ends this transaction (KIP-890) |
 
@@ -60,7 +61,8 @@ enum Likelihood {
     Unlikely,
 }
 
-/// The markers for one hole. Pass it the batches after the hole until it [is decided](LostMarkers::is_decided) or the log ends.
+/// The markers for one hole. Pass it the batches after the hole until it [is decided](LostMarkers::is_decided) or the
+/// log ends.
 #[derive(Debug)]
 pub(super) struct LostMarkers {
     offsets: Range<i64>,

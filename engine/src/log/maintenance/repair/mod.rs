@@ -6,8 +6,9 @@
 //!   temporary file    | copied | fetched | copied | ... | copied |     rebuild: writes and verifies the new file
 //! ```
 //!
-//! The damaged file is untouched until its replacement is complete and verified. The `repairer` decides when a segment is
-//! rebuilt, and installs the result. The set's caller fetches the batches from the other replicas, through the `exchange`.
+//! The damaged file is untouched until its replacement is complete and verified. The `repairer` decides when a segment
+//! is rebuilt, and installs the result. The set's caller fetches the batches from the other replicas, through the
+//! `exchange`.
 
 pub(crate) mod exchange;
 pub(crate) mod fetch;

@@ -339,7 +339,8 @@ impl TemporaryFiles<'_> {
 }
 
 impl Rebuilt {
-    /// Gives the files their names, newest first, so that a crash never leaves a new hole. Indexes are removed, not written.
+    /// Gives the files their names, newest first, so that a crash never leaves a new hole. Indexes are removed, not
+    /// written.
     pub(crate) async fn install(&mut self) -> io::Result<()> {
         let (io, dir) = (&self.io, &self.dir);
         while let Some(temporary) = self.temporary.last() {

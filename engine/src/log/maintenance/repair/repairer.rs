@@ -26,8 +26,8 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Calling order: [`Repairer::start`]; then [`Repairer::poll`] whenever the log has been processed, and the `handle_*` methods
-/// for the outcomes of its tasks, until [`Repairer::poll_event`] returns [`RepairEvent::Ended`].
+/// Calling order: [`Repairer::start`]; then [`Repairer::poll`] whenever the log has been processed, and the `handle_*`
+/// methods for the outcomes of its tasks, until [`Repairer::poll_event`] returns [`RepairEvent::Ended`].
 #[derive(Default)]
 pub(crate) struct Repairer {
     passes: BTreeMap<LogId, RepairPass>,
@@ -335,8 +335,9 @@ fn allows_repair(log: &Log) -> bool {
     log.status.is_online() || log.integrity.recovery_hints().is_some()
 }
 
-/// Prepares for files that differ from the originals. Recovery must expect gaps, and neither replay the journal into them nor
-/// check them against the old checkpoint. Compaction must visit them again, because superseded records may have come back.
+/// Prepares for files that differ from the originals. Recovery must expect gaps, and neither replay the journal into
+/// them nor check them against the old checkpoint. Compaction must visit them again, because superseded records may
+/// have come back.
 fn allow_gaps(cx: &Context<'_>, log: &mut Log, rebuilt: Rebuilt) {
     let checkpoint = &mut log.cleaner_checkpoint;
     for index in &rebuilt.indexes {

@@ -1,5 +1,5 @@
-//! Gives up the batches that no replica supplies, so that a damaged last copy can serve. Their offsets become gaps, as after
-//! compaction, apart from the [transaction markers](super::lost_markers) that are written in their place.
+//! Gives up the batches that no replica supplies, so that a damaged last copy can serve. Their offsets become gaps, as
+//! after compaction, apart from the [transaction markers](super::lost_markers) that are written in their place.
 
 use super::RepairError;
 use super::exchange::Exchange;
@@ -41,8 +41,8 @@ impl Salvage {
         self.accepted.as_ref().is_none_or(|ranges| ranges.iter().any(|it| it.start <= lost.start && lost.end <= it.end))
     }
 
-    /// The transactions that are open where the damaged segment begins. Finding them means reading the log up to there: the caller
-    /// knows nothing of a committed transaction whose producer has expired.
+    /// The transactions that are open where the damaged segment begins. Finding them means reading the log up to there:
+    /// the caller knows nothing of a committed transaction whose producer has expired.
     pub(super) async fn open_before(&self, window: &mut Window) -> Result<OpenTransactions, RepairError> {
         let mut open = OpenTransactions::default();
         let mut note = |batch: &BatchView<'_>| {
@@ -68,8 +68,8 @@ impl Salvage {
         let mut markers = LostMarkers::new(lost.clone(), if is_one_data_batch { &none } else { open }, &self.known);
 
         let mut supplied = iter_batches(supplied).map_while(Result::ok).peekable();
-        // The next batch's leader epoch may have begun anywhere in the hole. If it seemed to begin later than it did, a follower
-        // would keep a diverged tail.
+        // The next batch's leader epoch may have begun anywhere in the hole. If it seemed to begin later than it did, a
+        // follower would keep a diverged tail.
         let epoch_after = supplied.peek().map(BatchView::leader_epoch).or(hole.epoch_after);
         let epoch = epoch_after.max(hole.epoch_before).unwrap_or(0).max(0);
         _ = supplied.try_for_each(|batch| markers.note_later(&batch));
@@ -117,7 +117,8 @@ impl Salvage {
         Ok(())
     }
 
-    /// Calls `each` for the intact batches of these segments, from `position` in the first. The window ends up on the damaged segment again.
+    /// Calls `each` for the intact batches of these segments, from `position` in the first. The window ends up on the
+    /// damaged segment again.
     async fn visit(
         &self,
         window: &mut Window,
@@ -141,8 +142,8 @@ impl Salvage {
     }
 }
 
-/// The first batches of the hole that any replica has, and the offsets before them. A replica does not say where its own damage
-/// ends, so that is searched for: in doubling steps, then by bisection.
+/// The first batches of the hole that any replica has, and the offsets before them. A replica does not say where its
+/// own damage ends, so that is searched for: in doubling steps, then by bisection.
 pub(super) async fn fetch_next(
     exchange: &Exchange,
     request: &RepairFetch,

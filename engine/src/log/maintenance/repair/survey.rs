@@ -1,4 +1,5 @@
-//! Finds the holes in a damaged segment. Unlike recovery's scan, it continues past a destroyed header by searching for the next batch.
+//! Finds the holes in a damaged segment. Unlike recovery's scan, it continues past a destroyed header by searching for
+//! the next batch.
 
 use super::RepairError;
 use super::window::Window;
@@ -67,7 +68,8 @@ pub(crate) struct Survey {
     is_proven: bool,
 }
 
-/// A batch whose checksum matches. That does not cover its base offset and leader epoch, so the next batch may contradict it.
+/// A batch whose checksum matches. That does not cover its base offset and leader epoch, so the next batch may
+/// contradict it.
 struct Candidate {
     position: u64,
     size: usize,

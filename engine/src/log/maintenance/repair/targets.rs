@@ -105,8 +105,8 @@ fn first_epoch_from(log: &Log, at: usize) -> Option<i32> {
     })
 }
 
-/// Records the exact bounds of a segment's damage. Reads then reach the intact batches after a hole, which other replicas may
-/// need for their own repairs.
+/// Records the exact bounds of a segment's damage. Reads then reach the intact batches after a hole, which other
+/// replicas may need for their own repairs.
 pub(super) fn record_survey(log: &mut Log, survey: Survey) {
     let Some(at) = log.floor_segment(survey.index.base_offset) else { return };
     let is_read_only = log.integrity.is_damaged();
@@ -118,7 +118,8 @@ pub(super) fn record_survey(log: &mut Log, survey: Survey) {
     segment.damage.replace(survey.damage());
     segment.is_surveyed = !survey.holes.is_empty();
     if is_read_only && matches!(segment.index, SegmentIndexState::Memory(_)) {
-        // Other replicas verify these batches by this log's leader epochs, and recovery saw none past a destroyed header.
+        // Other replicas verify these batches by this log's leader epochs, and recovery saw none past a destroyed
+        // header.
         survey.index.epochs.iter().for_each(|&(epoch, offset)| log.epochs.insert(epoch, offset));
         segment.index = SegmentIndexState::Memory(Rc::new(survey.index));
     }

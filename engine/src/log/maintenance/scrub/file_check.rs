@@ -1,5 +1,5 @@
-//! Notices an active segment whose [file was lost](crate::log::write::lost_file), and rolls it, so that new records go to a
-//! file that recovery can find.
+//! Notices an active segment whose [file was lost](crate::log::write::lost_file), and rolls it, so that new records go
+//! to a file that recovery can find.
 //!
 //! Sealing the segment then restores its file, or reports it for repair. Reads and the scrubber check sealed segments.
 

@@ -7,7 +7,8 @@ use crate::log::state::{Log, Logs};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Calling order: [`ReadBacks::request`], and [`ReadBacks::handle_report`] for each report; [`ReadBacks::poll`] after either.
+/// Calling order: [`ReadBacks::request`], and [`ReadBacks::handle_report`] for each report; [`ReadBacks::poll`] after
+/// either.
 #[derive(Default)]
 pub(crate) struct ReadBacks {
     /// An interrupted read-back has no entry.

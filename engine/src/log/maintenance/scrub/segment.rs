@@ -87,8 +87,8 @@ impl Pace for ReadThrottle {
 }
 
 impl SegmentScrub {
-    /// Plans the scrub of the log's first segment that has bytes on disk and a base offset of at least `from`. The scrub from
-    /// offset 0 also covers the log's snapshots.
+    /// Plans the scrub of the log's first segment that has bytes on disk and a base offset of at least `from`. The
+    /// scrub from offset 0 also covers the log's snapshots.
     pub(super) fn plan(cx: &Context<'_>, log: &Log, from: i64) -> Option<SegmentScrub> {
         if !log.dir.exists || log.status.is_truncating() || log.status.is_switching() || log.status.is_deleting() {
             return None;

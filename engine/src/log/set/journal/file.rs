@@ -66,10 +66,11 @@ impl DirState {
 }
 
 impl LogSet {
-    /// Puts the next journal of the log directory `data` on another device, or with `None` into the directory itself. An existing
-    /// journal stays where it is until the shutdown. The setting applies to all shards.
+    /// Puts the next journal of the log directory `data` on another device, or with `None` into the directory itself.
+    /// An existing journal stays where it is until the shutdown. The setting applies to all shards.
     ///
-    /// The journal's path starts with `prefix`, an absolute path in an existing directory. No other journal may have that prefix.
+    /// The journal's path starts with `prefix`, an absolute path in an existing directory. No other journal may have
+    /// that prefix.
     pub fn place_journal(&self, data: &Path, prefix: Option<PathBuf>) {
         assert!(prefix.as_deref().is_none_or(Path::is_absolute), "a link must not depend on the working directory");
         let Some(dir) = self.dirs.find(data) else { return };
@@ -82,8 +83,8 @@ impl LogSet {
         dir.device.with(|state, _| state.journal.external_prefix.clone())
     }
 
-    /// Sets whether journals that are created from now on also record the creation of logs and segments. The setting applies to
-    /// all shards. Releases up to 0.3 refuse such a journal, which a clean shutdown removes.
+    /// Sets whether journals that are created from now on also record the creation of logs and segments. The setting
+    /// applies to all shards. Releases up to 0.3 refuse such a journal, which a clean shutdown removes.
     pub fn allow_journaled_creation(&self, is_allowed: bool) {
         self.dirs.iter().for_each(|dir| dir.device.with(|state, _| state.journal.allows_creations = is_allowed));
     }

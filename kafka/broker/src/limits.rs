@@ -72,8 +72,8 @@ pub(crate) const REPLAY_RETRY_MS: u64 = 1_000;
 /// How often it does. While one partition loads, ListGroups fails for the whole broker, so a bad sector must not be retried forever.
 pub(crate) const REPLAY_RETRIES_MAX: u32 = 300;
 
-/// Milliseconds after which a parked append is tried again, when no durable event came before.
-pub const PARKED_RETRY_MS: u64 = 2;
+/// Milliseconds after which an append that is blocked on memory is retried, unless a flush frees memory earlier.
+pub(crate) const BLOCKED_APPEND_RETRY_MS: u64 = 2;
 
 /// Least time that a produce waits for the disk, in milliseconds, whatever its timeout says: in Kafka an append with one replica
 /// waits for nothing, so that clients get away with a timeout shorter than a flush.

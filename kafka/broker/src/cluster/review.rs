@@ -1,5 +1,5 @@
-//! A look at a shard's unsettled partitions, now and then and when one asks for it: what the controller has to be told of ISRs,
-//! logs and directories, which replicas are copied anew, and the high watermarks for the next start.
+//! The review of a shard's partitions, which runs periodically and on demand, and skips the quiescent ones. It sends ISR changes,
+//! replica reports and directory assignments to the controller, finds the replicas to replace, and checkpoints the high watermarks.
 
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, Outcome};
@@ -93,9 +93,9 @@ impl Review {
         partitions.start_salvages(cx.image);
         let reports = partitions.replica_reports(cx.image, cluster);
         self.report(cx, reports, &me, timer.now_ms);
-        let care = partitions.replica_actions(cx.image, &cluster.directory_ids);
+        let actions = partitions.replica_actions(cx.image, &cluster.directory_ids);
         partitions.finish_review(cx.image, cluster);
-        (timer.now_ms >= self.assign_ms && cx.image.metadata_version() >= DIRECTORIES_SINCE).then_some(care)
+        (timer.now_ms >= self.assign_ms && cx.image.metadata_version() >= DIRECTORIES_SINCE).then_some(actions)
     }
 
     /// Reports that these replicas are in the log directory `id`.

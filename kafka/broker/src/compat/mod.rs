@@ -150,6 +150,10 @@ pub(crate) mod in_limits {
     /// The default of `producer.id.expiration.check.interval.ms`.
     #[deprecated(note = "use `BrokerSettings::producer_id_expiration_check_interval_ms`")]
     pub const PRODUCER_CHECK_INTERVAL_MS: u64 = 600_000;
+
+    /// Milliseconds after which an append that is blocked on memory is retried.
+    #[deprecated(note = "this interval is internal to the broker")]
+    pub const PARKED_RETRY_MS: u64 = crate::limits::BLOCKED_APPEND_RETRY_MS;
 }
 
 pub(crate) mod in_request {

@@ -45,7 +45,7 @@ pub use producers::{kafka_snapshot, snapshot, transactions};
 pub use stats::ReplicaState;
 
 use crate::io::{Now, ReadFault, ShardId};
-use crate::limits::PARKED_RETRY_MS;
+use crate::limits::BLOCKED_APPEND_RETRY_MS;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
@@ -247,7 +247,7 @@ impl<S: Storage> Partitions<S> {
         let expiration_ms = self.producer_expiration.next_check_ms(&self.settings);
         let eviction_ms = self.producer_memory.next_deadline().max(now.mono_ms);
         let due_ms = self.replays.retry_times().fold(expiration_ms.min(eviction_ms), u64::min);
-        if self.appends.has_blocked() { due_ms.min(now.mono_ms + PARKED_RETRY_MS) } else { due_ms }
+        if self.appends.has_blocked() { due_ms.min(now.mono_ms + BLOCKED_APPEND_RETRY_MS) } else { due_ms }
     }
 
     pub(crate) fn store(&self) -> &S {

@@ -60,8 +60,12 @@ impl Plan {
     /// The plan of a seed for three or five nodes.
     pub fn draw(seed: u64) -> Plan {
         let mut rng = stream(seed, "nodes");
-        let features = feature::draw_for_several_nodes(seed, &mut rng);
+        let mut features = feature::draw_for_several_nodes(seed, &mut rng);
         let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
+        // Only five nodes give a recovery a choice of survivors. Lower seeds are recorded as regression tests.
+        if nodes == 5 && seed >= 4_000_000 && stream(seed, "survivors").coin() {
+            features.insert(Feature::LostQuorum);
+        }
         let links = pick(
             &mut stream(seed, "links"),
             &[Links::Tcp, Links::Tcp, Links::Tcp, Links::Tcp, Links::Quic, Links::Changing],

@@ -8,7 +8,9 @@ use crate::checks::{Checked, ensure, key_of};
 use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, transactor};
 use crate::cluster::process::NEVER;
 use crate::faults::mistakes::{self, Mistake};
-use crate::faults::{clocks, disasters, growth, last_copy, metadata_loss, nemesis, sickness, single_node, slowness};
+use crate::faults::{
+    clocks, disasters, growth, last_copy, metadata_loss, nemesis, recovery, sickness, single_node, slowness,
+};
 use crate::node::{Backup, Node};
 use crate::plan::{Feature, Links};
 use crate::scene::Scene;
@@ -238,7 +240,7 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
         Feature::DamagedMetadata => metadata_loss::damage_log(me).await?,
         Feature::DamagedVoters => metadata_loss::damage_all_logs(me).await?,
         Feature::UnlinkedMetadata => metadata_loss::delete_while_running(me).await?,
-        Feature::LostQuorum => metadata_loss::lose_quorum(me).await?,
+        Feature::LostQuorum => recovery::lose_quorum(me).await?,
         Feature::WrongClock => clocks::set_one_wrong(me).await?,
         Feature::SlowFlushes | Feature::SlowDns => slowness::check_progress(me, fault).await?,
         _ => sickness::check_progress(me).await?,

@@ -1,5 +1,5 @@
-//! Faults that destroy copies of the metadata log: one node's, which it fetches again, or a majority's or all, which needs
-//! `ringlog cluster recover`. Committed metadata and records must survive each.
+//! Faults that destroy copies of the metadata log: one node's, which it fetches again, or all, which needs
+//! `ringlog cluster recover --merge`. Committed metadata and records must survive each. The loss of a majority is in `recovery`.
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
@@ -7,13 +7,10 @@ use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::cluster::process::DATA;
 use crate::faults::disasters::{blackout, placed_batches};
-use crate::scene::Scene;
 use engine::io::sim::{End, SimWorld};
 use engine::shard::Io;
-use node::cluster::lost_quorum::Survivor;
 use node::cluster::quorum_log::Merged;
 use node::metadata_log::FOLDER;
-use raft::{Endpoints, KRAFT_VERSIONS, ReplicaKey, Voter};
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Copy, Debug)]
@@ -138,117 +135,14 @@ fn batches(machine: &SimWorld) -> Checked<Vec<(PathBuf, u64, Vec<u8>)>> {
     Ok(found)
 }
 
-/// All machines lose power, and a majority of the voters come back with empty disks. Nothing happens if every such loss would take
-/// the last copy of a partition.
-pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
-    let (image, voters) = (me.scene.image(), 1..=me.scene.plan.voters as i32);
-    let keeps_all = |survivor: &i32| {
-        image.partitions().all(|partition| partition.replicas.iter().any(|id| id == survivor || !voters.contains(id)))
-    };
-    let candidates: Vec<i32> = voters.clone().filter(keeps_all).collect();
-    if candidates.is_empty() {
-        return Ok(());
-    }
-    let survivor = me.pick(&candidates);
-
-    // The survivor may have been down, if the brokers without a vote have everything.
-    let has_broker = |ids: &[i32]| ids.iter().any(|id| !voters.contains(id));
-    if image.partitions().all(|it| has_broker(&it.replicas)) && me.scene.plan.rng("stale survivor").below(4) > 0 {
-        leave_behind(me, survivor).await?;
-        me.sleep_about(3_000).await;
-        me.scene.count_fault("StaleSurvivor".to_owned());
-        let are_in_sync = |scene: &Scene| scene.image().partitions().all(|it| has_broker(&it.isr));
-        me.wait_for(PATIENCE_MS, "the brokers without a vote are not in sync", are_in_sync).await?;
-        await_metadata(me, survivor).await?;
-    }
-    recover_on(me, survivor).await
-}
-
 /// Cuts a node's power, and waits until the others have changed the metadata without it.
 pub(crate) async fn leave_behind(me: &Actor, id: i32) -> Checked {
     me.crash(id);
     me.wait_for(PATIENCE_MS, &format!("node {id} is not fenced"), |scene| !scene.image().is_alive(id)).await
 }
 
-/// Returns at a moment when all nodes but `absent` have the newest metadata.
-pub(crate) async fn await_metadata(me: &Actor, absent: i32) -> Checked {
-    me.wait_for(PATIENCE_MS, "the metadata does not reach all nodes", |scene| {
-        scene.ids().into_iter().all(|id| id == absent || scene.node(id).version() == scene.image().version())
-    })
-    .await
-}
-
-/// All machines lose power, and all other voters their disks. The operator recovers the quorum, and finishes the recovery.
-pub(crate) async fn recover_on(me: &mut Actor, survivor: i32) -> Checked {
-    blackout(me).await?;
-    tracing::info!("of the voters, only node {survivor} keeps its disk");
-    for id in (1..=me.scene.plan.voters as i32).filter(|id| *id != survivor) {
-        let mut node = me.scene.node(id);
-        node.wipe();
-        // A real node learns this when it joins.
-        node.cluster_settings()?.voters_are_in_log = true;
-    }
-
-    // The operator repeats the command until it reports success. From then on a power cut must not undo it.
-    let machine = me.scene.node(survivor).machine.clone();
-    loop {
-        machine.end_after(1 + me.rng.below(50), me.pick(&[End::Kill, End::PowerCut]));
-        let has_succeeded = recover(me, survivor).await?;
-        let outcome = if has_succeeded { "RecoverSucceeded" } else { "RecoverInterrupted" };
-        tracing::info!("{outcome}");
-        me.scene.count_fault(outcome.to_owned());
-        if has_succeeded {
-            break;
-        }
-    }
-    machine.end_not();
-    machine.crash();
-
-    me.start_within(me.scene.ids(), 3_000);
-    // Meanwhile the survivor may be replacing its log.
-    if me.scene.plan.nodes > me.scene.plan.voters {
-        interrupt(me, &machine, 10).await;
-    }
-    await_registrations(me).await?;
-    finish(me).await
-}
-
-/// The request of `ringlog cluster recover --finish`.
-async fn finish(me: &mut Actor) -> Checked {
-    const BROKER: i8 = 4;
-    const DELETE: i8 = 1;
-    let mut request = requests::set_configs(BROKER, "", &[(broker::internal::RECOVERY_KEY, "")]);
-    request.resources[0].configs[0].config_operation = DELETE;
-
-    ensure!(me.scene.image().is_recovering(), "retention is not suspended");
-    let deadline = me.now().plus_millis(PATIENCE_MS);
-    while me.scene.image().is_recovering() {
-        ensure!(me.now() < deadline, "stuck: the recovery cannot be finished");
-        let to = me.any_node();
-        me.ask(to, 1, &request).await?;
-        me.sleep(200).await;
-    }
-    Ok(())
-}
-
-/// Runs the core of `ringlog cluster recover` on a stopped node; false if its process was ended meanwhile.
-async fn recover(me: &Actor, id: i32) -> Checked<bool> {
-    let (machine, voter) = {
-        let mut node = me.scene.node(id);
-        let key = ReplicaKey { id, directory_id: node.directories[0] };
-        let cluster = node.cluster_settings()?;
-        let at = &cluster.voters[&id];
-        let endpoints = Endpoints::new([(cluster.controller_listener_name.as_str(), at.host.as_str(), at.port)])?;
-        (node.machine.clone(), Voter { key, endpoints, kraft_versions: KRAFT_VERSIONS })
-    };
-
-    let lost: Vec<i32> = (1..=me.scene.plan.voters as i32).filter(|other| *other != id).collect();
-    let command = async move |io: Io| Survivor::read(&io, Path::new(DATA[0])).await?.force(&io, voter, &lost).await;
-    run_command(me, &machine, command).await
-}
-
 /// Runs a command as a process of a machine whose node is stopped; false if that was ended meanwhile.
-async fn run_command(
+pub(super) async fn run_command(
     me: &Actor,
     machine: &SimWorld,
     command: impl AsyncFnOnce(Io) -> std::io::Result<()> + 'static,
@@ -309,7 +203,7 @@ fn pick_voters(me: &mut Actor, count: usize, except: i32) -> Vec<i32> {
     (0..count).map(|_| me.take_any(&mut voters)).collect()
 }
 
-async fn await_registrations(me: &Actor) -> Checked {
+pub(super) async fn await_registrations(me: &Actor) -> Checked {
     me.until(PATIENCE_MS, |scene| {
         let waiting = scene.ids().into_iter().find(|id| scene.node(*id).image().is_none());
         ensure!(waiting.is_none(), "node {waiting:?} does not register");

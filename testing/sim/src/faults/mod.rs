@@ -8,6 +8,7 @@ pub(crate) mod last_copy;
 pub(crate) mod metadata_loss;
 pub(crate) mod mistakes;
 pub(crate) mod nemesis;
+pub(crate) mod recovery;
 pub(crate) mod sickness;
 pub(crate) mod single_node;
 pub(crate) mod slowness;

@@ -5,7 +5,7 @@
 use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
-use crate::scenarios::{careless, directories, groups, recovery, restore, retention, transactions};
+use crate::scenarios::{directories, groups, recovery, restore, retention, transactions};
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
@@ -145,7 +145,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("quorum: apply records that were cut", &[TopicChanges, Elections, Partitions]),
         ("quorum: forget what a damaged log had acknowledged", &[DamagedMetadata]),
         ("quorum: ignore what other nodes know to be committed", &[Yesterday]),
-        ("partition: doubt every unknown producer", &[]),
+        ("partition: doubt every unknown producer", &[Careless]),
         ("quorum: overlook deleted files", &[UnlinkedMetadata]),
         ("recover: report success before the flush", &[LostQuorum]),
         ("recover: overlook newer metadata", &[LostQuorum]),
@@ -212,7 +212,6 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (directories::duplicate_does_not_take_over, &["controller: forget a duplicate when the broker stops"]),
     (directories::old_copy_of_one_disk_does_not_lead, &["controller: overlook the generation of a directory"]),
     (directories::restored_voter_elects_no_stale_controller, &["quorum: ignore what other nodes know to be committed"]),
-    (careless::forgotten_producer_loses_nothing, &["partition: doubt every unknown producer"]),
     (transactions::marker_overtakes_a_verification, &["partition: believe a coordinator after a marker"]),
     (transactions::deposed_coordinator_fences_no_producer, &["coordinator: refuse from memory"]),
     (

@@ -37,6 +37,9 @@ pub(crate) fn spawn(me: &mut Actor) {
     if plan.has(Feature::Tails) {
         Actor::spawn(scene, "the hasty producer", |me| producer::plain(me, &[1]));
     }
+    if plan.has(Feature::Careless) {
+        Actor::spawn(scene, "the careless producer", producer::careless::produce);
+    }
     if plan.has(Feature::Consumers) || !plan.is_single() {
         (0..(plan.clients / 4).max(1)).for_each(|n| Actor::spawn(scene, &format!("consumer {n}"), consumer::roam));
     }

@@ -1,5 +1,7 @@
 //! Producers with up to five batches in flight: idempotent ones that retry, and plain ones that send each batch once.
 
+pub(crate) mod careless;
+
 use super::legacy;
 use crate::actor::Actor;
 use crate::checks::{BatchKey, Checked, RecordId, Violation, ensure};
@@ -41,17 +43,24 @@ struct Batch {
 pub(crate) async fn idempotent(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(50).await;
-        let (to, request) = (me.any_node(), InitProducerIdRequest { transactional_id: None, ..Default::default() });
-        let Some(answer) = me.ask(to, 4, &request).await? else { continue };
-        let response = answer.read();
-        if me.succeeded(response.error_code)? {
-            let id = response.producer_id;
-            ensure!(me.scene.truth.borrow_mut().producer_ids.insert(id), Violation::ProducerIdTwice(id));
-            Session { producer_id: Some(id), ..Session::draw(&mut me) }.write_with_retries(&mut me).await?;
-            me.hang_up();
-        }
+        let Some(id) = init_producer_id(&mut me).await? else { continue };
+        Session { producer_id: Some(id), ..Session::draw(&mut me) }.write_with_retries(&mut me).await?;
+        me.hang_up();
     }
     Ok(())
+}
+
+/// Requests a producer id from any node. No id is given out twice.
+async fn init_producer_id(me: &mut Actor) -> Checked<Option<i64>> {
+    let (to, request) = (me.any_node(), InitProducerIdRequest { transactional_id: None, ..Default::default() });
+    let Some(answer) = me.ask(to, 4, &request).await? else { return Ok(None) };
+    let response = answer.read();
+    if !me.succeeded(response.error_code)? {
+        return Ok(None);
+    }
+    let id = response.producer_id;
+    ensure!(me.scene.truth.borrow_mut().producer_ids.insert(id), Violation::ProducerIdTwice(id));
+    Ok(Some(id))
 }
 
 /// Stays with a leader for as long as that takes its records.

@@ -36,6 +36,8 @@ pub enum Feature {
     Operator,
     /// The cluster begins as a single node.
     Growth,
+    /// A producer that reuses its sequences after any error, as KafkaJS does.
+    Careless,
     /// Topics with a weaker durability than `fsync`.
     WeakDurability,
     /// Some or all client connections are QUIC streams.
@@ -144,7 +146,7 @@ pub enum Feature {
     DamagedVoters,
     /// Files of the metadata log are deleted under all running nodes, which later lose power.
     UnlinkedMetadata,
-    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on a survivor, which may have been down.
+    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on any survivor, which may have been down.
     LostQuorum,
     /// Every flush on every node is slow. No node may be fenced, and a killed controller must be replaced.
     SlowFlushes,
@@ -202,7 +204,7 @@ impl Feature {
             WeakDurability | Quic | BadDatagrams | AddressChanges | PacketLoss | DiskDamage | Hands | StuckDisk => {
                 nodes == 1
             }
-            Growth | Balancer | Reassignments | Throttles | MinIsr | Relay | OneWay => nodes > 1,
+            Growth | Careless | Balancer | Reassignments | Throttles | MinIsr | Relay | OneWay => nodes > 1,
             _ => self < Yesterday || nodes > 1,
         }
     }
@@ -252,6 +254,7 @@ pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Featu
         ShareGroups => has_share_groups(seed),
         WrongClock => seed >= 4_000_000 && has_own_draw(seed, "wrong clock", 15),
         Growth => seed >= 4_000_000 && has_own_draw(seed, "growth", 10),
+        Careless => seed >= 4_000_000 && has_own_draw(seed, "careless", 50),
         Rules => stream(seed, "rules").below(3) == 0,
         Groups | Migration => has_own_draw(seed, &format!("{it:?}"), 55),
         it if !(Tails..=Yesterday).contains(&it) => has_own_draw(seed, &format!("{it:?}"), 15),

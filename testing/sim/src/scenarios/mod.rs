@@ -2,7 +2,6 @@
 
 #[cfg(test)]
 mod balancing;
-pub(crate) mod careless;
 pub(crate) mod directories;
 pub(crate) mod groups;
 #[cfg(test)]

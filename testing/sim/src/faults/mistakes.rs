@@ -179,7 +179,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
         quorums.any(|it| it.missing_end().unwrap_or(it.log_end()).offset >= committed)
     };
     let missing = "a stale voter does not learn what is committed";
-    me.wait_for(PATIENCE_MS, missing, |scene| stale.iter().all(|id| has_heard(scene, *id))).await?;
+    let learned = me.wait_for(PATIENCE_MS, missing, |scene| stale.iter().all(|id| has_heard(scene, *id))).await;
     me.start(&[victim]);
     let end = me.now().plus_millis(UNNOTICED_MS);
     while has_broker && me.now() < end {
@@ -190,6 +190,8 @@ async fn restore_voter(me: &mut Actor) -> Checked {
         ensure!(leader.is_none(), "hidden: node {leader:?} is elected without the metadata up to offset {committed}");
         me.sleep(50).await;
     }
+    // A wrong election is the more telling violation, so it is reported first.
+    learned?;
     me.start(&intact);
     me.wait_for(PATIENCE_MS, "no voter registers again", |scene| scene.image().version() > committed).await?;
     me.until(PATIENCE_MS, Scene::check_whole).await

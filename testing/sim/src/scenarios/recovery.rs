@@ -34,6 +34,7 @@ fn check(survivor: i32, lost: &'static [i32]) -> Checked {
         await_metadata(&me, survivor).await?;
         recover_on(&mut me, survivor, lost).await?;
         me.until(PATIENCE_MS, Scene::check_whole).await?;
+        ensure!(me.scene.image().topic("t0").is_some(), "lost: the recovered metadata lacks the topic");
         for id in REPLICAS {
             let end = replica(&me.scene, id).map(|it| it.offsets.end);
             ensure!(end == Some(RECORDS), "the replica on node {id} ends at {end:?}");

@@ -88,7 +88,9 @@ pub(super) async fn verify(me: &mut Actor, to: i32) -> Checked<bool> {
         let own = result.configs.iter().filter(|it| it.config_source == source);
         let mut values =
             Values::from_iter(own.map(|it| (it.name.to_string(), it.value.as_deref().unwrap_or_default().to_owned())));
+        // The controller sets these.
         values.remove(broker::internal::RECOVERY_KEY);
+        values.remove(protocol::duplicate::KEY);
         // `operator` and `balancing` alter these concurrently.
         values.retain(|key, _| !["replica", "balancer.", "maintenance."].iter().any(|part| key.contains(part)));
         with_config(me, &(kind, name.to_owned()), |config| config.described(name, values))?;

@@ -79,6 +79,20 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--nodes", "--seed", "2000212"],
     // A metadata segment is deleted while it is being opened.
     &["--nodes", "--seed", "2002028"],
+    // A journal fails while fenced logs on several shards have records in it.
+    &[
+        "--nodes",
+        "--seed",
+        "4320055",
+        "--seconds",
+        "5",
+        "--clients",
+        "1",
+        "--links",
+        "tcp",
+        "--only",
+        "careless,yesterday,power-cut,disk-errors,reassignments,throttles,transactions,balancer,share-groups",
+    ],
 ];
 
 const RUN_RELEASE: &[&str] = &["run", "--quiet", "--release", "-p", "sim", "--"];

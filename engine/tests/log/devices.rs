@@ -3,7 +3,7 @@
 use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, UID, block_on, has_journal, world};
 use engine::internal::{CommitPolicy, Devices, accept_journal_loss};
-use engine::io::sim::{OpKind, SimWorld};
+use engine::io::sim::{Chance, OpKind, SimWorld};
 use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, LogName};
 use engine::shard::Io;
 use std::path::Path;
@@ -242,6 +242,21 @@ fn a_failed_block_loses_no_shard_s_batches() {
     process.until("the journal's removal", |process| !has_journal(&process.world));
     process.write_all(100);
     process.check_after_crash();
+}
+
+#[test]
+fn shards_with_fenced_logs_in_a_failed_journal_stop_waking_each_other() {
+    let mut process = Process::warmed_up(2, 32);
+    process.world.faults(|faults| faults.set_odds(Chance::WriteError, 1_000_000));
+    (0..32).for_each(|partition| process.append(partition, 100));
+    let fenced = |rig: &mut Rig| rig.events.iter().filter(|it| matches!(it, LogEvent::Fenced { .. })).count() as u64;
+    process.until("all logs are fenced", |process| process.sum(fenced) >= 32);
+    (0..100).for_each(|_| process.shards.iter_mut().for_each(Rig::turn));
+
+    process.shards[0].turn();
+    let deadline = process.shards[0].set().next_deadline();
+    process.shards[1].turn();
+    assert_eq!(process.shards[0].set().next_deadline(), deadline, "the second shard has woken the first");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::log::config::LogId;
 use crate::log::format::journal::block::{Creation, RecordHeader, RecordKind};
 use crate::log::state::Log;
 use crate::log::write::journal::{Completion, Phase, Pin, PinSummary, Pins, RecordGroup, RecordTag, Status};
-use crate::log::write::writer::CreationState;
+use crate::log::write::writer::{CreationState, SegmentWriter};
 use crate::time::Mono;
 use file::JournalFile;
 use std::collections::VecDeque;
@@ -221,7 +221,12 @@ impl LogSet {
             }
         };
         for id in Vec::from_iter(journal.pins.older_than(flush_below)) {
-            self.request_flush(id);
+            // A failed journal reaches this loop on every status update. A redundant request would wake the other shards, and their
+            // requests would wake this one again.
+            let needs_request = |log: &Log| log.writers.iter().any(SegmentWriter::needs_flush_request);
+            if status.phase == Phase::Open || self.logs.get_any(id).is_some_and(needs_request) {
+                self.request_flush(id);
+            }
         }
     }
 

@@ -53,6 +53,11 @@ impl SegmentWriter {
         (self.direct_upto, self.flush_upto) = (self.direct_upto.max(end), self.flush_upto.max(end));
     }
 
+    /// Whether [`SegmentWriter::flush_journaled`] would request anything that is not requested yet.
+    pub(crate) fn needs_flush_request(&self) -> bool {
+        self.direct_upto.min(self.flush_upto) < self.journaled_end()
+    }
+
     pub(crate) fn is_writing_back(&self) -> bool {
         self.written < self.write_back_upto || self.is_flush_requested()
     }

@@ -1,8 +1,8 @@
-//! Why bytes are not a message, and why a message cannot be bytes. Error codes on the wire are in `error_code`.
+//! Decoding and encoding errors. Kafka's error codes are in `error_code`.
 
 use crate::version::VersionRange;
 
-/// Why bytes were refused. `at` is the position in the frame, in bytes, where the refused item begins.
+/// Why decoding failed. `at` is the byte position in the frame at which the invalid item begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The frame ends before the item does.
@@ -27,7 +27,7 @@ pub enum DecodeError {
         /// Bytes that remain.
         left: usize,
     },
-    /// The memory for the items exceeds what the frame's size justifies.
+    /// The items would exceed the frame's memory budget.
     #[error("at byte {at}: {wanted} bytes of memory wanted, {left} left of the frame's budget")]
     Budget {
         /// Position in the frame.
@@ -99,7 +99,8 @@ pub enum DecodeError {
     },
 }
 
-/// Why a message has no bytes in the version asked for: always a mistake of the caller, never of the peer.
+/// Why a message cannot be encoded in the requested version. This is always a bug in the caller, never the peer's
+/// fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// A version of the message that this crate does not know.
@@ -110,7 +111,7 @@ pub enum EncodeError {
         /// What is known.
         known: VersionRange,
     },
-    /// A field holds a value that matters, and the version has no place for it.
+    /// A field that may not be ignored is set, and the version does not have it.
     #[error("field {field} is set, and version {version} does not have it")]
     FieldNotInVersion {
         /// Kafka's name of the field.
@@ -126,12 +127,12 @@ pub enum EncodeError {
         /// The version asked for.
         version: i16,
     },
-    /// A string, byte field, record set or array longer than its length field can say.
+    /// A string, byte field, record set or array is too long for its length field.
     #[error("{len} bytes or items, {max} fit")]
     TooLong {
         /// Length of the value.
         len: usize,
-        /// What fits.
+        /// The maximum length.
         max: usize,
     },
 }

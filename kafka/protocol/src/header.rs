@@ -1,8 +1,8 @@
-//! Headers of requests and responses, and which of their versions an API version has.
+//! Request and response headers, and the header version that each API version uses.
 //!
-//! The rules (KIP-482, KIP-511) differ from the bodies' in two places: the client id keeps its classic length in flexible
-//! headers, and the answer to ApiVersions never has a flexible header, because a client that guessed a version too high
-//! must still read it.
+//! Headers differ from bodies in two ways (KIP-482, KIP-511). The client id keeps its non-compact length in flexible
+//! headers. The ApiVersions response never has a flexible header, because a client that sent an unsupported version
+//! must still be able to read it.
 
 use crate::error::{DecodeError, EncodeError};
 use crate::messages::header;
@@ -19,20 +19,20 @@ use crate::writer::Writer;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader<'a> {
-    /// The API, as the number that came: it may be one we do not serve.
+    /// The API key as received, which may be unsupported.
     pub api_key: i16,
     /// Version of the body; decides the header's own version.
     pub api_version: i16,
-    /// Comes back in the response.
+    /// Echoed in the response.
     pub correlation_id: i32,
-    /// What the client calls itself, for logs and quotas.
+    /// The client's `client.id`, for logs and quotas.
     pub client_id: Option<Str<'a>>,
 }
 
 impl<'a> RequestHeader<'a> {
     /// Reads a header, whose version follows from its first four bytes.
     ///
-    /// An unknown key is [`DecodeError::ApiKey`]: nobody can say where its header ends. An unknown version of a known
+    /// An unknown key is [`DecodeError::ApiKey`], because its header version is unknown. An unknown version of a known
     /// key is not an error here.
     pub fn decode(r: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let key = ApiKey::try_from(r.peek_i16(0)?)?;
@@ -59,21 +59,21 @@ impl<'a> RequestHeader<'a> {
     }
 }
 
-/// The header of a response: v0 is the correlation id, v1 has tagged fields behind it.
+/// The header of a response: v0 is the correlation id, and v1 adds tagged fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// The request's.
+    /// The correlation id of the request.
     pub correlation_id: i32,
 }
 
 impl ResponseHeader {
-    /// Appends the header of an answer to `api_version` of `key`.
+    /// Appends the header of a response to `api_version` of `key`.
     pub fn encode(&self, w: &mut Writer, key: ApiKey, api_version: i16) -> Result<(), EncodeError> {
         let wire = header::ResponseHeader { correlation_id: self.correlation_id };
         wire.encode(w, key.response_header_version(api_version))
     }
 
-    /// Reads the header of an answer to `api_version` of `key`.
+    /// Reads the header of a response to `api_version` of `key`.
     pub fn decode(r: &mut Reader<'_>, key: ApiKey, api_version: i16) -> Result<Self, DecodeError> {
         let wire = header::ResponseHeader::decode(r, key.response_header_version(api_version))?;
         Ok(Self { correlation_id: wire.correlation_id })
@@ -158,7 +158,7 @@ mod tests {
         let table = [
             (ApiKey::Produce, 8, 1, 0),
             (ApiKey::Produce, 9, 2, 1),
-            // The answer to ApiVersions is readable whatever version the client guessed.
+            // The ApiVersions response must be readable whatever version the client sent.
             (ApiKey::ApiVersions, 2, 1, 0),
             (ApiKey::ApiVersions, 3, 2, 0),
             (ApiKey::ApiVersions, 99, 2, 0),

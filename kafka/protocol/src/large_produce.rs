@@ -1,5 +1,5 @@
-//! A look at the front of a large Produce request that is still arriving: where its one record set will lie. What does not
-//! look exactly like that is left to the ordinary decoder; errors are its to report.
+//! Locates the record set in the first bytes of a large Produce request, so that the rest can be received directly into
+//! log memory. Any other request, including a malformed one, is left to the regular decoder.
 
 use crate::flat_produce::TOPIC_IDS_SINCE;
 use crate::header::RequestHeader;
@@ -9,7 +9,8 @@ use crate::types::Str;
 use crate::uuid::Uuid;
 use std::ops::Range;
 
-/// Most bytes behind the record set: tagged fields of partition, topic and request, of which Kafka has none.
+/// The most bytes allowed after the record set. They hold the tagged fields of the partition, topic and request, and
+/// Kafka defines none.
 const REST_MAX: usize = 64;
 
 /// The topic of a [`LargeProduce`].
@@ -33,21 +34,21 @@ pub struct LargeProduce<'a> {
     pub topic: TopicRef<'a>,
     /// Partition index.
     pub partition: i32,
-    /// Where the length of the record set is encoded, in bytes of the frame.
+    /// The position in the frame of the record set's length field.
     pub length_at: usize,
-    /// Where the record set lies, in bytes of the frame.
+    /// The byte range of the record set in the frame.
     pub records: Range<usize>,
     is_flexible: bool,
 }
 
 impl<'a> LargeProduce<'a> {
-    /// Reads `front`, the first bytes of a frame of `frame_len` bytes, at least up to where the record set begins. None
-    /// for any other request, and for one that does not end shortly behind its record set.
+    /// Parses `front`, the first bytes of a frame of `frame_len` bytes, which must reach the start of the record set.
+    /// Returns `None` for any other kind of request, or if too many bytes follow the record set.
     pub fn peek(front: &'a [u8], frame_len: usize) -> Option<LargeProduce<'a>> {
         let mut reader = Reader::new(front);
         let header = RequestHeader::decode(&mut reader).ok()?;
         let version = header.api_version;
-        // Older versions carry message sets, which are converted and never taken over where they lie.
+        // Older versions carry legacy message sets, which need conversion and so cannot be appended in place.
         if header.api_key != ApiKey::Produce as i16 || !supported(ApiKey::Produce)?.contains(version) {
             return None;
         }
@@ -73,8 +74,8 @@ impl<'a> LargeProduce<'a> {
         (rest <= REST_MAX).then_some(LargeProduce { topic, partition, length_at, records, is_flexible })
     }
 
-    /// The request with an empty record set; the records travel apart. `front` is what was peeked into, `rest` what
-    /// follows the records.
+    /// Rebuilds the request with an empty record set, because the records are in a separate buffer. `front` is the
+    /// input of `peek`, and `rest` is the bytes after the records.
     pub fn without_records(&self, front: &[u8], rest: &[u8]) -> Vec<u8> {
         // A compact length is one more than the length.
         let empty: &[u8] = if self.is_flexible { &[1] } else { &[0; 4] };
@@ -142,7 +143,7 @@ mod tests {
         }
     }
 
-    /// Versions that carry message sets are for the ordinary way; theirs are not batches that a log could take over.
+    /// Versions with legacy message sets use the regular decoder, because their records cannot be appended in place.
     #[test]
     fn versions_before_record_batches_are_left_alone() {
         for version in 0..3 {

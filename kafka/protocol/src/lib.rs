@@ -1,7 +1,7 @@
 //! Kafka's wire format: messages, headers, error codes. Record batches and compression are re-exported from `records`.
 //!
-//! Pure: no clock, no I/O, no unsafe. What a request *means* is the broker's business; which of the versions in
-//! [`VERSIONS`] are advertised is the broker's choice.
+//! Pure: no clock, no I/O, no unsafe. The broker handles requests, and chooses which of the versions in [`VERSIONS`] to
+//! advertise.
 //!
 //! ```text
 //! frame ─► Reader ─► RequestHeader ─► messages::ProduceRequest ─► Records::Bytes ─► batch

@@ -1,6 +1,6 @@
-//! Every bound of decoding, beside the reason that it is enough.
+//! The limits on decoding, each with its rationale.
 //!
-//! Bounds of record batches and decompression stand with their modules.
+//! The limits on record batches and decompression are in the `records` crate.
 
 /// Bytes of memory that decoding may allocate for each byte that arrived.
 ///
@@ -11,8 +11,8 @@ pub const BUDGET_PER_BYTE: usize = 16;
 /// Memory that any frame may use, however short it is, so that small requests with large structs always decode.
 pub const BUDGET_FLOOR: usize = 64 * 1024;
 
-/// Items in all lists of a client's request. Serving a topic or partition takes hundreds of bytes, whatever it took on the wire.
-/// Lists of single bytes do not count.
+/// The most items in all arrays of a client's request. Handling a topic or partition takes hundreds of bytes of memory,
+/// however small its encoding. Arrays of single bytes do not count.
 pub const REQUEST_ITEMS_MAX: usize = 250_000;
 
 /// Longest encoding of an unsigned 32-bit varint: five groups of seven bits.

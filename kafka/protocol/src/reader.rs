@@ -1,6 +1,6 @@
 //! A cursor over the bytes of one frame: bounded, borrowing, never panicking.
 //!
-//! What the bytes mean is in `messages`; the bounds themselves are in `limits`.
+//! Message layouts are in `messages`, and the limits are in `limits`.
 
 use std::borrow::Cow;
 
@@ -11,8 +11,8 @@ use crate::uuid::Uuid;
 
 /// Reads a frame from front to back.
 ///
-/// Every count is held against the bytes that remain, and the memory of every list is charged to a budget that the
-/// frame's size sets, before it is allocated.
+/// Before an array is allocated, its count is checked against the remaining bytes, and its memory is charged to a
+/// budget that is proportional to the frame's size.
 #[derive(Debug)]
 pub struct Reader<'a> {
     /// The frame up to the current limit: its end, or the end of the tagged field being read.
@@ -26,7 +26,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the first byte of `frame` (the bytes behind the four of its length).
+    /// A reader at the first byte of `frame`, which excludes the four-byte length prefix.
     #[must_use]
     #[inline]
     pub fn new(frame: &'a [u8]) -> Self {
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
         Self { items_left: limits::REQUEST_ITEMS_MAX.cast_signed(), ..Self::new(frame) }
     }
 
-    /// Whether decoding has failed for that limit.
+    /// Whether decoding failed because the request exceeded the item limit.
     #[must_use]
     pub fn has_too_many_items(&self) -> bool {
         self.items_left < 0
@@ -140,7 +140,7 @@ impl<'a> Reader<'a> {
         Ok(f64::from_be_bytes(self.array_of()?))
     }
 
-    /// Sixteen bytes of id.
+    /// A 16-byte UUID.
     #[inline]
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         Ok(Uuid(self.array_of()?))
@@ -170,7 +170,8 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Varint { at })
     }
 
-    /// A length or count: `None` for null. Flexible versions send it plus one as a varint, classic ones as it is.
+    /// A length or count, or `None` for null. Flexible versions encode the length plus one as a varint, and others a
+    /// fixed-width integer.
     #[inline(always)]
     fn length(&mut self, flexible: bool, classic: impl Fn(&mut Self) -> Result<i32, DecodeError>) -> LengthResult {
         let at = self.position;
@@ -277,7 +278,7 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    /// Holds `count` items against the bytes that remain and takes their memory from the budget.
+    /// Checks that `count` items fit in the remaining bytes, and charges their memory to the budget.
     #[inline]
     fn charge(&mut self, at: usize, count: usize, item_bytes: usize, item_size: usize) -> Result<(), DecodeError> {
         debug_assert!(item_bytes > 0, "an item of no bytes would make every count fit");
@@ -310,7 +311,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The presence of a nullable struct in a tagged field, where Kafka counts in varints: 0 is null, 1 that it follows.
+    /// The presence marker of a nullable struct in a tagged field. Kafka encodes it as a varint: 0 for null, 1 for
+    /// present.
     #[inline]
     pub fn present_in_tag(&mut self) -> Result<bool, DecodeError> {
         let at = self.position;
@@ -321,8 +323,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The tagged fields at the end of a flexible struct (KIP-482). `read` takes those it knows and says so; others
-    /// are stepped over.
+    /// Reads the tagged fields at the end of a flexible struct (KIP-482). `read` decodes a known tag and returns true.
+    /// Unknown tags are skipped.
     #[inline]
     pub fn tags(
         &mut self,
@@ -354,7 +356,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// The tagged fields of a struct that knows none.
+    /// Skips the tagged fields of a struct that defines none.
     #[inline]
     pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
         self.tags(|_, _| Ok(false))

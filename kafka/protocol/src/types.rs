@@ -1,4 +1,4 @@
-//! What fields of messages are made of, besides integers and ids.
+//! The string, bytes and record set types of message fields.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -18,11 +18,11 @@ pub enum Records<'a> {
     Null,
     /// Record batches, in place.
     Bytes(&'a [u8]),
-    /// Record batches that the caller sends from where they lie; encoding only.
+    /// A placeholder for record batches that the caller sends from its own buffers. For encoding only.
     External {
-        /// The caller's name for the bytes; comes back in [`Piece::External`].
+        /// The caller's identifier for the bytes, returned in [`Piece::External`].
         tag: u32,
-        /// How many bytes they are.
+        /// Their length.
         len: u32,
     },
 }
@@ -34,7 +34,7 @@ impl Default for Records<'_> {
 }
 
 impl<'a> Records<'a> {
-    /// Bytes on the wire, length field aside.
+    /// The size on the wire, excluding the length field.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -50,7 +50,7 @@ impl<'a> Records<'a> {
         self.len() == 0
     }
 
-    /// The bytes, where this value has them.
+    /// The record bytes, if this value holds them.
     #[must_use]
     pub fn bytes(&self) -> Option<&'a [u8]> {
         match self {
@@ -59,7 +59,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Where in `frame` the bytes lie; `None` unless they were decoded from that very frame.
+    /// The byte range of the records in `frame`, or `None` unless they were decoded from that frame.
     ///
     /// ```
     /// # use protocol::Records;

@@ -38,7 +38,7 @@ impl fmt::Display for VersionRange {
     }
 }
 
-/// One row of the table that a stock Kafka 4.3.1 broker answers to ApiVersions.
+/// One entry of the ApiVersions response of a stock Kafka 4.3.1 broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApiVersionRow {
     /// The API.

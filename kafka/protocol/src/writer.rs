@@ -1,7 +1,7 @@
-//! Messages to bytes: a scatter list, so that record batches are sent from where they lie.
+//! Encodes messages as a scatter list, so that record batches are sent without being copied.
 //!
-//! Every message is written twice over the same code: once into a [`Measure`], which finds its mistakes and its size,
-//! and then into the [`Writer`], which reserves once. A message that fails leaves the writer as it was.
+//! Every message is encoded in two passes of the same code. The first, into a [`Measure`], validates it and computes
+//! its size. The second, into the [`Writer`], reserves memory once. An invalid message leaves the writer unchanged.
 
 use crate::error::EncodeError;
 use crate::limits::{CLASSIC_STRING_BYTES_MAX, LENGTH_MAX};
@@ -11,16 +11,16 @@ use crate::uuid::Uuid;
 /// Bytes of the length in front of every frame.
 pub const FRAME_LENGTH_BYTES: usize = 4;
 
-/// One stretch of an encoded message.
+/// One contiguous part of an encoded message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
-    /// Bytes that the writer made.
+    /// Bytes that the writer encoded.
     Bytes(Vec<u8>),
-    /// Bytes that the caller has: see [`Records::External`].
+    /// A placeholder for bytes that the caller owns: see [`Records::External`].
     External {
-        /// The caller's name for them.
+        /// The caller's identifier for the bytes.
         tag: u32,
-        /// How many they are.
+        /// Their length.
         len: u32,
     },
 }
@@ -33,19 +33,19 @@ pub enum Piece {
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
-    /// Own bytes of all stretches, back to back.
+    /// All encoded bytes, without the external pieces.
     bytes: Vec<u8>,
-    /// External stretches, in order. Invariant: `at` never decreases.
+    /// The external pieces, in order. Invariant: `at` never decreases.
     cuts: Vec<Cut>,
-    /// Bytes of all external stretches.
+    /// The total length of the external pieces.
     external_bytes: usize,
     throttle_ms: Option<i32>,
 }
 
-/// External bytes that belong between two own ones.
+/// The point in the encoded bytes at which an external piece is inserted.
 #[derive(Clone, Copy, Debug)]
 struct Cut {
-    /// How many own bytes come before.
+    /// The position in `Writer::bytes`.
     at: usize,
     tag: u32,
     len: u32,
@@ -66,14 +66,14 @@ impl Writer {
         Self::default()
     }
 
-    /// A writer that reuses the memory of `bytes`, behind what they already hold.
+    /// A writer that appends to `bytes`.
     #[must_use]
     #[inline]
     pub fn from_vec(bytes: Vec<u8>) -> Self {
         Self { bytes, ..Self::default() }
     }
 
-    /// The answers that are written from now on tell of at least this `ThrottleTimeMs`, where their version has that.
+    /// Sets the minimum `ThrottleTimeMs` of the responses written from now on, in versions that have the field.
     #[inline]
     pub fn throttle(&mut self, ms: i32) {
         self.throttle_ms = Some(ms);
@@ -106,7 +106,8 @@ impl Writer {
         *self = Writer::from_vec(std::mem::take(&mut self.bytes));
     }
 
-    /// The scatter list. Where external pieces were written, the own bytes around them are copied into one piece each.
+    /// Returns the scatter list. If there are external pieces, each run of encoded bytes between them is copied into
+    /// its own piece.
     #[must_use]
     pub fn finish(self) -> Vec<Piece> {
         let writer = match self.into_bytes() {
@@ -125,7 +126,7 @@ impl Writer {
         pieces
     }
 
-    /// The bytes; the writer itself where external pieces were written.
+    /// Returns the encoded bytes, or the writer itself as the error if it has external pieces.
     pub fn into_bytes(self) -> Result<Vec<u8>, Self> {
         if self.cuts.is_empty() { Ok(self.bytes) } else { Err(self) }
     }
@@ -183,12 +184,12 @@ fn push_own(pieces: &mut Vec<Piece>, own: &[u8]) {
     }
 }
 
-/// A struct that knows its fields' order in every version.
+/// A struct that can encode its fields in every version.
 pub(crate) trait Wire {
     fn write<S: Sink + ?Sized>(&self, sink: &mut S, version: i16) -> Result<(), EncodeError>;
 }
 
-/// Counts what a message takes.
+/// A sink that only computes the encoded size.
 #[derive(Debug, Default)]
 pub(crate) struct Measure {
     /// Bytes that the writer itself will hold.
@@ -246,7 +247,7 @@ pub(crate) trait Sink {
         self.put(&[value as u8]);
     }
 
-    /// A length of at most `max`: plus one as a varint, or as 32 classic bits.
+    /// Writes a length of at most `max`: plus one as a varint in flexible versions, otherwise as an `i32`.
     #[inline]
     fn length(&mut self, len: usize, flexible: bool) -> Result<(), EncodeError> {
         let wire = i32::try_from(len).map_err(|_| EncodeError::TooLong { len, max: LENGTH_MAX })?;
@@ -301,7 +302,7 @@ pub(crate) trait Sink {
         Ok(())
     }
 
-    /// Bytes written so far, external ones aside.
+    /// Bytes written so far, excluding external pieces.
     fn own_bytes(&self) -> usize;
 
     /// Begins the value of tagged field `tag`; [`Sink::end_tag`] ends it.
@@ -339,7 +340,8 @@ impl Sink for Writer {
 
     fn end_tag(&mut self, start: usize) -> Result<(), EncodeError> {
         let end = self.bytes.len();
-        // The size goes behind the value, then both change places: tagged values are short and rare.
+        // Append the size, then rotate it in front of the value. This is cheap because tagged values are short and
+        // rare.
         self.varint(tagged_size(end - start)?);
         self.bytes[start..].rotate_left(end - start);
         Ok(())

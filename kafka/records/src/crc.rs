@@ -1,9 +1,9 @@
-//! CRC-32C (Castagnoli), the checksum of record batches, and CRC-32 (IEEE 802.3), that of the messages before them.
+//! CRC-32C (Castagnoli), the checksum of record batches, and CRC-32 (IEEE 802.3), the checksum of legacy messages.
 //!
-//! One function each, so that the implementation is chosen in one place; where the checksum lies in a batch is
-//! `batch::layout`'s business. `crc-fast` serves every size: at 16 KiB and 1 MiB it took half the `crc32c`
-//! crate's time (`benches/crc.rs`, one run on a busy machine). Up to 1 KiB that run could not tell them apart: there
-//! `crc-fast` measured twice differed by as much from itself.
+//! Each checksum has one entry point, so the implementation is chosen in one place. `batch::layout` defines where a
+//! batch stores its checksum. `crc-fast` is used for every size: at 16 KiB and 1 MiB it took half the time of the
+//! `crc32c` crate (`benches/crc.rs`, one run on a busy machine). Up to 1 KiB, the difference was within that run's
+//! noise.
 
 /// CRC-32C of `bytes`: reflected polynomial 0x82F63B78, initial and final value all ones (RFC 3720, Kafka's `Crc32C`).
 #[must_use]
@@ -40,7 +40,7 @@ pub(crate) fn crc32(bytes: &[u8]) -> u32 {
 mod tests {
     use super::{Crc32, crc32, crc32c};
 
-    /// The check value of every catalogue of checksums, whole and in pieces.
+    /// The standard check value, computed in one call and incrementally.
     #[test]
     fn published_value_of_crc32() {
         assert_eq!((crc32(b"123456789"), crc32(b"")), (0xcbf4_3926, 0));

@@ -1,4 +1,4 @@
-//! Kafka's record batch format, with its compression codecs and checksums: all that the storage engine knows of Kafka.
+//! Kafka's record batch format, with its compression codecs and checksums.
 //!
 //! Pure: no clock, no I/O, no unsafe. Requests and responses are in `protocol`, which re-exports these modules. [`btree`] is here
 //! because this is the lowest crate that its users share.

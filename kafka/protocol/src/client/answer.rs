@@ -1,4 +1,4 @@
-//! An answer that keeps the frame which its fields borrow from.
+//! A response that owns the frame from which its fields borrow.
 
 use super::api::Api;
 use super::in_flight::{AnswerError, InFlight};
@@ -6,7 +6,7 @@ use crate::reader::Reader;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-/// An answer that has been checked: [`read`](Answer::read) gives its fields, which live as long as it does.
+/// A validated response. [`read`](Answer::read) decodes its fields, which borrow from it.
 #[derive(Debug)]
 pub struct Answer<Q> {
     frame: Vec<u8>,
@@ -18,7 +18,7 @@ pub struct Answer<Q> {
 }
 
 impl<Q: Api> Answer<Q> {
-    /// Takes the answer to `request` in its frame, and proves once that it can be read.
+    /// Takes the response frame for `request`, and checks that it decodes.
     pub fn new(request: &InFlight, frame: Vec<u8>) -> Result<Self, AnswerError> {
         debug_assert_eq!(request.key, Q::KEY, "the answer to another request");
         let body = request.body(&frame)?;
@@ -33,12 +33,12 @@ impl<Q: Api> Answer<Q> {
         Q::decode_response(&mut Reader::new(&self.frame[self.body..]), self.version).expect("it was read before")
     }
 
-    /// For how long the broker will not read from the connection; zero if it does.
+    /// The throttle time, during which the broker does not read from the connection. Zero if not throttled.
     pub fn throttled(&self) -> Duration {
         self.throttled
     }
 
-    /// The version that both sides spoke.
+    /// The API version of the request and the response.
     pub fn version(&self) -> i16 {
         self.version
     }

@@ -1,4 +1,5 @@
-//! A request and the answer that belongs to it, as one type. The rows are in [`messages::answers`](crate::messages::answers).
+//! Associates each request type with its response type. The table is in
+//! [`messages::answers`](crate::messages::answers).
 
 use crate::error::{DecodeError, EncodeError};
 use crate::messages::keys::ApiKey;
@@ -7,21 +8,21 @@ use crate::version::VersionRange;
 use crate::writer::Writer;
 use std::time::Duration;
 
-/// A request that has an answer.
+/// A request type that has a response type.
 pub trait Api {
     /// The API.
     const KEY: ApiKey;
-    /// Versions in which the request can be encoded and its answer decoded.
+    /// The versions in which the request can be encoded and its response decoded.
     const VERSIONS: VersionRange;
-    /// What comes back; it borrows from the frame that it came in.
+    /// The response, which borrows from its frame.
     type Response<'a>;
 
     /// Appends the request's body, or fails and leaves `w` as it was.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
-    /// Reads the answer's body; bytes behind it are left in `r`.
+    /// Decodes the response body, and leaves any trailing bytes in `r`.
     fn decode_response<'a>(r: &mut Reader<'a>, version: i16) -> Result<Self::Response<'a>, DecodeError>;
-    /// For how long the broker will not read from the connection, because of a quota (KIP-219); zero where answers of this
-    /// API have no word about it.
+    /// The throttle time, during which the broker does not read from the connection (KIP-219). Zero if this API's
+    /// responses have no such field.
     fn throttled(response: &Self::Response<'_>) -> Duration;
 
     // The names of release 0.1. A trait's items cannot be added from a `compat` module.
@@ -35,7 +36,7 @@ pub trait Api {
     }
 }
 
-/// Makes each row an [`Api`]. `throttled` says that the answer has a throttle time.
+/// Implements [`Api`] for each row. `throttled` means that the response has a throttle time.
 macro_rules! answers {
     ($a:lifetime; $($request:ty => $response:ty $(, $throttled:ident)?;)*) => {$(
         impl $crate::client::Api for $request {

@@ -1,4 +1,4 @@
-//! One request as it travels, and the frame that answers it.
+//! Frames a request, and matches the response frame to it.
 
 use crate::error::{DecodeError, EncodeError};
 use crate::header::{RequestHeader, ResponseHeader};
@@ -6,38 +6,38 @@ use crate::messages::keys::ApiKey;
 use crate::reader::Reader;
 use crate::writer::Writer;
 
-/// What a request says about itself, and its answer must match.
+/// The header fields of a request that are needed to decode its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlight {
     /// The API.
     pub key: ApiKey,
-    /// The version of the request, and so of its answer.
+    /// The version of the request and of its response.
     pub version: i16,
-    /// The client's number for the request, which comes back with the answer.
+    /// The correlation id, which the response echoes.
     pub correlation_id: i32,
 }
 
-/// Why a frame is not the answer.
+/// Why a frame is not a valid response to the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerError {
-    /// It answers another request.
+    /// The response belongs to another request.
     #[error("a response with correlation id {got}, expected {expected}")]
     OtherRequest {
-        /// The number that it has.
+        /// The response's correlation id.
         got: i32,
-        /// The request's.
+        /// The request's correlation id.
         expected: i32,
     },
-    /// Its bytes are not what the API and version say.
+    /// The response does not decode in the request's API and version.
     #[error("a malformed response: {0}")]
     Unreadable(#[from] DecodeError),
 }
 
 impl InFlight {
-    /// The request as it travels: length, header, and the body that `body` appends.
+    /// Encodes the request frame: length prefix, header, and the body that `body` appends.
     ///
     /// # Panics
-    /// If `body` leaves [`Records::External`](crate::Records::External) for somebody else to send.
+    /// If `body` writes [`Records::External`](crate::Records::External).
     pub fn frame(
         &self,
         client_id: &str,
@@ -58,9 +58,9 @@ impl InFlight {
         Ok(writer.into_bytes().expect("a client's request holds its records"))
     }
 
-    /// The body of the answer in `frame`, the bytes behind the four of its length.
+    /// Returns the response body in `frame`, which excludes the length prefix.
     ///
-    /// The number is looked at first: what answers another request may have another header.
+    /// The correlation id is checked first, because a response to another request may have another header version.
     pub fn body<'f>(&self, frame: &'f [u8]) -> Result<&'f [u8], AnswerError> {
         let got = Reader::new(frame).i32()?;
         if got != self.correlation_id {

@@ -1,60 +1,61 @@
-//! A frame that arrives in pieces. Its memory grows with what has come, not with what its length announces.
+//! Reassembles response frames from partial reads. Memory grows with the bytes received, not with the declared length.
 
 use crate::limits::LENGTH_MAX;
 use crate::writer::FRAME_LENGTH_BYTES;
 use std::io::{self, ErrorKind, Read};
 
-/// The most that is asked for at once, and so the most memory that is held for bytes which may never come.
+/// The largest single read, which bounds the memory allocated for bytes that may never arrive.
 const PIECE_BYTES_MAX: usize = 1 << 20;
 
-/// The shortest answer: its correlation id.
+/// The shortest response: only a correlation id.
 const ANSWER_BYTES_MIN: usize = 4;
 
-/// The frames of one connection, one after the other.
+/// The frame decoder of one connection.
 #[derive(Debug)]
 pub struct Incoming {
     frame_bytes_max: usize,
-    /// The length of the frame, once its four bytes are there.
+    /// The length of the frame, once its prefix is complete.
     len: Option<usize>,
-    /// What is there of the length; after that, of the frame.
+    /// The bytes received so far: first of the length prefix, then of the frame.
     bytes: Vec<u8>,
 }
 
-/// A length that no answer has. Whatever follows it on the connection is no frame either.
+/// An invalid frame length. The rest of the connection cannot be framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a frame of {got} bytes is not a valid response (at most {max})")]
 pub struct FrameLengthError {
-    /// What was announced.
+    /// The declared length.
     pub got: u32,
-    /// What is read.
+    /// The maximum accepted length.
     pub max: usize,
 }
 
 impl Default for Incoming {
-    /// For clients that trust their broker: a frame may have any length that Kafka's protocol can say.
+    /// For clients that trust their broker: accepts any frame length that the protocol allows.
     fn default() -> Self {
         Self::new(LENGTH_MAX)
     }
 }
 
 impl Incoming {
-    /// At the start of a connection whose answers are at most this long.
+    /// A decoder for a new connection, with a limit on the size of a response.
     #[must_use]
     pub fn new(frame_bytes_max: usize) -> Self {
         Self { frame_bytes_max, len: None, bytes: Vec::new() }
     }
 
-    /// Bytes of the next frame that are there.
+    /// Bytes of the next frame received so far.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Reads the next frame, without its length, and nothing behind it.
+    /// Reads exactly the next frame, and returns it without its length prefix.
     ///
     /// # Errors
-    /// Those of `from`. What has come is kept: after [`ErrorKind::WouldBlock`] the next call goes on. `UnexpectedEof` if the
-    /// bytes end before the frame does, `InvalidData` with a [`FrameLengthError`] inside.
+    /// Any error of `from`. Received bytes are kept, so the next call resumes after [`ErrorKind::WouldBlock`].
+    /// `UnexpectedEof` if the input ends inside a frame, and `InvalidData` wrapping a [`FrameLengthError`] for an
+    /// invalid length.
     pub fn read(&mut self, from: &mut impl Read) -> io::Result<Vec<u8>> {
         loop {
             let piece = self.missing().min(PIECE_BYTES_MAX);
@@ -68,7 +69,8 @@ impl Incoming {
         }
     }
 
-    /// The same from bytes that are in memory, which are taken from the front of `bytes`; `None` if they end first.
+    /// Like [`read`](Self::read), but consumes from the front of `bytes`. Returns `None` if the frame is still
+    /// incomplete.
     pub fn take(&mut self, bytes: &mut &[u8]) -> Result<Option<Vec<u8>>, FrameLengthError> {
         while !bytes.is_empty() {
             let (piece, rest) = bytes.split_at(self.missing().min(bytes.len()));
@@ -81,12 +83,12 @@ impl Incoming {
         Ok(None)
     }
 
-    /// Bytes until the length is known, or the frame whole.
+    /// Bytes needed to complete the length prefix, or else the frame.
     fn missing(&self) -> usize {
         self.len.unwrap_or(FRAME_LENGTH_BYTES) - self.bytes.len()
     }
 
-    /// Takes note of a length that has come; the frame if it is whole.
+    /// Parses the length prefix once it is complete, and returns the frame once that is complete.
     fn next(&mut self) -> Result<Option<Vec<u8>>, FrameLengthError> {
         if self.missing() > 0 {
             return Ok(None);
@@ -111,7 +113,7 @@ mod tests {
 
     const STREAM: &[u8] = b"\0\0\0\x05first\0\0\0\x06second\0\0\0\x04";
 
-    /// A socket that does not wait: each piece is there for one read, and between two of them is nothing.
+    /// A non-blocking socket that returns one piece per read, with `WouldBlock` between pieces.
     struct Pieces<'a>(VecDeque<&'a [u8]>);
 
     impl Read for Pieces<'_> {

@@ -1,12 +1,12 @@
-//! What every client does with its requests and their answers, without a socket: framing, and telling what answers what.
+//! The I/O-free part of a client: framing requests, and matching responses to them.
 //!
 //! ```text
-//! request ─► InFlight::frame ─► a client's own socket ─► Incoming ─► InFlight::body ─► the answer's decoder
+//! request ─► InFlight::frame ─► a client's own socket ─► Incoming ─► InFlight::body ─► the response decoder
 //!                                                                 └► Answer::new ───► Answer::read
 //! ```
 //!
-//! Which answer a request has is the table in [`messages::answers`](crate::messages::answers). Which versions a client speaks,
-//! in which order it waits for answers, and how long, is its own business.
+//! The table in [`messages::answers`](crate::messages::answers) maps requests to response types. The client chooses
+//! versions, ordering and timeouts.
 
 mod answer;
 mod api;

@@ -1,5 +1,5 @@
-//! Builds a batch record by record: for internal topics, markers, compaction, the load generator and tests. What producers
-//! send is never rebuilt.
+//! Builds a batch record by record, for internal topics, markers, compaction, the load generator and tests. Batches
+//! from producers do not pass through the builder.
 
 use crate::compress::{self, Codec};
 
@@ -12,7 +12,7 @@ use super::varint::{put_varint, put_varlong, varlong_len};
 /// Enough bytes for a batch with a marker or a typical coordinator record.
 const INITIAL_CAPACITY: usize = 192;
 
-/// A batch in the making: describe it, [`append`](Self::append) the records, [`build`](Self::build).
+/// Builds a batch: set the header fields, [`append`](Self::append) the records, then [`build`](Self::build).
 ///
 /// ```
 /// use records::batch::{BatchBuilder, BatchView};
@@ -27,7 +27,7 @@ pub struct BatchBuilder {
     header: BatchHeader,
     codec: Codec,
     level: Option<i32>,
-    /// Room for the header, then the records, plain.
+    /// Space for the header, followed by the uncompressed records.
     bytes: Vec<u8>,
 }
 
@@ -46,7 +46,7 @@ impl BatchBuilder {
         BatchBuilder { header: BatchHeader::EMPTY, codec: Codec::None, level: None, bytes }
     }
 
-    /// Allocates room for `bytes` of encoded records at once, so that appending does not move them.
+    /// Reserves space for `bytes` of encoded records, so that appending does not reallocate.
     #[must_use]
     pub fn reserve(mut self, bytes: usize) -> Self {
         self.bytes.reserve_exact(bytes);
@@ -102,7 +102,7 @@ impl BatchBuilder {
     /// Adds a record at `offset_delta` from the base offset: compaction leaves gaps.
     ///
     /// # Panics
-    /// If the offset does not lie behind the last one, or the record is beyond the format's 32-bit lengths.
+    /// If the offset is not greater than the previous record's, or the record exceeds the format's 32-bit lengths.
     pub fn append_at(
         &mut self,
         offset_delta: i32,
@@ -202,7 +202,7 @@ pub(super) fn nullable_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varlong_len(bytes.len() as i64) + bytes.len())
 }
 
-/// A length of ours as the format stores it.
+/// Converts a length to the format's `i32`.
 fn len_i32(len: usize) -> i32 {
     assert!(i32::try_from(len).is_ok(), "{len} bytes do not fit a 32-bit length");
     len as i32

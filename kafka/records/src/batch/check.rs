@@ -1,4 +1,5 @@
-//! Every record of a produced batch, looked at without keeping any: the stream is decompressed a buffer at a time.
+//! Validates every record of a produced batch without retaining any. Compressed records are decompressed one buffer at
+//! a time.
 
 use std::io::{BufRead, BufReader};
 
@@ -17,7 +18,8 @@ const TRAILING_REASON: &str = "bytes follow the last record";
 /// Decompressed bytes held at a time.
 pub(super) const BUFFER_BYTES: usize = 16 * 1024;
 
-/// Shows every record to `visit` with its index; the batch has to hold exactly its count, with offsets 0, 1, 2 and so on.
+/// Calls `visit` with each record and its index. The batch must hold exactly its record count, with consecutive offset
+/// deltas from 0.
 pub(super) fn each_record(
     batch: &BatchView<'_>,
     limits: &Limits,
@@ -29,7 +31,7 @@ pub(super) fn each_record(
     }
 }
 
-/// Shows offset and timestamp of every record to `visit`, in order, without keeping any record.
+/// Calls `visit` with the offset and timestamp of each record, in order, without retaining any record.
 pub(super) fn each_timestamp(
     batch: &BatchView<'_>,
     limits: &Limits,
@@ -49,8 +51,8 @@ pub(super) fn each_timestamp(
     Ok(())
 }
 
-/// The plain records of a stored batch. Where Kafka's consumers can read them, they are what these read, which pass over what follows an
-/// lz4 frame; the first release took others, too.
+/// Returns a decoder for the records of a stored batch. If Kafka's consumers can read the batch, it yields what they
+/// would read: they ignore any bytes after an lz4 frame. Release 0.1 also accepted batches that they cannot read.
 pub(super) fn plain<'a>(batch: &BatchView<'a>, limits: &Limits) -> Result<Decoder<'a>, CompressError> {
     let (codec, body, cap_bytes) = (batch.codec(), batch.body(), limits.decompressed_bytes_max);
     if compress::is_for_consumers(codec, body) || !is_for_consumers(batch, limits) {
@@ -59,7 +61,7 @@ pub(super) fn plain<'a>(batch: &BatchView<'a>, limits: &Limits) -> Result<Decode
     Decoder::for_consumers(codec, body, cap_bytes)
 }
 
-/// Whether Kafka's consumers come to the last record and find nothing behind it.
+/// Whether Kafka's consumers can decode every record, with no trailing bytes.
 pub(super) fn is_for_consumers(batch: &BatchView<'_>, limits: &Limits) -> bool {
     let decoder = Decoder::for_consumers(batch.codec(), batch.body(), limits.decompressed_bytes_max);
     let Ok(decoder) = decoder else { return false };
@@ -67,7 +69,7 @@ pub(super) fn is_for_consumers(batch: &BatchView<'_>, limits: &Limits) -> bool {
     (0..batch.record_count()).all(|_| record(&mut cursor).is_ok()) && matches!(cursor.at_end(), Ok(true))
 }
 
-/// Records that lie in memory as they are.
+/// Iterates over uncompressed records in place.
 fn walk_plain(
     batch: &BatchView<'_>,
     mut visit: impl FnMut(i32, &Fields<()>) -> Result<(), BatchError>,
@@ -95,7 +97,7 @@ fn walk_plain(
     }
 }
 
-/// Not inlined, so that plain batches do not pay for the decoders' stack frame.
+/// Not inlined, so that uncompressed batches do not pay for the decoders' stack frame.
 #[inline(never)]
 fn walk_compressed(
     batch: &BatchView<'_>,

@@ -1,4 +1,4 @@
-//! Control records: what brokers write between the producers' batches, and consumers never hand out.
+//! Control records: brokers write them between producers' batches, and consumers never return them to the application.
 //!
 //! ```text
 //! key:                  version i16 = 0 | type i16
@@ -8,7 +8,7 @@
 
 const KEY_LEN: usize = 4;
 const END_TXN_LEN: usize = 6;
-/// The version that is written; later ones only append fields, so all from here on are read.
+/// The version that is written. Later versions only append fields, so they can be read too.
 const VERSION: i16 = 0;
 
 /// The type of a control record (Kafka's `ControlRecordType`).
@@ -28,19 +28,19 @@ pub enum ControlRecord {
     KraftVersion,
     /// The quorum's voters.
     KraftVoters,
-    /// A type from a later version; readers pass over it.
+    /// A type from a later version. Readers skip it.
     Unknown(i16),
 }
 
-/// Why bytes are no control record.
+/// Why a control record could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
-    /// Fewer bytes than the fields take.
+    /// The key or value is too short.
     #[error("a control record of {got} bytes, at least {expected} expected")]
     Short {
-        /// Bytes that are there.
+        /// Bytes available.
         got: usize,
-        /// Bytes the fields take.
+        /// Bytes required.
         expected: usize,
     },
     /// A version below zero.

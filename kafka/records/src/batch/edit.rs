@@ -1,11 +1,11 @@
-//! The changes a broker makes to a batch in place. Everything else leaves the bytes as the producer sent them.
+//! The changes that a broker makes to a batch in place. All other bytes stay as the producer sent them.
 
 use crate::crc::crc32c;
 
 use super::header::{Attributes, put};
 use super::layout::{self, HEADER_LEN};
 
-/// Assigns the offset and the leader epoch: twelve bytes outside the checksum, which stays right.
+/// Assigns the base offset and the leader epoch. The checksum does not cover these twelve bytes, so it stays valid.
 ///
 /// # Panics
 /// If `batch` is shorter than a header, which a parsed batch never is.
@@ -16,9 +16,8 @@ pub fn patch(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
     put(batch, layout::LEADER_EPOCH, leader_epoch.to_be_bytes());
 }
 
-/// Makes the broker's clock the timestamp of every record (`message.timestamp.type=LogAppendTime`): sets the flag and the
-/// maximum timestamp, and computes the checksum anew, one pass over the batch. The records keep their deltas, which readers
-/// ignore from then on.
+/// Applies `message.timestamp.type=LogAppendTime`: sets the flag and the maximum timestamp, and recomputes the checksum
+/// in one pass over the batch. The records keep their timestamp deltas, which readers then ignore.
 ///
 /// # Panics
 /// If `batch` is shorter than a header, which a parsed batch never is.
@@ -30,8 +29,7 @@ pub fn set_log_append_time(batch: &mut [u8], now_ms: i64) {
     seal(batch);
 }
 
-/// Puts the records' largest timestamp into the header where the producer said something else, as Kafka's `LogValidator` does, and
-/// computes the checksum anew.
+/// Corrects the header's maximum timestamp, as Kafka's `LogValidator` does, and recomputes the checksum.
 ///
 /// # Panics
 /// If `batch` is shorter than a header, which a parsed batch never is.
@@ -41,7 +39,7 @@ pub fn set_max_timestamp(batch: &mut [u8], max_timestamp: i64) {
     seal(batch);
 }
 
-/// Gives the batch to another producer, and computes the checksum anew.
+/// Replaces the producer id and recomputes the checksum.
 ///
 /// # Panics
 /// If `batch` is shorter than a header, which a parsed batch never is.
@@ -58,7 +56,7 @@ pub(super) fn finish(batch: &mut [u8]) {
     seal(batch);
 }
 
-/// Writes the checksum of the bytes as they are now.
+/// Computes the checksum and writes it to the header.
 pub fn seal(batch: &mut [u8]) {
     let crc = crc32c(&batch[layout::ATTRIBUTES..]);
     put(batch, layout::CRC, crc.to_be_bytes());

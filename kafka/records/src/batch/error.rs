@@ -1,7 +1,6 @@
-//! What can be wrong with a batch, by cause, and the error code that Kafka answers for it.
+//! Batch validation errors, and the Kafka error code for each.
 //!
-//! The numbers are those of Kafka's `Errors`; their names for the rest of the crate are in the messages, which this module
-//! does not depend on.
+//! The codes are those of Kafka's `Errors`. They are repeated here because this crate does not depend on `protocol`.
 
 use crate::compress::CompressError;
 
@@ -17,12 +16,13 @@ pub(super) const INVALID_RECORD: i16 = 87;
 /// Why bytes are not an acceptable record batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes end inside the batch. At the end of a fetch response or of a log this is a partial batch, not damage.
+    /// The input ends inside the batch. At the end of a fetch response or a log, this is a partial batch, not
+    /// corruption.
     #[error("the batch needs {needed} bytes and {got} are there")]
     Truncated {
-        /// Bytes the batch takes, as far as is known.
+        /// Bytes required, as far as the available part of the header shows.
         needed: usize,
-        /// Bytes that are there.
+        /// Bytes available.
         got: usize,
     },
     /// The length field is smaller than a header, or negative.
@@ -57,7 +57,7 @@ pub enum BatchError {
         /// The codec's number.
         got: u8,
     },
-    /// Count, last offset delta and base offset do not fit together.
+    /// The record count, last offset delta and base offset are inconsistent.
     #[error("{records} records with last offset delta {last_offset_delta} from offset {base_offset}")]
     Counts {
         /// The record count.
@@ -70,22 +70,22 @@ pub enum BatchError {
     /// A produced record set that does not hold exactly one batch.
     #[error("a produced record set holds exactly one batch; {extra_bytes} bytes follow the first")]
     NotOneBatch {
-        /// Bytes behind the first batch.
+        /// Bytes after the first batch.
         extra_bytes: usize,
     },
     /// A produced record set with no bytes.
     #[error("the record set is empty")]
     Empty,
-    /// A producer has to count from zero.
+    /// A produced batch must have base offset 0.
     #[error("base offset {got}, expected 0 from a client")]
     BaseOffset {
         /// The base offset.
         got: i64,
     },
-    /// Control batches are the brokers' own.
+    /// Only brokers may write control batches.
     #[error("clients may not write control batches")]
     ControlFromClient,
-    /// Producer id, epoch and sequence do not fit together.
+    /// The producer id, epoch and base sequence are inconsistent.
     #[error("producer id {producer_id}, epoch {producer_epoch}, base sequence {base_sequence} do not belong together")]
     Sequence {
         /// The producer id.
@@ -113,16 +113,16 @@ pub enum BatchError {
         /// The latest allowed.
         latest_ms: i64,
     },
-    /// A client marked its batch as LogAppendTime, which is for the broker to do.
+    /// A client set the LogAppendTime flag, which only the broker may set.
     #[error("clients may not write batches with LogAppendTime")]
     LogAppendTimeFromClient,
     /// The records do not decompress.
     #[error(transparent)]
     Compression(#[from] CompressError),
-    /// A record, or the run of records, breaks the format.
+    /// A record, or the sequence of records, is malformed.
     #[error("record {index}: {reason}")]
     Record {
-        /// Which record, from 0.
+        /// The index of the record in the batch.
         index: i32,
         /// What is wrong with it.
         reason: &'static str,
@@ -130,7 +130,7 @@ pub enum BatchError {
     /// A record without a key for a compacted topic.
     #[error("record {index} has no key, which a compacted topic requires")]
     KeyMissing {
-        /// Which record, from 0.
+        /// The index of the record in the batch.
         index: i32,
     },
 }
@@ -145,18 +145,20 @@ fn violated_bound(got_ms: i64, earliest_ms: i64, latest_ms: i64) -> String {
 }
 
 impl BatchError {
-    /// The error code of the partition's answer, as Kafka 4.3.1 chooses it in `ProduceRequest`, `UnifiedLog` and
-    /// `LogValidator`. Two are ours: an unknown codec is UNSUPPORTED_COMPRESSION_TYPE where Kafka ends in
-    /// UNKNOWN_SERVER_ERROR, and plain bytes beyond the cap, which Kafka has not, are MESSAGE_TOO_LARGE.
+    /// The error code for the partition response, as Kafka 4.3.1 chooses it in `ProduceRequest`, `UnifiedLog` and
+    /// `LogValidator`.
+    ///
+    /// There are two deviations. An unknown codec is UNSUPPORTED_COMPRESSION_TYPE, where Kafka returns
+    /// UNKNOWN_SERVER_ERROR. Exceeding the limit on decompressed size, which Kafka does not have, is MESSAGE_TOO_LARGE.
     #[must_use]
     pub fn kafka_error(&self) -> i16 {
         match self {
             BatchError::Length { .. } | BatchError::Crc { .. } => CORRUPT_MESSAGE,
-            // Kafka knows magic 0 and 1 and refuses them in Produce 3 on; anything else it takes for damage.
+            // Kafka rejects magic 0 and 1 from Produce v3 on, and treats any other magic as corruption.
             BatchError::Magic { got: 0 | 1 } => INVALID_RECORD,
             BatchError::Magic { .. } => CORRUPT_MESSAGE,
             BatchError::Compression(CompressError::TooLarge { .. }) | BatchError::TooLarge { .. } => MESSAGE_TOO_LARGE,
-            // Not CORRUPT_MESSAGE: producers would send the same bytes again and again.
+            // Not CORRUPT_MESSAGE, which is retriable: producers would resend the same bytes repeatedly.
             BatchError::Compression(_) => UNKNOWN_SERVER_ERROR,
             BatchError::UnknownCodec { .. } | BatchError::CodecNotAllowed { .. } => UNSUPPORTED_COMPRESSION_TYPE,
             BatchError::Timestamp { .. } | BatchError::LogAppendTimeFromClient => INVALID_TIMESTAMP,
@@ -172,7 +174,7 @@ impl BatchError {
         }
     }
 
-    /// Whether the bytes merely end too early, so that more of them could make a batch.
+    /// Whether the input is only incomplete, so that more bytes could make it a valid batch.
     #[must_use]
     pub fn is_partial(&self) -> bool {
         matches!(self, BatchError::Truncated { .. })

@@ -1,12 +1,11 @@
-//! The grammar of one record, in the one place that knows it: the reader that borrows and the check that only passes over
-//! the bytes both go through here.
+//! The wire format of one record. The borrowing reader and the streaming validator both use this parser.
 //!
 //! ```text
 //! record:  length varint | attributes i8 | timestamp Δ varlong | offset Δ varint | key | value | header count varint | header*
 //! key and value: length varint, -1 for null | bytes
 //! header:  key length varint | key | value length varint, -1 for null | value
 //! ```
-//! `length` counts what follows it and has to come out exactly. Lengths below -1, which Kafka reads as null, are refused.
+//! `length` must equal the size of the fields after it. Lengths below -1, which Kafka reads as null, are rejected.
 
 use std::io::{self, BufRead};
 
@@ -16,7 +15,7 @@ use super::BatchError;
 use super::limits::RECORD_HEADER_LEN_MIN;
 use super::varint::{Cursor, Stop};
 
-/// A record up to its headers; `T` is what became of key and value.
+/// The fields of a record before its headers. `T` is a borrowed slice, or `()` if the key and value were skipped.
 pub(super) struct Fields<T> {
     pub(super) timestamp_delta: i64,
     pub(super) offset_delta: i32,
@@ -51,7 +50,7 @@ impl Flaw {
     }
 }
 
-/// Reads a record up to its header count and leaves the cursor fenced to the record's end.
+/// Reads a record up to its header count, and leaves the cursor limited to the end of the record.
 #[inline]
 pub(super) fn open<R: BufRead, T>(
     cursor: &mut Cursor<R>,
@@ -60,7 +59,7 @@ pub(super) fn open<R: BufRead, T>(
     cursor.allow(u64::MAX);
     let length = u32::try_from(cursor.varint()?).map_err(|_| Flaw::Reason("its length is negative"))?;
     cursor.allow(u64::from(length));
-    // The attributes of a record have no meaning yet.
+    // Record attributes are unused.
     cursor.byte()?;
     let timestamp_delta = cursor.varlong()?;
     let offset_delta = cursor.varint()?;
@@ -73,7 +72,7 @@ pub(super) fn open<R: BufRead, T>(
     Ok(Fields { timestamp_delta, offset_delta, key, value, header_count })
 }
 
-/// Passes over the headers; the record has to end with them.
+/// Skips the headers, which must end exactly where the record does.
 #[inline]
 pub(super) fn close<R: BufRead>(cursor: &mut Cursor<R>, header_count: u32) -> Result<(), Flaw> {
     for _ in 0..header_count {

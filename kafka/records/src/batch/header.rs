@@ -1,29 +1,29 @@
-//! The 61 bytes in front of the records, decoded as they stand: nothing here is proven.
+//! The 61-byte batch header, decoded without validation.
 //!
-//! Recovery scans and `dump-log` work on this type, because they have to show and judge headers that are wrong. Whoever
-//! wants facts takes a [`BatchView`](super::BatchView).
+//! Recovery and `dump-log` use this type because they must inspect invalid headers. For a validated batch, use
+//! [`BatchView`](super::BatchView).
 
 use crate::compress::Codec;
 
 use super::layout::{self, HEADER_LEN};
 use super::{MAGIC, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP};
 
-/// Who chose the timestamps of a batch.
+/// Kafka's timestamp type: whether the producer or the broker set the timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimestampType {
-    /// The producer, record by record.
+    /// The producer set a timestamp on each record.
     CreateTime,
-    /// The broker, one for the whole batch: its maximum timestamp.
+    /// The broker set one timestamp for the whole batch, stored as its maximum timestamp.
     LogAppendTime,
 }
 
-/// The attributes of a batch: codec in bits 0 to 2, then one flag a bit.
+/// The attributes of a batch: the codec in bits 0 to 2, then one bit per flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Attributes(pub i16);
 
 impl Attributes {
     const CODEC_MASK: i16 = 0x07;
-    /// Set when the broker chose the timestamp.
+    /// Set when the timestamp type is LogAppendTime.
     pub const LOG_APPEND_TIME: i16 = 0x08;
     /// Set when the batch belongs to a transaction.
     pub const TRANSACTIONAL: i16 = 0x10;
@@ -32,7 +32,7 @@ impl Attributes {
     /// Set when the base timestamp holds the time from which compaction may drop tombstones and markers (KIP-534).
     pub const DELETE_HORIZON: i16 = 0x40;
 
-    /// The codec, or its number where there is no such codec.
+    /// The codec, or its number if it is unknown.
     #[inline]
     pub fn codec(self) -> Result<Codec, u8> {
         let id = (self.0 & Self::CODEC_MASK) as u8;
@@ -45,7 +45,7 @@ impl Attributes {
         Attributes(self.0 & !Self::CODEC_MASK | i16::from(codec.id()))
     }
 
-    /// Who chose the timestamps.
+    /// The timestamp type.
     #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.has(Self::LOG_APPEND_TIME) { TimestampType::LogAppendTime } else { TimestampType::CreateTime }
@@ -58,14 +58,14 @@ impl Attributes {
     }
 }
 
-/// A batch header as it stands in the bytes.
+/// An unvalidated batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Bytes that follow the length field.
     pub batch_length: i32,
-    /// Epoch of the leader that appended the batch, -1 before that.
+    /// Epoch of the leader that appended the batch, or -1 before it is appended.
     pub leader_epoch: i32,
     /// Format version.
     pub magic: i8,
@@ -73,11 +73,11 @@ pub struct BatchHeader {
     pub crc: u32,
     /// Codec and flags.
     pub attributes: Attributes,
-    /// Offset of the last record less the base offset.
+    /// Offset of the last record minus the base offset.
     pub last_offset_delta: i32,
-    /// What the records' timestamps count from, milliseconds; the delete horizon where that flag is set.
+    /// The base of the records' timestamp deltas, in milliseconds. It is also the delete horizon if that flag is set.
     pub base_timestamp: i64,
-    /// Largest timestamp, milliseconds; the append time where the broker chose it.
+    /// Largest timestamp, in milliseconds. With LogAppendTime, the append time.
     pub max_timestamp: i64,
     /// Producer id, -1 without idempotence.
     pub producer_id: i64,
@@ -107,7 +107,7 @@ impl BatchHeader {
         record_count: 0,
     };
 
-    /// Reads the fields; every value of every byte has a reading.
+    /// Decodes the fields. Any bytes are accepted.
     #[must_use]
     #[inline]
     pub fn decode(bytes: &[u8; HEADER_LEN]) -> Self {
@@ -148,20 +148,20 @@ impl BatchHeader {
         bytes
     }
 
-    /// Bytes of the whole batch, or `None` where the length field cannot be true.
+    /// Size of the whole batch in bytes, or `None` if the length field is invalid.
     #[must_use]
     pub fn size_bytes(&self) -> Option<usize> {
         let size = usize::try_from(self.batch_length).ok()?.checked_add(layout::LENGTH_PREFIX_LEN)?;
         (size >= HEADER_LEN).then_some(size)
     }
 
-    /// Offset of the last record; saturates where the fields are nonsense.
+    /// Offset of the last record. Saturates if the fields are invalid.
     #[must_use]
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset behind the batch; saturates where the fields are nonsense.
+    /// The offset after the last record. Saturates if the fields are invalid.
     #[must_use]
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)

@@ -1,4 +1,4 @@
-//! Where each field of a batch header lies. The only place in the crate that states these numbers; `mod.rs` draws them.
+//! The byte position of each batch header field. They are defined only here; `mod.rs` has a diagram.
 
 /// Offset of the first record, i64.
 pub const BASE_OFFSET: usize = 0;
@@ -6,15 +6,15 @@ pub const BASE_OFFSET: usize = 0;
 pub const BATCH_LENGTH: usize = BASE_OFFSET + 8;
 /// Epoch of the leader that appended the batch, i32.
 pub const LEADER_EPOCH: usize = BATCH_LENGTH + 4;
-/// Format version, i8; at the same place in every format that Kafka ever had.
+/// Format version, i8. Its position is the same in every Kafka message format.
 pub const MAGIC: usize = LEADER_EPOCH + 4;
 /// CRC-32C of everything from [`ATTRIBUTES`] on, u32.
 pub const CRC: usize = MAGIC + 1;
 /// Codec and flags, i16.
 pub const ATTRIBUTES: usize = CRC + 4;
-/// Offset of the last record less the base offset, i32.
+/// Offset of the last record minus the base offset, i32.
 pub const LAST_OFFSET_DELTA: usize = ATTRIBUTES + 2;
-/// Timestamp the records' deltas count from, i64 milliseconds.
+/// The base of the records' timestamp deltas, i64 milliseconds.
 pub const BASE_TIMESTAMP: usize = LAST_OFFSET_DELTA + 4;
 /// Largest timestamp, i64 milliseconds.
 pub const MAX_TIMESTAMP: usize = BASE_TIMESTAMP + 8;

@@ -1,4 +1,4 @@
-//! Bounds on what reading one batch may cost, and why they fit.
+//! Limits on the cost of reading one batch.
 
 /// The fewest bytes one record takes: length, attributes, two deltas, null key, null value, no headers, one byte each.
 pub const RECORD_LEN_MIN: usize = 7;
@@ -6,24 +6,24 @@ pub const RECORD_LEN_MIN: usize = 7;
 /// The fewest bytes one record header takes: an empty key and a null value.
 pub const RECORD_HEADER_LEN_MIN: usize = 2;
 
-/// Plain bytes of one compressed batch, unless the caller knows better: 128 MiB. A batch of the default
-/// `max.message.bytes` (1 MiB) reaches that at a ratio of 128, beyond what real data compresses to.
+/// The default limit on the decompressed size of one batch: 128 MiB. A batch of the default `max.message.bytes` (1 MiB)
+/// reaches it at a compression ratio of 128, which real data does not achieve.
 pub const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 
-/// Plain bytes of one batch for each byte that the topic allows a batch to have. A client that made the batch larger is told
-/// that it is too large, and the Java producer then splits it.
+/// Decompressed bytes allowed per byte of `max.message.bytes`. A batch that exceeds this gets MESSAGE_TOO_LARGE, and
+/// the Java producer then splits it.
 pub const DECOMPRESSED_PER_BYTE: usize = 32;
 
-/// What the caller allows one batch to cost.
+/// The caller's limits for reading one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Plain bytes that decompression may produce before it is refused.
+    /// Decompression fails once its output exceeds this size.
     pub decompressed_bytes_max: usize,
 }
 
 impl Limits {
-    /// For a topic that allows batches of `batch_bytes_max` (`max.message.bytes`): what a batch expands to costs time, during
-    /// which its shard does nothing else.
+    /// The limits for a topic whose `max.message.bytes` is `batch_bytes_max`. Decompression blocks the shard's thread,
+    /// so its output is bounded in proportion.
     #[must_use]
     #[inline]
     pub fn for_batches_of(batch_bytes_max: usize) -> Limits {

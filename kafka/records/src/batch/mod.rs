@@ -1,7 +1,7 @@
-//! Record batches of magic 2: reading, checking, patching and building them, without a copy of what is only read.
+//! Record batches (magic 2): zero-copy parsing, validation, in-place edits and building.
 //!
-//! Here is the format and what Kafka demands of one record set. Deliberately elsewhere: which offset a batch gets, whether
-//! its sequence follows the producer's last one, and where its bytes lie on disk.
+//! This module has the format and Kafka's validation rules for one record set. Offset assignment, producer sequence
+//! checks and storage are elsewhere.
 //!
 //! ```text
 //!  0        8        12       16  17       21     23       27        35        43       51     53       57       61

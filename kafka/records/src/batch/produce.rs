@@ -1,12 +1,12 @@
-//! What Kafka demands of the record set of one partition in a Produce request, version 3 and later.
+//! Validates the record set of one partition in a Produce request, version 3 and later.
 //!
-//! The rules are those of `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and `LogValidator` of
-//! Kafka 4.3.1, for batches that are appended as they came. Not here: whether the producer's epoch and sequence follow what
-//! the partition knows, and whether the principal may.
+//! The rules are those of `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and `LogValidator`
+//! in Kafka 4.3.1, for batches that are appended without recompression. The broker checks producer epochs, sequences
+//! and authorization.
 //!
-//! Deviations: bytes behind the batch are refused even where they are too few for a batch (Kafka cuts them off); a
-//! transactional batch without a producer id is refused (Kafka appends it). A maximum timestamp that is not the records' is no
-//! reason to refuse a batch; [`Validated::max_timestamp`] has the true one after a deep check, for the caller to put in.
+//! Deviations: trailing bytes are rejected even if they are too few for a batch (Kafka trims them), and a transactional
+//! batch without a producer id is rejected (Kafka appends it). A wrong maximum timestamp in the header is not an error:
+//! after a deep check, [`Validated::max_timestamp`] has the correct one, which the caller writes to the header.
 
 use crate::compress::Codec;
 
@@ -14,19 +14,19 @@ use super::fields::Fields;
 use super::header::TimestampType;
 use super::{BatchError, BatchView, Limits, check};
 
-/// How far the check looks.
+/// How much of a batch is validated.
 ///
-/// Kafka looks at every record, and only a deep check refuses records that do not parse or that expand beyond the cap.
-/// `benches/batch.rs` measures what that costs; for a compressed batch it is mostly the decompression.
+/// Kafka validates every record. Only a deep check rejects records that are malformed or exceed the limit on
+/// decompressed size. `benches/batch.rs` measures its cost, which for a compressed batch is mostly decompression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// The header and the checksum: the batch is what the producer sent, and its producer is believed about the records.
+    /// Validates the header and the checksum, and trusts the producer that the records are well formed.
     Shallow,
-    /// Every record as well, decompressed in a stream where need be: its memory does not grow with the batch.
+    /// Also validates every record. Decompression is streamed, so memory use does not grow with the batch.
     Deep,
 }
 
-/// Timestamps that a topic accepts, milliseconds, both ends included.
+/// The inclusive range of timestamps that a topic accepts, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampWindow {
     /// The earliest accepted.
@@ -58,7 +58,7 @@ impl TimestampWindow {
 /// What the topic and the request allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceRules {
-    /// `max.message.bytes`, compared with the whole batch as it came.
+    /// `max.message.bytes`, compared with the size of the batch as received.
     pub batch_bytes_max: usize,
     /// The accepted timestamps; `None` where the topic uses LogAppendTime or accepts all.
     pub timestamp_window: Option<TimestampWindow>,
@@ -66,14 +66,14 @@ pub struct ProduceRules {
     pub keys_required: bool,
     /// Whether zstd may be used: from Produce 7 on (KIP-110).
     pub zstd_allowed: bool,
-    /// How far to look.
+    /// How much of the batch to validate.
     pub depth: Depth,
-    /// What a deep check may cost.
+    /// Limits on the cost of a deep check.
     pub limits: Limits,
 }
 
 impl ProduceRules {
-    /// Rules with a size and nothing else to forbid, checked to `depth`.
+    /// Rules that limit only the batch size, checked to `depth`.
     #[must_use]
     #[inline]
     pub fn new(batch_bytes_max: usize, depth: Depth) -> Self {
@@ -93,7 +93,7 @@ impl ProduceRules {
 pub struct Validated<'a> {
     /// The batch.
     pub batch: BatchView<'a>,
-    /// The largest timestamp, milliseconds: of the records after a deep check, else what the header claims.
+    /// The largest timestamp, in milliseconds: from the records after a deep check, otherwise from the header.
     pub max_timestamp: i64,
 }
 
@@ -165,7 +165,7 @@ fn check_producer(batch: &BatchView<'_>) -> Result<(), BatchError> {
     })
 }
 
-/// The two timestamps in the header: the largest, and the first record's, from which every client counts.
+/// Checks the two timestamps in the header: the maximum, and the base, which every client sets to the first record's.
 fn check_timestamps(batch: &BatchView<'_>, rules: &ProduceRules) -> Result<i64, BatchError> {
     if let Some(window) = &rules.timestamp_window {
         window.check(batch.base_timestamp())?;
@@ -174,7 +174,7 @@ fn check_timestamps(batch: &BatchView<'_>, rules: &ProduceRules) -> Result<i64, 
     Ok(batch.max_timestamp())
 }
 
-/// Looks at every record and returns the largest timestamp.
+/// Validates every record and returns the largest timestamp.
 fn check_records(batch: &BatchView<'_>, rules: &ProduceRules) -> Result<i64, BatchError> {
     let base_timestamp = batch.base_timestamp();
     let mut max_timestamp = super::NO_TIMESTAMP;
@@ -186,7 +186,7 @@ fn check_records(batch: &BatchView<'_>, rules: &ProduceRules) -> Result<i64, Bat
     Ok(max_timestamp)
 }
 
-/// What the topic demands of one record.
+/// Checks one record against the topic's key and timestamp rules.
 fn check_record(index: i32, fields: &Fields<()>, timestamp: i64, rules: &ProduceRules) -> Result<(), BatchError> {
     if rules.keys_required && fields.key.is_none() {
         return Err(BatchError::KeyMissing { index });
@@ -194,13 +194,13 @@ fn check_record(index: i32, fields: &Fields<()>, timestamp: i64, rules: &Produce
     rules.timestamp_window.as_ref().map_or(Ok(()), |window| window.check(timestamp))
 }
 
-/// Which records the topic does not take, and why, the first `most` of them: clients tell their users record by record. Of a batch
-/// that [`validate_produce`] refused for one of them.
+/// Lists the first `most` records that violate the topic's rules, each with its error, for the response's
+/// `RecordErrors` (KIP-467). Call it after [`validate_produce`] has rejected the batch for such a record.
 #[must_use]
 pub fn refused_records(bytes: &[u8], rules: &ProduceRules, most: usize) -> Vec<(i32, BatchError)> {
     let mut refused = Vec::new();
     let Ok((batch, _)) = BatchView::parse(bytes) else { return refused };
-    // What cannot be read to its end has those that were seen.
+    // If a later record is malformed, the errors found so far are still returned.
     let _ = check::each_record(&batch, &rules.limits, |index: i32, fields: &Fields<()>| {
         let timestamp = batch.base_timestamp().wrapping_add(fields.timestamp_delta);
         if let Err(error) = check_record(index, fields, timestamp, rules) {

@@ -1,18 +1,18 @@
-//! The usual record, checked in one pass over bytes in memory: no headers, small deltas, lengths that come out.
+//! The fast path of record validation: one pass over an in-memory record that has no headers and short varints.
 //!
-//! It says yes or nothing at all. What it does not take goes through [`fields`](super::fields), which alone knows the
-//! whole grammar and gives the reasons; a test holds the two against each other on damaged records.
+//! It either accepts a record or declines to decide. Declined records go to [`fields`](super::fields), which parses the
+//! whole format and reports errors. A test compares the two on corrupt records.
 
 use super::fields::Fields;
 
-/// A record that ends exactly where its length says, and how many bytes it takes; `None` for any other.
+/// Returns the record and its encoded size, or `None` if the full parser is needed.
 #[inline(always)]
 pub(super) fn record(bytes: &[u8]) -> Option<(Fields<()>, usize)> {
     let mut at = 0;
     let length = usize::try_from(varint(bytes, &mut at)?).ok()?;
     let end = at.checked_add(length).filter(|&end| end <= bytes.len())?;
     let bytes = &bytes[..end];
-    // The attributes have no meaning yet.
+    // Record attributes are unused.
     at += 1;
     let timestamp_delta = i64::from(varint(bytes, &mut at)?);
     let offset_delta = varint(bytes, &mut at)?;
@@ -22,7 +22,7 @@ pub(super) fn record(bytes: &[u8]) -> Option<(Fields<()>, usize)> {
     closes.then_some((Fields { timestamp_delta, offset_delta, key, value, header_count: 0 }, end))
 }
 
-/// Passes over a length and its bytes; the inner `None` is a null.
+/// Skips a length-prefixed field. The inner `None` means null.
 #[inline(always)]
 fn skip(bytes: &[u8], at: &mut usize) -> Option<Option<()>> {
     let len = varint(bytes, at)?;
@@ -60,7 +60,7 @@ mod tests {
     /// Timestamp and offset delta, key and value, bytes taken.
     type Read = (i64, i32, Option<()>, Option<()>, usize);
 
-    /// What the full grammar makes of the same bytes, if it takes them.
+    /// The full parser's result for the same bytes, if it accepts them.
     fn slowly(bytes: &[u8]) -> Option<Read> {
         let mut cursor = Cursor::new(bytes);
         let f = fields::open(&mut cursor, |cursor, len| cursor.skip(u64::from(len))).ok()?;

@@ -1,5 +1,5 @@
-//! The same records in another codec (`compression.type`): the header stays, the stream of records is decompressed and
-//! compressed again without being there as a whole.
+//! Recompresses a batch for a topic's `compression.type`. The records are streamed, so they are never all in memory
+//! uncompressed.
 
 use super::edit::finish;
 use super::header::put;
@@ -33,8 +33,9 @@ pub fn recompress(
     Ok(bytes)
 }
 
-/// `batch` so that Kafka's consumers can read it; `None` where they can as it is, which costs a look at its outline. The first
-/// release took lz4 with linked blocks, or in several frames, which they cannot get past.
+/// Recompresses `batch` if Kafka's consumers cannot read it. Returns `None` if they can, which usually takes only a
+/// check of the codec's framing. Release 0.1 accepted lz4 with linked blocks or several frames, on which those
+/// consumers fail.
 pub fn for_consumers(batch: &BatchView<'_>, limits: &Limits) -> Result<Option<Vec<u8>>, BatchError> {
     let is_fine = compress::is_for_consumers(batch.codec(), batch.body())
         || batch.record_count() == 0

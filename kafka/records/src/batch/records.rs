@@ -1,4 +1,4 @@
-//! The records of a batch, borrowed from its bytes or from what they decompress to.
+//! The records of a batch, borrowed from the batch or from its decompressed bytes.
 
 use std::borrow::Cow;
 
@@ -35,7 +35,7 @@ impl<'a> Record<'a> {
 /// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// UTF-8 by convention; brokers do not look.
+    /// UTF-8 by convention. The broker does not validate it.
     pub key: &'a [u8],
     /// Any bytes, or null.
     pub value: Option<&'a [u8]>,
@@ -65,14 +65,14 @@ impl<'a> Iterator for Headers<'a> {
 
 impl ExactSizeIterator for Headers<'_> {}
 
-/// The records of one batch, plain.
+/// The uncompressed records of one batch.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     body: Cow<'a, [u8]>,
     start: RecordsStart,
 }
 
-/// What turns a record's deltas into its offset and timestamp.
+/// The base values that a record's offset and timestamp deltas apply to.
 #[derive(Clone, Copy, Debug)]
 struct RecordsStart {
     count: i32,
@@ -101,13 +101,13 @@ impl<'a> Records<'a> {
         Ok(Records { body, start })
     }
 
-    /// The records in order. A flaw is the last item; so are bytes behind the last record.
+    /// Iterates over the records in order. A malformed record or trailing bytes end the iteration with an error.
     #[must_use]
     pub fn iter(&self) -> RecordsIter<'_> {
         RecordsIter { cursor: Cursor::new(&self.body), start: self.start, index: 0, stopped: false }
     }
 
-    /// The plain bytes of all records.
+    /// The uncompressed bytes of all records.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.body

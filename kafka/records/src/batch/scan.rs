@@ -1,9 +1,9 @@
-//! Batch after batch out of a fetch response or a piece of a log.
+//! Iterates over the batches in a fetch response or a part of a log.
 
 use super::{BatchError, BatchView};
 
-/// Iterates over the batches of `bytes`. The end of the bytes ends the iteration; anything that is no whole batch is its last
-/// item: [`BatchError::is_partial`] tells a batch that continues elsewhere from damage. Checksums are not looked at.
+/// Iterates over the batches of `bytes`, without verifying checksums. An incomplete or invalid batch ends the iteration
+/// with an error: [`BatchError::is_partial`] distinguishes the two.
 #[must_use]
 pub fn iter_batches(bytes: &[u8]) -> Batches<'_> {
     Batches { rest: bytes, position: 0 }
@@ -17,7 +17,7 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Bytes of the whole batches seen so far: where the next batch, or what is none, begins.
+    /// The total size of the complete batches returned so far, which is the position of the next batch.
     #[must_use]
     pub fn position(&self) -> usize {
         self.position

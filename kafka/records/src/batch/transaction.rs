@@ -1,4 +1,4 @@
-//! Transactions as a log has them (KIP-98): a producer's batches count or do not by the next marker of that producer.
+//! Transactions in a log (KIP-98): a producer's next marker commits or aborts its preceding transactional batches.
 //!
 //! ```text
 //!   offset     10          11          12          13           14
@@ -8,24 +8,24 @@
 
 use super::{Attributes, BatchBuilder, BatchHeader, BatchView, ControlRecord, EndTxnMarker, Limits};
 
-/// What the one record of a marker may unpack to.
+/// The limit on the decompressed size of a marker's single record.
 const MARKER_LIMITS: Limits = Limits { decompressed_bytes_max: 4096 };
 
-/// The end of a transaction in one partition.
+/// A transaction marker, which ends a transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The transaction's records count.
+    /// Whether the marker is COMMIT rather than ABORT.
     pub is_commit: bool,
-    /// Leader epoch of the coordinator that decided.
+    /// The epoch of the transaction coordinator that wrote the marker.
     pub coordinator_epoch: i32,
 }
 
 impl Marker {
-    /// The producer of a marker with which a mirror passes over records that its source has deleted. It ends all open transactions, whose
-    /// own markers may have been among them. Their records are deleted before.
+    /// The producer id of the marker that a mirror writes to skip offsets that its source has deleted. The marker ends
+    /// all open transactions, because their own markers may be in the skipped range. Their records are deleted first.
     pub const GAP_PRODUCER_ID: i64 = i64::MAX;
 
-    /// What a batch says, if it is a marker.
+    /// Decodes the marker, if the batch is one.
     #[must_use]
     pub fn of(batch: &BatchView<'_>) -> Option<Marker> {
         if !batch.is_control() || !batch.is_transactional() {
@@ -42,7 +42,7 @@ impl Marker {
         Some(Marker { is_commit, coordinator_epoch: value.map_or(-1, |value| value.coordinator_epoch) })
     }
 
-    /// The batch that says it, at offset 0.
+    /// Encodes the marker as a control batch at offset 0.
     #[must_use]
     pub fn to_batch(self, producer_id: i64, producer_epoch: i16, timestamp_ms: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new().producer(producer_id, producer_epoch, -1).transactional().control();
@@ -53,12 +53,12 @@ impl Marker {
     }
 }
 
-/// All of a batch that says something of its producer.
+/// The parts of a batch that affect producer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerBatch {
     /// Its header.
     pub header: BatchHeader,
-    /// If it is one.
+    /// The transaction marker, if the batch is one.
     pub marker: Option<Marker>,
 }
 
@@ -69,7 +69,8 @@ impl ProducerBatch {
         batch.has_producer_id().then(|| ProducerBatch { header: *batch.header(), marker: Marker::of(batch) })
     }
 
-    /// Whether it has records of a transaction. One that compaction emptied hides nothing, and its marker may be gone by right.
+    /// Whether the batch has transactional records. A batch that compaction emptied has none, and its marker may
+    /// already have been removed.
     #[must_use]
     pub fn has_transactional_records(&self) -> bool {
         let attributes = self.header.attributes;
@@ -79,10 +80,10 @@ impl ProducerBatch {
     }
 }
 
-/// A transaction whose records count for nothing.
+/// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose it was.
+    /// The producer of the transaction.
     pub producer_id: i64,
     /// Offset of its first record.
     pub first: i64,

@@ -1,7 +1,7 @@
-//! Zigzag varints, as records use them, read from anything buffered: a slice of plain records or a decoder's stream.
+//! The zigzag varints of the record format, read from an uncompressed slice or from a decompression stream.
 //!
-//! Deliberately apart from the messages' reader: that one borrows from a frame, this one must also work on bytes that exist
-//! only a buffer at a time.
+//! This is separate from the protocol's `Reader`, which borrows from a complete frame: here only one buffer of the
+//! input may be available at a time.
 
 use std::io::{self, BufRead};
 
@@ -10,7 +10,7 @@ const LEN_MAX_32: u32 = 5;
 /// Bytes of the longest 64-bit varint.
 const LEN_MAX_64: u32 = 10;
 
-/// A cursor over buffered bytes that counts down what may still be read.
+/// A cursor over buffered input, with a limit on the bytes that may still be read.
 pub(super) struct Cursor<R> {
     source: R,
     left: u64,
@@ -19,7 +19,7 @@ pub(super) struct Cursor<R> {
 /// Why a value could not be read.
 #[derive(Debug)]
 pub(super) enum Stop {
-    /// The bytes ended, or the allowance did.
+    /// The input ended, or the limit was reached.
     End,
     /// A varint with more bits than its type.
     Overlong,
@@ -32,12 +32,12 @@ impl<R: BufRead> Cursor<R> {
         Cursor { source, left: u64::MAX }
     }
 
-    /// Allows `count` more bytes and no others.
+    /// Sets the limit to the next `count` bytes.
     pub(super) fn allow(&mut self, count: u64) {
         self.left = count;
     }
 
-    /// Bytes still allowed.
+    /// Bytes remaining before the limit.
     pub(super) fn left(&self) -> u64 {
         self.left
     }
@@ -53,7 +53,7 @@ impl<R: BufRead> Cursor<R> {
         Ok(byte)
     }
 
-    /// Passes over `count` bytes.
+    /// Skips `count` bytes.
     #[inline]
     pub(super) fn skip(&mut self, count: u64) -> Result<(), Stop> {
         if count > self.left {
@@ -73,8 +73,8 @@ impl<R: BufRead> Cursor<R> {
         Ok(())
     }
 
-    /// The next `count` bytes. Where they are more than `bytes_max` they are passed over, and it is `None`. The vector grows
-    /// with what is really there.
+    /// Copies the next `count` bytes, or skips them and returns `None` if they exceed `bytes_max`. The vector grows as
+    /// bytes are read, so a false length causes no large allocation.
     pub(super) fn collect(&mut self, count: u32, bytes_max: usize) -> Result<Option<Vec<u8>>, Stop> {
         if u64::from(count) > self.left {
             return Err(Stop::End);
@@ -114,7 +114,7 @@ impl<R: BufRead> Cursor<R> {
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
-    /// A varint out of the buffered bytes where it lies there whole, which is nearly always.
+    /// Reads a varint, with a fast path for a short one that is entirely in the buffer.
     #[inline(always)]
     fn unsigned(&mut self, len_max: u32) -> Result<u64, Stop> {
         let buffered = self.source.fill_buf().map_err(Stop::Source)?;
@@ -130,7 +130,7 @@ impl<R: BufRead> Cursor<R> {
         Ok(value)
     }
 
-    /// A varint byte by byte: three bytes or more, or across the end of the buffer.
+    /// The slow path, for a varint that has three or more bytes or crosses the end of the buffer.
     fn unsigned_long(&mut self, len_max: u32) -> Result<u64, Stop> {
         let mut value = 0_u64;
         for index in 0..len_max {
@@ -161,7 +161,7 @@ impl<'a> Cursor<&'a [u8]> {
         Ok(taken)
     }
 
-    /// What has not been read, the allowance aside.
+    /// The unread input, regardless of the limit.
     pub(super) fn rest(&self) -> &'a [u8] {
         self.source
     }
@@ -184,7 +184,7 @@ pub(super) fn put_varlong(out: &mut Vec<u8>, value: i64) {
 
 /// Bytes that [`put_varlong`] appends for `value`.
 pub(super) fn varlong_len(value: i64) -> usize {
-    // Seven bits a byte, and one byte for zero.
+    // Each byte holds seven bits, and zero takes one byte.
     (64 - (zigzag(value) | 1).leading_zeros() as usize).div_ceil(7)
 }
 

@@ -1,7 +1,8 @@
-//! A batch whose structure is proven: what stands behind a [`BatchView`] can be walked, patched and served.
+//! A borrowed batch with a validated header.
 //!
-//! Proven: the length, magic 2, a known codec, counts and offsets that fit together. Not proven, because it costs a pass over
-//! the bytes and the caller knows whether it happened already: the checksum ([`BatchView::check_crc`]) and the records.
+//! Parsing validates the length, the magic, the codec, and the consistency of counts and offsets. It does not verify
+//! the checksum ([`BatchView::check_crc`]) or the records: those take a pass over the bytes, which the caller may
+//! already have made.
 
 use crate::compress::Codec;
 use crate::crc::crc32c;
@@ -21,9 +22,9 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// Takes the first batch off `bytes` and returns it with what follows.
+    /// Parses the first batch of `bytes`, and returns it with the remaining bytes.
     ///
-    /// Batches that compaction thinned or emptied are fine here: fewer records than offsets, even none.
+    /// Compacted batches are accepted: they have fewer records than offsets, possibly none.
     pub fn parse(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), BatchError> {
         Self::parse_inline(bytes)
     }
@@ -45,26 +46,27 @@ impl<'a> BatchView<'a> {
         Ok((view, rest))
     }
 
-    /// Compares the checksum with the bytes.
+    /// Verifies the checksum.
     #[inline]
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = crc32c(&self.bytes[layout::ATTRIBUTES..]);
         if computed == self.header.crc { Ok(()) } else { Err(BatchError::Crc { stored: self.header.crc, computed }) }
     }
 
-    /// The records, decompressed if need be; `limits` bounds what that may cost. The checksum is not looked at.
+    /// The records, decompressed within `limits` if necessary. The checksum is not verified.
     pub fn records(&self, limits: &Limits) -> Result<Records<'a>, BatchError> {
         Records::open(self, limits)
     }
 
-    /// Shows offset and timestamp (milliseconds) of every record to `visit`, in order. Compressed records are looked at in a
-    /// stream: however much they are, little of them is in memory.
+    /// Calls `visit` with the offset and timestamp (in milliseconds) of each record, in order. Compressed records are
+    /// streamed, so memory use is bounded.
     pub fn each_timestamp(&self, limits: &Limits, visit: impl FnMut(i64, i64)) -> Result<(), BatchError> {
         super::check::each_timestamp(self, limits, visit)
     }
 
-    /// Largest timestamp of the records, milliseconds. The header has it, unless that is earlier than the first record's: some
-    /// producers leave it unset, and the first release stored what they sent. Then the records are looked at.
+    /// The largest record timestamp, in milliseconds. It comes from the header, unless the header's is earlier than the
+    /// first record's: some producers leave it unset, and release 0.1 stored it unchanged. In that case the records are
+    /// scanned.
     #[must_use]
     pub fn largest_timestamp(&self) -> i64 {
         let BatchHeader { base_timestamp, max_timestamp, record_count, .. } = self.header;
@@ -80,7 +82,8 @@ impl<'a> BatchView<'a> {
         if read.is_ok() { largest } else { base_timestamp }
     }
 
-    /// Whether a record is of `timestamp` or later, whatever the header says; false where the records cannot be read.
+    /// Whether any record's timestamp is at least `timestamp`, regardless of the header. False if the records cannot be
+    /// read.
     #[must_use]
     pub fn reaches_timestamp(&self, timestamp: i64) -> bool {
         if self.max_timestamp() >= timestamp || self.timestamp_type() == TimestampType::LogAppendTime {
@@ -112,7 +115,7 @@ impl<'a> BatchView<'a> {
         self.bytes
     }
 
-    /// The records as they travel, compressed or not.
+    /// The encoded records, which may be compressed.
     #[must_use]
     #[inline]
     pub fn body(&self) -> &'a [u8] {
@@ -137,25 +140,25 @@ impl<'a> BatchView<'a> {
         self.header.base_offset
     }
 
-    /// Offset of the last record, or of the place it had before compaction took it.
+    /// The last offset of the batch, even if compaction has removed that record.
     #[must_use]
     pub fn last_offset(&self) -> i64 {
         self.header.last_offset()
     }
 
-    /// The offset behind the batch.
+    /// The offset after the last offset.
     #[must_use]
     pub fn next_offset(&self) -> i64 {
         self.header.next_offset()
     }
 
-    /// Last offset less base offset.
+    /// The last offset minus the base offset.
     #[must_use]
     pub fn last_offset_delta(&self) -> i32 {
         self.header.last_offset_delta
     }
 
-    /// Epoch of the leader that appended the batch, -1 before that.
+    /// Epoch of the leader that appended the batch, or -1 before it is appended.
     #[must_use]
     pub fn leader_epoch(&self) -> i32 {
         self.header.leader_epoch
@@ -179,7 +182,7 @@ impl<'a> BatchView<'a> {
         self.codec
     }
 
-    /// Who chose the timestamps.
+    /// The timestamp type.
     #[must_use]
     pub fn timestamp_type(&self) -> TimestampType {
         self.header.attributes.timestamp_type()
@@ -197,13 +200,13 @@ impl<'a> BatchView<'a> {
         self.header.attributes.has(Attributes::CONTROL)
     }
 
-    /// When compaction may drop the batch's tombstones and markers, milliseconds, where that has been decided (KIP-534).
+    /// The time in milliseconds from which compaction may remove the batch's tombstones and markers, if set (KIP-534).
     #[must_use]
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.header.attributes.has(Attributes::DELETE_HORIZON).then_some(self.header.base_timestamp)
     }
 
-    /// What the records' timestamps count from, milliseconds.
+    /// The base of the records' timestamp deltas, in milliseconds.
     #[must_use]
     pub fn base_timestamp(&self) -> i64 {
         self.header.base_timestamp
@@ -233,7 +236,8 @@ impl<'a> BatchView<'a> {
         self.header.base_sequence
     }
 
-    /// Sequence of the last record. Sequences wrap to 0 behind `i32::MAX` (Kafka's `DefaultRecordBatch.incrementSequence`).
+    /// Sequence of the last record. Sequences wrap to 0 after `i32::MAX` (Kafka's
+    /// `DefaultRecordBatch.incrementSequence`).
     #[must_use]
     #[inline]
     pub fn last_sequence(&self) -> i32 {
@@ -256,7 +260,7 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// Bytes that the batch at the front of `bytes` takes; checks the magic first, since older formats are shorter.
+/// The size of the first batch in `bytes`. The magic is checked first, because legacy formats have shorter headers.
 #[inline]
 fn size_of_first(bytes: &[u8]) -> Result<usize, BatchError> {
     let Some(prefix) = bytes.first_chunk::<{ layout::CRC }>() else {
@@ -266,7 +270,7 @@ fn size_of_first(bytes: &[u8]) -> Result<usize, BatchError> {
     let length = i32::from_be_bytes([a, b, c, d]);
     let size = usize::try_from(length).ok().and_then(|length| length.checked_add(layout::LENGTH_PREFIX_LEN));
     match size {
-        // No format of any version is shorter than what precedes its magic.
+        // In every format, a valid length extends at least past the magic byte.
         Some(size) if size >= layout::CRC => match magic as i8 {
             MAGIC => Ok(size),
             got => Err(BatchError::Magic { got }),

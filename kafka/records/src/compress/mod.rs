@@ -1,8 +1,7 @@
 //! The five codecs of a record batch: none, gzip, snappy, lz4 and zstd, in the framings that Kafka's clients write.
 //!
-//! Here: the codec's number, compression into a vector, and decompression that stops at a cap chosen by the caller and
-//! never allocates from a length it merely read. Which codec a batch uses, and what its bytes mean once they are plain, is
-//! `batch`'s business.
+//! Decompression stops at a size limit that the caller chooses, and never allocates from a length that the input only
+//! claims. `batch` determines which codec a batch uses, and parses the decompressed bytes.
 //!
 //! | id | codec | framing read | framing written |
 //! |----|-------|--------------|-----------------|
@@ -31,7 +30,7 @@ use std::io::{self, Read};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Codec {
-    /// Bytes as they are.
+    /// No compression.
     None = 0,
     /// RFC 1952.
     Gzip = 1,
@@ -72,16 +71,16 @@ impl Codec {
     }
 }
 
-/// Why compressed bytes were not turned into plain ones.
+/// Why decompression failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompressError {
-    /// The plain bytes are more than the caller allows.
+    /// The decompressed size exceeds the caller's limit.
     #[error("decompressed size exceeds the cap of {cap_bytes} bytes")]
     TooLarge {
         /// The cap that was reached.
         cap_bytes: usize,
     },
-    /// The input ends before its format says so.
+    /// The input is truncated.
     #[error("{} data is truncated", .codec.name())]
     Truncated {
         /// The codec of the input.
@@ -92,7 +91,7 @@ pub enum CompressError {
     Corrupt {
         /// The codec of the input.
         codec: Codec,
-        /// What the decoder objected to.
+        /// The decoder's error message.
         reason: String,
     },
 }
@@ -102,7 +101,7 @@ impl CompressError {
         CompressError::Corrupt { codec, reason: reason.into() }
     }
 
-    /// Gives an error that came through `Read` its type back.
+    /// Recovers the typed error from an `io::Error` that `Read` returned.
     pub(crate) fn from_io(codec: Codec, error: io::Error) -> Self {
         match error.downcast::<CompressError>() {
             Ok(typed) => typed,
@@ -128,9 +127,9 @@ pub fn compress(codec: Codec, level: Option<i32>, input: &[u8]) -> Vec<u8> {
     sink.finish().expect("a vector takes every byte")
 }
 
-/// Decompresses all of `input`, or fails once the plain bytes pass `cap_bytes`.
+/// Decompresses all of `input`, or fails once the output exceeds `cap_bytes`.
 ///
-/// The vector grows with what was really produced: at most twice the plain bytes, never past the cap.
+/// The vector grows with the actual output: to at most twice its size, and never beyond the cap.
 pub fn decompress_capped(codec: Codec, input: &[u8], cap_bytes: usize) -> Result<Vec<u8>, CompressError> {
     if codec == Codec::None {
         return if input.len() > cap_bytes { Err(CompressError::TooLarge { cap_bytes }) } else { Ok(input.to_vec()) };
@@ -138,7 +137,7 @@ pub fn decompress_capped(codec: Codec, input: &[u8], cap_bytes: usize) -> Result
     read_all(Decoder::new(codec, input, cap_bytes)?, input.len())
 }
 
-/// The same of a decoder that nobody has read from, with `input_bytes` to come.
+/// Reads all the output of a new decoder whose input has `input_bytes`.
 pub(crate) fn read_all(mut decoder: Decoder<'_>, input_bytes: usize) -> Result<Vec<u8>, CompressError> {
     let (codec, cap_bytes) = (decoder.codec, decoder.cap_bytes);
     let mut out = vec![0; input_bytes.saturating_mul(2).max(4096).min(cap_bytes)];
@@ -147,7 +146,7 @@ pub(crate) fn read_all(mut decoder: Decoder<'_>, input_bytes: usize) -> Result<V
         if filled == out.len() && filled < cap_bytes {
             out.resize(filled.saturating_mul(2).min(cap_bytes), 0);
         }
-        // At the cap one more byte is asked for: the decoder answers with the end or with `TooLarge`.
+        // At the cap, read one more byte: the decoder reports either the end of the input or `TooLarge`.
         let mut probe = [0];
         let room = if filled < out.len() { &mut out[filled..] } else { &mut probe[..] };
         let count = decoder.read(room).map_err(|error| CompressError::from_io(codec, error))?;
@@ -159,14 +158,14 @@ pub(crate) fn read_all(mut decoder: Decoder<'_>, input_bytes: usize) -> Result<V
     }
 }
 
-/// Whether Kafka's consumers can read `input`, as far as its outline tells: false where a closer look is needed.
+/// Whether the framing of `input` shows that Kafka's consumers can read it. If false, only decoding it can tell.
 #[must_use]
 pub fn is_for_consumers(codec: Codec, input: &[u8]) -> bool {
     codec != Codec::Lz4 || lz4::is_one_frame(input)
 }
 
-/// Memory that decompressing `input_bytes` may hold at a time: as large blocks and windows as producers make by default, and for
-/// large inputs in proportion to what came.
+/// The memory limit for decompressing `input_bytes`. It fits producers' default block and window sizes, and grows in
+/// proportion for large inputs.
 const fn held_bytes_max(input_bytes: usize) -> usize {
     let in_proportion = input_bytes.saturating_mul(4);
     if in_proportion > HELD_BYTES { in_proportion } else { HELD_BYTES }
@@ -175,7 +174,7 @@ const fn held_bytes_max(input_bytes: usize) -> usize {
 /// Memory that decompressing even a short input may hold.
 const HELD_BYTES: usize = 7 << 20;
 
-/// Reads plain bytes out of compressed ones, within the cap it was made with.
+/// A streaming decompressor with a limit on its total output.
 ///
 /// Memory held while reading, beside the input: gzip its 32 KiB window, snappy one block (at most 22 times its compressed
 /// bytes), lz4 one block (at most 4 MiB and at most 255 times its compressed bytes) and 64 KiB of history, zstd its window.
@@ -196,9 +195,9 @@ enum Source<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// A reader of the plain bytes of `input`, of which it hands out at most `cap_bytes`.
+    /// A reader that decompresses `input` and returns at most `cap_bytes`.
     pub fn new(codec: Codec, input: &'a [u8], cap_bytes: usize) -> Result<Self, CompressError> {
-        // No codec encodes nothing as nothing, though some libraries shrug at it.
+        // Empty input is invalid in every codec, although some libraries accept it.
         if codec != Codec::None && input.is_empty() {
             return Err(CompressError::Truncated { codec });
         }
@@ -213,8 +212,8 @@ impl<'a> Decoder<'a> {
         Ok(Decoder { codec, source, left_bytes: cap_bytes, cap_bytes })
     }
 
-    /// As [`Decoder::new`], for what a producer sent: it reads no more than Kafka's own consumers do, so that nothing is taken
-    /// which they cannot read.
+    /// As [`Decoder::new`], for produced batches. It accepts only what Kafka's consumers can read, so that the log
+    /// never stores a batch that they fail on.
     pub fn for_consumers(codec: Codec, input: &'a [u8], cap_bytes: usize) -> Result<Self, CompressError> {
         let mut decoder = Decoder::new(codec, input, cap_bytes)?;
         if codec == Codec::Lz4 {
@@ -223,8 +222,8 @@ impl<'a> Decoder<'a> {
         Ok(decoder)
     }
 
-    /// As [`Decoder::new`], for messages of magic 0: their lz4 frames have a header checksum over the wrong bytes, which is
-    /// not looked at.
+    /// As [`Decoder::new`], for messages of magic 0. Their lz4 header checksum covers the wrong bytes, so it is
+    /// ignored.
     pub fn for_magic_0(codec: Codec, input: &'a [u8], cap_bytes: usize) -> Result<Self, CompressError> {
         let mut decoder = Decoder::new(codec, input, cap_bytes)?;
         if codec == Codec::Lz4 {

@@ -90,7 +90,7 @@ impl Shard {
             Effect::Send { to, msg } => self.mailboxes.send_bundled(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => self.queue_read(ticket, log, range, may_be_empty),
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
-            Effect::TryStores { ticket, values, named } => self.try_stores(ticket, values, named),
+            Effect::TryStores { ticket, values, named } => self.validate_keystores(ticket, values, named),
             Effect::FindTime { ticket, log, timestamp } => self.look_up_timestamp(ticket, log, timestamp),
             Effect::Reconfigured => (self.to_main_thread)(MainThreadTask::Configs(Arc::clone(self.broker.image()))),
             Effect::Published => self.apply_metadata(),
@@ -147,7 +147,7 @@ impl Shard {
     }
 
     /// Has the main thread validate the keystores of a config change, because reading them blocks.
-    fn try_stores(&mut self, ticket: u64, values: broker::config::Values, named: Vec<String>) {
+    fn validate_keystores(&mut self, ticket: u64, values: broker::config::Values, named: Vec<String>) {
         let (io, inbox, (answer, reply)) = (self.io.clone(), Rc::clone(&self.inbox), channel());
         (self.to_main_thread)(MainThreadTask::TryStores { values, named, answer });
         self.io.spawn(async move {

@@ -47,7 +47,7 @@ impl<'a> Cursor<'a> {
         let holes = self.segment.damage.borrow();
         let needed_end = self.position + self.bytes_needed as u64;
         let next = holes.iter().find(|hole| self.segment.is_surveyed && hole.position >= needed_end);
-        next.map_or(self.segment.limit, |hole| hole.position.min(self.segment.limit))
+        next.map_or(self.segment.written_bytes, |hole| hole.position.min(self.segment.written_bytes))
     }
 
     /// Moves past the surveyed holes below `from`, and fails if `from` is in one.
@@ -77,7 +77,7 @@ impl<'a> Cursor<'a> {
         loop {
             let start = (self.position - self.block_at) as usize;
             let rest = &block[start..];
-            let remaining = self.segment.limit - self.position;
+            let remaining = self.segment.written_bytes - self.position;
             if remaining == 0 || ((rest.len() < HEADER_LEN) && (rest.len() as u64) < remaining) {
                 self.bytes_needed = HEADER_LEN;
                 return Ok(());

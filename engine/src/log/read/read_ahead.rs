@@ -91,11 +91,11 @@ impl DiskReader {
         let (mut batch, bytes) = (Location { log, segment: segment.base, position }, bytes.min(READ_AHEAD_BYTES_MAX));
         let (reader, segment) = (self.clone(), segment.clone());
         self.io.spawn(async move {
-            let end = segment.limit.min(position + bytes as u64);
+            let end = segment.written_bytes.min(position + bytes as u64);
             while batch.position < end && reader.is_healthy(log, &segment) {
                 let cached = reader.cache.borrow().peek(batch).map(|(_, extent)| extent.clone());
                 let wanted_bytes = step_bytes(bytes, reader.cache.borrow().room_ahead());
-                let load = Load { batch, batch_bytes, wanted_bytes, end: segment.limit };
+                let load = Load { batch, batch_bytes, wanted_bytes, end: segment.written_bytes };
                 let extent = match cached {
                     Some(extent) => Some(extent),
                     // An error is ignored here. The fetch that reaches this position reports it.
@@ -117,7 +117,7 @@ impl DiskReader {
 
     /// A damaged segment is neither cached nor read ahead: it may have bad sectors.
     fn is_healthy(&self, log: LogId, segment: &PlannedSegment) -> bool {
-        segment.alive.get() && segment.damage.borrow().is_empty() && !self.suspects.contains(log, segment.base)
+        segment.is_live.get() && segment.damage.borrow().is_empty() && !self.suspects.contains(log, segment.base)
     }
 
     /// Reads and verifies one extent, and caches it if it is intact.
@@ -130,7 +130,7 @@ impl DiskReader {
             load.end = load.end.min(cached_from.max(batch.position + load.batch_bytes as u64) + HEADER_LEN as u64);
         }
 
-        let _reading = self.reading.acquire().await;
+        let _file_permit = self.file_permits.acquire().await;
         let is_replay = segment.read_history.was_read(batch.position) && self.is_healthy(batch.log, segment);
         // The shard's own thread copies from the page cache, so those reads are kept short.
         let len = load.len(if is_replay { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });
@@ -141,7 +141,7 @@ impl DiskReader {
                 let direct = self.file(batch.log, segment, Route::Direct).await?;
                 // The permit is held while yielding to commits. Otherwise many readers together would keep the disk
                 // busy.
-                let _turn = self.class.acquire().await;
+                let _read_permit = self.read_permits.acquire().await;
                 let len = load.len(self.scheduler.admit(&self.io, Background::CatchUp, len).await);
                 let read = self.read_extent(&direct, segment, batch.position, len).await;
                 read.map_err(|error| self.io_error(batch.log, segment, &error))?
@@ -151,7 +151,7 @@ impl DiskReader {
         segment.read_history.record_read(batch.position..extent.verified_end, segment.sealed_bytes());
         // A read that reaches the segment's end leaves little to share, so it is not cached, and the next fetch reads
         // the file again.
-        let is_worth_caching = usage == Use::Ahead || extent.verified_end < segment.limit;
+        let is_worth_caching = usage == Use::Ahead || extent.verified_end < segment.written_bytes;
         if is_worth_caching && is_intact && extent.verified_end > batch.position && self.is_healthy(batch.log, segment)
         {
             self.cache.borrow_mut().insert(batch, extent.clone(), usage, self.io.now());
@@ -174,7 +174,7 @@ impl DiskReader {
     async fn read_page_cache(&self, segment: &PlannedSegment, batch: Location, len: usize) -> Option<Extent> {
         let file = self.file(batch.log, segment, Route::PageCache).await.ok()?;
         // It usually costs no disk I/O, so it does not pause for commits.
-        let _turn = self.class.acquire().await;
+        let _read_permit = self.read_permits.acquire().await;
         let (extent, is_intact) = self.read_extent(&file, segment, batch.position, len).await.ok()?;
         is_intact.then_some(extent)
     }
@@ -190,7 +190,7 @@ impl DiskReader {
     ) -> io::Result<(Extent, bool)> {
         let at = position - position % BLOCK_BYTES;
         let mut buf = file.read(at, Buf::counted(len, &self.held)).await?;
-        buf.truncate((segment.limit - at) as usize);
+        buf.truncate((segment.written_bytes - at) as usize);
 
         let mut extent = Extent {
             at,
@@ -198,9 +198,9 @@ impl DiskReader {
             bytes: buf.freeze(),
             verified_end: position,
             next_batch_bytes: HEADER_LEN,
-            alive: Rc::clone(&segment.alive),
+            is_live: Rc::clone(&segment.is_live),
         };
-        let is_intact = verify(&mut extent, segment.limit);
+        let is_intact = verify(&mut extent, segment.written_bytes);
         Ok((extent, is_intact))
     }
 }

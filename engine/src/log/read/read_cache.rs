@@ -35,7 +35,7 @@ pub(crate) struct Extent {
     /// The size of the buffer that backs `bytes`.
     pub(crate) memory_bytes: usize,
     /// The segment's in-service flag. Truncation, compaction, repair and deletion clear it.
-    pub(crate) alive: Rc<Cell<bool>>,
+    pub(crate) is_live: Rc<Cell<bool>>,
 }
 
 /// Why an extent is in the cache, in the order of eviction.
@@ -86,7 +86,7 @@ impl ReadCache {
     /// The extent in which the batch at `batch` is verified, and its key.
     pub(crate) fn peek(&self, batch: Location) -> Option<(Location, &Extent)> {
         let (key, (_, extent)) = self.extents.range(Location { position: 0, ..batch }..=batch).next_back()?;
-        (batch.position < extent.verified_end && extent.alive.get()).then_some((*key, extent))
+        (batch.position < extent.verified_end && extent.is_live.get()).then_some((*key, extent))
     }
 
     /// Records that a fetch has read from `batch` to `position`. An extent counts as served only once a fetch has
@@ -106,7 +106,7 @@ impl ReadCache {
     /// Where the next extent after `batch` begins.
     pub(crate) fn next_position(&self, batch: Location) -> Option<u64> {
         let (key, (_, extent)) = self.extents.range(batch..=Location { position: u64::MAX, ..batch }).next()?;
-        extent.alive.get().then_some(key.position)
+        extent.is_live.get().then_some(key.position)
     }
 
     /// Read-ahead gets half of the cache, so that it never evicts itself however many partitions are read.

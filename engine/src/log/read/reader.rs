@@ -77,17 +77,17 @@ pub(crate) struct PlannedSegment {
     pub(crate) base: i64,
     pub(crate) path: PathBuf,
     /// The end of the last batch that is written to the file.
-    pub(crate) limit: u64,
-    /// The end offset of the batches below `limit`, exclusive.
+    pub(crate) written_bytes: u64,
+    /// The end offset of the batches below `written_bytes`, exclusive.
     pub(crate) end: i64,
     /// Cleared when the segment is truncated, replaced or deleted.
-    pub(crate) alive: Rc<Cell<bool>>,
+    pub(crate) is_live: Rc<Cell<bool>>,
     /// Ringlog wrote the whole log, so its leader epochs never decrease.
     pub(crate) is_native: bool,
     /// Where to start scanning, if the index was in memory. Otherwise the index file is loaded.
-    pub(crate) start: Option<ScanStart>,
+    pub(crate) scan_start: Option<ScanStart>,
     /// The open file, while it is being renamed and cannot be opened by `path`.
-    pub(crate) open: Option<Rc<OpenFile>>,
+    pub(crate) renaming_file: Option<Rc<OpenFile>>,
     /// The known corrupt ranges. They are never served, even if they pass the checks of a later read.
     pub(crate) damage: Rc<RefCell<Vec<Damage>>>,
     /// A repair has determined the exact bounds of those ranges, so a read can skip them.
@@ -98,7 +98,7 @@ pub(crate) struct PlannedSegment {
 impl PlannedSegment {
     /// Its final size, if it is sealed.
     pub(crate) fn sealed_bytes(&self) -> Option<u64> {
-        self.start.is_none().then_some(self.limit)
+        self.scan_start.is_none().then_some(self.written_bytes)
     }
 }
 
@@ -107,9 +107,9 @@ impl PlannedSegment {
 pub(crate) struct DiskReader {
     pub(crate) io: Io,
     /// Limits the reads in flight.
-    pub(crate) class: Class,
-    /// Limits the files that reads hold open outside the `files` cache. It is acquired before `class`.
-    pub(crate) reading: Class,
+    pub(crate) read_permits: Class,
+    /// Limits the files that reads hold open outside the `files` cache. It is acquired before `read_permits`.
+    pub(crate) file_permits: Class,
     pub(crate) descriptors: Arc<Descriptors>,
     /// The time until which the read retries when the process is out of file descriptors.
     pub(crate) descriptor_deadline: Mono,
@@ -142,7 +142,7 @@ impl DiskReader {
         segment: &PlannedSegment,
         read: Result<T, ReadError>,
     ) -> Result<T, ReadError> {
-        if !segment.alive.get() {
+        if !segment.is_live.get() {
             return Err(ReadError::Gone);
         }
         if let Err(ReadError::Corrupt { .. }) = read {
@@ -155,7 +155,7 @@ impl DiskReader {
 
     /// Converts an I/O error, and reports the segment for repair unless the error is transient.
     pub(crate) fn io_error(&self, id: LogId, segment: &PlannedSegment, error: &io::Error) -> ReadError {
-        if segment.alive.get() && Shortage::of(error).is_none() {
+        if segment.is_live.get() && Shortage::of(error).is_none() {
             self.suspects.add(id, segment.base);
         }
         ReadError::Io { file: segment.path.clone(), message: error.to_string() }
@@ -164,7 +164,7 @@ impl DiskReader {
     /// Returns `None` if the segment has no batch at or after `plan.from`. If it has one that is too large, the result
     /// is empty: the read must not continue in the next segment, which would skip records.
     async fn read_segment(&self, plan: &ReadPlan, segment: &PlannedSegment) -> Result<Option<Vec<Slice>>, ReadError> {
-        let start = self.start(plan.id, segment, |index| index.start_before(plan.from)).await;
+        let start = self.find_scan_start(plan.id, segment, |index| index.start_before(plan.from)).await;
         let mut cursor = Cursor::new(segment, start);
         cursor.skip_holes(plan.from)?;
 
@@ -214,7 +214,7 @@ impl DiskReader {
         }
 
         // Reading one fetch ahead is a guess. A cache hit confirms that the consumer is sequential.
-        if found_bytes > 0 && cursor.position < segment.limit {
+        if found_bytes > 0 && cursor.position < segment.written_bytes {
             let fetches = if cursor.has_hit_cache { READ_AHEAD_FETCHES } else { 1 };
             self.read_ahead(plan.id, segment, cursor.position, cursor.bytes_needed, found_bytes * fetches);
         }
@@ -242,7 +242,7 @@ impl DiskReader {
         from: i64,
         timestamp: i64,
     ) -> Result<Option<TimeHit>, ReadError> {
-        let start = self.start(id, segment, |index| index.start_before_time(timestamp)).await;
+        let start = self.find_scan_start(id, segment, |index| index.start_before_time(timestamp)).await;
         let mut cursor = Cursor::new(segment, start);
         let mut hit = None;
         while hit.is_none() {
@@ -267,10 +267,10 @@ impl DiskReader {
     /// segment.
     async fn next_block(&self, id: LogId, cursor: &mut Cursor<'_>, wanted: usize) -> Result<Option<Slice>, ReadError> {
         // The index also covers batches that are not written yet, and may point at one. The tail cache has those.
-        if cursor.position > cursor.segment.limit {
+        if cursor.position > cursor.segment.written_bytes {
             return Ok(None);
         }
-        if cursor.position == cursor.segment.limit {
+        if cursor.position == cursor.segment.written_bytes {
             return cursor.check_end().map(|()| None);
         }
 
@@ -289,8 +289,8 @@ impl DiskReader {
         };
 
         // A cached extent of an active segment may reach beyond this plan's limit.
-        let end = cursor.segment.limit.min(extent.at + extent.bytes.len() as u64);
-        if end < cursor.segment.limit.min(cursor.position + cursor.bytes_needed as u64) {
+        let end = cursor.segment.written_bytes.min(extent.at + extent.bytes.len() as u64);
+        if end < cursor.segment.written_bytes.min(cursor.position + cursor.bytes_needed as u64) {
             return Err(cursor.corrupt(-1, "the file is shorter than its batches".to_owned()));
         }
         (cursor.block_at, cursor.verified_end) = (extent.at, extent.verified_end.min(end));
@@ -304,7 +304,7 @@ impl DiskReader {
         segment: &PlannedSegment,
         route: Route,
     ) -> Result<Rc<OpenFile>, ReadError> {
-        if let Some(file) = &segment.open {
+        if let Some(file) = &segment.renaming_file {
             return Ok(Rc::clone(file));
         }
         if let Some(file) = self.files.borrow_mut().find(id, segment.base, route) {
@@ -312,12 +312,12 @@ impl DiskReader {
         }
         match self.open(segment, route).await {
             Ok(file) => {
-                if segment.alive.get() {
+                if segment.is_live.get() {
                     self.files.borrow_mut().put(id, segment.base, route, &file);
                 }
                 Ok(file)
             }
-            Err(_) if !segment.alive.get() => Err(ReadError::Gone),
+            Err(_) if !segment.is_live.get() => Err(ReadError::Gone),
             Err(error) => Err(self.io_error(id, segment, &error)),
         }
     }
@@ -330,7 +330,9 @@ impl DiskReader {
         loop {
             match self.with_descriptor(async || OpenFile::open(&self.io, &segment.path, mode).await).await {
                 Err(error)
-                    if error.kind() == io::ErrorKind::NotFound && segment.alive.get() && pause_ms < MISSING_MS_MAX =>
+                    if error.kind() == io::ErrorKind::NotFound
+                        && segment.is_live.get()
+                        && pause_ms < MISSING_MS_MAX =>
                 {
                     self.io.sleep_until(self.io.now().plus_millis(pause_ms)).await;
                     pause_ms *= 2;
@@ -356,13 +358,13 @@ impl DiskReader {
     }
 
     /// Where to start scanning: from the plan, else from a `lookup` in the sealed index, else at the first batch.
-    async fn start(
+    async fn find_scan_start(
         &self,
         id: LogId,
         segment: &PlannedSegment,
         lookup: impl FnOnce(&SegmentIndex) -> ScanStart,
     ) -> ScanStart {
-        match &segment.start {
+        match &segment.scan_start {
             Some(start) => start.clone(),
             None => {
                 self.index(id, segment).await.map_or_else(|| ScanStart::loose(segment.base), |index| lookup(&index))
@@ -378,7 +380,7 @@ impl DiskReader {
 
         let dir = names::parent(&segment.path);
         let path = names::index(dir, segment.base);
-        let _reading = self.reading.acquire().await;
+        let _file_permit = self.file_permits.acquire().await;
         let file = self.with_descriptor(async || read_whole(&self.io, &path, INDEX_BYTES_MAX).await).await;
         let index = file.map_err(|error| error.to_string()).and_then(|file| {
             let index = SegmentIndex::from_file(&file).map_err(|error| error.to_string())?;
@@ -387,7 +389,7 @@ impl DiskReader {
         match index {
             Ok(index) => {
                 let index = Rc::new(index);
-                if segment.alive.get() {
+                if segment.is_live.get() {
                     self.indexes.borrow_mut().put(id, segment.base, Rc::clone(&index));
                 }
                 Some(index)

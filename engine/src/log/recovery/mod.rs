@@ -34,7 +34,7 @@ use crate::log::format::envelope::{self, Kind};
 use crate::log::format::epochs::Epochs;
 use crate::log::format::index::SegmentIndex;
 use crate::log::limits::STATE_BYTES_MAX;
-use crate::log::state::{Integrity, Log, LogStatus, Positions, Segment, SegmentIndexState, Snapshots};
+use crate::log::state::{Integrity, Log, LogStatus, Offsets, Segment, SegmentIndexState, Snapshots};
 use crate::log::write::writer::{BatchEnd, SegmentWriter};
 use crate::shard::Io;
 use crate::time::Wall;
@@ -362,7 +362,7 @@ impl RecoveredLog {
 
     pub(crate) fn into_log(self, id: LogId, config: LogConfig) -> Log {
         let mut log = Log::new(id, self.name, self.uid, self.partition, config, self.start);
-        log.positions = Positions::new(self.start, self.end);
+        log.offsets = Offsets::new(self.start, self.end);
         log.epochs = self.epochs;
         (log.dir.exists, log.dir.is_adopted, log.dir.is_symlink) = (true, !self.is_native, self.is_linked);
         log.snapshots = Snapshots::recovered(self.snapshots);

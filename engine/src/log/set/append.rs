@@ -38,7 +38,7 @@ impl LogSet {
         log.status.check_appendable().ok()?;
 
         // The batch's offsets and timestamps are not known yet, so those at the end of the log stand in.
-        let (active, end) = (log.segments.back()?, log.positions.end());
+        let (active, end) = (log.segments.back()?, log.offsets.end());
         if log.must_roll(active, len, end, active.max_timestamp, self.wall) {
             return None;
         }
@@ -54,7 +54,7 @@ impl LogSet {
         let log = self.logs.get(id).ok_or(AppendError::Deleted)?;
         log.status.check_appendable()?;
 
-        let end = log.positions.end();
+        let end = log.offsets.end();
         assert!(batch.base_offset == end, "append at {} of a log that ends at {end}", batch.base_offset);
         assert!(batch.last_offset >= batch.base_offset, "a batch has at least one offset");
         assert!(batch.len >= HEADER_LEN, "a validated batch has a header");

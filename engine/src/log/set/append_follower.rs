@@ -24,7 +24,7 @@ impl LogSet {
         // A fetch response arrives as a whole, so there are no further batches to linger for.
         log.activity.linger = Linger::default();
 
-        let (gap, bytes) = (log.positions.end()..summary.base_offset, BatchBytes::Borrowed(batch.bytes()));
+        let (gap, bytes) = (log.offsets.end()..summary.base_offset, BatchBytes::Borrowed(batch.bytes()));
         if gap.is_empty() {
             return Ok(self.append_checked(id, &summary, bytes));
         }

@@ -9,7 +9,7 @@ impl LogSet {
     /// deleted.
     pub(crate) fn roll_below_start(&mut self, id: LogId, bytes_min: u64) {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return };
-        let start = log.positions.local_start();
+        let start = log.offsets.local_start();
         if log.segments.back().is_some_and(|active| active.base < start && active.bytes >= bytes_min) {
             log.roll(self.wall);
             self.run_queue.push(log);
@@ -28,7 +28,7 @@ impl LogSet {
             if segment.max_timestamp >= 0 {
                 max_timestamp = segment.max_timestamp;
             }
-            let is_deletable = segment.end <= log.positions.durable();
+            let is_deletable = segment.end <= log.offsets.durable();
             candidates.push(Candidate { bytes: segment.bytes, max_timestamp, is_deletable });
         }
         candidates.reverse();

@@ -169,15 +169,15 @@ impl LogSet {
     /// The log has drained. Schedules the truncation of the batches that did not reach their files.
     pub(super) fn truncate_unwritten(&mut self, log: &mut Log, need: ResourceNeed) {
         let unfinished = log.writers.iter().find(|writer| !writer.is_written() || !writer.is_created());
-        let written_end = unfinished.map_or(log.positions.end(), |writer| writer.last_written_batch_end().offset);
+        let written_end = unfinished.map_or(log.offsets.end(), |writer| writer.last_written_batch_end().offset);
 
         // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is broken.
-        if let Some(writer) = unfinished.filter(|_| written_end < log.positions.durable()) {
+        if let Some(writer) = unfinished.filter(|_| written_end < log.offsets.durable()) {
             let failure = IoFailure::new("fill", writer.base, io::ErrorKind::StorageFull.into());
             return self.fence_log(log, &failure);
         }
 
-        let to = written_end.max(log.positions.durable()).min(log.truncation.deferred_to.unwrap_or(i64::MAX));
+        let to = written_end.max(log.offsets.durable()).min(log.truncation.deferred_to.unwrap_or(i64::MAX));
         log.status = LogStatus::Truncating { to, cause: TruncationCause::Shortage(need), is_started: false };
     }
 

@@ -30,7 +30,7 @@ impl LogSet {
             }
 
             // A shutdown keeps its descriptors, because it restores a lost file from them.
-            let is_written = log.writers.iter().all(|writer| writer.is_written() && writer.is_quiet());
+            let is_written = log.writers.iter().all(|writer| writer.is_written() && writer.has_no_io_in_flight());
             if !is_idle || !is_written || needs_write_back || self.is_closing.get() {
                 needs_next_check |= !log.tail.is_empty();
                 continue;
@@ -62,7 +62,7 @@ impl LogSet {
         let mut frees_any = self.reads.segments.files.borrow_mut().clear();
         for log in self.logs.iter_mut() {
             let mut needs_write_back = false;
-            for writer in log.writers.iter_mut().filter(|writer| writer.is_quiet()) {
+            for writer in log.writers.iter_mut().filter(|writer| writer.has_no_io_in_flight()) {
                 if writer.is_synced() && matches!(writer.file, WriterFile::Open(_)) {
                     writer.file = WriterFile::Closed;
                     frees_any = true;

@@ -325,7 +325,7 @@ impl LogSet {
             }
             Phase::Failed => {
                 let error = io::Error::other("the journal failed earlier and may hold records to be truncated");
-                let base = log.segments.back().map_or(log.positions.end(), |segment| segment.base);
+                let base = log.segments.back().map_or(log.offsets.end(), |segment| segment.base);
                 self.fence_log(log, &IoFailure::new("cut", base, error));
             }
         }

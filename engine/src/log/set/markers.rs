@@ -49,7 +49,7 @@ impl DirState {
     /// The markers that a checkpoint captured now makes obsolete, and those of segments that were truncated or deleted.
     pub(super) fn take_obsolete_markers(&mut self, logs: &Logs) -> Vec<PathBuf> {
         let is_needed = |marker: &Marker| {
-            logs.get(marker.id).is_some_and(|log| (log.recovery_point()..log.positions.end()).contains(&marker.base))
+            logs.get(marker.id).is_some_and(|log| (log.recovery_point()..log.offsets.end()).contains(&marker.base))
         };
         self.markers.extract_if(.., |marker| !is_needed(marker)).map(|marker| marker.path).collect()
     }
@@ -83,7 +83,7 @@ impl LogSet {
                     continue;
                 };
 
-                if log.positions.end() <= base {
+                if log.offsets.end() <= base {
                     lost.push(identity);
                     tracing::warn!(
                         "{}: the new segment at offset {base} is missing or empty. Unless the crash came before its first \

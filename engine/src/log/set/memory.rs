@@ -157,6 +157,6 @@ fn evict_oldest_chunk(log: &mut Log) -> Option<usize> {
     let older = tail.evict_oldest(|base, end| {
         writers.iter().find(|writer| writer.base == base).is_none_or(|writer| writer.written() >= end)
     });
-    let is_all_written = writers.iter().all(|writer| writer.is_written() && writer.is_quiet());
+    let is_all_written = writers.iter().all(|writer| writer.is_written() && writer.has_no_io_in_flight());
     older.or_else(|| is_all_written.then(|| tail.evict_all()))
 }

@@ -176,7 +176,7 @@ impl LogSet {
         let unverified_start = recovered.unverified_start;
         let log = recovered.into_log(self.logs.next_id(), self.limits.bound(config));
         if let Some(start) = unverified_start {
-            self.startup.add_unverified(log.id, start..log.positions.local_start());
+            self.startup.add_unverified(log.id, start..log.offsets.local_start());
         }
 
         let id = self.insert(log);
@@ -219,9 +219,9 @@ impl LogSet {
     /// The log's first readable, durable and end offsets. All are zero for a deleted log.
     pub fn offsets(&self, id: LogId) -> LogOffsets {
         self.logs.get(id).map_or_else(LogOffsets::default, |log| LogOffsets {
-            start: log.positions.local_start(),
-            durable: log.positions.durable(),
-            end: log.positions.end(),
+            start: log.offsets.local_start(),
+            durable: log.offsets.durable(),
+            end: log.offsets.end(),
         })
     }
 
@@ -275,7 +275,7 @@ impl LogSet {
     /// The largest known leader epoch that is at most `epoch`, and its end offset (OffsetForLeaderEpoch).
     pub fn end_offset_for_epoch(&self, id: LogId, epoch: i32) -> Option<(i32, i64)> {
         let log = self.logs.get(id)?;
-        log.epochs.end_offset_for(epoch, log.positions.end())
+        log.epochs.end_offset_for(epoch, log.offsets.end())
     }
 
     /// Counts the commit policy's decisions for all logs.

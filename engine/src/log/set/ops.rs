@@ -67,12 +67,12 @@ pub(super) struct PendingOps {
 impl PendingOps {
     /// `commit` is present if an acknowledgement waits for the operation.
     pub(super) fn submit(&mut self, io: &Io, purpose: LogOp, commit: Option<InFlight>, op: Op) {
-        let at = self.free.pop().unwrap_or_else(|| {
+        let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.slots[at] = Some((purpose, commit));
-        io.submit(Token::new(Owner::Log, at as u64), op);
+        self.slots[slot] = Some((purpose, commit));
+        io.submit(Token::new(Owner::Log, slot as u64), op);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -80,11 +80,11 @@ impl PendingOps {
     }
 
     fn complete(&mut self, token: Token, result: &io::Result<u32>) -> (LogOp, Option<InFlight>) {
-        let at = token.payload() as usize;
-        let Some((purpose, commit)) = self.slots.get_mut(at).and_then(Option::take) else {
-            panic!("op {at} of the log set completed twice")
+        let slot = token.payload() as usize;
+        let Some((purpose, commit)) = self.slots.get_mut(slot).and_then(Option::take) else {
+            panic!("op {slot} of the log set completed twice")
         };
-        self.free.push(at);
+        self.free.push(slot);
 
         match (&purpose, result) {
             (LogOp::Preallocate { .. }, _) => {}

@@ -198,7 +198,7 @@ impl LogSet {
                 writer.resizing = Resizing::No;
                 continue;
             }
-            if !writer.is_quiet() {
+            if !writer.has_no_io_in_flight() {
                 continue;
             }
 

@@ -73,14 +73,14 @@ impl LogSet {
         self.start_trims(&mut log);
         self.advance_writes(&mut log);
         self.advance_creation(&mut log);
-        self.advance_removal(&mut log);
+        self.advance_truncation_or_deletion(&mut log);
         if self.jobs.relocator.is_moving(id) {
             self.advance_relocation(&mut log);
         }
         self.publish_durable_offset(&mut log);
         self.start_snapshot(&mut log);
         self.dirs[log.dir.log_dir].account_write_back(&mut log);
-        log.positions.assert_order(&log.name.dir);
+        log.offsets.assert_order(&log.name.dir);
         self.logs.put_back(log);
 
         self.seal_complete_segments(id);
@@ -121,7 +121,7 @@ impl LogSet {
     }
 
     /// Takes the next step of a truncation or deletion, if the log has one.
-    fn advance_removal(&mut self, log: &mut Log) {
+    fn advance_truncation_or_deletion(&mut self, log: &mut Log) {
         match log.status {
             LogStatus::Truncating { is_started: false, cause, .. } => self.try_start_truncation(log, cause),
             LogStatus::Deleting { step: DeletionStep::AwaitingIo, disposal } if log.is_quiescent() => {

@@ -89,7 +89,7 @@ impl LogSet {
         timestamp: i64,
     ) -> impl Future<Output = Result<Option<TimeHit>, ReadError>> + 'static {
         let log = self.logs.get(id);
-        let start = log.map_or(0, |log| log.positions.local_start());
+        let start = log.map_or(0, |log| log.offsets.local_start());
         let in_memory = log.and_then(|log| log.find_time_in_memory(timestamp));
         let on_disk = log.map_or_else(Vec::new, |log| log.plan_time_lookup(timestamp));
         let is_truncating = log.is_some_and(|log| {
@@ -124,8 +124,8 @@ impl LogSet {
         let scheduler = self.logs.get(id).map(|log| self.dirs[log.dir.log_dir].device.scheduler().clone());
         DiskReader {
             io: self.io.clone(),
-            class: self.reads.ops.clone(),
-            reading: self.reads.descriptors.clone(),
+            read_permits: self.reads.ops.clone(),
+            file_permits: self.reads.descriptors.clone(),
             descriptors: Arc::clone(self.devices.descriptors()),
             descriptor_deadline: self.io.now().plus_millis(OPEN_TIMEOUT_MS),
             scheduler: scheduler.unwrap_or_default(),

@@ -141,7 +141,7 @@ impl LogSet {
         let (snapshot, batches) = (recovered.snapshot.take(), std::mem::take(&mut recovered.batches_after_snapshot));
         let (missing_start, config) = (recovered.missing_start(), log.config.clone());
         log.reopen(recovered.into_log(id, config));
-        log.positions.set_missing_start(missing_start);
+        log.offsets.set_missing_start(missing_start);
         self.jobs.forget_log(id);
         self.schedule_checkpoint_now(id);
 

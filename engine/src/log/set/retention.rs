@@ -59,7 +59,7 @@ impl LogSet {
     /// Advances the log start offset over expired segments. Returns whether the log has segments to delete.
     fn apply_retention(&mut self, id: LogId) -> bool {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return false };
-        let deletable_end = log.positions.durable().min(log.retention.holds.lowest().0);
+        let deletable_end = log.offsets.durable().min(log.retention.holds.lowest().0);
         let candidate = |segment: &Segment| Candidate {
             bytes: segment.bytes,
             max_timestamp: segment.max_timestamp,
@@ -75,10 +75,10 @@ impl LogSet {
         if choice.roll {
             log.roll(self.wall);
         }
-        let start = log.segments.get(choice.remove).map_or(log.positions.end(), |next| next.base);
+        let start = log.segments.get(choice.remove).map_or(log.offsets.end(), |next| next.base);
         let removed: Vec<_> = log.segments.iter().take(choice.remove).map(|segment| segment.base).collect();
         tracing::info!(log = %log.name.dir.display(), segments = ?removed, "removed by retention");
-        if start > log.positions.local_start() {
+        if start > log.offsets.local_start() {
             self.set_log_start(id, start);
         }
         true
@@ -166,7 +166,7 @@ impl LogSet {
 
 /// Whether the log's oldest segment is sealed and below the log start offset. The active segment always stays.
 fn is_oldest_obsolete(log: &Log) -> bool {
-    log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.positions.local_start()
+    log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.offsets.local_start()
 }
 
 /// A timestamp in the future keeps its segment, and all later ones, from expiring. Warns once for each such segment.

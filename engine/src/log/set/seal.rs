@@ -33,7 +33,8 @@ pub(super) enum SealedFile {
 impl LogSet {
     /// Starts to seal every rolled segment that is flushed, and retries those that failed for a shortage.
     pub(super) fn seal_complete_segments(&mut self, id: LogId) {
-        let is_complete = |it: &mut SegmentWriter| it.is_rolled && it.is_written() && it.is_synced() && it.is_quiet();
+        let is_complete =
+            |it: &mut SegmentWriter| it.is_rolled && it.is_written() && it.is_synced() && it.has_no_io_in_flight();
         loop {
             let Some(log) = self.logs.get_mut(id) else { return };
             if let Some(writer) = log.writers.pop_front_if(is_complete) {
@@ -87,7 +88,7 @@ impl LogSet {
 
         let end = segment.end;
         self.events.push_back(LogEvent::Sealed { id, base, end });
-        if end <= log.positions.local_start() && log.status.is_stable() && !self.is_closing.get() {
+        if end <= log.offsets.local_start() && log.status.is_stable() && !self.is_closing.get() {
             self.delete_segments_below_start(id);
         }
     }
@@ -101,7 +102,7 @@ impl LogSet {
         // A segment below the log start offset must not wait for space for its index, because only its deletion may
         // free any.
         let may_delete = shortage == Shortage::Room && log.status.is_stable() && !self.is_closing.get();
-        let start = log.positions.local_start();
+        let start = log.offsets.local_start();
         if let Some(segment) = log.segment_mut(base).filter(|segment| may_delete && segment.end <= start) {
             segment.is_sealed = true;
             return self.delete_segments_below_start(id);

@@ -201,7 +201,7 @@ fn is_log_drained(log: &Log) -> bool {
     let is_flushed = |writer: &SegmentWriter| !writer.has_unsubmitted() && (writer.is_synced() || writer.appended == 0);
     match log.status {
         LogStatus::Online => log.is_quiescent() && log.writers.iter().all(is_flushed),
-        LogStatus::Suspended { .. } | LogStatus::Fenced => log.writers.iter().all(SegmentWriter::is_quiet),
+        LogStatus::Suspended { .. } | LogStatus::Fenced => log.writers.iter().all(SegmentWriter::has_no_io_in_flight),
         LogStatus::Deleting { step, .. } => matches!(step, DeletionStep::Renaming | DeletionStep::Removing),
         LogStatus::Draining(_) | LogStatus::Truncating { .. } | LogStatus::Switching { .. } => false,
     }

@@ -44,7 +44,7 @@ impl PendingStarts {
     pub(super) fn apply_checkpointed(&mut self, logs: &Logs) {
         for (id, start) in self.durable.take() {
             // The start offset may have advanced again while the checkpoint was being written.
-            if logs.get(id).is_some_and(|log| start < log.positions.log_start()) {
+            if logs.get(id).is_some_and(|log| start < log.offsets.log_start()) {
                 self.previous.entry(id).and_modify(|previous| *previous = start);
             } else {
                 self.previous.remove(&id);
@@ -62,7 +62,7 @@ impl LogSet {
     pub fn advance_start(&mut self, id: LogId, new_start: i64) {
         let Some(log) = self.logs.get(id) else { return };
         let start = new_start.min(log.max_start());
-        if start > log.positions.local_start() {
+        if start > log.offsets.local_start() {
             self.set_log_start(id, start);
             self.delete_segments_below_start(id);
         }
@@ -83,21 +83,21 @@ impl LogSet {
 
     /// The log start offset, if the segments from there to the first readable offset are missing.
     pub fn missing_start(&self, id: LogId) -> Option<i64> {
-        self.logs.get(id)?.positions.missing_start()
+        self.logs.get(id)?.offsets.missing_start()
     }
 
     /// Declares that the log starts at `start`, although its oldest segments are missing. Checkpoints keep that offset,
     /// so that the next recovery misses them too. `None` accepts their loss.
     pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
         let Some(log) = self.logs.get(id) else { return };
-        let local_start = log.positions.local_start();
+        let local_start = log.offsets.local_start();
         assert!(start.is_none_or(|start| start < local_start), "{start:?} is not below the log's start {local_start}");
-        if start.unwrap_or(local_start) > log.positions.log_start() {
+        if start.unwrap_or(local_start) > log.offsets.log_start() {
             self.track_pending_start(id);
         }
 
         if let Some(log) = self.logs.get_mut(id) {
-            log.positions.set_missing_start(start);
+            log.offsets.set_missing_start(start);
         }
         self.schedule_checkpoint(id);
     }
@@ -105,7 +105,7 @@ impl LogSet {
     pub(super) fn set_log_start(&mut self, id: LogId, start: i64) {
         self.track_pending_start(id);
         let Some(log) = self.logs.get_any_mut(id) else { return };
-        log.positions.advance_start(start);
+        log.offsets.advance_start(start);
         log.epochs.truncate_prefix(start);
         self.events.push_back(LogEvent::StartMoved { id, start });
     }
@@ -113,7 +113,7 @@ impl LogSet {
     /// The log start offset is about to advance.
     fn track_pending_start(&mut self, id: LogId) {
         let Some(log) = self.logs.get(id) else { return };
-        self.starts.previous.entry(id).or_insert(log.positions.log_start());
+        self.starts.previous.entry(id).or_insert(log.offsets.log_start());
         self.schedule_checkpoint_now(id);
     }
 
@@ -128,7 +128,7 @@ impl LogSet {
                 // The log may end up in its other directory, whose checkpoint is older, so it waits for the next one.
                 self.dirs[index].checkpoint.schedule(self.now.plus_millis(self.limits.checkpoint_ms));
             } else {
-                offsets.push((log.id, log.positions.log_start()));
+                offsets.push((log.id, log.offsets.log_start()));
             }
         }
         CapturedStarts { offsets, durable: Rc::clone(&self.starts.durable) }

@@ -82,11 +82,11 @@ impl LogSet {
         let next_epoch_start = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, start)| start);
         let next_epoch_start = next_epoch_start
             .filter(|_| !marks::planted!("engine: cut where the leader's epoch ends, whatever ours does"));
-        let to = leader_end.min(next_epoch_start.unwrap_or(log.positions.end()));
+        let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
         // The first segment may have batches of the divergent epoch below the log start offset, from which recovery
         // would rebuild that epoch's entry.
-        let start = log.positions.local_start();
+        let start = log.offsets.local_start();
         if to < start || next_epoch_start == Some(start) {
             return self.truncate_fully_and_start_at(id, to);
         }
@@ -105,7 +105,7 @@ impl LogSet {
             return;
         }
 
-        let (to, end) = (to_offset.max(log.positions.local_start()), log.positions.end());
+        let (to, end) = (to_offset.max(log.offsets.local_start()), log.offsets.end());
         if to >= end {
             log.epochs.truncate_suffix(end);
             self.events.push_back(LogEvent::Truncated { id, end });
@@ -175,7 +175,7 @@ impl LogSet {
         log.writers.retain(|writer| writer.base < base);
         log.seal_retries.bases.retain(|unsealed| *unsealed < base);
 
-        let lowers_recovery_point = to < log.positions.durable();
+        let lowers_recovery_point = to < log.offsets.durable();
         log.lower_end(to);
         let plan = Box::new(TruncationPlan { base, path, bytes, may_lack_file, obsolete_files, lowers_recovery_point });
         let scan = scan_task(self.io.clone(), plan, to, log.config.index_interval_bytes, 0);
@@ -193,7 +193,7 @@ impl LogSet {
             Ok(remaining) => remaining,
             Err(error) if Shortage::of(&error).is_some() => {
                 let Some(log) = self.logs.get_mut(id) else { return };
-                let (to, interval_bytes) = (log.positions.end(), log.config.index_interval_bytes);
+                let (to, interval_bytes) = (log.offsets.end(), log.config.index_interval_bytes);
                 return self
                     .tasks
                     .spawn_for(log, scan_task(self.io.clone(), plan, to, interval_bytes, SHORTAGE_RETRY_MS));
@@ -243,7 +243,7 @@ impl LogSet {
         let LogStatus::Truncating { cause, .. } = log.status else { return };
         let Some(segment) = log.segments.back_mut() else { return };
         let SegmentIndex { base_offset: base, bytes: position, end_offset: offset, header_crc, .. } = remaining.index;
-        assert!(segment.base == base && log.positions.end() == offset, "the log ends where the scan said");
+        assert!(segment.base == base && log.offsets.end() == offset, "the log ends where the scan said");
 
         // The scan has verified the remaining batches, so any damage that was known is gone.
         let verified = Segment::new(&log.name.dir, Rc::new(remaining.index), segment.created);

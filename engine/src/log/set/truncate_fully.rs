@@ -19,7 +19,7 @@ use crate::log::event::{AppendError, LogEvent};
 use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::epochs::Epochs;
 use crate::log::shortage::Shortage;
-use crate::log::state::{Log, LogStatus, ObsoleteSegments, Positions};
+use crate::log::state::{Log, LogStatus, ObsoleteSegments, Offsets};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -51,8 +51,8 @@ impl LogSet {
         }
 
         log.truncation.restart_at = Some(offset);
-        log.positions.set_missing_start(None);
-        log.status = LogStatus::truncation_requested(log.positions.local_start());
+        log.offsets.set_missing_start(None);
+        log.status = LogStatus::truncation_requested(log.offsets.local_start());
         self.jobs.cleaner.stop(id);
         self.run_queue.push(log);
         Ok(())
@@ -75,7 +75,7 @@ impl LogSet {
         log.retention.obsolete = ObsoleteSegments::default();
         log.cleaner_checkpoint = CleanerCheckpoint::default();
         log.epochs = Epochs::default();
-        log.lower_end(log.positions.local_start());
+        log.lower_end(log.offsets.local_start());
         self.jobs.cleaner.reset_backoff(log.id);
         self.start_full_truncation_step(log, FullTruncationStep::DeleteFiles);
     }
@@ -89,7 +89,7 @@ impl LogSet {
             (Err(error), _) if Shortage::of(&error).is_some() => step,
             (Err(error), _) => return self.fence(id, &IoFailure::new("empty the log", offset, error)),
             (Ok(()), FullTruncationStep::DeleteFiles) => {
-                (log.positions, log.dir.exists) = (Positions::new(offset, offset), true);
+                (log.offsets, log.dir.exists) = (Offsets::new(offset, offset), true);
                 FullTruncationStep::Restart
             }
             (Ok(()), FullTruncationStep::Restart) => {

@@ -1,7 +1,7 @@
 //! Writes batches from a log's tail cache to its segment files, flushes them, and advances the durable offset.
 //!
 //! Each [`SegmentWriter`] decides which bytes to write next. This module submits that I/O, and handles its completions.
-//! `at` is the index of a writer in its log.
+//! `index` is the index of a writer in its log.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -38,12 +38,12 @@ impl LogSet {
 
         self.allocate_segment(log);
         self.plan_commit(log);
-        for at in 0..log.writers.len() {
-            self.close_if_wrong_mode(log, at);
-            if let Some(file) = self.file_or_open(log, at) {
-                self.preallocate(log, at, file);
-                self.submit_writes(log, at, file);
-                self.submit_flush(log, at, file);
+        for index in 0..log.writers.len() {
+            self.close_if_wrong_mode(log, index);
+            if let Some(file) = self.file_or_open(log, index) {
+                self.preallocate(log, index, file);
+                self.submit_writes(log, index, file);
+                self.submit_flush(log, index, file);
             }
         }
         self.prepare_spare(log);
@@ -52,31 +52,31 @@ impl LogSet {
     /// Writes and flushes only the batches that are durable in the journal. They may have been acknowledged, so they
     /// must reach their segment even if the rest is dropped.
     pub(super) fn write_journaled(&mut self, log: &mut Log) {
-        for at in 0..log.writers.len() {
-            if !log.writers[at].has_unflushed_journal_data() {
+        for index in 0..log.writers.len() {
+            if !log.writers[index].has_unflushed_journal_data() {
                 continue;
             }
-            log.writers[at].flush_journaled();
-            if let Some(file) = self.file_or_open(log, at) {
-                self.submit_writes(log, at, file);
-                self.submit_flush(log, at, file);
+            log.writers[index].flush_journaled();
+            if let Some(file) = self.file_or_open(log, index) {
+                self.submit_writes(log, index, file);
+                self.submit_flush(log, index, file);
             }
         }
     }
 
     /// Flushes what a suspended log had written before the shortage.
     pub(super) fn flush_written(&mut self, log: &mut Log) {
-        for at in 0..log.writers.len() {
-            if let Some(file) = open_file(&log.writers[at]) {
-                self.submit_flush(log, at, file);
+        for index in 0..log.writers.len() {
+            if let Some(file) = open_file(&log.writers[index]) {
+                self.submit_flush(log, index, file);
             }
         }
     }
 
-    fn submit_writes(&mut self, log: &mut Log, at: usize, file: FileId) {
-        let (id, base, options) = (log.id, log.writers[at].base, self.write_options(log, at));
-        while let Some(plan) = log.writers[at].next_write(&options) {
-            let commit = self.begin_commit(log, at);
+    fn submit_writes(&mut self, log: &mut Log, index: usize, file: FileId) {
+        let (id, base, options) = (log.id, log.writers[index].base, self.write_options(log, index));
+        while let Some(plan) = log.writers[index].next_write(&options) {
+            let commit = self.begin_commit(log, index);
 
             // A vectored write takes only so many buffers, so it may end before the plan does.
             let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), options.direct);
@@ -84,7 +84,7 @@ impl LogSet {
             if plan.zero_terminator {
                 bufs.push(zero_block());
             }
-            log.writers[at].submitted(&plan, end);
+            log.writers[index].record_write_submitted(&plan, end);
             if options.direct {
                 self.memory.record_partial_block(end);
             }
@@ -98,11 +98,11 @@ impl LogSet {
         }
     }
 
-    fn write_options(&self, log: &Log, at: usize) -> WriteOptions {
-        let writer = &log.writers[at];
+    fn write_options(&self, log: &Log, index: usize) -> WriteOptions {
+        let writer = &log.writers[index];
         let must_flush = log.needs_fsync() || (writer.is_flush_requested() && !log.uses_page_cache());
         WriteOptions {
-            direct: self.io.caps().direct && !writer.is_cached,
+            direct: self.io.caps().direct && !writer.is_buffered,
             bytes_max: (self.limits.write_bytes_max as u64).next_multiple_of(BLOCK_BYTES),
             in_flight_max: self.limits.writes_in_flight_max,
             synced: self.limits.synced_writes && must_flush,
@@ -110,8 +110,8 @@ impl LogSet {
     }
 
     /// Flushes the writer's written bytes, if the log's durability setting calls for that now.
-    fn submit_flush(&mut self, log: &mut Log, at: usize, file: FileId) {
-        let writer = &mut log.writers[at];
+    fn submit_flush(&mut self, log: &mut Log, index: usize, file: FileId) {
+        let writer = &mut log.writers[index];
         if !writer.needs_sync() {
             return;
         }
@@ -140,13 +140,13 @@ impl LogSet {
         if marks::planted!("engine: skip the data sync") {
             return writer.end_sync(Some(upto));
         }
-        let commit = self.begin_commit(log, at);
+        let commit = self.begin_commit(log, index);
         self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, commit, Op::SyncData { file });
     }
 
     /// If an acknowledgement waits for the writer's next operation, makes background I/O on that disk yield to it.
-    fn begin_commit(&self, log: &Log, at: usize) -> Option<InFlight> {
-        let is_commit = log.writers[at].blocks_acknowledgement() && !log.uses_page_cache();
+    fn begin_commit(&self, log: &Log, index: usize) -> Option<InFlight> {
+        let is_commit = log.writers[index].blocks_acknowledgement() && !log.uses_page_cache();
         is_commit.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_commit(self.now))
     }
 
@@ -156,18 +156,18 @@ impl LogSet {
         let Some(writer) = log.writer_mut(base) else { return };
         match result {
             Ok(_) => {
-                writer.completed(&range);
+                writer.record_write_completed(&range);
                 self.memory.record_written(writer.take_newly_written());
                 self.evict_over_budget();
                 self.release_journal_pins(id, base);
                 self.flush_page_cache_if_due(id, base, range);
             }
             Err(_) if marks::planted!("engine: take a failed write for a write") => {
-                writer.completed(&range);
+                writer.record_write_completed(&range);
                 self.memory.record_written(writer.take_newly_written());
             }
             Err(error) => {
-                writer.failed(&range);
+                writer.record_write_failed(&range);
                 let failure = IoFailure::new("write", base, error);
 
                 // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is
@@ -211,7 +211,7 @@ impl LogSet {
             return;
         }
 
-        let (needs_fsync, mut upto) = (log.needs_fsync(), log.positions.durable());
+        let (needs_fsync, mut upto) = (log.needs_fsync(), log.offsets.durable());
         for writer in &mut log.writers {
             upto = upto.max(writer.advance_durable(needs_fsync));
             // The next segment counts only once all of this one is durable, in its file or in the journal.
@@ -220,50 +220,50 @@ impl LogSet {
             }
         }
 
-        if upto > log.positions.durable() {
-            log.positions.advance_durable(upto);
+        if upto > log.offsets.durable() {
+            log.offsets.advance_durable(upto);
             self.events.push_back(LogEvent::Durable { id: log.id, upto });
             self.dirs[log.dir.log_dir].checkpoint.schedule(self.now.plus_millis(self.limits.checkpoint_ms));
         }
     }
 
     /// Whether the writer should write to the page cache. A recycled file needs the zero terminators of direct writes.
-    fn wants_page_cache(&self, log: &Log, at: usize) -> bool {
-        log.uses_page_cache() && !log.writers[at].is_recycled && self.io.caps().direct
+    fn wants_page_cache(&self, log: &Log, index: usize) -> bool {
+        log.uses_page_cache() && !log.writers[index].is_recycled && self.io.caps().direct
     }
 
     /// Closes the writer's file if it has to be reopened with or without `O_DIRECT`. Files are created for direct
     /// writes, and a topic's durability may change.
-    fn close_if_wrong_mode(&self, log: &mut Log, at: usize) {
-        let (wants_page_cache, writer) = (self.wants_page_cache(log, at), &mut log.writers[at]);
-        if writer.is_cached == wants_page_cache || open_file(writer).is_none() {
+    fn close_if_wrong_mode(&self, log: &mut Log, index: usize) {
+        let (wants_page_cache, writer) = (self.wants_page_cache(log, index), &mut log.writers[index]);
+        if writer.is_buffered == wants_page_cache || open_file(writer).is_none() {
             return;
         }
         // The descriptor that wrote to the page cache stays open until the flush, so that it gets any write-back error.
-        let is_flushed = !writer.is_cached || writer.synced() == writer.written();
-        if writer.is_quiet() && is_flushed && !writer.has_lost_file {
+        let is_flushed = !writer.is_buffered || writer.synced() == writer.written();
+        if writer.has_no_io_in_flight() && is_flushed && !writer.has_lost_file {
             writer.file = WriterFile::Closed;
         }
     }
 
     /// The writer's file, if it is open. Otherwise starts to open it, if it is needed.
-    fn file_or_open(&self, log: &mut Log, at: usize) -> Option<FileId> {
+    fn file_or_open(&self, log: &mut Log, index: usize) -> Option<FileId> {
         // A deleted log's directory may still have this log's name.
-        if log.writers[at].wants_open() && !self.deletions.occupies(&log.name.dir) {
-            self.start_open(log, at);
+        if log.writers[index].wants_open() && !self.deletions.occupies(&log.name.dir) {
+            self.start_open(log, index);
         }
-        open_file(&log.writers[at])
+        open_file(&log.writers[index])
     }
 
-    fn start_open(&self, log: &mut Log, at: usize) {
+    fn start_open(&self, log: &mut Log, index: usize) {
         let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.replication.is_replicated);
-        let is_cached = self.wants_page_cache(log, at);
-        let writer = &mut log.writers[at];
-        (writer.file, writer.is_cached) = (WriterFile::Opening, is_cached);
+        let is_buffered = self.wants_page_cache(log, index);
+        let writer = &mut log.writers[index];
+        (writer.file, writer.is_buffered) = (WriterFile::Opening, is_buffered);
 
         let SegmentWriter { base, has_unverified_tail, needs_gaps_file, .. } = *writer;
         let written = writer.written();
-        let (path, mode) = (names::segment(&dir, base), if is_cached { OpenMode::Write } else { write_mode(&io) });
+        let (path, mode) = (names::segment(&dir, base), if is_buffered { OpenMode::Write } else { write_mode(&io) });
         let open = async move {
             if needs_gaps_file {
                 gaps::create_gaps_file(&io, &dir).await?;

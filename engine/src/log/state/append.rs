@@ -34,10 +34,10 @@ impl Log {
         let appended = self.tail.append(info.segment, info.position, batch, bytes, self.activity.chunk_bytes);
         let header_crc = active.index_batch(batch, &header, self.config.index_interval_bytes);
         if let Some(writer) = self.writers.back_mut() {
-            writer.appended(batch.len as u64, active.end, header_crc);
+            writer.record_append(batch.len as u64, active.end, header_crc);
         }
 
-        self.positions.advance_end(active.end);
+        self.offsets.advance_end(active.end);
         self.epochs.note(batch.leader_epoch, batch.base_offset);
         self.activity.rate.add(batch.len as u64);
         (info, appended)
@@ -76,7 +76,7 @@ impl Log {
     /// lower offset, and an older leader epoch would corrupt the epoch cache.
     pub(crate) fn validate_follower_batch(&self, batch: &BatchView<'_>) -> Result<BatchSummary, VerbatimError> {
         batch.check_crc().map_err(|_| VerbatimError::Checksum)?;
-        let (base_offset, end) = (batch.base_offset(), self.positions.end());
+        let (base_offset, end) = (batch.base_offset(), self.offsets.end());
         if base_offset < end {
             return Err(VerbatimError::BelowEnd { got: base_offset, end });
         }

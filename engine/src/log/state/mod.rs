@@ -1,12 +1,12 @@
 //! The in-memory state of one partition log, the counterpart of Kafka's `UnifiedLog`. Nothing here does I/O.
 //!
-//! [`LogStatus`] says what a log may do, and [`Positions`] which offsets it has. The log set (`set/`) and the
+//! [`LogStatus`] says what a log may do, and [`Offsets`] which offsets it has. The log set (`set/`) and the
 //! background jobs (`maintenance/`) change that state and start the I/O that follows from it.
 
 mod append;
 mod logs;
+mod offsets;
 mod parts;
-mod positions;
 mod read;
 mod recovery_point;
 mod run_queue;
@@ -16,11 +16,11 @@ mod spare_files;
 mod status;
 
 pub(crate) use logs::Logs;
+pub(crate) use offsets::Offsets;
 pub(crate) use parts::{
     Activity, Integrity, LogJournal, LogWriteBack, ObsoleteSegment, ObsoleteSegments, PartitionDir, PendingTruncation,
     Replication, Retention, SealRetries,
 };
-pub(crate) use positions::Positions;
 pub(crate) use run_queue::RunQueue;
 pub(crate) use segment::{Segment, SegmentIndexState};
 pub(crate) use snapshots::{Snapshot, Snapshots};
@@ -54,7 +54,7 @@ pub(crate) struct Log {
 
     pub(crate) status: LogStatus,
     pub(crate) integrity: Integrity,
-    pub(crate) positions: Positions,
+    pub(crate) offsets: Offsets,
     pub(crate) epochs: Epochs,
     pub(crate) truncation: PendingTruncation,
 
@@ -106,7 +106,7 @@ impl Log {
             replication: Replication::default(),
             status: LogStatus::Online,
             integrity: Integrity::Intact,
-            positions: Positions::new(start, start),
+            offsets: Offsets::new(start, start),
             epochs: Epochs::default(),
             truncation: PendingTruncation::default(),
             segments: VecDeque::new(),
@@ -159,7 +159,7 @@ impl Log {
 
     /// Whether the log has no I/O in flight and no running task.
     pub(crate) fn is_quiescent(&self) -> bool {
-        self.tasks == 0 && self.journal.in_flight == 0 && self.writers.iter().all(SegmentWriter::is_quiet)
+        self.tasks == 0 && self.journal.in_flight == 0 && self.writers.iter().all(SegmentWriter::has_no_io_in_flight)
     }
 
     /// The size of all segments.
@@ -201,7 +201,7 @@ impl Log {
             self.writers.reserve_exact(1);
         }
 
-        let base = self.positions.end();
+        let base = self.offsets.end();
         let index = Rc::new(SegmentIndex::new(base));
         self.segments.push_back(Segment { is_recyclable: true, ..Segment::new(&self.name.dir, index, wall) });
         self.writers.push_back(SegmentWriter::without_file(base));
@@ -209,7 +209,7 @@ impl Log {
 
     /// Lowers the log end offset to at most `end`, and with it every offset that must not exceed it.
     pub(crate) fn lower_end(&mut self, end: i64) {
-        self.positions.truncate_to(end);
+        self.offsets.truncate_to(end);
         self.cleaner_checkpoint.first_dirty = self.cleaner_checkpoint.first_dirty.min(end);
     }
 
@@ -219,13 +219,13 @@ impl Log {
             LogStatus::Truncating { to, .. } => to,
             _ => self.truncation.deferred_to.unwrap_or(i64::MAX),
         };
-        self.positions.durable().min(truncation)
+        self.offsets.durable().min(truncation)
     }
 
     /// Closes the files of writers that have nothing to do, and frees their buffers.
     pub(crate) fn close_idle_writers(&mut self) {
         self.writers.iter_mut().for_each(SegmentWriter::shrink);
-        for writer in self.writers.iter_mut().filter(|writer| writer.is_quiet() && writer.is_synced()) {
+        for writer in self.writers.iter_mut().filter(|writer| writer.has_no_io_in_flight() && writer.is_synced()) {
             writer.file = WriterFile::Closed;
         }
     }

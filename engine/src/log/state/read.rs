@@ -11,13 +11,13 @@ use std::rc::Rc;
 impl Log {
     /// See [`LogSet::read`](crate::log::LogSet::read).
     pub(crate) fn read(&self, from: i64, max_bytes: usize, upto: i64, at_least_one: bool) -> Read {
-        if from < self.positions.local_start() || from > self.positions.end() {
+        if from < self.offsets.local_start() || from > self.offsets.end() {
             return Read::OutOfRange;
         }
 
         // In any other state, the batches that are not durable yet may be about to be dropped.
         let keeps_all = self.status.is_online() || self.status.is_switching();
-        let upto = upto.min(if keeps_all { self.positions.end() } else { self.positions.durable() });
+        let upto = upto.min(if keeps_all { self.offsets.end() } else { self.offsets.durable() });
         if from >= upto {
             return Read::End;
         }
@@ -51,22 +51,22 @@ impl Log {
     ) -> Option<PlannedSegment> {
         // The file is valid only as far as it is written. The rest is in the tail cache.
         let written = self.writer(segment.base).map(SegmentWriter::last_written_batch_end);
-        let (limit, end) = written.map_or((segment.bytes, segment.end), |end| (end.position, end.offset));
+        let (written_bytes, end) = written.map_or((segment.bytes, segment.end), |end| (end.position, end.offset));
 
         // A segment with offsets and no bytes has lost its file. It stays in the plan, so that the read reports that.
-        let has_records = limit > 0 || end > segment.base;
+        let has_records = written_bytes > 0 || end > segment.base;
         (has_records && segment.is_live.get()).then(|| PlannedSegment {
             base: segment.base,
             path: segment.path.clone(),
-            limit,
+            written_bytes,
             end,
-            alive: Rc::clone(&segment.is_live),
+            is_live: Rc::clone(&segment.is_live),
             is_native: !self.dir.is_adopted,
-            open: segment.renaming_file.clone(),
+            renaming_file: segment.renaming_file.clone(),
             damage: Rc::clone(&segment.damage),
             is_surveyed: segment.is_surveyed,
             read_history: Rc::clone(&segment.read_history),
-            start: match &segment.index {
+            scan_start: match &segment.index {
                 SegmentIndexState::Memory(index) => Some(start(index)),
                 SegmentIndexState::File => None,
             },
@@ -75,7 +75,7 @@ impl Log {
 
     /// The first batch in the tail cache whose largest timestamp is at least `timestamp`.
     pub(crate) fn find_time_in_memory(&self, timestamp: i64) -> Option<TimeHit> {
-        let (batch, bytes) = self.tail.first_at_or_after(self.positions.local_start(), timestamp)?;
+        let (batch, bytes) = self.tail.first_at_or_after(self.offsets.local_start(), timestamp)?;
         Some(TimeHit {
             base_offset: batch.base_offset,
             last_offset: batch.last_offset,
@@ -87,7 +87,7 @@ impl Log {
     /// The segments to search on disk for `timestamp`, oldest first.
     pub(crate) fn plan_time_lookup(&self, timestamp: i64) -> Vec<PlannedSegment> {
         let in_memory_from = self.tail.first_offset().unwrap_or(i64::MAX);
-        let on_disk = |segment: &&Segment| segment.base < in_memory_from && segment.end > self.positions.local_start();
+        let on_disk = |segment: &&Segment| segment.base < in_memory_from && segment.end > self.offsets.local_start();
         let segments: Vec<&Segment> = self.segments.iter().filter(on_disk).collect();
         let reaches = |segment: &&Segment| segment.max_timestamp >= timestamp;
         let (earlier, later) = segments.split_at(segments.iter().position(reaches).unwrap_or(segments.len()));

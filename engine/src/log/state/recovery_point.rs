@@ -13,11 +13,11 @@ impl Log {
     /// when everything is flushed.
     pub(crate) fn checkpoint_entry(&self, is_clean: bool) -> CheckpointEntry {
         let is_flushed = is_clean && self.status.is_stable();
-        let recovery_point = if is_flushed { self.positions.durable() } else { self.recovery_point() };
-        let start = self.positions.log_start().min(recovery_point);
+        let recovery_point = if is_flushed { self.offsets.durable() } else { self.recovery_point() };
+        let start = self.offsets.log_start().min(recovery_point);
 
         let durable = match marks::planted!("engine: the checkpoint promises the log's end") {
-            true => self.positions.end(),
+            true => self.offsets.end(),
             false => recovery_point,
         };
         let active_bytes = if is_clean { self.segments.back().map_or(0, |active| active.bytes) } else { 0 };
@@ -36,13 +36,13 @@ impl Log {
         }
         // A damaged log keeps its recovery point, or the next recovery would not notice what is missing.
         if self.needs_fsync() || self.integrity.is_damaged() {
-            return self.positions.durable();
+            return self.offsets.durable();
         }
 
         // Without an fsync before the acknowledgement, only sealed segments are certain to survive.
         let sealed = self.segments.iter().take_while(|segment| segment.is_sealed).last().map(|sealed| sealed.end);
-        let oldest = self.segments.front().map_or(self.positions.local_start(), |oldest| oldest.base);
-        sealed.unwrap_or(oldest).min(self.positions.durable())
+        let oldest = self.segments.front().map_or(self.offsets.local_start(), |oldest| oldest.base);
+        sealed.unwrap_or(oldest).min(self.offsets.durable())
     }
 
     /// The base offset of the segment whose durable part ends at `recovery_point`, and the chained checksum of its
@@ -60,7 +60,7 @@ impl Log {
     /// checksum of the damaged headers would make the next recovery accept those.
     fn inherited_proof(&self) -> Option<(i64, (i64, u32))> {
         let hints = self.integrity.recovery_hints()?;
-        let durable = self.positions.local_start()..=self.positions.durable();
+        let durable = self.offsets.local_start()..=self.offsets.durable();
         hints.recovery_point.filter(|offset| durable.contains(offset)).zip(hints.header_proof)
     }
 }

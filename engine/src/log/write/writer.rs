@@ -48,7 +48,7 @@ pub(crate) struct SegmentWriter {
     /// The file was trimmed while a check for a lost file was running, so that check may wrongly find it too short.
     pub(crate) is_check_outdated: bool,
     /// The file is open for buffered writes instead of direct I/O.
-    pub(crate) is_cached: bool,
+    pub(crate) is_buffered: bool,
     /// The file belonged to a deleted segment, so old batches follow its end instead of zeros.
     pub(crate) is_recycled: bool,
     /// The last block may hold leftover bytes after the segment's end: a crash can roll back a file's length and keep
@@ -154,7 +154,7 @@ impl SegmentWriter {
             has_awaited_release: false,
             is_trimmed: false,
             is_check_outdated: false,
-            is_cached: false,
+            is_buffered: false,
             is_recycled: false,
             has_unverified_tail: false,
             needs_gaps_file: false,
@@ -194,7 +194,7 @@ impl SegmentWriter {
 
     /// Records an appended batch of `len` bytes. `offset` is the log end offset after it, and `header_crc` includes its
     /// header.
-    pub(crate) fn appended(&mut self, len: u64, offset: i64, header_crc: u32) {
+    pub(crate) fn record_append(&mut self, len: u64, offset: i64, header_crc: u32) {
         assert!(!self.is_rolled, "a rolled segment takes no batches");
         self.appended += len;
         self.batch_ends.push_back(BatchEnd { position: self.appended, offset, header_crc });
@@ -222,7 +222,7 @@ impl SegmentWriter {
     }
 
     /// Whether no operation on the file is in flight: no write, flush, resize, open or creation.
-    pub(crate) fn is_quiet(&self) -> bool {
+    pub(crate) fn has_no_io_in_flight(&self) -> bool {
         let are_writes_finished = self.in_flight.iter().all(|write| write.state != WriteState::Pending);
         let is_resizing = !matches!(self.resizing, Resizing::No | Resizing::AwaitsTrim);
         let is_being_created =
@@ -406,7 +406,7 @@ impl SegmentWriter {
 
     /// Records that `plan` was submitted up to `end`, which is short of its range if it had too many slices for one
     /// write.
-    pub(crate) fn submitted(&mut self, plan: &WritePlan, end: u64) {
+    pub(crate) fn record_write_submitted(&mut self, plan: &WritePlan, end: u64) {
         debug_assert!(end <= plan.range.end, "a write stays within its plan");
         let range = plan.range.start..end;
         self.in_flight.push_back(InFlightWrite {
@@ -419,7 +419,7 @@ impl SegmentWriter {
     }
 
     /// Records that the write of `range` has completed. Only a contiguous prefix of the file counts as written.
-    pub(crate) fn completed(&mut self, range: &Range<u64>) {
+    pub(crate) fn record_write_completed(&mut self, range: &Range<u64>) {
         self.finish_write(range, WriteState::Done);
         while let Some(write) = self.in_flight.pop_front_if(|write| write.state == WriteState::Done) {
             self.written = self.written.max(write.range.end);
@@ -431,7 +431,7 @@ impl SegmentWriter {
     }
 
     /// Records that the write of `range` has failed. It is not retried.
-    pub(crate) fn failed(&mut self, range: &Range<u64>) {
+    pub(crate) fn record_write_failed(&mut self, range: &Range<u64>) {
         self.finish_write(range, WriteState::Failed);
     }
 

@@ -152,7 +152,7 @@ impl Fetchers {
         self.assign_fetchers(cx, partitions, primary, cluster);
 
         // A fetcher without partitions stays until its last response, so that this cannot reach a new fetcher with the same key.
-        self.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
+        self.by_key.retain(|_, fetcher| fetcher.session.has_fetch_in_flight() || !fetcher.partitions.is_empty());
         while let Some(key) = partitions.poll_fetch_position_change() {
             if let Some(fetcher) = self.by_partition.get(&key).and_then(|it| self.by_key.get_mut(it)) {
                 fetcher.stale.insert(key);

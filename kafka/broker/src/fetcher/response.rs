@@ -98,7 +98,7 @@ impl Fetchers {
         fetcher.session.handle_failure();
         fetcher.mark_outdated();
         // Pipelined fetches fail together, and back off once.
-        if fetcher.session.is_idle() {
+        if !fetcher.session.has_fetch_in_flight() {
             fetcher.backoff_ms = next_backoff_ms(fetcher.backoff_ms, cluster.replica_fetch_backoff_ms);
             fetcher.backoff_until_ms = now_ms + fetcher.backoff_ms;
         }

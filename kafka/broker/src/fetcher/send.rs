@@ -161,12 +161,13 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
     /// Whether the fetcher has nothing in flight, and neither a backoff nor the throttle delays its next fetch.
     fn is_ready_to_start(&mut self, lane: Lane, fetcher: &Fetcher) -> bool {
         let throttled_until_ms = if lane == Lane::Throttled { self.throttle.throttled_until_ms() } else { 0 };
-        fetcher.session.is_idle() && self.timer.is_due(fetcher.backoff_until_ms.max(throttled_until_ms))
+        !fetcher.session.has_fetch_in_flight() && self.timer.is_due(fetcher.backoff_until_ms.max(throttled_until_ms))
     }
 
     /// Updates the fetch positions, and sends as many fetches as the plan allows.
     fn send_fetches(&mut self, key @ (_, lane): FetcherKey, fetcher: &mut Fetcher, plan: &FetchPlan) {
-        let (now_ms, is_first, has_full_disk) = (self.timer.now_ms, fetcher.session.is_idle(), self.has_full_disk);
+        let (now_ms, is_first, has_full_disk) =
+            (self.timer.now_ms, !fetcher.session.has_fetch_in_flight(), self.has_full_disk);
         let mut backoffs = Timer::new(self.cx.now);
         let may_send = fetcher.refresh_positions(self.partitions, &mut backoffs, |partitions, partition, position| {
             let is_ready = plan.adapt(position);
@@ -194,7 +195,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         };
         // The fetch must return by the time that a partition which is backing off can be fetched again.
         let max_wait_ms = plan.wait_ms_max.min(backoffs.wake_ms - now_ms) as i32;
-        while fetcher.session.is_idle() || fetcher.can_pipeline(plan.in_flight_max) {
+        while !fetcher.session.has_fetch_in_flight() || fetcher.can_pipeline(plan.in_flight_max) {
             let request = fetcher.session.build_request();
             let request = FetchRequest {
                 replica_state: replica_state.clone(),

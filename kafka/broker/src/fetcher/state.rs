@@ -57,12 +57,14 @@ impl Fetcher {
 
     /// Whether outdated fetches are in flight, and have not been interrupted yet.
     pub(super) fn has_outdated_fetches(&self) -> bool {
-        self.pipeline == Pipeline::Outdated && !self.session.is_idle()
+        self.pipeline == Pipeline::Outdated && self.session.has_fetch_in_flight()
     }
 
     /// Whether to send another fetch behind those in flight.
     pub(super) fn can_pipeline(&self, in_flight_max: usize) -> bool {
-        !self.session.is_idle() && self.pipeline == Pipeline::Current && self.session.can_pipeline(in_flight_max)
+        self.session.has_fetch_in_flight()
+            && self.pipeline == Pipeline::Current
+            && self.session.can_pipeline(in_flight_max)
     }
 
     /// Copies the positions of the stale partitions from their logs into the session. Returns whether a fetch may be sent.

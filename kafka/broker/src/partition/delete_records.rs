@@ -12,7 +12,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get_mut(&key) else {
             return self.respond(reply_to, PartitionResponse::DeleteRecords(Err(self.not_open_error())));
         };
-        let high_watermark = partition.positions.high_watermark();
+        let high_watermark = partition.offsets.high_watermark();
         let offset = if offset == -1 { high_watermark } else { Offset(offset) };
 
         // In a follower region it is refused, because after a promotion the other region would adopt this log start offset.
@@ -32,7 +32,7 @@ impl<S: Storage> Partitions<S> {
     /// Deletes a leader's records below `offset`.
     pub(crate) fn advance_log_start(&mut self, key: PartitionKey, offset: i64) {
         let (offset, Some(partition)) = (Offset(offset), self.table.get_mut(&key)) else { return };
-        if offset > partition.positions.intended_start() {
+        if offset > partition.offsets.intended_start() {
             partition.delete_records_before(&mut self.store, offset);
             // Followers learn the new log start offset from their fetch responses.
             partition.purgatory.expedite_follower_fetches();

@@ -49,7 +49,7 @@ impl<S: Storage> Partitions<S> {
     /// ListOffsets version 0.
     pub(super) fn list_segments(&mut self, reply_to: ReplyTo, key: PartitionKey, timestamp: i64, count_max: usize) {
         let offsets = self.led_partition(&key, -1).map(|partition| {
-            let committed = partition.positions.log_start().0..partition.positions.high_watermark().0;
+            let committed = partition.offsets.log_start().0..partition.offsets.high_watermark().0;
             segment_offsets(committed, &self.store.segment_timestamps(partition.log), timestamp, count_max)
         });
         self.respond(reply_to, PartitionResponse::ListSegments(offsets));
@@ -66,7 +66,7 @@ impl<S: Storage> Partitions<S> {
             // The current epoch need not have a batch in the log yet.
             let leader_epoch = partition.metadata.leader_epoch().0;
             if epoch == leader_epoch {
-                (epoch, partition.positions.log_end().0)
+                (epoch, partition.offsets.log_end().0)
             } else if epoch > leader_epoch || epoch < 0 {
                 (-1, -1)
             } else {
@@ -86,7 +86,7 @@ impl<S: Storage> Partitions<S> {
         }
 
         match self.store.max_timestamp(log).map(|(_, offset)| Offset(offset)) {
-            Some(offset) if offset < partition.positions.high_watermark() => {
+            Some(offset) if offset < partition.offsets.high_watermark() => {
                 self.search_timestamp_from(reply_to, key, params, offset);
             }
             // Under load the largest timestamp is nearly always in the newest batch, so the request waits for its commit.
@@ -107,7 +107,7 @@ impl<S: Storage> Partitions<S> {
     ) {
         let result = loop {
             let Some(partition) = self.table.get(&key) else { break Err(self.not_open_error()) };
-            let (log, log_start) = (partition.log, partition.positions.log_start());
+            let (log, log_start) = (partition.log, partition.offsets.log_start());
             let Offset(upto) = partition.readable_end(params.read_committed);
             let range = ReadRange { from: offset.0, upto, max_bytes: LOOKUP_BYTES, at_least_one: true };
 
@@ -155,7 +155,7 @@ fn check_can_list<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Re
 
     // A new leader must not give consumers a lower end offset than its predecessor may have (KIP-207).
     let leader = partition.check_leader(params.current_epoch)?;
-    let is_behind = partition.positions.high_watermark() < leader.epoch_start_offset();
+    let is_behind = partition.offsets.high_watermark() < leader.epoch_start_offset();
     if is_behind && params.replica_id < 0 && !matches!(params.timestamp, EARLIEST | EARLIEST_LOCAL) {
         Err(ErrorCode::OffsetNotAvailable)
     } else {
@@ -170,7 +170,7 @@ fn check_frozen<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Resu
         return Err(ErrorCode::OffsetNotAvailable);
     }
 
-    let (high_watermark, log_end) = (partition.positions.high_watermark(), partition.positions.log_end());
+    let (high_watermark, log_end) = (partition.offsets.high_watermark(), partition.offsets.log_end());
     let is_isr_at_end =
         high_watermark == log_end && leader.committed_offset(log_end, u64::MAX).is_none_or(|offset| offset == log_end);
     // Nothing is revoked in a partition without transactions, so its high watermark will do.
@@ -188,18 +188,18 @@ fn offset_without_reading<S: Storage>(
     partition: &Partition<S::Chunk>,
     params: &ListOffsetsParams,
 ) -> Option<TimestampAndOffset> {
-    let (positions, leader_epoch) = (&partition.positions, partition.metadata.leader_epoch().0);
+    let (offsets, leader_epoch) = (&partition.offsets, partition.metadata.leader_epoch().0);
     let at = |Offset(offset), epoch| Some(TimestampAndOffset { timestamp: -1, offset, epoch });
     match params.timestamp {
         LATEST if params.replica_id >= 0 || params.replica_id == DEBUGGING_REPLICA => {
-            at(positions.log_end(), leader_epoch)
+            at(offsets.log_end(), leader_epoch)
         }
         LATEST | FROZEN_END => at(partition.readable_end(params.read_committed), leader_epoch),
-        EARLIEST | EARLIEST_LOCAL if partition.may_restore_start() => at(positions.intended_start(), -1),
-        EARLIEST => at(positions.log_start(), epoch_at(store, partition, positions.log_start())),
-        EARLIEST_LOCAL => at(positions.local_start(), epoch_at(store, partition, positions.local_start())),
+        EARLIEST | EARLIEST_LOCAL if partition.may_restore_start() => at(offsets.intended_start(), -1),
+        EARLIEST => at(offsets.log_start(), epoch_at(store, partition, offsets.log_start())),
+        EARLIEST_LOCAL => at(offsets.local_start(), epoch_at(store, partition, offsets.local_start())),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Some(TimestampAndOffset::NONE),
-        _ if positions.log_start() >= positions.high_watermark() => Some(TimestampAndOffset::NONE),
+        _ if offsets.log_start() >= offsets.high_watermark() => Some(TimestampAndOffset::NONE),
         _ => None,
     }
 }
@@ -254,7 +254,7 @@ fn search_batch<C: Chunk>(
     let (batch, _) = BatchView::parse(&bytes).map_err(corrupt)?;
 
     let Offset(readable_end) = partition.readable_end(params.read_committed);
-    let readable = batch.base_offset().max(partition.positions.log_start().0)..batch.next_offset().min(readable_end);
+    let readable = batch.base_offset().max(partition.offsets.log_start().0)..batch.next_offset().min(readable_end);
     let mut best = None::<TimestampAndOffset>;
     batch
         .each_timestamp(&Limits::default(), |offset, timestamp| {

@@ -40,7 +40,7 @@ mod stats;
 #[doc(hidden)]
 pub use crate::compat::partition::in_partition::*;
 pub use crate::io::PartitionKey;
-pub(crate) use produce::overtaking_failure;
+pub(crate) use produce::overtaking_error;
 pub use producers::{kafka_snapshot, snapshot, transactions};
 pub use stats::ReplicaState;
 
@@ -137,7 +137,7 @@ pub(crate) struct Partitions<S: Storage> {
 
     // Replication.
     /// Led partitions with appends in this turn. Their followers get all of those appends together, at the end of the turn.
-    unsent: BTreeSet<PartitionKey>,
+    followers_to_wake: BTreeSet<PartitionKey>,
     /// Followers that have flushed or truncated their logs, so that their next fetches are due. The fetchers take this set.
     pub(crate) progressed_followers: BTreeSet<PartitionKey>,
     /// An ISR or a replica has changed, so the periodic review (`cluster/review.rs`) should run now.
@@ -172,7 +172,7 @@ impl<S: Storage> Partitions<S> {
             idle_sessions: IdleSessions::default(),
             disk_reads: DiskReads::new(),
             replays: Replays::default(),
-            unsent: BTreeSet::new(),
+            followers_to_wake: BTreeSet::new(),
             progressed_followers: BTreeSet::new(),
             needs_review: false,
             needs_checkpoint: false,
@@ -234,7 +234,7 @@ impl<S: Storage> Partitions<S> {
 
     /// When the next turn is due, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self, now: Now) -> u64 {
-        if !self.unsent.is_empty()
+        if !self.followers_to_wake.is_empty()
             || !self.progressed_followers.is_empty()
             || self.needs_review
             || self.needs_checkpoint
@@ -288,7 +288,7 @@ impl<S: Storage> Partitions<S> {
 
     /// The high watermark; 0 for a partition that is not open.
     pub(crate) fn high_watermark(&self, key: &PartitionKey) -> i64 {
-        self.table.get(key).map_or(0, |partition| partition.positions.high_watermark().0)
+        self.table.get(key).map_or(0, |partition| partition.offsets.high_watermark().0)
     }
 
     /// Whether incremental state is compared with a full scan, as it is in debug builds with few partitions.

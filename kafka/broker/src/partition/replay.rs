@@ -56,25 +56,25 @@ impl<S: Storage> Partitions<S> {
     /// [`PartitionOutput::Replay`], and then [`PartitionOutput::ReplayDone`].
     pub(crate) fn start_replay(&mut self, key: PartitionKey, owner: ReplayOf, from: i64) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        let (log, positions, health) = (partition.log, partition.positions, partition.status.health());
+        let (log, offsets, health) = (partition.log, partition.offsets, partition.status.health());
 
         // The coordinator must load exactly what any later leader will have. So the replay waits until the log is complete and
         // fully committed, and is attempted again whenever the high watermark advances.
         let awaits_salvage =
-            partition.metadata.is_replicated() && health == Health::Fenced && partition.repair.is_scheduled();
+            partition.metadata.is_replicated() && health == Health::Unwritable && partition.repair.is_scheduled();
         if partition.status.is_truncating()
             || partition.may_restore_start()
             || awaits_salvage
-            || positions.high_watermark() < positions.log_end()
+            || offsets.high_watermark() < offsets.log_end()
         {
-            return partition.purgatory.await_commit(Offset(positions.high_watermark().0 + 1), Waiter::Replay(owner));
+            return partition.purgatory.await_commit(Offset(offsets.high_watermark().0 + 1), Waiter::Replay(owner));
         }
         if health == Health::Offline {
             let fault = ReadFault::Io("its log could not be read at the start".to_owned());
             return self.outputs.push_back(PartitionOutput::ReplayDone(owner, Err(fault)));
         }
 
-        let (next_offset, end_offset) = (positions.log_start().max(Offset(from)), positions.log_end());
+        let (next_offset, end_offset) = (offsets.log_start().max(Offset(from)), offsets.log_end());
         self.replays.0.insert(log, Replay { owner, next_offset, end_offset, retry_at_ms: None, retry_count: 0 });
         self.continue_replay(log);
     }

@@ -38,8 +38,8 @@ impl<S: Storage> Partitions<S> {
             leader_epoch: partition.metadata.leader_epoch().0,
             leads: partition.status.is_leader(),
             is_well: matches!(partition.status.health(), Health::Healthy | Health::Outdated),
-            offsets: partition.positions.to_offsets(),
-            high_watermark: partition.positions.high_watermark().0,
+            offsets: partition.offsets.to_offsets(),
+            high_watermark: partition.offsets.high_watermark().0,
         })
     }
 
@@ -49,8 +49,8 @@ impl<S: Storage> Partitions<S> {
         Vec::from_iter(self.table.iter_after(after).take(count).map(|(key, partition)| ReplicaReading {
             key: *key,
             size_bytes: self.store.size_bytes(partition.log),
-            start: partition.positions.log_start().0,
-            end: partition.positions.log_end().0,
+            start: partition.offsets.log_start().0,
+            end: partition.offsets.log_end().0,
             appended: partition.appended,
             is_ailing: partition.status.health() != Health::Healthy || with_read_errors.contains(&partition.log),
         }))

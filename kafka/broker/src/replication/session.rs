@@ -128,9 +128,9 @@ impl FetchSessionHandler {
         self.desired_count == 0
     }
 
-    /// Whether no request is in flight.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.in_flight == 0
+    /// Whether some fetch of this session has not completed.
+    pub(crate) fn has_fetch_in_flight(&self) -> bool {
+        self.in_flight > 0
     }
 
     /// Whether to pipeline another request. That needs an open session, and is useful only while records arrive.

@@ -225,7 +225,7 @@ impl Cleaner {
     fn finish_pass(&mut self, cx: &Context<'_>, log: &mut Log, pass: &Pass, repairer: &Repairer) {
         self.end_pass(log);
         // A truncation may have lowered the log end offset meanwhile.
-        log.cleaner_checkpoint.first_dirty = pass.upto.min(log.positions.end());
+        log.cleaner_checkpoint.first_dirty = pass.upto.min(log.offsets.end());
         let PassStats { bytes_before, bytes_after, keys } = pass.stats;
         let ms = cx.now.since(pass.started_at).as_millis() as u64;
         tracing::info!(
@@ -287,7 +287,7 @@ fn cleanable(log: &Log, upto: i64, wall: Wall, repairer: &Repairer) -> Option<Di
         return None;
     }
     // Tombstones must stay as long as a repair may bring back the records that they delete.
-    if log.integrity.is_damaged() || log.positions.missing_start().is_some() || repairer.is_repairing(log.id) {
+    if log.integrity.is_damaged() || log.offsets.missing_start().is_some() || repairer.is_repairing(log.id) {
         return None;
     }
 
@@ -301,7 +301,7 @@ fn cleanable(log: &Log, upto: i64, wall: Wall, repairer: &Repairer) -> Option<Di
         is_sealed: segment.is_sealed && segment.renaming_file.is_none() && segment.damage.borrow().is_empty(),
     };
     let candidates: Vec<_> = log.segments.iter().map(candidate).collect();
-    let (start, upto) = (log.positions.local_start(), log.positions.durable().min(upto));
+    let (start, upto) = (log.offsets.local_start(), log.offsets.durable().min(upto));
     dirty_range(&candidates, start, log.cleaner_checkpoint.first_dirty, upto, wall, &log.config)
 }
 

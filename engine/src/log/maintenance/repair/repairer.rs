@@ -253,7 +253,7 @@ impl Repairer {
         if let Some(hints) = log.integrity.recovery_hints() {
             // Reads find nothing until the log has been recovered again.
             log.segments.iter().for_each(|segment| segment.is_live.set(false));
-            let hints = RecoverHints { clean: false, start: Some(log.positions.log_start()), ..*hints };
+            let hints = RecoverHints { clean: false, start: Some(log.offsets.log_start()), ..*hints };
             return Some(Action::Reopen(rebuilt, Box::new(hints)));
         }
 
@@ -304,7 +304,7 @@ impl RepairPass {
             target,
             dir: log.name.dir.clone(),
             expected,
-            log_start: log.positions.log_start(),
+            log_start: log.offsets.log_start(),
             is_compacted: log.config.compact_policy && (log.dir.is_adopted || base < log.cleaner_checkpoint.gaps_below),
             config: log.config.clone(),
             policy: self.policy,
@@ -326,7 +326,7 @@ impl RepairPass {
 impl CurrentSegment {
     /// Whether the log still has the damage that was rebuilt, and may be changed now.
     fn is_still_wanted(&self, cx: &Context<'_>, log: &Log) -> bool {
-        let is_needed = self.target != Target::Start || log.positions.missing_start().is_some();
+        let is_needed = self.target != Target::Start || log.offsets.missing_start().is_some();
         self.is_live.get() && is_needed && allows_repair(log) && !cx.is_closing()
     }
 }

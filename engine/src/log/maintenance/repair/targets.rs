@@ -29,7 +29,7 @@ pub(crate) fn unreadable_offsets(log: &Log) -> Option<i64> {
 
 /// See [`LogSet::damaged_offsets`](crate::log::LogSet::damaged_offsets).
 pub(crate) fn damaged_offsets(log: &Log, suspects: &SuspectSegments) -> Option<Vec<Range<i64>>> {
-    let (start, mut ranges) = (log.positions.local_start(), Vec::new());
+    let (start, mut ranges) = (log.offsets.local_start(), Vec::new());
     for segment in log.segments.iter().filter(|segment| segment.base < segment.end) {
         let holes = segment.damage.borrow();
         if !segment.is_surveyed && (!holes.is_empty() || suspects.contains(log.id, segment.base)) {
@@ -44,7 +44,7 @@ pub(crate) fn damaged_offsets(log: &Log, suspects: &SuspectSegments) -> Option<V
 /// The first damage at or after the offset `cursor`, with the index of its segment.
 pub(super) fn next(log: &Log, suspects: &SuspectSegments, cursor: i64) -> Option<(Target, usize)> {
     let is_read_only = log.integrity.is_damaged();
-    let misses_start = log.positions.missing_start().is_some_and(|start| start >= cursor);
+    let misses_start = log.offsets.missing_start().is_some_and(|start| start >= cursor);
     if misses_start && !is_read_only && !log.segments.is_empty() {
         return Some((Target::Start, 0));
     }
@@ -60,7 +60,7 @@ pub(super) fn next(log: &Log, suspects: &SuspectSegments, cursor: i64) -> Option
 /// What the log knows about the segment with the index `at`, or about the missing ones before it.
 pub(super) fn expected(log: &Log, target: Target, at: usize) -> Expected {
     let segment = &log.segments[at];
-    if let (Target::Start, Some(start)) = (target, log.positions.missing_start()) {
+    if let (Target::Start, Some(start)) = (target, log.offsets.missing_start()) {
         return Expected {
             offsets: start..segment.base,
             epoch_after: first_epoch_from(log, at),
@@ -132,11 +132,11 @@ pub(super) fn restore_start(log: &mut Log, rebuilt: &Rebuilt) {
     }
 
     // If the log start offset has advanced meanwhile, the restored segments are deleted like any others below it.
-    let Some(start) = log.positions.missing_start() else { return };
+    let Some(start) = log.offsets.missing_start() else { return };
     let mut epochs = Epochs::default();
     rebuilt.indexes.iter().for_each(|index| index.add_epochs(&mut epochs));
     log.epochs.entries().iter().for_each(|&(epoch, offset)| epochs.note(epoch, offset));
     epochs.truncate_prefix(start);
     log.epochs = epochs;
-    log.positions.restore_local_start();
+    log.offsets.restore_local_start();
 }

@@ -27,7 +27,7 @@ struct Progress {
 
 impl ReadBacks {
     pub(crate) fn request(&mut self, log: &Log) {
-        self.progress.insert(log.id, Progress { next: 0, end: log.positions.end() });
+        self.progress.insert(log.id, Progress { next: 0, end: log.offsets.end() });
         self.queue.push_back(log.id);
     }
 
@@ -78,7 +78,7 @@ impl ReadBacks {
     pub(crate) fn handle_report(&mut self, logs: &Logs, report: &ScrubReport) {
         self.is_reading = false;
         let Some(log) = logs.get(report.id) else { return };
-        let (base, is_live) = (report.segment.base, report.segment.alive.get());
+        let (base, is_live) = (report.segment.base, report.segment.is_live.get());
         if (report.is_partial && is_live) || log.status.is_switching() {
             self.forget(log.id);
         }

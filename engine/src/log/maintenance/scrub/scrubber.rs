@@ -114,7 +114,7 @@ impl Scrubber {
 
         // A deleted segment's file may have been recycled, and a log that is switching directories may not be found.
         let log = logs.get(id);
-        if !segment.alive.get() || log.is_some_and(|log| log.status.is_switching()) || cx.is_closing() {
+        if !segment.is_live.get() || log.is_some_and(|log| log.status.is_switching()) || cx.is_closing() {
             return;
         }
 

@@ -100,7 +100,7 @@ impl SegmentScrub {
             let planned = log.plan_segment(segment, |index| index.start_before(segment.base))?;
             let index_file = matches!(segment.index, SegmentIndexState::File).then(|| names::index(dir, segment.base));
             // A segment without bytes has lost its file, which recovery has reported.
-            (planned.limit > 0).then_some((planned, index_file))
+            (planned.written_bytes > 0).then_some((planned, index_file))
         })?;
 
         let snapshots = if from == 0 { log.snapshots.offsets() } else { &[] };
@@ -123,7 +123,7 @@ impl SegmentScrub {
     /// Reads and verifies the files. A read error is a finding, too.
     pub(super) async fn run(self, io: &Io, rate: ScrubRate) -> ScrubReport {
         let SegmentScrub { id, segment, index_file, snapshot_files, class, scheduler, is_closing } = self;
-        let is_live = Rc::clone(&segment.alive);
+        let is_live = Rc::clone(&segment.is_live);
         let mut throttle = ReadThrottle { rate, class, scheduler, is_live, is_closing, bytes: 0, permit: None };
 
         let mut bad_files = Vec::new();
@@ -135,7 +135,7 @@ impl SegmentScrub {
         }
 
         let check = match &index_file {
-            None => check_without_index(&segment, segment.start.clone()),
+            None => check_without_index(&segment, segment.scan_start.clone()),
             Some(path) => {
                 let _ = throttle.turn(io, 0, FILE_COST_BYTES).await;
                 match load_index(io, path, &segment).await {
@@ -182,13 +182,14 @@ async fn read_with_retry(io: &Io, path: &Path, bytes_max: u64) -> io::Result<Vec
 /// A check from `start`, or else from the first batch.
 fn check_without_index(segment: &PlannedSegment, start: Option<ScanStart>) -> SegmentCheck {
     let start = start.unwrap_or_else(|| ScanStart::loose(segment.base));
-    SegmentCheck::new(ExpectedSegment::part(segment.limit, segment.end), segment.base, start)
+    SegmentCheck::new(ExpectedSegment::part(segment.written_bytes, segment.end), segment.base, start)
 }
 
 async fn load_index(io: &Io, path: &Path, segment: &PlannedSegment) -> Result<SegmentIndex, String> {
     let file = read_with_retry(io, path, INDEX_BYTES_MAX).await.map_err(|error| error.to_string())?;
     let index = SegmentIndex::from_file(&file).map_err(|error| error.to_string())?;
-    let matches = (index.base_offset, index.end_offset, index.bytes) == (segment.base, segment.end, segment.limit);
+    let matches =
+        (index.base_offset, index.end_offset, index.bytes) == (segment.base, segment.end, segment.written_bytes);
     matches.then_some(index).ok_or_else(|| "it does not match its segment".to_owned())
 }
 

@@ -8,7 +8,7 @@ fn writer(appends: &[u64]) -> SegmentWriter {
     let mut writer = SegmentWriter::new(0, BatchEnd { position: 0, offset: 0, header_crc: 0 });
     writer.reserved = 64 << 20;
     for (n, &len) in appends.iter().enumerate() {
-        writer.appended(len, n as i64 + 1, 0);
+        writer.record_append(len, n as i64 + 1, 0);
     }
     writer
 }
@@ -20,7 +20,7 @@ fn start(writer: &mut SegmentWriter) -> Option<Range<u64>> {
 fn start_with(writer: &mut SegmentWriter, options: &WriteOptions) -> Option<Range<u64>> {
     writer.commit_directly();
     let plan = writer.next_write(options)?;
-    writer.submitted(&plan, plan.range.end);
+    writer.record_write_submitted(&plan, plan.range.end);
     Some(plan.range)
 }
 
@@ -28,9 +28,9 @@ fn start_with(writer: &mut SegmentWriter, options: &WriteOptions) -> Option<Rang
 fn a_partial_block_is_rewritten_only_after_its_write_completes() {
     let mut writer = writer(&[5000]);
     assert_eq!(start(&mut writer), Some(0..5000));
-    writer.appended(3_000_000, 2, 0);
+    writer.record_append(3_000_000, 2, 0);
     assert_eq!(start(&mut writer), None);
-    writer.completed(&(0..5000));
+    writer.record_write_completed(&(0..5000));
     assert_eq!(start(&mut writer), Some(4096..4096 + (1 << 20)));
     assert_eq!(start(&mut writer), Some(4096 + (1 << 20)..4096 + (2 << 20)), "whole blocks are written concurrently");
 }
@@ -39,9 +39,9 @@ fn a_partial_block_is_rewritten_only_after_its_write_completes() {
 fn only_a_contiguous_prefix_counts_as_written() {
     let mut writer = writer(&[1 << 20, 1 << 20, 100]);
     let (a, b) = (start(&mut writer).unwrap(), start(&mut writer).unwrap());
-    writer.completed(&b);
+    writer.record_write_completed(&b);
     assert_eq!((writer.written(), writer.advance_durable(false)), (0, 0));
-    writer.completed(&a);
+    writer.record_write_completed(&a);
     assert_eq!((writer.written(), writer.advance_durable(false)), (2 << 20, 2));
     assert_eq!(writer.advance_durable(true), 2, "the durable offset never decreases");
 }
@@ -52,14 +52,14 @@ fn writes_after_a_failed_write_do_not_count() {
         let mut writer = writer(&[1 << 20, 1 << 20]);
         let (a, b) = (start(&mut writer).unwrap(), start(&mut writer).unwrap());
         if fails_first {
-            writer.failed(&a);
-            assert!(!writer.is_quiet());
-            writer.completed(&b);
+            writer.record_write_failed(&a);
+            assert!(!writer.has_no_io_in_flight());
+            writer.record_write_completed(&b);
         } else {
-            writer.completed(&b);
-            writer.failed(&a);
+            writer.record_write_completed(&b);
+            writer.record_write_failed(&a);
         }
-        assert!(writer.is_quiet());
+        assert!(writer.has_no_io_in_flight());
         assert_eq!(
             (writer.written(), writer.advance_durable(false), writer.last_written_batch_end().offset),
             (0, 0, 0)
@@ -72,7 +72,7 @@ fn a_direct_write_is_durable_only_after_its_flush_and_the_confirmation() {
     let mut writer = writer(&[100]);
     writer.creation = CreationState::Unconfirmed;
     let range = start(&mut writer).unwrap();
-    writer.completed(&range);
+    writer.record_write_completed(&range);
     assert_eq!(writer.advance_durable(true), 0);
     let upto = writer.begin_sync();
     writer.end_sync(Some(upto));
@@ -86,7 +86,7 @@ fn writes_stop_at_the_last_batch_that_fits_the_space() {
     let mut writer = writer(&[3000, 3000]);
     writer.reserved = 4096;
     assert_eq!(start(&mut writer), Some(0..3000));
-    writer.completed(&(0..3000));
+    writer.record_write_completed(&(0..3000));
     assert_eq!(start(&mut writer), None);
     assert_eq!(writer.last_written_batch_end(), BatchEnd { position: 3000, offset: 1, header_crc: 0 });
     assert_eq!((writer.take_newly_written(), writer.discard_unwritten()), (3000, 3000));
@@ -109,20 +109,20 @@ fn a_synced_write_needs_a_flush_only_after_unflushed_bytes() {
     let synced = WriteOptions { synced: true, ..OPTIONS };
     let mut writer = writer(&[5000]);
     let range = start_with(&mut writer, &synced).unwrap();
-    writer.completed(&range);
+    writer.record_write_completed(&range);
     assert_eq!((writer.advance_durable(true), writer.needs_sync()), (1, false));
-    writer.appended(300_000, 2, 0);
+    writer.record_append(300_000, 2, 0);
     writer.submitted_to_journal(5000..305_000);
     writer.handle_journal_commit(305_000);
     writer.write_back();
     let plan = writer.next_write(&synced).unwrap();
     assert!(!plan.synced, "no commit waits for a write-back");
-    writer.submitted(&plan, plan.range.end);
-    writer.completed(&plan.range);
+    writer.record_write_submitted(&plan, plan.range.end);
+    writer.record_write_completed(&plan.range);
     assert!(!writer.needs_sync());
-    writer.appended(100, 3, 0);
+    writer.record_append(100, 3, 0);
     let range = start_with(&mut writer, &synced).unwrap();
-    writer.completed(&range);
+    writer.record_write_completed(&range);
     assert_eq!((writer.advance_durable(true), writer.needs_sync()), (2, true));
 }
 
@@ -140,8 +140,9 @@ fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
     assert_eq!(writer.advance_durable(true), 1, "the second batch is neither flushed nor journaled");
     writer.flush_journaled();
     let range = writer.next_write(&OPTIONS).unwrap().range;
-    writer.submitted(&WritePlan { range: range.clone(), zero_terminator: false, synced: false }, range.end);
-    writer.completed(&range);
+    writer
+        .record_write_submitted(&WritePlan { range: range.clone(), zero_terminator: false, synced: false }, range.end);
+    writer.record_write_completed(&range);
     assert_eq!(writer.last_written_batch_end().offset, 3, "written and durable are tracked separately");
     let upto = writer.begin_sync();
     writer.end_sync(Some(upto));
@@ -163,10 +164,10 @@ fn a_rejected_journal_record_is_written_directly_even_if_later_ones_succeed() {
 fn the_journal_also_serves_a_log_that_needs_no_flush() {
     let mut writer = writer(&[100, 100]);
     let range = start(&mut writer).unwrap();
-    writer.appended(100, 3, 0);
+    writer.record_append(100, 3, 0);
     writer.submitted_to_journal(200..300);
     writer.handle_journal_commit(300);
     assert_eq!(writer.advance_durable(false), 0, "the earlier batches are not written yet");
-    writer.completed(&range);
+    writer.record_write_completed(&range);
     assert_eq!((writer.advance_durable(false), writer.journal_only_range()), (3, 200..300));
 }

@@ -147,7 +147,7 @@ impl<S: Storage> Partitions<S> {
     /// Asserts that no watch has missed a change.
     pub(in crate::partition) fn cross_check_idle_watches(&mut self) {
         self.check_idle_watches();
-        for (key, partition) in self.table.iter().filter(|(key, _)| !self.unsent.contains(key)) {
+        for (key, partition) in self.table.iter().filter(|(key, _)| !self.followers_to_wake.contains(key)) {
             for watch in partition.purgatory.idle_watches() {
                 assert_eq!(self.idle_sessions.by_key[&watch.session].watches[&watch.id], *key);
                 assert!(watch.is_valid(&mut self.store, partition), "{key:?}: {watch:?} has missed a change");
@@ -162,8 +162,8 @@ impl<S: Storage> Partitions<S> {
             let watches = partition.purgatory.idle_watches();
 
             // Followers get all appends of a turn together, so their watches wait for `wake_followers`.
-            let is_unsent = self.unsent.contains(&key);
-            let due = watches.iter().filter(|watch| !is_unsent || watch.follower().is_none());
+            let awaits_follower_wake = self.followers_to_wake.contains(&key);
+            let due = watches.iter().filter(|watch| !awaits_follower_wake || watch.follower().is_none());
             let invalid = due.filter(|watch| !watch.is_valid(&mut self.store, partition));
             let invalid = Vec::from_iter(invalid.map(|watch| (watch.session, watch.id)));
 
@@ -225,7 +225,7 @@ impl IdleWatch {
         let IdleFetch { params, sent, partition_epoch } = &self.fetch;
         let acknowledges_nothing = match &params.client {
             FetchClient::Follower(fetch) => {
-                partition.leader().is_ok_and(|leader| leader.is_idle_fetch(fetch, partition.positions.log_end()))
+                partition.leader().is_ok_and(|leader| leader.is_idle_fetch(fetch, partition.offsets.log_end()))
             }
             FetchClient::LeaderOnlyConsumer | FetchClient::Consumer { .. } => true,
         };

@@ -159,7 +159,7 @@ impl<S: Storage> Partitions<S> {
 
         match read {
             // The log start offset has passed these records, so their aborted transactions are no longer known.
-            Ok(_) if params.read_committed && Offset(params.offset) < partition.positions.log_start() => {
+            Ok(_) if params.read_committed && Offset(params.offset) < partition.offsets.log_start() => {
                 result = FetchResult::failed(ErrorCode::OffsetOutOfRange);
             }
             Ok(chunks) => {

@@ -23,25 +23,25 @@ pub(super) fn read_records<S: Storage>(
     budget: &FetchBudget,
 ) -> Result<LogRead<S::Chunk>, ErrorCode> {
     check_can_serve(partition, params)?;
-    let (positions, offset) = (&partition.positions, Offset(params.offset));
+    let (offsets, offset) = (&partition.offsets, Offset(params.offset));
 
     // A client that has diverged gets no records. It must truncate first.
     let result = result_without_records(store, partition, params);
-    if result.diverging_epoch.is_some() && offset >= positions.log_start() {
+    if result.diverging_epoch.is_some() && offset >= offsets.log_start() {
         return Ok(LogRead::Done(result));
     }
 
     // The offset is in segments that this replica has lost. While they may be restored, the client must retry rather than skip them.
-    if (positions.intended_start()..positions.log_start()).contains(&offset) {
+    if (offsets.intended_start()..offsets.log_start()).contains(&offset) {
         if partition.may_restore_start() {
             return Err(ErrorCode::KafkaStorageError);
         } else if params.is_from_follower() {
             // Unlike Kafka's, this error has a log start offset. It tells the follower to preserve its copy of those records.
             let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
-            return Ok(LogRead::Done(FetchResult { log_start: positions.intended_start().0, ..error }));
+            return Ok(LogRead::Done(FetchResult { log_start: offsets.intended_start().0, ..error }));
         }
     }
-    if !positions.is_in_range(offset) {
+    if !offsets.is_in_range(offset) {
         return Err(ErrorCode::OffsetOutOfRange);
     }
 
@@ -82,27 +82,26 @@ pub(super) fn read_for_repair<S: Storage>(
     params: &FetchParams,
 ) -> Result<LogRead<S::Chunk>, ErrorCode> {
     check_can_serve(partition, params)?;
-    let (positions, offset) = (&partition.positions, Offset(params.offset));
+    let (offsets, offset) = (&partition.offsets, Offset(params.offset));
 
     // The error is retriable if this replica may yet have the offset: after a flush, or after its own repair.
-    let may_extend_log = partition.status.health() == Health::Fenced && partition.repair.may_succeed();
-    let is_pending = offset >= positions.durable() && (offset < positions.log_end() || may_extend_log);
+    let may_extend_log = partition.status.health() == Health::Unwritable && partition.repair.may_succeed();
+    let is_pending = offset >= offsets.durable() && (offset < offsets.log_end() || may_extend_log);
     // Only a source check sends a leader epoch. It must not mistake missing segments for deleted records.
-    let is_missing =
-        params.current_leader_epoch >= 0 && offset < positions.log_start() && partition.may_restore_start();
+    let is_missing = params.current_leader_epoch >= 0 && offset < offsets.log_start() && partition.may_restore_start();
     if is_pending || is_missing {
         return Err(ErrorCode::KafkaStorageError);
     }
 
-    let Offset(log_start) = positions.local_start();
-    if !(positions.local_start()..positions.durable()).contains(&offset) {
-        let first_dirty = store.first_dirty_offset(partition.log).max(positions.intended_start().0);
+    let Offset(log_start) = offsets.local_start();
+    if !(offsets.local_start()..offsets.durable()).contains(&offset) {
+        let first_dirty = store.first_dirty_offset(partition.log).max(offsets.intended_start().0);
         let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
         return Ok(LogRead::Done(FetchResult { log_start, high_watermark: first_dirty, ..error }));
     }
 
     let result = FetchResult {
-        last_stable_offset: positions.log_end().0,
+        last_stable_offset: offsets.log_end().0,
         log_start,
         diverging_epoch: store.end_offset_for_epoch(partition.log, params.last_fetched_epoch),
         preferred_replica: partition.repair.salvage_epoch().map(|epoch| epoch.0),
@@ -110,7 +109,7 @@ pub(super) fn read_for_repair<S: Storage>(
     };
     let range = ReadRange {
         from: params.offset,
-        upto: positions.durable().0,
+        upto: offsets.durable().0,
         max_bytes: params.bytes_max.min(params.shard_bytes_max),
         at_least_one: true,
     };
@@ -136,7 +135,7 @@ pub(super) fn peek_offsets<S: Storage>(
 /// OFFSET_OUT_OF_RANGE makes a consumer reset its offset, so only the leader may return it.
 pub(super) fn check_can_serve<C>(partition: &Partition<C>, params: &FetchParams) -> Result<(), ErrorCode> {
     partition.check_epoch(params.current_leader_epoch)?;
-    let has_offset = partition.is_serving() && partition.positions.is_in_range(Offset(params.offset));
+    let has_offset = partition.is_serving() && partition.offsets.is_in_range(Offset(params.offset));
     match params.client {
         FetchClient::Consumer { .. } if has_offset => Ok(()),
         _ if params.is_for_repair() && !partition.status.is_truncating() => Ok(()),
@@ -156,7 +155,7 @@ pub(in crate::partition) fn diverging_epoch<S: Storage>(
     }
     let (epoch, mut end) = partition.end_offset_for_epoch(store, params.last_fetched_epoch);
     if marks::planted!("leader: let every epoch end with the log") {
-        end = partition.positions.log_end().0;
+        end = partition.offsets.log_end().0;
     }
     (epoch < params.last_fetched_epoch || end < params.offset).then_some((epoch, end))
 }
@@ -190,18 +189,18 @@ fn result_without_records<S: Storage>(
     partition: &Partition<S::Chunk>,
     params: &FetchParams,
 ) -> FetchResult<S::Chunk> {
-    let (positions, is_follower) = (&partition.positions, params.is_from_follower());
-    let Offset(high_watermark) = positions.high_watermark();
+    let (offsets, is_follower) = (&partition.offsets, params.is_from_follower());
+    let Offset(high_watermark) = offsets.high_watermark();
     let publishes_early = marks::planted!("broker: publish the watermark early");
     FetchResult {
         code: ErrorCode::None,
-        high_watermark: if publishes_early { positions.log_end().0 } else { high_watermark },
+        high_watermark: if publishes_early { offsets.log_end().0 } else { high_watermark },
         last_stable_offset: partition.last_stable_offset().0,
         // Followers must not delete the records of segments that this replica has lost.
-        log_start: if is_follower { positions.intended_start().0 } else { partition.visible_log_start().0 },
+        log_start: if is_follower { offsets.intended_start().0 } else { partition.visible_log_start().0 },
         diverging_epoch: diverging_epoch(store, partition, params),
         aborted: Vec::new(),
-        may_need_recompression: Offset(params.offset) < positions.recovered_end() && !is_follower,
+        may_need_recompression: Offset(params.offset) < offsets.recovered_end() && !is_follower,
         // Followers have no other use for this field, so it carries the salvage epoch to them.
         preferred_replica: partition.repair.salvage_epoch().filter(|_| is_follower).map(|epoch| epoch.0),
         is_urgent: matches!(params.client, FetchClient::Follower(fetch) if fetch.high_watermark < high_watermark),
@@ -212,7 +211,7 @@ fn result_without_records<S: Storage>(
 /// A follower reads up to the log end offset, and a consumer up to the high watermark or the last stable offset.
 fn read_limit<C>(partition: &Partition<C>, params: &FetchParams) -> Offset {
     if params.is_from_follower() || marks::planted!("leader: serve what is not committed") {
-        partition.positions.log_end()
+        partition.offsets.log_end()
     } else {
         partition.readable_end(params.read_committed)
     }

@@ -49,9 +49,9 @@ impl<S: Storage> Partitions<S> {
         Ok(LeaderView {
             epoch: partition.metadata.leader_epoch().0,
             start: partition.visible_log_start().0,
-            high_watermark: partition.positions.high_watermark().0,
+            high_watermark: partition.offsets.high_watermark().0,
             last_stable_offset: partition.last_stable_offset().0,
-            log_end: partition.positions.log_end().0,
+            log_end: partition.offsets.log_end().0,
         })
     }
 
@@ -60,8 +60,8 @@ impl<S: Storage> Partitions<S> {
         let partition = self.table.get(&key)?;
         let end_of = |epoch| self.store.end_offset_for_epoch(partition.log, epoch).map(|(_, end)| end);
         // Either the whole log is newer than `epoch`, or it consists of converted messages and has no epochs at all.
-        let positions = &partition.positions;
-        let fallback = || if end_of(i32::MAX).is_some() { positions.log_start().0 } else { positions.log_end().0 };
+        let offsets = &partition.offsets;
+        let fallback = || if end_of(i32::MAX).is_some() { offsets.log_start().0 } else { offsets.log_end().0 };
         Some(end_of(epoch).unwrap_or_else(fallback))
     }
 

@@ -31,7 +31,7 @@ impl<S: Storage> Partitions<S> {
             };
             replicas.extend(dir.map(|dir| replica(dir, self.store.size_bytes(partition.log), 0, false)));
             replicas.extend(future.map(|future| {
-                let lag = (partition.positions.log_end().0 - future.end).max(0);
+                let lag = (partition.offsets.log_end().0 - future.end).max(0);
                 replica(future.dir, future.size_bytes, lag, true)
             }));
         }

@@ -13,7 +13,7 @@ pub use recovery::{RecoveredLog, recover_producers};
 
 use super::produce::validate::AppendRules;
 use super::replica::Partition;
-use super::replica::positions::LogPositions;
+use super::replica::offsets::ReplicaOffsets;
 use super::replica::status::{Completeness, Health, ReplicaStatus};
 use super::{PartitionKey, Partitions};
 use crate::io::{LeaderEpoch, Offset};
@@ -48,7 +48,7 @@ impl<S: Storage> Partitions<S> {
         let health = if is_offline {
             Health::Offline
         } else if self.store.is_fenced(log) {
-            Health::Fenced
+            Health::Unwritable
         } else {
             Health::Healthy
         };
@@ -63,10 +63,10 @@ impl<S: Storage> Partitions<S> {
             || checkpoint.high_watermark > Offset(bounds.end);
         let completeness = Completeness::Unverified { is_suspect, is_partial_copy: checkpoint.is_partial_copy };
 
-        let (status, positions) =
-            (ReplicaStatus::new(health, completeness), LogPositions::new(bounds, checkpoint.high_watermark));
+        let (status, offsets) =
+            (ReplicaStatus::new(health, completeness), ReplicaOffsets::new(bounds, checkpoint.high_watermark));
         let partition =
-            self.table.insert(key, Partition::new(name, log, rules, LeaderEpoch(leader_epoch), status, positions));
+            self.table.insert(key, Partition::new(name, log, rules, LeaderEpoch(leader_epoch), status, offsets));
         partition.repair.restore_salvage_epoch(checkpoint.salvage_epoch);
         if self.has_peers {
             self.store.mark_replicated(log);
@@ -86,8 +86,8 @@ impl<S: Storage> Partitions<S> {
             partition.snapshots.handle_recovery(recovered.snapshot_offset);
         }
         partition.producers.charge_to(&self.producer_memory.pool);
-        partition.producers.transactions.advance_high_watermark(partition.positions.high_watermark().0);
-        partition.producers.trim_aborted(partition.positions.intended_start().0, self.store.first_dirty_offset(log));
+        partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
+        partition.producers.trim_aborted(partition.offsets.intended_start().0, self.store.first_dirty_offset(log));
         self.handle_damage(key);
     }
 
@@ -134,7 +134,7 @@ impl<S: Storage> Partitions<S> {
         let may_have_missed_election = leader_epoch.0.saturating_sub(partition.status.matched_epoch().0) >= 2
             || partition.status.health() == Health::Outdated;
         let is_being_added = partition.metadata.is_being_added();
-        if !(may_have_missed_election || is_being_added) || partition.positions.is_empty() {
+        if !(may_have_missed_election || is_being_added) || partition.offsets.is_empty() {
             return self.delete(key);
         }
 

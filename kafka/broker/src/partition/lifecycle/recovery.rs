@@ -178,7 +178,7 @@ pub fn recover_producers(
     }
     // Without a snapshot, the producers may have been idle for much longer than since `now_ms`.
     if found.snapshot.is_none() {
-        producers.note_history(producers.last_offsets().max().map_or(0, |last| last + 1));
+        producers.record_history_end(producers.last_offsets().max().map_or(0, |last| last + 1));
     }
     Ok(if marks::planted!("broker: forget the producers at a start") { Producers::default() } else { producers })
 }

@@ -9,7 +9,7 @@ impl<S: Storage> Partitions<S> {
     pub(crate) fn handle_store_event(&mut self, now: Now, key: PartitionKey, event: StoreEvent) {
         match event {
             StoreEvent::Durable { upto, .. } => self.handle_flushed(key, Offset(upto)),
-            StoreEvent::Fenced { .. } => self.handle_log_fenced(now, key),
+            StoreEvent::Fenced { .. } => self.handle_log_unwritable(now, key),
             StoreEvent::Rejected { from, why, .. } => self.handle_unflushed_dropped(key, Offset(from), why),
             StoreEvent::StartMoved { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StoreEvent::Sealed { .. } => self.snapshot_producers(key),
@@ -42,7 +42,7 @@ impl<S: Storage> Partitions<S> {
         // A disk read in flight may still return aborted records that the last pass has removed.
         if !self.disk_reads.has_read_committed_fetch(key) {
             let first_dirty = self.store.first_dirty_offset(partition.log);
-            partition.producers.trim_aborted(partition.positions.log_start().0, first_dirty);
+            partition.producers.trim_aborted(partition.offsets.log_start().0, first_dirty);
         }
 
         let last_batches = partition.producers.last_offsets().collect();
@@ -59,14 +59,14 @@ impl<S: Storage> Partitions<S> {
     fn handle_log_start_advanced(&mut self, key: PartitionKey, log_start: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         // Storage now forgets the missing segments, but a repair pass that is still running may have restored them.
-        if partition.positions.missing_start().is_some() {
-            partition.positions.resolve_missing_start(self.store.offsets(partition.log));
+        if partition.offsets.missing_start().is_some() {
+            partition.offsets.resolve_missing_start(self.store.offsets(partition.log));
             partition.repair.retry_now();
         }
 
-        partition.positions.advance_log_start(log_start);
+        partition.offsets.advance_log_start(log_start);
         let first_dirty = self.store.first_dirty_offset(partition.log);
-        partition.producers.trim_aborted(partition.positions.log_start().0, first_dirty);
+        partition.producers.trim_aborted(partition.offsets.log_start().0, first_dirty);
         if self.has_peers {
             partition.update_replication_hold(&mut self.store);
         }
@@ -77,7 +77,7 @@ impl<S: Storage> Partitions<S> {
     /// Takes a producer snapshot at the log end offset, unless storage has that one.
     fn snapshot_producers(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        let (durable, log_end) = (partition.positions.durable(), partition.positions.log_end());
+        let (durable, log_end) = (partition.offsets.durable(), partition.offsets.log_end());
         if partition.snapshots.written() == Some(log_end)
             || partition.status.is_truncating()
             || partition.status.health() == Health::Offline

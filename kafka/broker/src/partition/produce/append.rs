@@ -1,7 +1,7 @@
 //! Appends a producer's batch to the leader's log: the counterpart of Kafka's `Partition.appendRecordsToLeader`.
 
 use super::validate::{ValidatedBatch, Validation, sequence_error, validate};
-use super::{Attempt, compressed, overtaking_failure, storage_error};
+use super::{Attempt, compressed, overtaking_error, storage_error};
 use crate::counters::Appended;
 use crate::io::{Now, Offset};
 use crate::limits::PENDING_APPENDS_MAX;
@@ -88,7 +88,7 @@ impl<S: Storage> Partitions<S> {
                 let result = ProduceResult {
                     base_offset: original.base_offset,
                     append_time_ms: if partition.rules.log_append_time { original.timestamp } else { NO_TIMESTAMP },
-                    log_start: partition.positions.log_start().0,
+                    log_start: partition.offsets.log_start().0,
                 };
                 (Offset(original.last_offset + 1), result)
             }
@@ -96,15 +96,15 @@ impl<S: Storage> Partitions<S> {
                 let info = AppendInfo::from(batch);
                 partition.check_transaction(&info, params.txn_verification.as_ref())?;
                 if info.sequence.is_some_and(|batch| partition.producers.overtakes_first_batch(&batch)) {
-                    return Err(overtaking_failure());
+                    return Err(overtaking_error());
                 }
                 if partition.metadata.is_replicated() {
-                    self.unsent.insert(key);
+                    self.followers_to_wake.insert(key);
                 }
 
                 let total = &mut self.counters.appended;
                 match append_as_leader(&mut self.store, partition, &mut params.records, &info, total, now_ms) {
-                    Ok(result) => (partition.positions.log_end(), result),
+                    Ok(result) => (partition.offsets.log_end(), result),
                     Err(AppendRefused::Busy) => {
                         marks::reached!("broker: an append waited for memory");
                         return Ok(Attempt::Blocked);
@@ -136,7 +136,7 @@ fn append_as_leader<S: Storage>(
     shard_total: &mut Appended,
     now_ms: i64,
 ) -> Result<ProduceResult, AppendRefused> {
-    let Offset(base_offset) = partition.positions.log_end();
+    let Offset(base_offset) = partition.offsets.log_end();
     let last_offset = base_offset + i64::from(info.last_offset_delta);
     let (leader_epoch, max_timestamp) = (partition.metadata.leader_epoch().0, info.max_timestamp);
     let metadata = BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp };
@@ -144,7 +144,7 @@ fn append_as_leader<S: Storage>(
         Some(bytes) => store.append(partition.log, metadata.with_bytes(bytes))?,
         None => store.append_chunk(partition.log, records, metadata)?,
     }
-    partition.positions.advance_log_end(Offset(last_offset + 1));
+    partition.offsets.advance_log_end(Offset(last_offset + 1));
 
     for appended in [&mut partition.appended, shard_total] {
         appended.records += u64::from(info.last_offset_delta.unsigned_abs()) + 1;
@@ -156,9 +156,9 @@ fn append_as_leader<S: Storage>(
         if info.is_transactional {
             partition.producers.transactions.add(sequence.producer_id, sequence.epoch, base_offset);
         }
-        partition.snapshots.count_batch(info.size_bytes, &partition.producers, partition.positions.log_end());
+        partition.snapshots.count_batch(info.size_bytes, &partition.producers, partition.offsets.log_end());
     }
-    Ok(ProduceResult { base_offset, append_time_ms: info.append_time_ms, log_start: partition.positions.log_start().0 })
+    Ok(ProduceResult { base_offset, append_time_ms: info.append_time_ms, log_start: partition.offsets.log_start().0 })
 }
 
 impl<C> Partition<C> {

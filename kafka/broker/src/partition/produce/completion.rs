@@ -27,10 +27,10 @@ impl AppendQueues {
             _ if marks::planted!("broker: acknowledge what is appended") => {
                 self.acknowledged.push_back((reply_to, result));
             }
-            Acks::Leader if end > partition.positions.durable() => {
+            Acks::Leader if end > partition.offsets.durable() => {
                 partition.purgatory.await_flush(end, Waiter::Produce(reply_to, result));
             }
-            Acks::All if end > partition.positions.high_watermark() => {
+            Acks::All if end > partition.offsets.high_watermark() => {
                 partition.purgatory.await_commit(end, Waiter::Produce(reply_to, result));
             }
             Acks::None | Acks::Leader | Acks::All => self.acknowledged.push_back((reply_to, result)),
@@ -61,10 +61,10 @@ impl<S: Storage> Partitions<S> {
     /// Storage has flushed the log up to `durable`.
     pub(in crate::partition) fn handle_flushed(&mut self, key: PartitionKey, durable: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        if durable <= partition.positions.durable() {
+        if durable <= partition.offsets.durable() {
             return;
         }
-        partition.positions.advance_durable(durable);
+        partition.offsets.advance_durable(durable);
         partition.disk.clear_append_failure();
         partition.snapshots.write_if_durable(&mut self.store, partition.log, durable);
 
@@ -86,7 +86,7 @@ impl<S: Storage> Partitions<S> {
         cause: AppendRefused,
     ) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        partition.positions.drop_unflushed(log_end);
+        partition.offsets.drop_unflushed(log_end);
         partition.truncate_derived_state(log_end);
 
         if !partition.status.is_leader() {
@@ -109,14 +109,14 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Storage accepts no more appends after an I/O error. The durable records stay readable.
-    pub(in crate::partition) fn handle_log_fenced(&mut self, now: Now, key: PartitionKey) {
+    pub(in crate::partition) fn handle_log_unwritable(&mut self, now: Now, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         partition.snapshots.discard_pending();
         for waiter in partition.purgatory.take_waiters() {
             self.fail_waiter(waiter, ErrorCode::KafkaStorageError);
         }
 
-        self.degrade(key, Health::Fenced);
+        self.degrade(key, Health::Unwritable);
         self.repairs.record_unusable(key);
         // The retry fails the blocked appends.
         self.retry_blocked_appends_of(now, key);

@@ -67,7 +67,7 @@ impl<S: Storage> Partitions<S> {
         if attempt == Attempt::Done
             && let Some(partition) = self.table.get_mut(&key)
         {
-            partition.purgatory.await_commit(partition.positions.log_end(), Waiter::Internal(callback));
+            partition.purgatory.await_commit(partition.offsets.log_end(), Waiter::Internal(callback));
         }
         Ok(attempt)
     }
@@ -81,12 +81,12 @@ impl<S: Storage> Partitions<S> {
         let partition = self.table.get_mut(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let (batch, _) = BatchView::parse(bytes).map_err(|_| ErrorCode::UnknownServerError)?;
 
-        let Offset(base_offset) = partition.positions.log_end();
+        let Offset(base_offset) = partition.offsets.log_end();
         let last_offset = base_offset + i64::from(batch.last_offset_delta());
         let (leader_epoch, max_timestamp) = (partition.metadata.leader_epoch().0, batch.max_timestamp());
         let metadata = BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp };
         match self.store.append(partition.log, metadata.with_bytes(bytes)) {
-            Ok(()) => partition.positions.advance_log_end(Offset(last_offset + 1)),
+            Ok(()) => partition.offsets.advance_log_end(Offset(last_offset + 1)),
             Err(AppendRefused::Busy) => return Ok(Attempt::Blocked),
             Err(AppendRefused::Fenced | AppendRefused::Full | AppendRefused::NoFiles | AppendRefused::NoMemory) => {
                 return Err(ErrorCode::KafkaStorageError);
@@ -98,7 +98,7 @@ impl<S: Storage> Partitions<S> {
             partition.apply_producer_batch(&producer_batch, bytes.len(), max_timestamp);
         }
         if partition.metadata.is_replicated() {
-            self.unsent.insert(key);
+            self.followers_to_wake.insert(key);
         }
         Ok(Attempt::Done)
     }

@@ -27,15 +27,15 @@ impl<S: Storage> Partitions<S> {
     ) -> Result<Attempt, ProduceError> {
         let Some(partition) = self.table.get_mut(&key) else { return Ok(Attempt::Done) };
         if partition.metadata.is_replicated() {
-            self.unsent.insert(key);
+            self.followers_to_wake.insert(key);
         }
         check_end_offset(partition, params.mirror_end_offset)?;
 
-        let (base_offset, log_start) = (partition.positions.log_end().0, partition.positions.log_start().0);
+        let (base_offset, log_start) = (partition.offsets.log_end().0, partition.offsets.log_start().0);
         let attempt = append_batches(&mut self.store, partition, params, now)?;
         if attempt == Attempt::Done {
             let result = ProduceResult { base_offset, append_time_ms: NO_TIMESTAMP, log_start };
-            let end = partition.positions.log_end();
+            let end = partition.offsets.log_end();
             self.appends.acknowledge_or_delay(partition, reply_to, params.acks, end, result);
         }
         Ok(attempt)
@@ -44,7 +44,7 @@ impl<S: Storage> Partitions<S> {
 
 /// Checks that both the request and the topic are a mirror's, and that they agree on the log end offset.
 fn check_end_offset<C>(partition: &Partition<C>, expected: Option<i64>) -> Result<(), ProduceError> {
-    let Offset(log_end) = partition.positions.log_end();
+    let Offset(log_end) = partition.offsets.log_end();
     match expected {
         None => reject(
             ErrorCode::PolicyViolation,
@@ -77,11 +77,11 @@ fn append_batches<S: Storage>(
         }
 
         match store.append_as_follower(partition.log, &batch) {
-            Ok(()) => partition.positions.advance_log_end(Offset(batch.next_offset())),
+            Ok(()) => partition.offsets.advance_log_end(Offset(batch.next_offset())),
             Err(VerbatimRefused::Log(AppendRefused::Busy)) => {
                 let remaining = params.records.len() - rest.len()..params.records.len();
                 params.records = params.records.slice(remaining);
-                params.mirror_end_offset = Some(partition.positions.log_end().0);
+                params.mirror_end_offset = Some(partition.offsets.log_end().0);
                 return Ok(Attempt::Blocked);
             }
             Err(VerbatimRefused::Log(refused)) => return Err(storage_error(refused)),

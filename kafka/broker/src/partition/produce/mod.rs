@@ -83,7 +83,7 @@ impl<S: Storage> Partitions<S> {
                 && !partition.producers.has_batches(batch.producer_id)
                 && self.early_batches.rejects(key, &batch, now.mono_ms)
             {
-                return self.fail_produce(reply_to, overtaking_failure());
+                return self.fail_produce(reply_to, overtaking_error());
             }
             if self.producer_memory.is_full() {
                 return self.produce_at_memory_limit(now, reply_to, key, params, &batch);
@@ -104,7 +104,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Returns the partition's log if a batch of `size_bytes` would be appended at once and unmodified, so that it can be received
     /// directly into the log's memory. The result is only a hint: the append checks again.
-    pub(crate) fn log_for_direct_receive(&self, key: &PartitionKey, size_bytes: usize) -> Option<LogId> {
+    pub(crate) fn log_for_in_place_receive(&self, key: &PartitionKey, size_bytes: usize) -> Option<LogId> {
         let partition = self.table.get(key)?;
         let rules = &partition.rules;
         let is_unmodified = !rules.log_append_time
@@ -192,7 +192,7 @@ impl<C: Chunk> QueuedAppend<C> {
 /// The error for a batch that would overtake the retry of an earlier one. It is not OUT_OF_ORDER_SEQUENCE_NUMBER, on which
 /// librdkafka bumps its epoch.
 #[cold]
-pub(crate) fn overtaking_failure() -> ProduceError {
+pub(crate) fn overtaking_error() -> ProduceError {
     let message = "an earlier batch of this producer was rejected: retry in order";
     ProduceError::new(ErrorCode::NotLeaderOrFollower, message.to_owned())
 }

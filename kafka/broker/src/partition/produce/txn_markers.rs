@@ -58,7 +58,7 @@ impl<S: Storage> Partitions<S> {
 
         let Some(partition) = self.table.get_mut(&key) else { return Ok(Attempt::Done) };
         partition.purgatory.verifications_mut().handle_marker(params);
-        let end = partition.positions.log_end();
+        let end = partition.offsets.log_end();
         if is_offsets_topic {
             let callback = AppendCallback::Marker { partition: key.index, producer_id, is_commit: marker.is_commit };
             partition.purgatory.await_commit(end, Waiter::Internal(callback));

@@ -25,7 +25,7 @@ impl Producers {
     }
 
     /// The batches below `end` were committed without this replica, or read from a log without a snapshot.
-    pub(in crate::partition) fn note_history(&mut self, end: i64) {
+    pub(in crate::partition) fn record_history_end(&mut self, end: i64) {
         self.history_end = end;
     }
 

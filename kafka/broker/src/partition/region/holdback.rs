@@ -129,7 +129,7 @@ impl<S: Storage> Partitions<S> {
         observer.released_start = observer.source_start;
         if baselines.stored.is_some()
             && !baselines.is_switching_over
-            && observer.source_start > partition.positions.log_start()
+            && observer.source_start > partition.offsets.log_start()
             && partition.producers.has_transactions()
         {
             let covered = observer.start_holdback.advance(observer.source_start, baselines, self.now_ms);
@@ -140,7 +140,7 @@ impl<S: Storage> Partitions<S> {
 
         partition.follow_source_log_start(&mut self.store);
         if partition.metadata.is_replicated() {
-            self.unsent.insert(key);
+            self.followers_to_wake.insert(key);
         }
     }
 }

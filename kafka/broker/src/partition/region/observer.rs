@@ -70,7 +70,7 @@ impl<C> Partition<C> {
     /// Records that the log diverges at `offset`. Returns true for an observer that may not truncate it.
     pub(in crate::partition) fn must_keep_divergent_tail(&mut self, index: i32, offset: Offset) -> bool {
         let Some(observer) = self.region.observer_mut() else { return false };
-        let offset = offset.clamp(self.positions.log_start(), self.positions.log_end());
+        let offset = offset.clamp(self.offsets.log_start(), self.offsets.log_end());
         let is_new = observer.divergent_tail.replace(offset) != Some(offset);
         if observer.may_truncate || marks::planted!("region: cut a tail without being told") {
             marks::reached!("region: a tail was cut");
@@ -92,8 +92,8 @@ impl<C> Partition<C> {
     #[inline]
     pub(in crate::partition) fn follow_source_log_start(&mut self, store: &mut impl Storage) {
         let Some(observer) = self.region.observer() else { return };
-        let log_start = observer.released_start.min(self.positions.high_watermark());
-        if log_start > self.positions.log_start() {
+        let log_start = observer.released_start.min(self.offsets.high_watermark());
+        if log_start > self.offsets.log_start() {
             self.delete_records_before(store, log_start);
         }
     }
@@ -115,7 +115,7 @@ impl<S: Storage> Partitions<S> {
     pub(crate) fn clear_source_leader(&mut self, key: &PartitionKey, topic_exists: bool) {
         let Some(partition) = self.table.get_mut(key) else { return };
         if let Some(observer) = partition.region.observer_mut() {
-            observer.source_end.take_if(|end| !topic_exists || *end <= partition.positions.log_end());
+            observer.source_end.take_if(|end| !topic_exists || *end <= partition.offsets.log_end());
         }
     }
 
@@ -140,7 +140,7 @@ impl<S: Storage> Partitions<S> {
     /// An observer's progress, for DescribeLogDirs.
     pub(in crate::partition) fn describe_observer(&self, partition: &Partition<S::Chunk>) -> Option<Observed> {
         partition.region.observer().map(|observer| Observed {
-            end: partition.positions.durable().0,
+            end: partition.offsets.durable().0,
             peer_end: observer.source_end.map(|offset| offset.0),
             tail: observer.divergent_tail.map(|offset| offset.0),
             silent_ms: self.region.source_responded_ms.map(|ms| self.now_ms.saturating_sub(ms)),

@@ -28,7 +28,7 @@ impl<C> Partition<C> {
         requested: Marker,
     ) -> Result<Marker, ErrorCode> {
         let first = revoked_from(requested, self.first_own_offset(store).0).filter(|_| self.region.is_frozen());
-        first.map(|first| revocation(first, self.positions.log_end().0)).ok_or(ErrorCode::TransactionCoordinatorFenced)
+        first.map(|first| revocation(first, self.offsets.log_end().0)).ok_or(ErrorCode::TransactionCoordinatorFenced)
     }
 
     /// Whether `batch` revokes records that this replica has treated as committed, and may have compacted as such.
@@ -42,7 +42,7 @@ impl<C> Partition<C> {
         let Some(first) = first.filter(may_be_compacted) else { return false };
 
         let open = self.producers.transactions.open_of(batch.header.producer_id);
-        Offset(first) >= self.positions.log_start() && open.is_none_or(|open| open.first > first)
+        Offset(first) >= self.offsets.log_start() && open.is_none_or(|open| open.first > first)
     }
 }
 
@@ -62,7 +62,7 @@ impl<S: Storage> Partitions<S> {
         // An append that fails is repeated by the next review.
         for (key, producer_id, OpenTransaction { first, epoch }) in aborts {
             let partition = &self.table[&key];
-            let (name, Offset(log_end)) = (partition.name.clone(), partition.positions.log_end());
+            let (name, Offset(log_end)) = (partition.name.clone(), partition.offsets.log_end());
             let batch = revocation(first, log_end).to_batch(producer_id, epoch.max(0), wall_ms);
             if self.append_unvalidated(key, &batch) == Ok(Attempt::Done) {
                 tracing::warn!(

@@ -123,7 +123,7 @@ impl<S: Storage> Partitions<S> {
     fn describe_damage(&self, partition: &Partition<S::Chunk>) -> Damage {
         let mut damage = Damage::default();
         damage.is_damaged = self.store.needs_repair(partition.log);
-        damage.offsets = partition.positions.local_start().0..partition.positions.log_end().0;
+        damage.offsets = partition.offsets.local_start().0..partition.offsets.log_end().0;
         damage.unreadable = self.store.damaged_offsets(partition.log).unwrap_or_default();
         damage
     }
@@ -154,8 +154,8 @@ impl<C> Partition<C> {
         let accepted = self.offsets_to_skip()?;
         let mut known = self.known_transactions();
         // A log that is in service has applied all of its markers while they were still intact.
-        if self.status.health() < Health::Fenced {
-            known.upto = self.positions.log_end().0;
+        if self.status.health() < Health::Unwritable {
+            known.upto = self.offsets.log_end().0;
         }
         Some((known, accepted))
     }

@@ -13,28 +13,28 @@ use crate::store::Storage;
 impl<S: Storage> Partitions<S> {
     /// The first offset that a replica should have, if it has lost it.
     pub(crate) fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
-        self.table.get(key)?.positions.missing_start().map(|offset| offset.0)
+        self.table.get(key)?.offsets.missing_start().map(|offset| offset.0)
     }
 
     /// Gives up the missing records below `offset`.
     pub(in crate::partition) fn advance_missing_start(&mut self, key: PartitionKey, offset: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        let Some(missing_start) = partition.positions.missing_start() else { return };
+        let Some(missing_start) = partition.offsets.missing_start() else { return };
 
         if self.store.missing_start(partition.log).is_none() {
             // Storage has restored the segments, or its log start offset has passed them.
-            partition.positions.resolve_missing_start(self.store.offsets(partition.log));
+            partition.offsets.resolve_missing_start(self.store.offsets(partition.log));
             partition.repair.retry_now();
         } else if missing_start < offset {
-            let still_missing = Some(offset).filter(|offset| *offset < partition.positions.local_start());
-            partition.positions.set_missing_start(still_missing);
+            let still_missing = Some(offset).filter(|offset| *offset < partition.offsets.local_start());
+            partition.offsets.set_missing_start(still_missing);
             self.store.set_missing_start(partition.log, still_missing.map(|offset| offset.0));
             partition.repair.retry_now();
             tracing::info!(
                 "{}-{}: the log start offset is now {}",
                 partition.name,
                 key.index,
-                partition.positions.intended_start()
+                partition.offsets.intended_start()
             );
         }
     }
@@ -44,13 +44,13 @@ impl<C> Partition<C> {
     /// Checks whether a log that was just opened has lost its oldest segments.
     pub(in crate::partition) fn load_missing_start(&mut self, store: &impl Storage, index: i32) {
         let Some(missing) = store.missing_start(self.log) else { return };
-        self.positions.set_missing_start(Some(Offset(missing)));
+        self.offsets.set_missing_start(Some(Offset(missing)));
         marks::reached!("follower: a log lacked its oldest segments");
         tracing::warn!(
             "{}-{index}: the segment files with offsets {missing} to {} are missing. They are replicated again if another \
              broker has them",
             self.name,
-            self.positions.local_start().0 - 1
+            self.offsets.local_start().0 - 1
         );
     }
 
@@ -58,11 +58,11 @@ impl<C> Partition<C> {
     /// and not a follower, whose higher log start offset would delete them everywhere once it leads.
     #[inline]
     pub(in crate::partition) fn may_restore_start(&self) -> bool {
-        self.positions.missing_start().is_some()
+        self.offsets.missing_start().is_some()
             && self.repair.status().is_some_and(|status| match status {
                 Status::Active | Status::Stalled | Status::Blocked => true,
                 // Kafka and older releases never supply them, whatever they have.
-                Status::Failed => self.metadata.all_replicas_report(),
+                Status::Failed => self.metadata.supports_replica_reports(),
                 Status::Lost => false,
             })
     }
@@ -70,6 +70,6 @@ impl<C> Partition<C> {
     /// The log start offset that clients see.
     #[inline]
     pub(in crate::partition) fn visible_log_start(&self) -> Offset {
-        if self.may_restore_start() { self.positions.intended_start() } else { self.positions.log_start() }
+        if self.may_restore_start() { self.offsets.intended_start() } else { self.offsets.log_start() }
     }
 }

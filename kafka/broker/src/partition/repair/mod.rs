@@ -163,7 +163,7 @@ impl<S: Storage> Partitions<S> {
     /// Whether the only replica of some partition is fenced or offline. It stays the leader, so the metadata does not show that.
     pub(crate) fn has_unusable_sole_replica(&self) -> bool {
         let mut replicas = self.repairs.unusable.iter().filter_map(|key| self.table.get(key));
-        replicas.any(|it| !it.metadata.is_replicated() && it.status.health() >= Health::Fenced)
+        replicas.any(|it| !it.metadata.is_replicated() && it.status.health() >= Health::Unwritable)
     }
 
     /// Schedules a repair of each log in which storage has met an unreadable batch.
@@ -193,7 +193,7 @@ impl<S: Storage> Partitions<S> {
     fn schedule_repair(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         if !partition.repair.is_scheduled()
-            && partition.status.health() <= Health::Fenced
+            && partition.status.health() <= Health::Unwritable
             && self.store.needs_repair(partition.log)
         {
             partition.repair.progress = Some(Box::new(Repair::new()));

@@ -117,12 +117,12 @@ impl<S: Storage> Partitions<S> {
 
         // This replica has forgotten the aborted transactions that were compacted or deleted here.
         let first_dirty = self.store.first_dirty_offset(partition.log);
-        let forgotten_end = first_dirty.max(partition.positions.log_start().0).min(range.offsets.end);
+        let forgotten_end = first_dirty.max(partition.offsets.log_start().0).min(range.offsets.end);
         let own_epoch =
             partition.last_epoch(&self.store).max(partition.repair.salvage_epoch().unwrap_or(LeaderEpoch::NONE));
         let is_peer_salvaged = LeaderEpoch(response.preferred_read_replica) > own_epoch;
 
-        let result = if is_peer_salvaged && partition.status.health() == Health::Fenced {
+        let result = if is_peer_salvaged && partition.status.health() == Health::Unwritable {
             Err("its log has been salvaged, so this replica has to be copied again".to_owned())
         } else if would_expose_aborted(partition, response, forgotten_end) {
             Err("they include an aborted transaction that this replica has no record of".to_owned())
@@ -150,13 +150,13 @@ impl<S: Storage> Partitions<S> {
 
         // A fenced replica does not keep waiting for records that its leader does without.
         let old_status = repair.status();
-        repair.end(result, leader.filter(|_| partition.status.health() == Health::Fenced), self.now_ms);
+        repair.end(result, leader.filter(|_| partition.status.health() == Health::Unwritable), self.now_ms);
         if is_salvage {
             repair.retry_by(self.now_ms + SALVAGE_RETRY_MS_MAX);
         }
 
         // If no peer has the oldest missing records, give those up, and start over with the ones that a peer does have.
-        let missing_start = partition.positions.missing_start();
+        let missing_start = partition.offsets.missing_start();
         let is_start_lost =
             matches!(result, Err(RepairError::NoCopy(offset)) if Some(Offset(*offset)) == missing_start);
         if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
@@ -177,8 +177,8 @@ impl<S: Storage> Partitions<S> {
         }
 
         let Some(partition) = self.table.get_mut(&key) else { return };
-        if partition.positions.missing_start().is_some() && self.store.missing_start(partition.log).is_none() {
-            partition.positions.resolve_missing_start(self.store.offsets(partition.log));
+        if partition.offsets.missing_start().is_some() && self.store.missing_start(partition.log).is_none() {
+            partition.offsets.resolve_missing_start(self.store.offsets(partition.log));
         }
         if !self.store.needs_repair(partition.log) {
             partition.repair.progress = None;
@@ -206,20 +206,20 @@ impl<S: Storage> Partitions<S> {
         snapshot: Option<(i64, Vec<u8>)>,
         batches: Vec<ProducerBatch>,
     ) {
-        let Some(partition) = self.table.get_mut(&key).filter(|it| it.status.health() == Health::Fenced) else {
+        let Some(partition) = self.table.get_mut(&key).filter(|it| it.status.health() == Health::Unwritable) else {
             return;
         };
         let (log, topic) = (partition.log, partition.name.to_string());
         let found = RecoveredLog { log, topic, topic_id: key.topic, partition: key.index, snapshot, batches };
         let Ok(producers) = recover_producers(&found, self.store.first_dirty_offset(log), now.wall_ms) else { return };
 
-        partition.positions.reload_after_recovery(self.store.offsets(log));
+        partition.offsets.reload_after_recovery(self.store.offsets(log));
         partition.producers.replace(producers);
-        partition.producers.transactions.advance_high_watermark(partition.positions.high_watermark().0);
+        partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
         partition.snapshots.handle_recovery(found.snapshot.map(|(offset, _)| Offset(offset)));
-        partition.status.handle_recovery(partition.positions.log_end());
+        partition.status.handle_recovery(partition.offsets.log_end());
         if !self.store.is_fenced(log) {
-            partition.status.unfence();
+            partition.status.mark_writable();
         }
     }
 

@@ -36,13 +36,13 @@ impl<C> Partition<C> {
             return false;
         }
 
-        let is_new_copy = is_added && self.positions.recovered_end().0 == 0;
+        let is_new_copy = is_added && self.offsets.recovered_end().0 == 0;
         if !is_new_copy && (!was_awaited || store.is_verification_done(self.log).is_none()) {
             store.start_verification(self.log);
         }
         (is_new_copy || store.is_verification_done(self.log) == Some(true))
             && self.status.health() == Health::Healthy
-            && self.positions.missing_start().is_none()
+            && self.offsets.missing_start().is_none()
             && !store.needs_repair(self.log)
     }
 }

@@ -87,7 +87,7 @@ impl<S: Storage> Partitions<S> {
         image: &MetadataImage,
         state: &PartitionImage,
     ) -> bool {
-        partition.status.health() == Health::Fenced
+        partition.status.health() == Health::Unwritable
             && is_elected_uncleanly(image, state, self.settings.node_id)
             && (partition.is_repairing()
                 || partition.repair.is_pass_running()
@@ -101,7 +101,7 @@ impl<C> Partition<C> {
     pub(in crate::partition) fn offsets_lost_by_salvage(&self, store: &impl Storage) -> Option<i64> {
         let is_stuck = matches!(self.repair.status()?, Status::Stalled | Status::Failed | Status::Lost);
         let may_salvage =
-            is_stuck && self.status.health() == Health::Fenced && self.repair.salvage.failures < FAILURES_MAX;
+            is_stuck && self.status.health() == Health::Unwritable && self.repair.salvage.failures < FAILURES_MAX;
         may_salvage.then(|| store.unreadable_offsets(self.log)).flatten()
     }
 
@@ -114,7 +114,7 @@ impl<C> Partition<C> {
     ) -> bool {
         let own = &mut self.repair.salvage.epoch;
         let newest = leaders.max(*own);
-        if self.positions.is_empty() {
+        if self.offsets.is_empty() {
             *own = leaders;
         } else if Some(last_epoch) >= newest {
             // A batch of that epoch is appended only to a salvaged log, so any difference comes from a lost checkpoint.
@@ -129,7 +129,7 @@ impl<C> Partition<C> {
     pub(super) fn is_salvage_enabled(&self) -> bool {
         self.repair.salvage.epoch == Some(self.metadata.leader_epoch())
             && self.status.is_leader()
-            && self.status.health() == Health::Fenced
+            && self.status.health() == Health::Unwritable
             && self.repair.salvage.failures < FAILURES_MAX
     }
 

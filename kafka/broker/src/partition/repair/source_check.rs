@@ -49,13 +49,13 @@ impl<S: Storage> Partitions<S> {
         }
 
         // A check of an earlier leader starts over, once its last fetch has returned.
-        let (leader, next_offset) = (state.leader, partition.positions.local_start());
+        let (leader, next_offset) = (state.leader, partition.offsets.local_start());
         let check = &mut partition.repair.source_check;
         check.take_if(|check| check.leader != leader && check.due_ms.is_some());
         let check = check
             .get_or_insert_with(|| Box::new(SourceCheck { leader, next_offset, due_ms: Some(0), has_warned: false }));
 
-        if check.leader == leader && check.next_offset >= partition.positions.log_end() {
+        if check.leader == leader && check.next_offset >= partition.offsets.log_end() {
             return true;
         }
         if check.due_ms.take_if(|ms| *ms <= self.now_ms).is_some() {
@@ -86,7 +86,7 @@ impl<S: Storage> Partitions<S> {
         let Some(check) = partition.repair.source_check.as_deref_mut().filter(is_current) else { return };
 
         match response.and_then(|response| verified_end(fetch.offset, response)) {
-            Some(end) if end < partition.positions.log_end() => {
+            Some(end) if end < partition.offsets.log_end() => {
                 check.next_offset = end;
                 self.repairs.source_checks.waiting.push_back(fetch.key);
             }

@@ -23,7 +23,7 @@ pub(crate) struct PartitionMetadata {
     /// Fewer than two other replicas are in sync, so this log is set aside where it would otherwise be deleted.
     is_last_spare_copy: bool,
     /// Every replica is on a Ringlog broker that sends [replica reports](crate::replication::report) and serves repairs.
-    all_replicas_report: bool,
+    supports_replica_reports: bool,
     /// The leader epoch of the last unclean election, if one is known.
     unclean_epoch: LeaderEpoch,
     /// All elections after this leader epoch are known.
@@ -40,7 +40,7 @@ impl PartitionMetadata {
             allows_unclean_election: false,
             can_set_aside: false,
             is_last_spare_copy: false,
-            all_replicas_report: false,
+            supports_replica_reports: false,
             unclean_epoch: LeaderEpoch::NONE,
             history_epoch: LeaderEpoch(i32::MAX),
         }
@@ -67,7 +67,7 @@ impl PartitionMetadata {
 
     /// A broker that is upgraded registers again, which need not change the partition. So this is updated separately.
     pub(crate) fn update_report_support(&mut self, image: &MetadataImage, state: &PartitionImage) {
-        self.all_replicas_report = image.has_reports(state);
+        self.supports_replica_reports = image.has_reports(state);
     }
 
     pub(crate) fn update_election_history(&mut self, image: &MetadataImage, key: PartitionKey) {
@@ -105,8 +105,8 @@ impl PartitionMetadata {
         self.is_last_spare_copy
     }
 
-    pub(crate) fn all_replicas_report(&self) -> bool {
-        self.all_replicas_report
+    pub(crate) fn supports_replica_reports(&self) -> bool {
+        self.supports_replica_reports
     }
 
     /// Whether an unclean election is known to have come after `epoch`.

@@ -2,7 +2,7 @@
 
 pub(super) mod disk;
 pub(super) mod metadata;
-pub(super) mod positions;
+pub(super) mod offsets;
 pub(super) mod purgatory;
 pub(super) mod snapshots;
 pub(super) mod status;
@@ -19,7 +19,7 @@ use crate::replication::leader::Leader;
 use crate::store::{LogId, Storage};
 use disk::DiskState;
 use metadata::PartitionMetadata;
-use positions::LogPositions;
+use offsets::ReplicaOffsets;
 use protocol::ErrorCode;
 use protocol::batch::ProducerBatch;
 use purgatory::Purgatory;
@@ -38,7 +38,7 @@ pub(crate) struct Partition<C> {
     pub(super) compressed: CompressedRules,
     pub(super) metadata: PartitionMetadata,
     pub(super) status: ReplicaStatus,
-    pub(super) positions: LogPositions,
+    pub(super) offsets: ReplicaOffsets,
     pub(super) producers: Producers,
     pub(super) snapshots: ProducerSnapshots,
     pub(super) purgatory: Purgatory<C>,
@@ -57,7 +57,7 @@ impl<C> Partition<C> {
         rules: AppendRules,
         leader_epoch: LeaderEpoch,
         status: ReplicaStatus,
-        positions: LogPositions,
+        offsets: ReplicaOffsets,
     ) -> Self {
         Partition {
             name,
@@ -66,7 +66,7 @@ impl<C> Partition<C> {
             compressed: CompressedRules::default(),
             metadata: PartitionMetadata::new(leader_epoch),
             status,
-            positions,
+            offsets,
             producers: Producers::default(),
             snapshots: ProducerSnapshots::default(),
             purgatory: Purgatory::new(),
@@ -117,15 +117,15 @@ impl<C> Partition<C> {
 
     /// The first offset of the oldest undecided transaction, or else the high watermark.
     pub(super) fn last_stable_offset(&self) -> Offset {
-        let high_watermark = self.positions.high_watermark();
+        let high_watermark = self.offsets.high_watermark();
         let unstable = self.producers.transactions.first_unstable();
         let unstable = unstable.filter(|_| !marks::planted!("partition: take the high watermark for stable"));
-        unstable.map_or(high_watermark, |first| Offset(first).max(self.positions.log_start()).min(high_watermark))
+        unstable.map_or(high_watermark, |first| Offset(first).max(self.offsets.log_start()).min(high_watermark))
     }
 
     /// The offset up to which a consumer may read, by its isolation level.
     pub(super) fn readable_end(&self, read_committed: bool) -> Offset {
-        if read_committed { self.last_stable_offset() } else { self.positions.high_watermark() }
+        if read_committed { self.last_stable_offset() } else { self.offsets.high_watermark() }
     }
 
     /// The leader epoch of the last batch; [`LeaderEpoch::NONE`] for an empty log.
@@ -136,7 +136,7 @@ impl<C> Partition<C> {
     /// The highest leader epoch in the log up to `epoch`, and its end offset. An epoch older than the whole log ends at the log
     /// start offset.
     pub(super) fn end_offset_for_epoch(&self, store: &impl Storage, epoch: i32) -> (i32, i64) {
-        store.end_offset_for_epoch(self.log, epoch).unwrap_or((epoch, self.positions.log_start().0))
+        store.end_offset_for_epoch(self.log, epoch).unwrap_or((epoch, self.offsets.log_start().0))
     }
 
     /// Tells storage which records retention must keep for replication.
@@ -145,20 +145,20 @@ impl<C> Partition<C> {
     /// offset would delete those records on every replica once it leads.
     pub(super) fn update_replication_hold(&self, store: &mut impl Storage) {
         let applies_retention = self.status.is_leader() || marks::planted!("follower: apply retention by itself");
-        let from = if applies_retention { self.positions.high_watermark() } else { self.positions.log_start() };
+        let from = if applies_retention { self.offsets.high_watermark() } else { self.offsets.log_start() };
         store.set_replication_hold(self.log, from.0);
     }
 
-    /// Deletes the records below `offset`, in storage and in the positions.
+    /// Deletes the records below `offset`, in storage and in the offsets.
     pub(super) fn delete_records_before(&mut self, store: &mut impl Storage, offset: Offset) {
         store.advance_log_start(self.log, offset.0);
-        self.positions.advance_log_start(offset);
+        self.offsets.advance_log_start(offset);
     }
 
     /// Updates the producer state with a batch of `size_bytes` that was just appended without sequence validation.
     pub(super) fn apply_producer_batch(&mut self, batch: &ProducerBatch, size_bytes: usize, now_ms: i64) {
         self.producers.apply_batch(batch, now_ms);
-        self.snapshots.count_batch(size_bytes, &self.producers, self.positions.log_end());
+        self.snapshots.count_batch(size_bytes, &self.producers, self.offsets.log_end());
     }
 
     /// Discards the state that was derived from the batches at and above `log_end`, which storage has removed.

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! **[`Health`]** only gets worse, in the order of its variants, except through a repair. `Offline` is set only when the replica opens.
-//! Beyond `Fenced` there is no way back: the replica is replaced, or waits for a restart.
+//! Beyond `Unwritable` there is no way back: the replica is replaced, or waits for a restart.
 //!
 //! ```text
 //! Healthy <--- repaired --- Damaged <--- recovered again --- Fenced     Outdated     OutOfService     Offline
@@ -18,7 +18,7 @@
 //!
 //! **[`Completeness`]** becomes `Verified` when the replica is in the ISR, and `Unverified` whenever its log is recovered from disk.
 //!
-//! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Fenced`.
+//! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Unwritable`.
 
 use super::metadata::PartitionMetadata;
 use crate::io::{LeaderEpoch, Offset};
@@ -45,7 +45,7 @@ pub(crate) enum Health {
     Damaged,
     /// Storage accepts no appends after an I/O error or corruption, and acknowledged records may be missing. The log must be
     /// repaired, or replaced by a new copy of the leader's.
-    Fenced,
+    Unwritable,
     /// The log is readable, but replication cannot resume from it, so it must be replaced. It is set aside rather than deleted,
     /// because it may be the only copy besides the leader's.
     Outdated,
@@ -103,7 +103,9 @@ impl ReplicaStatus {
     /// since no other can take over.
     #[inline]
     pub(crate) fn is_serving(&self, metadata: &PartitionMetadata) -> bool {
-        !self.is_truncating() && !self.is_stepping_down() && (self.health < Health::Fenced || !metadata.is_replicated())
+        !self.is_truncating()
+            && !self.is_stepping_down()
+            && (self.health < Health::Unwritable || !metadata.is_replicated())
     }
 
     #[inline]
@@ -239,8 +241,8 @@ impl ReplicaStatus {
     }
 
     /// Storage accepts appends again after [`ReplicaStatus::handle_recovery`]. The repair goes on.
-    pub(crate) fn unfence(&mut self) {
-        assert_eq!(self.health, Health::Fenced);
+    pub(crate) fn mark_writable(&mut self) {
+        assert_eq!(self.health, Health::Unwritable);
         self.health = Health::Damaged;
     }
 
@@ -293,12 +295,12 @@ mod tests {
     #[test]
     fn health_improves_only_through_a_repair() {
         let mut status = ReplicaStatus::new(Health::Healthy, RECOVERED);
-        assert!(status.degrade(Health::Fenced) && !status.degrade(Health::Damaged));
-        assert!(status.health() == Health::Fenced && !is_serving(&status));
+        assert!(status.degrade(Health::Unwritable) && !status.degrade(Health::Damaged));
+        assert!(status.health() == Health::Unwritable && !is_serving(&status));
         assert!(status.is_serving(&PartitionMetadata::new(LeaderEpoch(0))), "a sole replica keeps serving");
 
         status.handle_recovery(Offset(0));
-        status.unfence();
+        status.mark_writable();
         assert!(status.health() == Health::Damaged && is_serving(&status));
         status.finish_repair();
         assert_eq!(status.health(), Health::Healthy);
@@ -309,7 +311,7 @@ mod tests {
     #[test]
     fn only_isr_membership_verifies_a_log() {
         let partial_copy = Completeness::Unverified { is_suspect: false, is_partial_copy: true };
-        let mut status = ReplicaStatus::new(Health::Fenced, partial_copy);
+        let mut status = ReplicaStatus::new(Health::Unwritable, partial_copy);
         status.confirm_log_matches(LeaderEpoch(1));
         assert_eq!((status.condition(), status.is_partial_copy()), (Condition::Recovered, true));
         status.handle_recovery(Offset(0));

@@ -35,7 +35,7 @@ impl<S: Storage> Partitions<S> {
 
         // A sole replica needs no entry, because all of its durable records are committed.
         let Some(partition) = self.table.get(&key).filter(|it| it.metadata.is_replicated()) else { return };
-        checkpoint.insert(key, partition.metadata.leader_epoch(), partition.positions.high_watermark());
+        checkpoint.insert(key, partition.metadata.leader_epoch(), partition.offsets.high_watermark());
         if partition.status.condition() == Condition::Suspect {
             checkpoint.mark_suspect(key);
         }

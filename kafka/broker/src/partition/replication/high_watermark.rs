@@ -11,13 +11,13 @@ impl<S: Storage> Partitions<S> {
     /// is the leader's high watermark, as far as the follower has flushed.
     pub(in crate::partition) fn maybe_advance_high_watermark(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key).filter(|partition| partition.is_serving()) else { return };
-        let durable = partition.positions.durable();
+        let durable = partition.offsets.durable();
         let committed = match partition.status.role() {
             Role::Leader(leader) | Role::SteppingDown(leader) => {
                 // DeleteRecords waits until no replica in the ISR can fall back to a lower log start offset, even after a crash.
                 if partition.purgatory.has_delete_records() {
                     let checkpointed = self.store.checkpointed_log_start(partition.log).map_or(Offset::MAX, Offset);
-                    let low_watermark = leader.low_watermark(partition.positions.intended_start().min(checkpointed));
+                    let low_watermark = leader.low_watermark(partition.offsets.intended_start().min(checkpointed));
                     self.outputs.extend(partition.purgatory.drain_deleted(low_watermark).map(|reply_to| {
                         PartitionOutput::Response(reply_to, PartitionResponse::DeleteRecords(Ok(low_watermark.0)))
                     }));
@@ -26,11 +26,11 @@ impl<S: Storage> Partitions<S> {
             }
             Role::Follower(follower) => Some(follower.committed_offset(durable)),
         };
-        let Some(high_watermark) = committed.filter(|offset| *offset > partition.positions.high_watermark()) else {
+        let Some(high_watermark) = committed.filter(|offset| *offset > partition.offsets.high_watermark()) else {
             return;
         };
 
-        partition.positions.advance_high_watermark(high_watermark);
+        partition.offsets.advance_high_watermark(high_watermark);
         partition.producers.transactions.advance_high_watermark(high_watermark.0);
         partition.follow_source_log_start(&mut self.store);
         if self.has_peers {
@@ -45,7 +45,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Advances the high watermarks that were held back only for a follower that was about to join the ISR, and has not.
     pub(crate) fn advance_high_watermarks(&mut self) {
-        let behind = self.under_review().filter(|(_, it)| it.positions.high_watermark() < it.positions.durable());
+        let behind = self.under_review().filter(|(_, it)| it.offsets.high_watermark() < it.offsets.durable());
         for key in behind.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.maybe_advance_high_watermark(key);
         }

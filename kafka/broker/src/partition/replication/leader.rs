@@ -28,12 +28,12 @@ impl<S: Storage> Partitions<S> {
         partition.check_leader(params.current_leader_epoch)?;
 
         let fetch_offset = Offset(params.offset);
-        if partition.positions.is_in_range(fetch_offset)
+        if partition.offsets.is_in_range(fetch_offset)
             && diverging_epoch(&self.store, partition, params).is_none()
             && let Some(leader) = partition.status.as_leader_mut()
         {
-            leader.record_fetch(fetch, fetch_offset, partition.positions.log_end(), self.now_ms)?;
-            self.needs_review |= leader.can_expand_isr(partition.positions.high_watermark(), self.now_ms);
+            leader.record_fetch(fetch, fetch_offset, partition.offsets.log_end(), self.now_ms)?;
+            self.needs_review |= leader.can_expand_isr(partition.offsets.high_watermark(), self.now_ms);
             self.maybe_advance_high_watermark(key);
         }
         Ok(())
@@ -42,7 +42,7 @@ impl<S: Storage> Partitions<S> {
     /// Wakes the followers' delayed fetches for the records that were appended in this turn. The leader has not flushed them yet,
     /// so all replicas flush in parallel.
     pub(crate) fn wake_followers(&mut self) {
-        for key in std::mem::take(&mut self.unsent) {
+        for key in std::mem::take(&mut self.followers_to_wake) {
             // The mutable access counts as a change, so the followers' idle watches are checked too.
             let Some(partition) = self.table.get_mut(&key) else { continue };
             for (reply_to, params) in partition.purgatory.delayed_fetches() {
@@ -63,7 +63,7 @@ impl<S: Storage> Partitions<S> {
         for key in &self.keys_under_review() {
             let Some(partition) = self.table.get_mut(key).filter(|it| it.is_serving()) else { continue };
             let Some(leader) = partition.status.as_leader_mut() else { continue };
-            let can_hand_over = partition.metadata.all_replicas_report();
+            let can_hand_over = partition.metadata.supports_replica_reports();
 
             // If every follower lags, the fault may be this leader's. They stay in the ISR long enough for one to take over.
             let mut lag_ms_max = cluster.replica_lag_time_max_ms;
@@ -76,7 +76,7 @@ impl<S: Storage> Partitions<S> {
             let silence_ms_max = (cluster.replica_lag_time_max_ms / 5).max(cluster.unheard_ms() + 2 * REVIEW_MS);
             leader.mark_unreachable_followers(if can_hand_over { silence_ms_max } else { u64::MAX }, self.now_ms);
 
-            let (high_watermark, log_end) = (partition.positions.high_watermark(), partition.positions.log_end());
+            let (high_watermark, log_end) = (partition.offsets.high_watermark(), partition.offsets.log_end());
             let Some(followers) = leader.propose_isr(high_watermark, log_end, lag_ms_max, self.now_ms) else {
                 continue;
             };

@@ -44,7 +44,7 @@ impl<S: Storage> Partitions<S> {
             // The last leader must not appear to have its records if it comes back with an empty disk.
             let may_report_directory = state.leader >= 0
                 || !partition.metadata.is_replicated()
-                || partition.positions.log_end().0 > 0
+                || partition.offsets.log_end().0 > 0
                 || (is_eligible && image.has_elr());
             let actual =
                 self.store.location(partition.log).dir.and_then(|dir| directory_ids.get(usize::from(dir.0)).copied());
@@ -63,14 +63,14 @@ impl<S: Storage> Partitions<S> {
     /// Whether a new copy is the remedy for this replica. A repair in place comes first.
     fn may_replace(&self, key: PartitionKey, partition: &Partition<S::Chunk>, state: &PartitionImage) -> bool {
         let is_needed_in_isr = || {
-            partition.metadata.all_replicas_report()
+            partition.metadata.supports_replica_reports()
                 && !isr_can_spare(state, self.settings.node_id)
                 && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
         };
         match partition.status.health() {
-            Health::Damaged | Health::Fenced if partition.repair.may_succeed() => false,
+            Health::Damaged | Health::Unwritable if partition.repair.may_succeed() => false,
             Health::Damaged if is_needed_in_isr() => false,
-            Health::Damaged | Health::Fenced => !self.repairs.was_replaced(key),
+            Health::Damaged | Health::Unwritable => !self.repairs.was_replaced(key),
             Health::Outdated => true,
             Health::Healthy | Health::OutOfService | Health::Offline => false,
         }
@@ -80,13 +80,13 @@ impl<S: Storage> Partitions<S> {
     fn must_not_lead(&self, partition: &Partition<S::Chunk>, image: &MetadataImage, state: &PartitionImage) -> bool {
         let health = partition.status.health();
         // Outside the ISR it is elected only after the controller has compared its log, so it can stay eligible during its repair.
-        let stays_eligible = health == Health::Fenced
+        let stays_eligible = health == Health::Unwritable
             && partition.repair.may_succeed()
             && !state.isr.contains(&self.settings.node_id)
             && image.compares_logs(state);
         partition.status.is_stepping_down()
             || (partition.metadata.is_replicated()
-                && health >= Health::Fenced
+                && health >= Health::Unwritable
                 && !stays_eligible
                 && !self.is_salvaging(partition, image, state))
     }

@@ -79,7 +79,7 @@ impl<S: Storage> Partitions<S> {
             let Some(topic) = image.topic_by_id(key.topic) else { continue };
             let Some(state) = topic.partition(key.index) else { continue };
             partition.metadata.update_report_support(image, state);
-            if !partition.metadata.all_replicas_report() {
+            if !partition.metadata.supports_replica_reports() {
                 partition.disk.allow_isr_membership();
                 continue;
             }
@@ -98,7 +98,7 @@ impl<S: Storage> Partitions<S> {
 
             let kind = if state.leader < 0 && image.compares_logs(state) {
                 // The log end offset is unknown until the repair has run recovery again.
-                if partition.status.health() == Health::Fenced && partition.is_repairing() {
+                if partition.status.health() == Health::Unwritable && partition.is_repairing() {
                     continue;
                 }
                 Kind::Log(log_state(&self.store, partition, image))
@@ -148,9 +148,9 @@ fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>, image: &Met
     LogState {
         condition,
         last_epoch: partition.last_epoch(store).0,
-        end: partition.positions.log_end().0,
-        high_watermark: partition.positions.high_watermark().0,
-        lacks_start: partition.positions.missing_start().is_some(),
+        end: partition.offsets.log_end().0,
+        high_watermark: partition.offsets.high_watermark().0,
+        lacks_start: partition.offsets.missing_start().is_some(),
         is_partial_copy: partition.status.is_partial_copy(),
         unreadable: unreadable.unwrap_or(0),
     }

@@ -81,15 +81,15 @@ impl<S: Storage> Partitions<S> {
             && !partition.disk.cannot_append()
             && !partition.disk.stays_out_of_isr();
 
-        let high_watermark = partition.positions.high_watermark();
+        let high_watermark = partition.offsets.high_watermark();
         let is_idle = |id| partition.purgatory.idle_watches().iter().any(|watch| watch.follower() == Some(id));
         let is_caught_up = match partition.status.role() {
             Role::Leader(leader) | Role::SteppingDown(leader) => {
                 leader.is_quiescent(is_idle, self.now_ms)
-                    && high_watermark == partition.positions.log_end()
+                    && high_watermark == partition.offsets.log_end()
                     && partition.producers.transactions.open().next().is_none()
             }
-            Role::Follower(follower) => high_watermark >= follower.committed_offset(partition.positions.durable()),
+            Role::Follower(follower) => high_watermark >= follower.committed_offset(partition.offsets.durable()),
         };
         if !is_healthy || !is_caught_up {
             return false;

@@ -37,7 +37,7 @@ impl<S: Storage> Partitions<S> {
         if state.leader == me {
             if is_new_epoch || !partition.status.is_leader() {
                 let forgets = marks::planted!("leader: forget where its epoch began");
-                partition.status.become_leader(if forgets { Offset(0) } else { partition.positions.log_end() });
+                partition.status.become_leader(if forgets { Offset(0) } else { partition.offsets.log_end() });
             }
             under_min_isr = partition.update_isr(state, topic.min_isr_to_commit(state), self.now_ms);
         } else if is_new_epoch {

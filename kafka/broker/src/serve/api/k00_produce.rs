@@ -42,7 +42,7 @@ pub(crate) use response::{expire, resolve};
 use crate::limits::PRODUCE_WAIT_MIN_MS;
 use crate::metadata::TopicImage;
 use crate::partition::legacy::convert::PRODUCE_BATCHES_SINCE;
-use crate::partition::overtaking_failure;
+use crate::partition::overtaking_error;
 use crate::partition::producers::BatchSequence;
 use crate::partition::request::{Acks, PartitionRequest, ProduceParams, ReplyTo, RoutedRequest, TxnVerification};
 use crate::request::{Disconnect, Request};
@@ -100,7 +100,7 @@ pub(crate) fn log_for_in_place_receive<S: Storage>(
     };
     let topic = topic.ok().filter(|topic| !topic.internal)?;
     let (owner, key) = broker.locate(topic, index).ok()?;
-    if owner == broker.shard { broker.partitions.log_for_direct_receive(&key, bytes) } else { None }
+    if owner == broker.shard { broker.partitions.log_for_in_place_receive(&key, bytes) } else { None }
 }
 
 /// Decodes, authorizes and routes a request. `split_records` is set for [`handle_split`].
@@ -224,7 +224,7 @@ fn reject_overtaking_batches<S: Storage>(
                     early_batches.insert(route, &batch, now_ms);
                 }
                 ProduceStatus::Waiting(_) if early_batches.rejects(route, &batch, now_ms) => {
-                    pending.statuses[slot] = ProduceStatus::failed(overtaking_failure());
+                    pending.statuses[slot] = ProduceStatus::failed(overtaking_error());
                     pending.waiting_count -= 1;
                 }
                 _ => {}

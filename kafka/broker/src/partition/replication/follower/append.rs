@@ -26,7 +26,7 @@ pub(super) fn append_records<S: Storage>(
     partition.status.confirm_log_matches(partition.metadata.leader_epoch());
 
     // A Kafka leader may still have legacy message sets in its log.
-    let records = upgrade_fetched(response.records.bytes().unwrap_or_default(), partition.positions.log_end().0)
+    let records = upgrade_fetched(response.records.bytes().unwrap_or_default(), partition.offsets.log_end().0)
         .map_err(|error| VerbatimRefused::Batch(error.to_string()))?;
     for batch in iter_batches(&records) {
         let batch = match batch {
@@ -39,7 +39,7 @@ pub(super) fn append_records<S: Storage>(
         // A fresh copy has no old records that a missed tombstone or a revocation could concern.
         let is_fresh = is_fresh_copy(partition, now);
         // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike.
-        let is_live_mirror = partition.rules.is_mirrored && partition.positions.log_end().0 >= response.high_watermark;
+        let is_live_mirror = partition.rules.is_mirrored && partition.offsets.log_end().0 >= response.high_watermark;
 
         let incoming = IncomingBatch {
             source: match partition.region.observer() {
@@ -48,8 +48,8 @@ pub(super) fn append_records<S: Storage>(
             },
             leader_epoch: LeaderEpoch(batch.leader_epoch()),
             offsets: Offset(batch.base_offset())..Offset(batch.next_offset()),
-            log_end: partition.positions.log_end(),
-            is_log_empty: partition.positions.is_empty(),
+            log_end: partition.offsets.log_end(),
+            is_log_empty: partition.offsets.is_empty(),
             is_last_spare_copy: partition.metadata.is_last_spare_copy(),
             // The log may be deleted only for a batch that was committed without this replica.
             revokes_committed: !is_fresh
@@ -62,7 +62,7 @@ pub(super) fn append_records<S: Storage>(
             action => return stop_appending(store, partition, response, &incoming, action),
         }
 
-        partition.positions.advance_log_end(incoming.offsets.end);
+        partition.offsets.advance_log_end(incoming.offsets.end);
         match partition.follower_mut() {
             Some(follower) if is_fresh => follower.continue_fresh_copy(now.mono_ms),
             Some(follower) => follower.end_fresh_copy(),
@@ -72,7 +72,7 @@ pub(super) fn append_records<S: Storage>(
             && !marks::planted!("follower: learn no producers")
         {
             if is_committed {
-                partition.producers.note_history(batch.next_offset());
+                partition.producers.record_history_end(batch.next_offset());
             }
             partition.apply_producer_batch(&producer_batch, batch.size_bytes(), now.wall_ms);
         }
@@ -131,7 +131,7 @@ fn check_salvage_epoch<C>(
     let leader_salvage_epoch =
         (response.preferred_read_replica >= 0).then_some(LeaderEpoch(response.preferred_read_replica));
     let is_comparable = partition.region.observer().is_none()
-        && (leader_salvage_epoch.is_some() || partition.metadata.all_replicas_report());
+        && (leader_salvage_epoch.is_some() || partition.metadata.supports_replica_reports());
     if !is_comparable || partition.adopt_salvage_epoch(leader_salvage_epoch, last_epoch) {
         return Ok(());
     }
@@ -150,7 +150,7 @@ fn check_salvage_epoch<C>(
 fn is_fresh_copy<C>(partition: &Partition<C>, now: Now) -> bool {
     let pause_ms_max = (partition.rules.delete_retention_ms.unsigned_abs() / 2).max(COPY_PAUSE_MS_MIN);
     let last_append_ms = partition.follower().and_then(|follower| follower.fresh_append_ms());
-    partition.positions.is_empty() || last_append_ms.is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
+    partition.offsets.is_empty() || last_append_ms.is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
 }
 
 /// Detects that `batch` has fewer records than there are offsets from the log end to its own end.
@@ -161,7 +161,7 @@ fn find_gap<S: Storage>(
     batch: &BatchView<'_>,
     now: Now,
 ) -> Option<CompactionGap> {
-    if i64::from(batch.record_count()) >= batch.next_offset().saturating_sub(partition.positions.log_end().0) {
+    if i64::from(batch.record_count()) >= batch.next_offset().saturating_sub(partition.offsets.log_end().0) {
         return None;
     }
 

@@ -51,7 +51,7 @@ impl<S: Storage> Partitions<S> {
     /// The partition's entry in the next Fetch request, without its size limit. `None` while it cannot handle a response.
     pub(crate) fn next_fetch(&self, key: &PartitionKey, timer: &mut Timer) -> Option<FetchPartition> {
         let partition = self.table.get(key).filter(|partition| partition.is_serving())?;
-        let (follower, positions) = (partition.follower()?, &partition.positions);
+        let (follower, offsets) = (partition.follower()?, &partition.offsets);
         let last_fetched_epoch = partition.last_epoch(&self.store);
         let current_leader_epoch = match partition.region.observer() {
             Some(observer) => observer.epoch_to_fetch(last_fetched_epoch)?,
@@ -59,7 +59,7 @@ impl<S: Storage> Partitions<S> {
         };
 
         // A replica that lacks its oldest segments stays out of the ISR while they are being restored.
-        if positions.missing_start().is_some()
+        if offsets.missing_start().is_some()
             && partition.is_repairing()
             && partition.status.condition() != Condition::Verified
         {
@@ -76,10 +76,10 @@ impl<S: Storage> Partitions<S> {
             current_leader_epoch: current_leader_epoch.0,
             // A fetch with an outdated partition epoch does not get the follower into the ISR.
             partition_epoch: if partition.disk.stays_out_of_isr() { 0 } else { partition.metadata.partition_epoch().0 },
-            fetch_offset: positions.log_end().max(follower.min_fetch_offset()).0,
-            flushed_offset: positions.durable().max(follower.min_fetch_offset()).0,
+            fetch_offset: offsets.log_end().max(follower.min_fetch_offset()).0,
+            flushed_offset: offsets.durable().max(follower.min_fetch_offset()).0,
             last_fetched_epoch: last_fetched_epoch.0,
-            log_start_offset: positions.log_start().min(checkpointed_start).0,
+            log_start_offset: offsets.log_start().min(checkpointed_start).0,
             high_watermark: follower.leader_high_watermark().0,
             ..FetchPartition::default()
         })
@@ -138,16 +138,15 @@ impl<S: Storage> Partitions<S> {
         let Some(follower) = partition.status.as_follower_mut().filter(|_| !has_error_or_divergence(response)) else {
             return;
         };
-        follower
-            .record_high_watermark(Offset(response.high_watermark), verified_end.min(partition.positions.log_end()));
+        follower.record_high_watermark(Offset(response.high_watermark), verified_end.min(partition.offsets.log_end()));
 
         // The log start offset never passes records that are uncommitted or unflushed here.
         let leader_start = Offset(response.log_start_offset);
-        let log_start = leader_start.min(follower.committed_offset(partition.positions.durable()));
-        if log_start > partition.positions.log_start() {
+        let log_start = leader_start.min(follower.committed_offset(partition.offsets.durable()));
+        if log_start > partition.offsets.log_start() {
             partition.delete_records_before(&mut self.store, log_start);
             self.progressed_followers.insert(key);
-        } else if partition.positions.missing_start().is_some() {
+        } else if partition.offsets.missing_start().is_some() {
             self.advance_missing_start(key, leader_start);
         }
         self.maybe_advance_high_watermark(key);
@@ -167,7 +166,7 @@ impl<S: Storage> Partitions<S> {
             Ok(()) => follower.reset_backoff(),
             Err(FollowerError::Outdated) => self.degrade(key, Health::Outdated),
             Err(FollowerError::LeaderLacksCommitted(Offset(from))) => {
-                let Offset(high_watermark) = partition.positions.high_watermark();
+                let Offset(high_watermark) = partition.offsets.high_watermark();
                 tracing::error!(
                     "{}-{}: the records {from} to {} were committed, and the leader lacks them after an unclean election. \
                      This log is set aside in a directory that ends in -stray",

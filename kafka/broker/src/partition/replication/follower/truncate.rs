@@ -21,14 +21,14 @@ use protocol::strays::Cause;
 pub(super) fn truncate_diverged<S: Storage>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
-    index: i32,
+    partition_index: i32,
     epoch: LeaderEpoch,
     leader_end: Offset,
 ) -> Result<u64, FollowerError> {
     // The logs match up to where the epoch ends first.
     let own_end = Offset(store.end_offset_for_epoch(partition.log, epoch.0).map_or(0, |(_, end)| end));
-    let offset = leader_end.min(own_end).max(partition.positions.log_start());
-    if partition.must_keep_divergent_tail(index, offset) {
+    let offset = leader_end.min(own_end).max(partition.offsets.log_start());
+    if partition.must_keep_divergent_tail(partition_index, offset) {
         return Ok(0);
     }
 
@@ -40,14 +40,15 @@ pub(super) fn truncate_diverged<S: Storage>(
         Truncation::RecopyRevoked => Some("its tail has aborted transactions of the other region"),
     };
     if let Some(reason) = recopy_reason {
-        tracing::warn!("{}-{index} is re-replicated: {reason}", partition.name);
-        let log_start = partition.positions.log_start();
+        tracing::warn!("{}-{partition_index} is re-replicated: {reason}", partition.name);
+        let log_start = partition.offsets.log_start();
         return truncate_fully(store, partition, log_start, Offset(0)).map(|()| 0);
     }
 
     marks::reached!("follower: a log was cut to its leader's");
     store.truncate_by_epoch(partition.log, epoch.0, leader_end.0)?;
-    let preserved = if truncation == Truncation::Preserve { preserve_tail(store, partition, index, offset) } else { 0 };
+    let preserved =
+        if truncation == Truncation::Preserve { preserve_tail(store, partition, partition_index, offset) } else { 0 };
 
     partition.status.begin_truncation();
     partition.snapshots.discard_pending();
@@ -68,7 +69,7 @@ pub(super) fn truncate_fully<S: Storage>(
     store.truncate_fully_and_start_at(partition.log, log_start.0)?;
 
     partition.status.begin_truncation();
-    partition.positions.begin_full_truncation(log_start);
+    partition.offsets.begin_full_truncation(log_start);
     partition.producers.replace(Producers::default());
     partition.snapshots = ProducerSnapshots::default();
     if let Some(follower) = partition.follower_mut() {
@@ -99,7 +100,7 @@ impl<S: Storage> Partitions<S> {
 
         // A leader whose log starts after the records of an earlier generation cannot tell whether they diverge.
         let earlier_generations = 0..first_epoch(generation_of(request.current_leader_epoch));
-        let log_start = partition.positions.log_start();
+        let log_start = partition.offsets.log_start();
         if earlier_generations.contains(&request.last_fetched_epoch)
             && partition.must_keep_divergent_tail(key.index, log_start)
         {
@@ -116,16 +117,16 @@ impl<S: Storage> Partitions<S> {
             }
 
             // A new follower region starts at offset 0, and has missed nothing.
-            let (name, index) = (&partition.name, key.index);
+            let (name, partition_index) = (&partition.name, key.index);
             if partition.region.observer().is_some() && (1..start).contains(&fetch_offset) {
                 let skipped = &mut self.counters.region_skipped_records;
                 *skipped = skipped.saturating_add(start.abs_diff(fetch_offset));
                 tracing::warn!(
-                    "{name}-{index}: the other region deleted the records {fetch_offset} to {} before they were replicated",
+                    "{name}-{partition_index}: the other region deleted the records {fetch_offset} to {} before they were replicated",
                     start - 1
                 );
             } else {
-                tracing::info!("{name}-{index} restarts at offset {start}, its leader's log start offset");
+                tracing::info!("{name}-{partition_index} restarts at offset {start}, its leader's log start offset");
             }
         }
         self.handle_follower_result(key, result);
@@ -141,7 +142,7 @@ impl<S: Storage> Partitions<S> {
         if !marks::planted!("follower: remember batches that were cut") {
             partition.truncate_derived_state(log_end);
         }
-        partition.positions.reload(bounds);
+        partition.offsets.reload(bounds);
         partition.status.finish_truncation(log_end);
         self.store.mark_replicated(partition.log);
         partition.update_replication_hold(&mut self.store);
@@ -168,17 +169,17 @@ fn describe_divergence<S: Storage>(
     common_epoch: LeaderEpoch,
     offset: Offset,
 ) -> Divergence {
-    let (positions, metadata) = (&partition.positions, &partition.metadata);
+    let (offsets, metadata) = (&partition.offsets, &partition.metadata);
     // In a compacted topic, a pass that is still running may cover any committed record.
-    let compactable_end = if partition.rules.keys_required { positions.high_watermark() } else { Offset(0) };
+    let compactable_end = if partition.rules.keys_required { offsets.high_watermark() } else { Offset(0) };
     Divergence {
         offset,
         common_epoch,
         last_epoch: partition.last_epoch(store),
-        log_start: positions.log_start(),
-        high_watermark: positions.high_watermark(),
+        log_start: offsets.log_start(),
+        high_watermark: offsets.high_watermark(),
         compacted_end: Offset(store.first_dirty_offset(partition.log)).max(compactable_end),
-        unverified_end: (partition.status.condition() != Condition::Verified).then_some(positions.recovered_end()),
+        unverified_end: (partition.status.condition() != Condition::Verified).then_some(offsets.recovered_end()),
         splits_aborted_transaction: !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),
         has_followed_region: metadata.has_followed_region(),
         is_read_only: partition.region.is_read_only(),
@@ -188,15 +189,20 @@ fn describe_divergence<S: Storage>(
 }
 
 /// Makes the truncation that was just requested keep the records from offset `from` on in a stray directory. Returns their number.
-fn preserve_tail<S: Storage>(store: &mut S, partition: &Partition<S::Chunk>, index: i32, from: Offset) -> u64 {
-    let (from, log_end) = (from.max(partition.positions.local_start()), partition.positions.log_end());
-    let cause = if from < partition.positions.high_watermark() { Cause::Lost } else { Cause::Uncommitted };
+fn preserve_tail<S: Storage>(
+    store: &mut S,
+    partition: &Partition<S::Chunk>,
+    partition_index: i32,
+    from: Offset,
+) -> u64 {
+    let (from, log_end) = (from.max(partition.offsets.local_start()), partition.offsets.log_end());
+    let cause = if from < partition.offsets.high_watermark() { Cause::Lost } else { Cause::Uncommitted };
     let label = partition.stray_label(store, cause, from);
     store.set_stray_label(partition.log, label);
 
     let Some(directory) = (from < log_end).then(|| store.preserve_truncated(partition.log)).flatten() else { return 0 };
     tracing::warn!(
-        "{}-{index}: the leader lacks the records {from} to {}, which may have been acknowledged. They are set aside in {directory}",
+        "{}-{partition_index}: the leader lacks the records {from} to {}, which may have been acknowledged. They are set aside in {directory}",
         partition.name,
         log_end.0 - 1
     );
@@ -204,18 +210,18 @@ fn preserve_tail<S: Storage>(store: &mut S, partition: &Partition<S::Chunk>, ind
 }
 
 /// Logs the committed records, if any, that a truncation to `log_end` has removed.
-fn log_lost_records<C>(partition: &Partition<C>, index: i32, log_end: Offset) {
-    if log_end >= partition.positions.high_watermark() {
+fn log_lost_records<C>(partition: &Partition<C>, partition_index: i32, log_end: Offset) {
+    if log_end >= partition.offsets.high_watermark() {
         return;
     }
-    let (name, last) = (&partition.name, partition.positions.high_watermark().0 - 1);
+    let (name, last) = (&partition.name, partition.offsets.high_watermark().0 - 1);
     if partition.region.is_read_only() {
         tracing::warn!(
-            "{name}-{index}: the records {log_end} to {last} are truncated, to resume replication from the other region"
+            "{name}-{partition_index}: the records {log_end} to {last} are truncated, to resume replication from the other region"
         );
     } else {
         tracing::error!(
-            "{name}-{index}: the records {log_end} to {last} were committed, and the leader lacks them: they are lost"
+            "{name}-{partition_index}: the records {log_end} to {last} were committed, and the leader lacks them: they are lost"
         );
     }
 }

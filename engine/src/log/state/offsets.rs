@@ -12,17 +12,17 @@ use std::path::Path;
 
 /// `log_start <= local_start <= durable <= end`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Positions {
+pub(crate) struct Offsets {
     log_start: Offset,
     local_start: Offset,
     durable: Offset,
     end: Offset,
 }
 
-impl Positions {
-    /// The positions of a log whose records `start..end` are all on disk.
-    pub(crate) fn new(start: i64, end: i64) -> Positions {
-        Positions { log_start: Offset(start), local_start: Offset(start), durable: Offset(end), end: Offset(end) }
+impl Offsets {
+    /// The offsets of a log whose records `start..end` are all on disk.
+    pub(crate) fn new(start: i64, end: i64) -> Offsets {
+        Offsets { log_start: Offset(start), local_start: Offset(start), durable: Offset(end), end: Offset(end) }
     }
 
     /// The log start offset: records below it were deleted on purpose. Checkpoints record this offset.
@@ -81,9 +81,9 @@ impl Positions {
         }
     }
 
-    /// Panics if the positions of the log in `dir` are out of order. The set calls it whenever it has processed a log.
+    /// Panics if the offsets of the log in `dir` are out of order. The set calls it whenever it has processed a log.
     pub(crate) fn assert_order(&self, dir: &Path) {
-        let Positions { log_start, local_start, durable, end } = *self;
+        let Offsets { log_start, local_start, durable, end } = *self;
         assert!(log_start <= local_start && local_start <= durable && durable <= end, "{}: {self:?}", dir.display());
     }
 }
@@ -92,40 +92,40 @@ impl Positions {
 mod tests {
     use super::*;
 
-    fn offsets(positions: &Positions) -> [i64; 4] {
-        positions.assert_order(Path::new("t-0"));
-        [positions.log_start(), positions.local_start(), positions.durable(), positions.end()]
+    fn values(offsets: &Offsets) -> [i64; 4] {
+        offsets.assert_order(Path::new("t-0"));
+        [offsets.log_start(), offsets.local_start(), offsets.durable(), offsets.end()]
     }
 
     #[test]
     fn truncation_lowers_every_position_above_the_new_end() {
-        let mut positions = Positions::new(10, 20);
-        positions.advance_end(30);
-        positions.truncate_to(25);
-        assert_eq!(offsets(&positions), [10, 10, 20, 25]);
-        positions.truncate_to(8);
-        assert_eq!(offsets(&positions), [8, 8, 8, 8]);
+        let mut offsets = Offsets::new(10, 20);
+        offsets.advance_end(30);
+        offsets.truncate_to(25);
+        assert_eq!(values(&offsets), [10, 10, 20, 25]);
+        offsets.truncate_to(8);
+        assert_eq!(values(&offsets), [8, 8, 8, 8]);
     }
 
     #[test]
     fn missing_segments_stay_missing_until_they_are_restored_or_deleted() {
-        let mut positions = Positions::new(10, 20);
-        positions.set_missing_start(Some(4));
-        assert_eq!((offsets(&positions), positions.missing_start()), ([4, 10, 20, 20], Some(4)));
+        let mut offsets = Offsets::new(10, 20);
+        offsets.set_missing_start(Some(4));
+        assert_eq!((values(&offsets), offsets.missing_start()), ([4, 10, 20, 20], Some(4)));
 
-        let mut restored = positions;
+        let mut restored = offsets;
         restored.restore_local_start();
-        assert_eq!((offsets(&restored), restored.missing_start()), ([4, 4, 20, 20], None));
+        assert_eq!((values(&restored), restored.missing_start()), ([4, 4, 20, 20], None));
 
-        positions.advance_start(12);
-        assert_eq!((offsets(&positions), positions.missing_start()), ([12, 12, 20, 20], None));
+        offsets.advance_start(12);
+        assert_eq!((values(&offsets), offsets.missing_start()), ([12, 12, 20, 20], None));
     }
 
     #[test]
     #[should_panic(expected = "t-0")]
     fn a_start_above_the_durable_offset_is_a_bug() {
-        let mut positions = Positions::new(0, 5);
-        positions.advance_start(6);
-        offsets(&positions);
+        let mut offsets = Offsets::new(0, 5);
+        offsets.advance_start(6);
+        values(&offsets);
     }
 }

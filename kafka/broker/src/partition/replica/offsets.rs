@@ -10,7 +10,7 @@
 //! Two orders always hold, and `check_order` asserts them after every change:
 //! `log_start <= local_start`, and `high_watermark <= durable <= log_end`.
 //!
-//! `local_start <= high_watermark` holds whenever the positions are loaded from storage, but not at all times. A follower adopts its
+//! `local_start <= high_watermark` holds whenever the offsets are loaded from storage, but not at all times. A follower adopts its
 //! leader's log start offset just before it advances its high watermark. And while storage truncates a log fully, the high watermark
 //! is already lowered, whereas the other offsets still describe the old log.
 
@@ -19,7 +19,7 @@ use log_types::{LogBounds, LogOffsets};
 
 /// The broker's copy of a log's offsets. It follows the broker's appends and storage's events, so requests need not query storage.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LogPositions {
+pub(crate) struct ReplicaOffsets {
     /// Where the log should start, if its oldest segment files are lost. See `repair/missing_start.rs`.
     missing_start: Option<Offset>,
     log_start: Offset,
@@ -33,10 +33,10 @@ pub(crate) struct LogPositions {
     recovered_end: Offset,
 }
 
-impl LogPositions {
-    /// The positions of a log that was just opened. The checkpointed high watermark is clamped to the durable records.
+impl ReplicaOffsets {
+    /// The offsets of a log that was just opened. The checkpointed high watermark is clamped to the durable records.
     pub(crate) fn new(bounds: LogBounds, checkpointed_high_watermark: Offset) -> Self {
-        let positions = LogPositions {
+        let offsets = ReplicaOffsets {
             missing_start: None,
             log_start: Offset(bounds.start),
             local_start: Offset(bounds.local_start),
@@ -45,8 +45,8 @@ impl LogPositions {
             log_end: Offset(bounds.end),
             recovered_end: Offset(bounds.end),
         };
-        positions.check_order();
-        positions
+        offsets.check_order();
+        offsets
     }
 
     #[inline]
@@ -143,7 +143,7 @@ impl LogPositions {
         self.check_order();
     }
 
-    /// Storage has begun to delete all records and restart the log at `new_start`. [`LogPositions::reload`] follows.
+    /// Storage has begun to delete all records and restart the log at `new_start`. [`ReplicaOffsets::reload`] follows.
     pub(crate) fn begin_full_truncation(&mut self, new_start: Offset) {
         self.high_watermark = self.high_watermark.min(new_start);
         self.missing_start = None;
@@ -153,8 +153,8 @@ impl LogPositions {
     /// Takes over storage's offsets after a truncation. This can lower the high watermark.
     pub(crate) fn reload(&mut self, bounds: LogBounds) {
         assert!(bounds.start <= bounds.durable && bounds.durable <= bounds.end, "unordered offsets: {bounds:?}");
-        let LogPositions { missing_start, recovered_end, high_watermark, .. } = *self;
-        *self = LogPositions { missing_start, recovered_end, ..LogPositions::new(bounds, high_watermark) };
+        let ReplicaOffsets { missing_start, recovered_end, high_watermark, .. } = *self;
+        *self = ReplicaOffsets { missing_start, recovered_end, ..ReplicaOffsets::new(bounds, high_watermark) };
     }
 
     /// Takes over storage's offsets after a repair has run recovery again.
@@ -194,55 +194,58 @@ mod tests {
     }
 
     /// Log start, local start, high watermark, durable offset and log end.
-    fn offsets(it: &LogPositions) -> [i64; 5] {
+    fn values(it: &ReplicaOffsets) -> [i64; 5] {
         [it.log_start, it.local_start, it.high_watermark, it.durable, it.log_end].map(|offset| offset.0)
     }
 
     #[test]
     fn the_checkpointed_high_watermark_is_clamped_to_the_durable_records() {
         for (checkpointed, expected) in [(0, 10), (15, 15), (25, 20)] {
-            assert_eq!(LogPositions::new(bounds(10, 20, 30), Offset(checkpointed)).high_watermark(), Offset(expected));
+            assert_eq!(
+                ReplicaOffsets::new(bounds(10, 20, 30), Offset(checkpointed)).high_watermark(),
+                Offset(expected)
+            );
         }
     }
 
     #[test]
     fn a_record_is_appended_flushed_committed_and_deleted() {
-        let mut positions = LogPositions::new(bounds(0, 0, 0), Offset(0));
-        positions.advance_log_end(Offset(40));
-        positions.advance_durable(Offset(30));
-        positions.advance_high_watermark(Offset(20));
-        positions.advance_log_start(Offset(10));
-        positions.advance_log_start(Offset(5));
-        assert_eq!(offsets(&positions), [10, 10, 20, 30, 40]);
+        let mut offsets = ReplicaOffsets::new(bounds(0, 0, 0), Offset(0));
+        offsets.advance_log_end(Offset(40));
+        offsets.advance_durable(Offset(30));
+        offsets.advance_high_watermark(Offset(20));
+        offsets.advance_log_start(Offset(10));
+        offsets.advance_log_start(Offset(5));
+        assert_eq!(values(&offsets), [10, 10, 20, 30, 40]);
 
-        positions.drop_unflushed(Offset(30));
-        assert_eq!(offsets(&positions), [10, 10, 20, 30, 30]);
+        offsets.drop_unflushed(Offset(30));
+        assert_eq!(values(&offsets), [10, 10, 20, 30, 30]);
     }
 
     #[test]
     fn a_failed_write_during_a_truncation_keeps_the_order() {
-        let mut positions = LogPositions::new(bounds(0, 30, 40), Offset(25));
-        positions.drop_unflushed(Offset(20));
-        assert_eq!(offsets(&positions), [0, 0, 25, 30, 30]);
-        positions.reload(bounds(0, 20, 20));
-        assert_eq!(offsets(&positions), [0, 0, 20, 20, 20]);
+        let mut offsets = ReplicaOffsets::new(bounds(0, 30, 40), Offset(25));
+        offsets.drop_unflushed(Offset(20));
+        assert_eq!(values(&offsets), [0, 0, 25, 30, 30]);
+        offsets.reload(bounds(0, 20, 20));
+        assert_eq!(values(&offsets), [0, 0, 20, 20, 20]);
     }
 
     #[test]
     fn a_truncation_moves_the_high_watermark_into_the_new_log() {
-        let mut positions = LogPositions::new(bounds(10, 30, 30), Offset(30));
-        positions.reload(bounds(10, 20, 20));
-        assert_eq!((offsets(&positions), positions.recovered_end()), ([10, 10, 20, 20, 20], Offset(30)));
+        let mut offsets = ReplicaOffsets::new(bounds(10, 30, 30), Offset(30));
+        offsets.reload(bounds(10, 20, 20));
+        assert_eq!((values(&offsets), offsets.recovered_end()), ([10, 10, 20, 20, 20], Offset(30)));
 
-        positions.set_missing_start(Some(Offset(0)));
-        positions.begin_full_truncation(Offset(50));
-        positions.reload(bounds(50, 50, 50));
-        assert_eq!((offsets(&positions), positions.intended_start()), ([50; 5], Offset(50)));
+        offsets.set_missing_start(Some(Offset(0)));
+        offsets.begin_full_truncation(Offset(50));
+        offsets.reload(bounds(50, 50, 50));
+        assert_eq!((values(&offsets), offsets.intended_start()), ([50; 5], Offset(50)));
     }
 
     #[test]
     #[should_panic(expected = "not durable here")]
     fn unflushed_records_cannot_be_committed() {
-        LogPositions::new(bounds(0, 10, 20), Offset(0)).advance_high_watermark(Offset(11));
+        ReplicaOffsets::new(bounds(0, 10, 20), Offset(0)).advance_high_watermark(Offset(11));
     }
 }

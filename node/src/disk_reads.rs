@@ -56,8 +56,8 @@ pub struct DiskRead {
     pub cost_bytes: usize,
 }
 
-/// One shard's disk reads that wait for memory, in FIFO order. That is fair, because a connection has only one fetch in
-/// flight.
+/// One shard's disk reads that wait for memory, in FIFO order. That is fair, because a consumer has only one fetch in
+/// flight, and a follower only a few.
 ///
 /// Call [`DiskReadQueue::push`] and [`DiskReadQueue::push_optional`] at any time. Once per turn, call
 /// [`DiskReadQueue::pop_admitted`] and then [`DiskReadQueue::pop_expired`], each until it returns `None`. Call

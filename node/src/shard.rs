@@ -83,6 +83,7 @@ pub struct Shard {
     dialer: Dialer,
     /// Connections that migrated here before the metadata was loaded, or before their transport was open.
     pending_connections: Vec<MigratedConnection>,
+    /// The connections from brokers' addresses whose first request has yet to show whether they are brokers.
     unidentified: broker_reserve::Unidentified,
     /// The other nodes' IP addresses, on shard 0 of a cluster's node.
     addresses: Option<NodeAddresses>,
@@ -110,6 +111,7 @@ pub struct Shard {
 
     /// Requests for this shard's metrics.
     probes: Option<Receiver<Probe>>,
+    /// Further metrics, which the shard publishes before it responds to a request from `probes`.
     pub(crate) supplement: SupplementSlot,
     /// Receives the metrics that clients push (KIP-714).
     pushes: Option<SyncSender<Box<Pushed>>>,

@@ -90,8 +90,8 @@ pub struct AppendInfo {
 /// Why an append or a truncation was rejected. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// The log is offline after a failed write or flush, or because recovery found corruption. A restart verifies it
-    /// again.
+    /// The log is read-only after a failed write or flush, or because recovery found corruption. It stays so until
+    /// recovery runs again, at a restart or in a repair.
     #[error("the log was fenced after an I/O error")]
     Fenced,
     /// A system resource is exhausted. Appends resume once it is available.
@@ -184,7 +184,7 @@ pub enum LogEvent {
         /// The log.
         id: LogId,
     },
-    /// An I/O error has taken the log offline until a restart.
+    /// The log accepts no more appends after an I/O error. Its durable records stay readable.
     Fenced {
         /// The log.
         id: LogId,

@@ -31,7 +31,9 @@
 //!   records, lowers the checkpoint, and then shortens the segments.
 //!
 //! A *native* log was written entirely by Ringlog, and an *adopted* one was created by Kafka. A segment is *sealed*
-//! once it is rolled, flushed, trimmed to its batches, and has an index file.
+//! once it is rolled, flushed, trimmed to its batches, and has an index file. A *fenced* log is read-only after an I/O
+//! error or corruption. To *commit* is to make batches durable on this disk, as in a database's group commit; it has
+//! nothing to do with the high watermark. *The set* is the [`LogSet`].
 
 mod damage;
 mod limits;

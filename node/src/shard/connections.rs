@@ -46,7 +46,8 @@ impl Shard {
                     broker.handle_frame(conn, seq, EngineChunk::Slice(frame), now)
                 });
             }
-            // A large Produce request, whose records were received directly into their log's buffer.
+            // A large Produce request, whose records were received in place, into a buffer that their log has leased.
+            // The broker gets the frame and the records separately.
             Event::Placed { conn, seq, head, rest } => {
                 if seq == 0 {
                     self.identify(conn, &[]);

@@ -130,7 +130,8 @@ impl Shard {
         );
     }
 
-    /// Passes a new metadata image on to the parts of the node outside the broker. Only shard 0 does.
+    /// Passes a new metadata image on to the parts of the node outside the broker. Only the shard that
+    /// publishes the image gets this effect.
     fn apply_metadata(&mut self) {
         self.apply_journal_dirs();
 

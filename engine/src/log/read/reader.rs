@@ -123,7 +123,7 @@ pub(crate) struct DiskReader {
 }
 
 impl DiskReader {
-    /// Reads whole batches from one segment, starting with the batch that contains `plan.from`. The result is empty if
+    /// Reads whole batches from the first planned segment that has one at or after `plan.from`. The result is empty if
     /// that batch exceeds the plan's limits.
     pub(crate) async fn read(self, plan: ReadPlan) -> Result<Vec<Slice>, ReadError> {
         for segment in &plan.segments {
@@ -179,6 +179,7 @@ impl DiskReader {
                 break;
             }
 
+            // Read what may still be returned, and a margin for alignment or for the batches before the fetch offset.
             let wanted =
                 bytes_left.saturating_add(if has_reached_offset { 2 * BLOCK_BYTES as usize } else { skip_bytes });
             // A sparse index may point far before the requested batch, so each further read skips more.

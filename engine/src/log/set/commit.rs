@@ -1,6 +1,8 @@
 //! Decides how a log's appended batches become durable: in the journal, where many logs share a flush, or directly in
 //! their segment. It describes the log's load to the [commit policy](crate::log::write::policy), and carries out the
 //! plan.
+//!
+//! A commit here is a local flush. The broker, which keeps the high watermark, calls such batches durable.
 
 use super::LogSet;
 use crate::log::config::LogId;

@@ -3,6 +3,9 @@
 //!
 //! This module submits the records of the shard's logs, and applies their completions. `journal/file.rs` does the I/O
 //! that falls to this shard, and `write_back.rs` later writes the batches to their segments.
+//!
+//! Any shard may write the block that has a log's record. The completion therefore returns through the directory's
+//! shared state, from which the next pump collects it (`handle_device_notification` in `pump.rs`).
 
 mod file;
 

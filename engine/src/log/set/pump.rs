@@ -1,4 +1,4 @@
-//! The set's turn in the event loop: it handles finished tasks and expired timers, and processes each queued log.
+//! The log set's turn in the event loop: it handles finished tasks and expired timers, and processes each queued log.
 
 use super::LogSet;
 use super::dirs::DirState;

@@ -70,7 +70,8 @@ impl LogSet {
     /// Truncates the log for a leader whose `epoch` ends at `leader_end` (KIP-101, KIP-279). Neither may be negative.
     ///
     /// The log is truncated to `leader_end`, or to the start of its own next epoch if that is lower. If the logs
-    /// diverge below the log start offset, it is [truncated fully](LogSet::truncate_fully_and_start_at).
+    /// diverge below the log start offset, or its next epoch begins exactly there, it is
+    /// [truncated fully](LogSet::truncate_fully_and_start_at).
     /// [`LogEvent::Truncated`] follows, even if nothing is removed.
     ///
     /// A log that refuses appends returns that error, and is not changed.

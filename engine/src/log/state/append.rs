@@ -1,5 +1,5 @@
 //! Appends a batch to a log in memory: rolls the active segment if necessary, copies the batch into the tail cache, and
-//! updates the index, the leader epoch cache and the log end offset. The set writes it to disk later.
+//! updates the index, the leader epoch cache and the log end offset. `LogSet` writes it to disk later.
 
 use super::{Log, Segment, SegmentIndexState};
 use crate::log::event::{AppendInfo, BatchBytes, BatchSummary, VerbatimError};

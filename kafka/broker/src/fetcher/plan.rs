@@ -13,7 +13,7 @@ pub(super) enum Source {
     Kafka,
     /// A Ringlog broker of this cluster.
     Ringlog,
-    /// A broker of the primary region, through this queue.
+    /// A broker of the primary region. Partitions with little traffic use the quiet queue, and the others a bulk queue.
     Region(Queue),
 }
 

@@ -85,6 +85,7 @@ impl Fetcher {
             self.session.set_position(*key, position);
             partitions.track_fetch_position(key);
             are_all_ready &= is_ready;
+            // Called only to schedule a wake-up for the end of the backoff.
             backoffs.is_due(backoff.wake_ms);
 
             // A partition that is backing off stays stale, because the end of a backoff is not reported as a change.

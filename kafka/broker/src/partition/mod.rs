@@ -18,6 +18,20 @@
 //! | `repair` | Restoring a damaged log from other replicas |
 //! | `region` | Replication from another region |
 //! | `legacy` | Conversions for old clients and old batches |
+//!
+//! Terms that Kafka does not have:
+//!
+//! | Term | Meaning |
+//! |---|---|
+//! | durable, flushed | On this replica's disk, as the topic's `durability` defines it. *Committed* is below the high watermark |
+//! | fenced log | Storage's term for a log that accepts no appends after an I/O error. It is unrelated to epochs |
+//! | review | The periodic pass that shrinks and expands ISRs, like Kafka's `isr-expiration` task, and reports to the controller |
+//! | set aside | Moved to a `-stray` directory instead of being deleted |
+//! | salvage | Giving up the unreadable batches of a log that has won an unclean election (`repair/salvage.rs`) |
+//! | observer | A leader in a follower region, which itself fetches from the other region (`region/observer.rs`) |
+//! | generation | The high bits of a leader epoch. They keep the epochs of two regions apart (`metadata/region.rs`) |
+//!
+//! `marks::planted!` is false in a normal build. It switches on a named bug, to check that the simulator finds it.
 
 pub(crate) mod request;
 
@@ -136,9 +150,11 @@ pub(crate) struct Partitions<S: Storage> {
     replays: Replays,
 
     // Replication.
-    /// Led partitions with appends in this turn. Their followers get all of those appends together, at the end of the turn.
+    /// Led partitions with appends in this turn. While there are any, [`Partitions::next_deadline`] is due, so the turn
+    /// ends with a tick that calls [`Partitions::wake_followers`]. The followers thus get all those appends together.
     followers_to_wake: BTreeSet<PartitionKey>,
-    /// Followers that have flushed or truncated their logs, so that their next fetches are due. The fetchers take this set.
+    /// Followers that have flushed or truncated their logs, so that their next fetches are due. The next
+    /// tick passes this set to `Fetchers::drive`.
     pub(crate) progressed_followers: BTreeSet<PartitionKey>,
     /// An ISR or a replica has changed, so the periodic review (`cluster/review.rs`) should run now.
     pub(crate) needs_review: bool,

@@ -372,6 +372,8 @@ impl<S: Storage> Broker<S> {
     pub(super) fn finish_input(&mut self) {
         self.deliver_append_results();
         self.resume_admin_requests();
+
+        // `drive_transactions` also routes the partitions' queued results, such as those of a Produce request.
         while self.drive_transactions() || (self.shares.is_some() && self.drive_shares()) {
             self.deliver_append_results();
         }

@@ -16,7 +16,8 @@ pub enum StoreEvent {
         /// Every record below this offset is durable.
         upto: i64,
     },
-    /// An I/O error has taken the log offline. Its pending appends fail with KAFKA_STORAGE_ERROR.
+    /// The log accepts no more appends after an I/O error, and its pending ones fail with KAFKA_STORAGE_ERROR. Its
+    /// durable records stay readable. This is unrelated to fencing by epoch.
     Fenced {
         /// The log.
         log: LogId,

@@ -52,13 +52,14 @@ pub(super) fn read_records<S: Storage>(
         return Ok(LogRead::Done(FetchResult { preferred_replica: Some(id), is_urgent: true, ..result }));
     }
 
-    // The first batch of a response may exceed the limits (KIP-74). A follower that requests no bytes only acknowledges.
-    let is_acknowledgement = params.is_from_follower() && params.bytes_max == 0;
+    // The first batch of a response may exceed the limits (KIP-74). A follower whose limit is 0 gets none:
+    // it only acknowledges a flush, is over the replication quota, or has a full disk.
+    let wants_no_records = params.is_from_follower() && params.bytes_max == 0;
     let range = ReadRange {
         from: params.offset,
         upto: read_limit(partition, params).0,
         max_bytes: params.bytes_max.min(budget.bytes_left),
-        at_least_one: (budget.bytes_found == 0 || params.min_one_batch) && !is_acknowledgement,
+        at_least_one: (budget.bytes_found == 0 || params.min_one_batch) && !wants_no_records,
     };
     if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
         return Ok(LogRead::Done(result));
@@ -100,6 +101,7 @@ pub(super) fn read_for_repair<S: Storage>(
         return Ok(LogRead::Done(FetchResult { log_start, high_watermark: first_dirty, ..error }));
     }
 
+    // Without an error code, `failed` is an empty result.
     let result = FetchResult {
         last_stable_offset: offsets.log_end().0,
         log_start,
@@ -201,7 +203,7 @@ fn result_without_records<S: Storage>(
         diverging_epoch: diverging_epoch(store, partition, params),
         aborted: Vec::new(),
         may_need_recompression: Offset(params.offset) < offsets.recovered_end() && !is_follower,
-        // Followers have no other use for this field, so it carries the salvage epoch to them.
+        // Followers have no other use for this field, so it carries the salvage epoch (`repair/salvage.rs`).
         preferred_replica: partition.repair.salvage_epoch().filter(|_| is_follower).map(|epoch| epoch.0),
         is_urgent: matches!(params.client, FetchClient::Follower(fetch) if fetch.high_watermark < high_watermark),
         chunks: Vec::new(),

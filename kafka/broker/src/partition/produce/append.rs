@@ -76,10 +76,12 @@ impl<S: Storage> Partitions<S> {
             compressed::check_record_sizes(&params.records, bytes_max, &partition.rules)
                 .map_err(|error| partition.reject_invalid(&params.records, error))?;
         }
+        // `depth` says whether validation decompresses the records, or checks only the batch.
         let (now_ms, depth) = (now.wall_ms, partition.compressed.depth(&params.records, &partition.rules));
         let validation =
             validate(&params.records, depth, params.zstd_allowed, &partition.rules, &partition.producers, now_ms);
 
+        // `end` is the offset that must become durable or committed before the response is sent.
         let (end, result) = match validation {
             Err(error) => return Err(partition.reject_invalid(&params.records, error)),
             // A duplicate gets the result of the original, which may not be committed yet either.
@@ -110,11 +112,13 @@ impl<S: Storage> Partitions<S> {
                         return Ok(Attempt::Blocked);
                     }
                     Err(refused) => {
-                        // The review makes a replica that cannot write leave the ISR, so that another one leads.
+                        // The next ISR review takes a replica that cannot write out of the ISR, so that another leads.
                         if partition.metadata.is_replicated() && partition.disk.record_append_failure() {
                             self.needs_review = true;
                         }
-                        info.sequence.iter().for_each(|batch| partition.producers.note_refusal(batch, now_ms));
+                        if let Some(batch) = &info.sequence {
+                            partition.producers.note_refusal(batch, now_ms);
+                        }
                         return Err(storage_error(refused));
                     }
                 }

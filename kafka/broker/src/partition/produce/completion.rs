@@ -68,7 +68,7 @@ impl<S: Storage> Partitions<S> {
         partition.disk.clear_append_failure();
         partition.snapshots.write_if_durable(&mut self.store, partition.log, durable);
 
-        // A follower acknowledges the flush with its next fetch.
+        // A follower acknowledges the flush with its next fetch, which `Fetchers::drive` sends.
         if !partition.status.is_leader() {
             self.progressed_followers.insert(key);
         }

@@ -6,7 +6,7 @@
 //! |---|---|---|---|
 //! | Found in service | The replica keeps its role. Reads of the range get a retriable error | They get CORRUPT_MESSAGE | The log is replaced, if the ISR can spare it |
 //! | [Oldest segments lost](missing_start) | A follower stays out of the ISR | It may join. Reads of the range still get a retriable error | As when stalled |
-//! | Found by recovery | The replica is fenced but stays eligible, and elections wait for it | Elections do not wait | The log is replaced |
+//! | Found by recovery | The replica is unwritable but stays eligible, and elections wait for it | Elections do not wait | The log is replaced |
 //!
 //! [`salvage`] and [`inspection`] give up records that no replica can supply. [`source_check`], [`reassignment`] and
 //! [`peer_compaction`] keep the records that a later repair may need.
@@ -160,7 +160,7 @@ impl<S: Storage> Partitions<S> {
         !self.repairs.scheduled.is_empty()
     }
 
-    /// Whether the only replica of some partition is fenced or offline. It stays the leader, so the metadata does not show that.
+    /// Whether the only replica of some partition is unwritable or offline. It stays the leader, so the metadata does not show that.
     pub(crate) fn has_unusable_sole_replica(&self) -> bool {
         let mut replicas = self.repairs.unusable.iter().filter_map(|key| self.table.get(key));
         replicas.any(|it| !it.metadata.is_replicated() && it.status.health() >= Health::Unwritable)

@@ -148,7 +148,7 @@ impl<S: Storage> Partitions<S> {
         self.needs_review = true;
         self.progressed_followers.insert(key);
 
-        // A fenced replica does not keep waiting for records that its leader does without.
+        // An unwritable replica does not keep waiting for records that its leader does without.
         let old_status = repair.status();
         repair.end(result, leader.filter(|_| partition.status.health() == Health::Unwritable), self.now_ms);
         if is_salvage {

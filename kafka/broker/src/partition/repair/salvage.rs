@@ -80,7 +80,7 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Whether this fenced replica keeps the leadership that an unclean election gave it.
+    /// Whether this unwritable replica keeps the leadership that an unclean election gave it.
     pub(in crate::partition) fn is_salvaging(
         &self,
         partition: &Partition<S::Chunk>,

@@ -105,6 +105,7 @@ impl PartitionMetadata {
         self.is_last_spare_copy
     }
 
+    /// Whether every replica is on a Ringlog broker that sends replica reports. A Kafka broker sends none.
     pub(crate) fn supports_replica_reports(&self) -> bool {
         self.supports_replica_reports
     }

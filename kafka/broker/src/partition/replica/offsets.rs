@@ -7,7 +7,7 @@
 //!        | (rare)      | (none yet) |               |            | memory   |
 //! ```
 //!
-//! Two orders always hold, and `check_order` asserts them after every change:
+//! Two orders always hold, and debug builds assert them after every change:
 //! `log_start <= local_start`, and `high_watermark <= durable <= log_end`.
 //!
 //! `local_start <= high_watermark` holds whenever the offsets are loaded from storage, but not at all times. A follower adopts its

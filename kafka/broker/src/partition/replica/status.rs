@@ -11,7 +11,7 @@
 //! Beyond `Unwritable` there is no way back: the replica is replaced, or waits for a restart.
 //!
 //! ```text
-//! Healthy <--- repaired --- Damaged <--- recovered again --- Fenced     Outdated     OutOfService     Offline
+//! Healthy <--- repaired --- Damaged <--- recovered again --- Unwritable     Outdated     OutOfService     Offline
 //! ```
 //!
 //! **[`LogActivity`]** is `Truncating` from a truncation request until storage has made the truncation durable.
@@ -19,6 +19,10 @@
 //! **[`Completeness`]** becomes `Verified` when the replica is in the ISR, and `Unverified` whenever its log is recovered from disk.
 //!
 //! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Unwritable`.
+//! A partition's only replica serves whatever its health.
+//!
+//! Transient disk conditions are in [`DiskState`](super::disk::DiskState). The progress of a repair, and an observer's
+//! state, are other fields of [`Partition`](super::Partition).
 
 use super::metadata::PartitionMetadata;
 use crate::io::{LeaderEpoch, Offset};
@@ -43,8 +47,8 @@ pub(crate) enum Health {
     Healthy,
     /// Some records are unreadable. The replica keeps serving while it is [repaired](crate::partition::repair).
     Damaged,
-    /// Storage accepts no appends after an I/O error or corruption, and acknowledged records may be missing. The log must be
-    /// repaired, or replaced by a new copy of the leader's.
+    /// Storage has fenced the log: it accepts no appends after an I/O error or corruption, and acknowledged records may
+    /// be missing. The log must be repaired, or replaced by a new copy of the leader's.
     Unwritable,
     /// The log is readable, but replication cannot resume from it, so it must be replaced. It is set aside rather than deleted,
     /// because it may be the only copy besides the leader's.
@@ -231,7 +235,7 @@ impl ReplicaStatus {
         is_worse
     }
 
-    /// A repair has run recovery on the fenced log again, which now ends at `log_end`.
+    /// A repair has run recovery on the unwritable log again, which now ends at `log_end`.
     pub(crate) fn handle_recovery(&mut self, log_end: Offset) {
         // The same fault may have hit the end of the log, where it looks like a torn write.
         self.completeness = Completeness::Unverified { is_suspect: true, is_partial_copy: self.is_partial_copy() };

@@ -153,7 +153,7 @@ fn produce<S: Storage>(
         response::finish(broker, pending);
     } else {
         append_or_forward(broker, request, &pending, acks, txn_verification.as_ref(), split_records);
-        // Inserting after the appends loses no result: the partitions queue theirs until the end of this input.
+        // Inserting after the appends loses no result: the partitions queue theirs until `Broker::finish_input`.
         broker.pending_produces.insert(pending);
     }
     Ok(())

@@ -11,8 +11,8 @@ use crate::settings::ClusterSettings;
 use crate::{Broker, Effect, PartitionKey, Storage};
 
 impl<S: Storage> Broker<S> {
-    /// The periodic pass over the replicas: advances high watermarks, finds damage, and proposes ISR changes to the
-    /// controller.
+    /// The periodic pass over the replicas, like Kafka's `isr-expiration` task: advances high watermarks, finds damage,
+    /// and proposes ISR changes to the controller.
     pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         if !self.cluster.review.is_due(&mut self.partitions, timer) || self.cluster.has_left {
             return;

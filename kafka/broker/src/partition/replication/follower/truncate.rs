@@ -25,7 +25,8 @@ pub(super) fn truncate_diverged<S: Storage>(
     epoch: LeaderEpoch,
     leader_end: Offset,
 ) -> Result<u64, FollowerError> {
-    // The logs match up to where the epoch ends first.
+    // The logs match up to the lower of the epoch's two end offsets. This offset only decides how to truncate: storage
+    // derives the truncation point from the epoch itself.
     let own_end = Offset(store.end_offset_for_epoch(partition.log, epoch.0).map_or(0, |(_, end)| end));
     let offset = leader_end.min(own_end).max(partition.offsets.log_start());
     if partition.must_keep_divergent_tail(partition_index, offset) {
@@ -170,7 +171,7 @@ fn describe_divergence<S: Storage>(
     offset: Offset,
 ) -> Divergence {
     let (offsets, metadata) = (&partition.offsets, &partition.metadata);
-    // In a compacted topic, a pass that is still running may cover any committed record.
+    // In a compacted topic (`keys_required`), a pass that is still running may cover any committed record.
     let compactable_end = if partition.rules.keys_required { offsets.high_watermark() } else { Offset(0) };
     Divergence {
         offset,

@@ -52,7 +52,8 @@ impl DelayedFetch {
         index: i32,
         position: &FetchPosition,
     ) -> Result<FetchParams, ErrorCode> {
-        // The response for a quiet queue has the partitions with the fewest records, so all of them have to be read first.
+        // Another region fetches its low-traffic partitions through a quiet queue.
+        // The response for that queue has the partitions with the fewest records, so all of them have to be read first.
         let is_quiet_queue = matches!(self.sender, FetchSender::QuietObserver);
         Ok(FetchParams {
             offset: position.fetch_offset.0,

@@ -101,7 +101,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// What tests and benches of a crate may use on top.
 const TESTS_MAY: &[(&str, &[&str])] = &[
-    ("node", &["faultfs", "loopdisk", "requests", "skips"]),
+    ("node", &["faultfs", "loopdisk", "requests", "rigs", "skips"]),
     ("broker", &["requests"]),
     ("engine", &["faultfs", "loopdisk", "skips"]),
     ("raft", &["skips"]),

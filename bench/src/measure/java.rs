@@ -4,8 +4,8 @@
 
 use super::kafka_tools::Report;
 use super::{Job, MeasureError};
-use crate::peers::process::Process;
 use crate::peers::{Broker, Usage};
+use rigs::process::Process;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Stdio};

@@ -6,13 +6,14 @@ use crate::placement::CpuList;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use protocol::client::Incoming;
+use rigs::process::Process;
 use security::client::Protection;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Kernel clock ticks a second in /proc/PID/stat; fixed at 100 in Linux's user interface.
@@ -109,23 +110,6 @@ pub enum BrokerError {
 impl BrokerError {
     pub(super) fn file(path: &Path, error: io::Error) -> BrokerError {
         BrokerError::File { path: path.display().to_string(), error }
-    }
-}
-
-/// A child process that is killed when dropped.
-#[derive(Debug)]
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    fn kill(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 

@@ -6,8 +6,9 @@ use crate::growing::reserve;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
+use rigs::process::Process;
 use std::fs::{self, File};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// The user namespace makes root unnecessary.
 const UNSHARE: [&str; 5] = ["--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
@@ -24,7 +25,7 @@ fn has_pid_namespaces() -> bool {
 
 /// A command that runs as process 1 of a new namespace; killed when dropped.
 struct Init {
-    unshare: Child,
+    unshare: Process,
     output: tempfile::NamedTempFile,
 }
 
@@ -34,7 +35,7 @@ impl Init {
         let mut unshare = Command::new("unshare");
         unshare.args(UNSHARE).arg(command.get_program()).args(command.get_args()).env_remove("RUST_LOG");
         let [stdout, stderr] = [(); 2].map(|()| output.as_file().try_clone().unwrap());
-        Init { unshare: unshare.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn().unwrap(), output }
+        Init { unshare: Process(unshare.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn().unwrap()), output }
     }
 
     fn after(self, text: &str) -> Init {
@@ -48,17 +49,10 @@ impl Init {
 
     /// Returns the exit code.
     fn terminate(mut self) -> i32 {
-        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.unshare.id())).unwrap();
+        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.unshare.0.id())).unwrap();
         let pid = children.trim().parse().unwrap_or_else(|_| panic!("it ended early: {}", self.said()));
         kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
-        wait(&mut self.unshare).code().expect("an exit code")
-    }
-}
-
-impl Drop for Init {
-    fn drop(&mut self) {
-        let _ = self.unshare.kill();
-        let _ = self.unshare.wait();
+        wait(&mut self.unshare.0).code().expect("an exit code")
     }
 }
 

@@ -16,11 +16,11 @@ pub use groups::Join;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rigs::node::Node;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -73,7 +73,7 @@ impl IntoIterator for Drivers {
 
 /// A running broker; killed when dropped.
 pub struct Broker {
-    child: Child,
+    node: Node,
     /// Where it serves.
     pub address: SocketAddr,
     /// What it printed until it was ready.
@@ -198,30 +198,16 @@ impl Broker {
     }
 
     /// Starts `command` and waits until it is ready.
-    pub fn spawn(mut command: Command) -> Broker {
+    pub fn spawn(command: Command) -> Broker {
         memory::disable_huge_pages();
         let (to_log, log) = channel();
-        let (to_lines, lines) = channel();
-        let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
-        let mut broker = Broker { child, address: ([0, 0, 0, 0], 0).into(), started: Vec::new(), log, data: None };
-        let stderr = BufReader::new(broker.child.stderr.take().expect("piped"));
-        std::thread::spawn(move || {
-            for line in stderr.lines().map_while(Result::ok) {
-                eprintln!("ringlog: {line}");
-                let _ = to_log.send(line);
-            }
-        });
-        let stdout = BufReader::new(broker.child.stdout.take().expect("piped"));
-        std::thread::spawn(move || stdout.lines().map_while(Result::ok).for_each(|line| drop(to_lines.send(line))));
-        loop {
-            let line = lines.recv_timeout(PATIENCE).unwrap_or_else(|_| panic!("not ready, but: {:#?}", broker.started));
-            let ready = line.strip_prefix("ready: ").map(address_in);
-            broker.started.push(line);
-            if let Some(address) = ready {
-                broker.address = address;
-                return broker;
-            }
-        }
+        let on_log = move |line: &str| {
+            eprintln!("ringlog: {line}");
+            let _ = to_log.send(line.to_owned());
+        };
+        let mut node = Node::launch(command, on_log).expect("the binary starts");
+        let address = node.ready(PATIENCE).unwrap_or_else(|error| panic!("{error}it printed {:#?}", node.banner));
+        Broker { address, started: node.banner.clone(), node, log, data: None }
     }
 
     /// A new connection.
@@ -247,7 +233,7 @@ impl Broker {
 
     /// Its process id.
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.node.process.0.id()
     }
 
     /// Sends a signal by name, e.g. `TERM`.
@@ -258,7 +244,7 @@ impl Broker {
 
     /// Waits for its end.
     pub fn wait(&mut self) -> ExitStatus {
-        wait(&mut self.child)
+        wait(&mut self.node.process.0)
     }
 
     /// Ends it as an operator does, which must succeed.
@@ -270,8 +256,7 @@ impl Broker {
 
     /// Ends it without warning.
     pub fn kill(mut self) {
-        self.child.kill().expect("it is our child");
-        self.wait();
+        self.node.process.kill();
     }
 
     /// The next log line that contains `text`.
@@ -298,13 +283,6 @@ impl Broker {
         let lines =
             std::iter::repeat_with(|| self.logged("")).take_while(|line| !line.contains("counters of shard 0:"));
         lines.filter(|line| !line.contains("counters of shard ")).collect()
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -345,13 +323,6 @@ pub fn wait(child: &mut Child) -> ExitStatus {
     }
     let _ = child.kill();
     panic!("the process did not end");
-}
-
-/// The address in a line like `Kafka clients can connect to 127.0.0.1:9092`.
-fn address_in(line: &str) -> SocketAddr {
-    line.split(|c: char| c.is_whitespace() || c == ',')
-        .find_map(|word| word.trim_start_matches("quic://").parse().ok())
-        .unwrap_or_else(|| panic!("no address in {line:?}"))
 }
 
 /// A folder that goes with the test.

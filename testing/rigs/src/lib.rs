@@ -12,12 +12,16 @@
 //! that reading all of it stays quick. What a seed repeats here is the plan only: the kernel decides what a fault meets.
 //! Runs that a seed repeats exactly are the simulator's, in `sim`.
 
+// Other systems get the one error of `engine/build.rs`, also when they build the tests of `node`.
+#![cfg(target_os = "linux")]
+
 pub mod check;
 pub mod consumer;
 pub mod history;
 pub mod life;
 pub mod node;
 pub mod places;
+pub mod process;
 pub mod producer;
 pub mod random;
 pub mod read_back;

@@ -4,7 +4,7 @@ use crate::check::Violation;
 use crate::consumer::{self, GROUP};
 use crate::disk::{Disk, DiskError, FileSystem, NAME};
 use crate::history::History;
-use crate::node::{Node, NodeError, NodeOptions};
+use crate::node::{Node, NodeError, NodeOptions, START_MAX};
 use crate::places::{Place, TOPICS, places};
 use crate::producer::{Producer, Target};
 use crate::random::Random;
@@ -184,7 +184,7 @@ impl Life {
     fn start_and_look(&mut self) -> Result<Result<(Node, SocketAddr, Look), Violation>, LifeError> {
         let begun = Instant::now();
         let mut node = self.spawn()?;
-        let address = match node.ready() {
+        let address = match node.ready(START_MAX) {
             Ok(address) => address,
             Err(error) => return Ok(Err(Violation::Node(error.to_string()))),
         };
@@ -288,7 +288,7 @@ fn strike(ground: &Ground, node: &mut Node, history: &History, dark_us: u64) -> 
         disk.cut_power()?;
         std::thread::sleep(Duration::from_micros(dark_us));
     }
-    node.kill();
+    node.process.kill();
     Ok(())
 }
 

@@ -1,17 +1,18 @@
-//! The process under test: the binary `ringlog`, found, started, waited for, killed.
+//! The process under test: the binary `ringlog`, found, started and waited for. The tests of `node` start it this way too.
 
+use crate::process::Process;
 use crate::sys;
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Longest that a start may take, recovery included.
-const START_MAX: Duration = Duration::from_secs(30);
+pub const START_MAX: Duration = Duration::from_secs(30);
 /// Lines of its log that a report shows.
 const LOG_LINES_MAX: usize = 200;
 /// Names the binary, where it does not lie beside the rig's own.
@@ -35,7 +36,10 @@ pub struct NodeOptions {
 /// A started process; killed when dropped.
 #[derive(Debug)]
 pub struct Node {
-    child: Child,
+    /// The process itself.
+    pub process: Process,
+    /// Its stdout as far as [`Node::ready`] has read it, the ready line included.
+    pub banner: Vec<String>,
     lines: Receiver<String>,
     log: Arc<Mutex<VecDeque<String>>>,
 }
@@ -89,58 +93,55 @@ impl Node {
         if let Some(bug) = &options.planted {
             command.env("RINGLOG_PLANTED", bug);
         }
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        sys::dies_with_us(&mut command);
-        let spawned = command.spawn();
-        let mut child = spawned.map_err(|error| NodeError::Spawn { binary: options.binary.clone(), error })?;
-        let log = Arc::new(Mutex::new(VecDeque::new()));
-        if let Some(stderr) = child.stderr.take() {
-            let log = Arc::clone(&log);
-            std::thread::spawn(move || {
-                BufReader::new(stderr).lines().map_while(Result::ok).for_each(|l| keep(&log, l))
-            });
-        }
-        let (to_lines, lines) = channel();
-        if let Some(stdout) = child.stdout.take() {
-            std::thread::spawn(move || {
-                BufReader::new(stdout).lines().map_while(Result::ok).all(|l| to_lines.send(l).is_ok())
-            });
-        }
-        Ok(Node { child, lines, log })
+        sys::dies_with_us(command.stdin(Stdio::null()));
+        Node::launch(command, |_| {})
     }
 
-    /// Waits until it serves, and says where.
-    pub fn ready(&mut self) -> Result<SocketAddr, NodeError> {
-        let end = Instant::now() + START_MAX;
-        loop {
-            let what = match self.lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
-                Ok(line) => match line.strip_prefix("ready: ").and_then(address_in) {
-                    Some(address) => return Ok(address),
-                    None => continue,
-                },
-                Err(RecvTimeoutError::Timeout) => format!("not ready after {} s", START_MAX.as_secs()),
-                Err(RecvTimeoutError::Disconnected) => format!("it ended at its start with {:?}", self.child.wait()),
+    /// Starts any command that prints a ready line, and does not wait for it. `on_log` gets each line of its stderr.
+    pub fn launch(mut command: Command, on_log: impl Fn(&str) + Send + 'static) -> Result<Node, NodeError> {
+        let spawned = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = spawned.map_err(|error| NodeError::Spawn { binary: command.get_program().into(), error })?;
+
+        let log = Arc::new(Mutex::new(VecDeque::new()));
+        let (tail, (to_lines, lines)) = (Arc::clone(&log), channel());
+        drain(child.stdout.take(), move |line| drop(to_lines.send(line)));
+        drain(child.stderr.take(), move |line| {
+            on_log(&line);
+            keep(&tail, line);
+        });
+        Ok(Node { process: Process(child), banner: Vec::new(), lines, log })
+    }
+
+    /// Waits for the ready line, and returns the first address in it.
+    pub fn ready(&mut self, timeout: Duration) -> Result<SocketAddr, NodeError> {
+        let end = Instant::now() + timeout;
+        let what = loop {
+            let line = match self.lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
+                Ok(line) => line,
+                Err(RecvTimeoutError::Timeout) => break format!("not ready after {} s", timeout.as_secs()),
+                Err(RecvTimeoutError::Disconnected) => {
+                    break format!("it ended at its start with {:?}", self.process.0.wait());
+                }
             };
-            return Err(NodeError::NotReady { what, log: self.log() });
-        }
+            let address = line.strip_prefix("ready: ").and_then(address_in);
+            self.banner.push(line);
+            if let Some(address) = address {
+                return Ok(address);
+            }
+        };
+        Err(NodeError::NotReady { what, log: self.log() })
     }
 
     /// The status with which it ended by itself, if it did.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().ok().flatten()
+        self.process.0.try_wait().ok().flatten()
     }
 
     /// Asks it to stop, and does not wait.
     pub fn terminate(&mut self) {
         if self.ended().is_none() {
-            sys::terminate(self.child.id());
+            sys::terminate(self.process.0.id());
         }
-    }
-
-    /// SIGKILL, and no more of it afterwards.
-    pub fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 
     /// The end of its log.
@@ -150,9 +151,10 @@ impl Node {
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
+/// Reads a pipe to its end on a new thread, so that the process never blocks on it.
+fn drain(pipe: Option<impl Read + Send + 'static>, each: impl FnMut(String) + Send + 'static) {
+    if let Some(pipe) = pipe {
+        std::thread::spawn(move || BufReader::new(pipe).lines().map_while(Result::ok).for_each(each));
     }
 }
 
@@ -166,5 +168,5 @@ fn keep(log: &Mutex<VecDeque<String>>, line: String) {
 
 /// The address in a line like `Kafka clients can connect to 127.0.0.1:9092`.
 fn address_in(line: &str) -> Option<SocketAddr> {
-    line.split(|c: char| c.is_whitespace() || c == ',').find_map(|word| word.parse().ok())
+    line.split(|c: char| c.is_whitespace() || c == ',').find_map(|word| word.trim_start_matches("quic://").parse().ok())
 }

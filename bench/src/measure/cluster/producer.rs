@@ -3,7 +3,8 @@
 use super::nodes::Cluster;
 use crate::measure::produce::TOPIC;
 use crate::measure::{Job, MeasureError};
-use crate::peers::process::{Process, pinned};
+use crate::peers::process::pinned;
+use rigs::process::Process;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;

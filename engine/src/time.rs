@@ -1,4 +1,5 @@
-//! Our two clocks. `std::time::Instant` cannot be made from a number, so a simulator could not hand one out.
+//! Monotonic and wall-clock time. `std::time::Instant` is not used, because a simulator cannot construct one from a
+//! number.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;

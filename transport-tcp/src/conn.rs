@@ -1,4 +1,4 @@
-//! The state of one connection: its wire, and the ops in flight on its socket.
+//! The state of one connection: its requests and responses (a [`Wire`]), and the ops in flight on its socket.
 
 use crate::moving::Detached;
 use engine::io::ConnId as Socket;
@@ -48,7 +48,8 @@ pub(crate) struct Conn {
     /// Response bytes in the pending send, before encryption.
     pub(crate) sending_bytes: usize,
     pub(crate) recv_pending: bool,
-    /// The pending receive is for the head of a large frame.
+    /// The pending receive is for only the first bytes of a large frame, so that the rest can be received without a
+    /// copy.
     pub(crate) awaits_head: bool,
     pub(crate) send_pending: bool,
     pub(crate) shutdown_pending: bool,

@@ -100,9 +100,9 @@ pub trait Transport {
         None
     }
 
-    /// Receives a large frame from byte `at` on directly into `room`, whose capacity must be exactly the remainder.
-    /// `at` must lie within [`large_front`](Self::large_front). The buffer returns in [`Event::Placed`], or is dropped
-    /// if the wire closes first.
+    /// Zero-copy receive: receives a large frame from byte `at` on directly into `buffer`, whose capacity must be
+    /// exactly the remainder. `at` must lie within [`large_front`](Self::large_front). The buffer returns in
+    /// [`Event::Placed`], or is dropped if the wire closes first.
     fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
         unreachable!("{conn:?} offered no frame to place at {at} in {room:?}");
     }
@@ -116,8 +116,8 @@ pub trait Transport {
     /// Reads a wire even while memory is short, as long as it holds less than `bytes`.
     fn reserve_memory(&mut self, _conn: ConnId, _bytes: usize) {}
 
-    /// Reports the bytes that other components are waiting for. While that is not 0, peers that do not read their
-    /// responses are evicted.
+    /// Reports memory demand: the bytes that other components, such as disk reads, are waiting for. While that is not
+    /// 0, peers that do not read their responses are evicted.
     fn set_wanted(&mut self, _bytes: usize) {}
 
     /// Starts a graceful shutdown: stops accepting, and closes each wire once its responses are sent.
@@ -137,13 +137,14 @@ pub trait Transport {
         0
     }
 
-    /// Allows connections to move between shards, and gives this shard's number. May be called again.
+    /// Enables connection migration between shards, and sets this shard's number. May be called again.
     fn share(&mut self, _me: usize) {}
 
-    /// A hint that shard `to` has the wire's partitions. If it is ignored, requests cross by mailbox.
+    /// A hint to migrate the connection to shard `to`, which owns its partitions. If it is ignored, requests are
+    /// forwarded to that shard.
     fn move_to(&mut self, _conn: ConnId, _to: usize) {}
 
-    /// The next connection that migrates to another shard. This transport has forgotten it.
+    /// The next connection that migrates to another shard. This transport no longer tracks it.
     fn poll_leaving(&mut self) -> Option<Leaving> {
         None
     }
@@ -156,7 +157,7 @@ pub trait Transport {
     /// Releases the connection count of a migrating connection whose socket was lost.
     fn lose(&mut self, _moving: &Moving) {}
 
-    /// The next datagrams to forward, and the shard that has their connection.
+    /// The next datagrams that arrived on the wrong shard, and the shard that owns their connection.
     fn poll_stray(&mut self) -> Option<(usize, Stray)> {
         None
     }

@@ -1,7 +1,8 @@
-//! The protocol-independent state of one wire: request queue, response order and memory accounting.
+//! The protocol-independent state of one wire (a TCP connection or a QUIC stream): request queue, response order and
+//! memory accounting.
 //!
 //! ```text
-//!  Inbound → hold → next_frame → (the broker) → answer → Replies → next_send → sent
+//!  Inbound → enqueue → next_frame → (the broker) → answer → Replies → next_send → sent
 //! ```
 //! It performs no I/O; the transport that owns it does.
 

@@ -1,5 +1,5 @@
-//! Rings between pairs of shards, in the hands of each as one [`Endpoint`]. A ring is allocated with its first message, and no
-//! operation looks at a ring that has none.
+//! The rings between all pairs of shards. Each shard uses them through one [`Endpoint`]. A ring is allocated with its
+//! first message, and empty rings are never scanned.
 
 use super::park::ParkState;
 use super::ready::ReadyBits;
@@ -17,41 +17,41 @@ const SLOTS: RangeInclusive<usize> = 16..=256;
 
 /// One shard's end of all its rings.
 ///
-/// A turn calls [`Endpoint::recv`] until it is `None`, [`Endpoint::send`] as needed, and [`Endpoint::flush`] once at its
-/// end; before it sleeps, [`Endpoint::park`].
+/// In each turn, call [`Endpoint::recv`] until it returns `None`, [`Endpoint::send`] as needed, and finally
+/// [`Endpoint::flush`]. Call [`Endpoint::park`] before sleeping.
 pub struct Endpoint<T> {
     me: ShardId,
     slots: usize,
-    /// By shard, ours too.
+    /// The shared receive state of every shard, including this one.
     doors: std::sync::Arc<[Door<T>]>,
-    /// By shard.
+    /// By destination shard.
     out: Vec<Option<Box<Outbox<T>>>>,
-    /// By shard.
+    /// By source shard.
     inbox: Vec<Option<Box<Inbox<T>>>>,
-    /// The shards whose outboxes the next flush has to look at.
+    /// The shards whose outboxes the next flush must process.
     sent_to: Vec<usize>,
     /// The shards whose inboxes were popped since the last flush.
     received_from: Vec<usize>,
     /// The inboxes that may have messages. They take turns, so that no shard starves another.
     ready: VecDeque<usize>,
-    /// How many more of them are served before the bits are taken again.
+    /// How many more inboxes are served before the ready bits are read again.
     round_left: usize,
-    /// Messages in all overflows.
+    /// The number of messages in all overflow queues.
     pending: usize,
 }
 
-/// What a shard shares with all that send to it.
+/// The state that a receiving shard shares with all its senders.
 struct Door<T> {
     ready: ReadyBits,
     park: Arc<ParkState>,
-    /// New rings with their senders, until the shard takes them.
+    /// Newly allocated rings, each with its source shard, until the receiver takes them.
     new_rings: Mutex<Vec<(usize, Receiver<T>)>>,
     is_closed: AtomicBool,
 }
 
 struct Outbox<T> {
     sender: Sender<T>,
-    /// What found the ring full, oldest first; nothing is pushed while something waits here.
+    /// Messages that did not fit in the ring, oldest first. While it is not empty, new messages go here too.
     overflow: VecDeque<T>,
     /// Something was pushed since the last flush.
     pushed: bool,
@@ -108,14 +108,14 @@ impl<T> Door<T> {
 }
 
 impl<T> Outbox<T> {
-    /// Moves what waits into the ring as far as there is room.
+    /// Moves messages from the overflow queue into the ring until that is full.
     fn move_up(&mut self) {
         while let Some(value) = self.overflow.pop_front() {
             match self.sender.try_push(value) {
                 Ok(()) => self.pushed = true,
                 Err(value) => {
                     self.overflow.push_front(value);
-                    // Room that appeared between the push and the announcement is used at once.
+                    // If space appeared before the stall was announced, use it now.
                     if self.sender.stall() {
                         return;
                     }
@@ -126,13 +126,13 @@ impl<T> Outbox<T> {
 }
 
 impl<T> Endpoint<T> {
-    /// Whose endpoint this is.
+    /// The shard that owns this endpoint.
     pub fn me(&self) -> ShardId {
         self.me
     }
 
-    /// Sends `value` to another shard. It is on its way at once if there is room, and otherwise waits here for
-    /// [`Endpoint::flush`]. Gives the value back only when that shard has ended.
+    /// Sends `value` to another shard. If the ring is full, it is queued until [`Endpoint::flush`]. Returns the value
+    /// as the error only if that shard has stopped.
     pub fn send(&mut self, to: ShardId, value: T) -> Result<(), T> {
         let (me, to) = (usize::from(self.me.0), usize::from(to.0));
         assert!(to != me && to < self.doors.len(), "shard {me} sends to shard {to}, which is not another one");
@@ -167,7 +167,7 @@ impl<T> Endpoint<T> {
         Ok(())
     }
 
-    /// The next message and who sent it; in turn from each shard that has any.
+    /// The next message and its sender. Senders are served round-robin.
     pub fn recv(&mut self) -> Option<(ShardId, T)> {
         loop {
             if self.round_left == 0 {
@@ -208,7 +208,8 @@ impl<T> Endpoint<T> {
         self.round_left = self.ready.len();
     }
 
-    /// Ends a turn: moves waiting messages up and calls `wake` for every shard that sleeps on what this turn did.
+    /// Ends a turn: moves overflowed messages into the rings, and calls `wake` for each parked shard that now has
+    /// messages or ring space.
     pub fn flush(&mut self, mut wake: impl FnMut(ShardId)) {
         let me = usize::from(self.me.0);
         self.pending = 0;
@@ -228,26 +229,27 @@ impl<T> Endpoint<T> {
         for from in self.received_from.drain(..) {
             let Some(inbox) = &mut self.inbox[from] else { unreachable!("it was received from") };
             inbox.popped = false;
-            // It may be asleep with messages that had no room.
+            // The sender may be parked with messages in its overflow queue.
             if inbox.receiver.take_stalled() {
                 wake(shard(from));
             }
         }
     }
 
-    /// Messages to `to` that have found no room yet.
+    /// The number of messages in the overflow queue for `to`.
     pub fn pending(&self, to: ShardId) -> usize {
         let outbox = self.out.get(usize::from(to.0)).and_then(Option::as_ref);
         outbox.map_or(0, |outbox| outbox.overflow.len())
     }
 
-    /// Messages to all shards that have found no room yet.
+    /// The number of messages in all overflow queues.
     pub fn pending_total(&self) -> usize {
         self.pending
     }
 
-    /// Announces that this shard is about to sleep; `None` when there is something to receive instead. Hold the guard
-    /// while asleep. Flush first: messages that wait here do not keep the shard awake, their receiver wakes it.
+    /// Announces that this shard is about to sleep, or returns `None` if there is a message to receive. Hold the guard
+    /// while asleep. Flush first: overflowed messages do not keep the shard awake, and their receiver wakes it when
+    /// there is space.
     pub fn park(&mut self) -> Option<Parking> {
         let door = &self.doors[usize::from(self.me.0)];
         let parking = Parking(Arc::clone(&door.park));

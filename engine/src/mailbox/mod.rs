@@ -1,15 +1,16 @@
-//! Messages between cores: one bounded ring for each ordered pair that has any, and waking a parked reader without losing a wake-up.
+//! Message passing between shards: a bounded ring for each ordered pair that communicates, and a wake-up protocol for
+//! parked receivers.
 //!
 //! ```text
 //!  shard A                                   shard B
 //!  Endpoint::send ─▶ ring A→B ────────────▶ Endpoint::recv
 //!        └ full: overflow, kept here ┘
 //! ```
-//! A push never fails and never waits, so shards cannot deadlock: what the ring has no room for stays with its sender
-//! and moves up at the next flush. How much that is ([`Endpoint::pending`]) is for the node to act on, by reading no more
-//! from sockets. Order is kept for each pair, and promised for nothing else.
+//! A send never blocks or fails for lack of space, so shards cannot deadlock. Messages that do not fit in the ring stay
+//! in the sender's overflow queue until a later flush. The node watches its length ([`Endpoint::pending`]), and applies
+//! backpressure by not reading from sockets. Messages are ordered only within a pair.
 //!
-//! Every atomic comes from the crate's `sync`, so that the models in the `loom-tests` crate run this very code.
+//! All atomics come from the crate's `sync` module, so that the `loom-tests` crate model-checks this code.
 
 mod mesh;
 mod park;

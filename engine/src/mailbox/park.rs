@@ -1,5 +1,4 @@
-//! The parking word: a reader that sleeps is woken by whoever sends it something, and nobody pays for waking a reader
-//! that is awake.
+//! The parking flag. A writer wakes a parked reader, and skips the cost of a wake-up if the reader is running.
 //!
 //! ```text
 //!  writer                         reader
@@ -8,7 +7,7 @@
 //!  parked? take it, wake          anything there? parked = false : sleep
 //! ```
 //! Both sides write, fence and read (Dekker): at least one of them sees the other's write, so either the writer wakes or
-//! the reader does not sleep. Without either fence, or without the second look, wake-ups get lost; `loom-tests` shows it.
+//! the reader does not sleep. Without either fence, or without the recheck, wake-ups get lost; `loom-tests` shows it.
 
 use crate::sync::{AtomicBool, Ordering, fence};
 use crossbeam_utils::CachePadded;
@@ -18,14 +17,13 @@ use crossbeam_utils::CachePadded;
 pub struct ParkState(CachePadded<AtomicBool>);
 
 impl ParkState {
-    /// Of a reader that is awake.
+    /// The state of a reader that is awake.
     #[expect(clippy::new_without_default, reason = "it is one of a pair of roles, not a plain value")]
     pub fn new() -> ParkState {
         ParkState(CachePadded::new(AtomicBool::new(false)))
     }
 
-    /// For the reader: announces that it parks. It must look once more for work after this, and sleep only if there is
-    /// none.
+    /// For the reader: announces that it will park. It must then check for work again, and sleep only if there is none.
     pub fn announce(&self) {
         self.0.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
@@ -36,15 +34,15 @@ impl ParkState {
         self.0.store(false, Ordering::Relaxed);
     }
 
-    /// For a writer, after it pushed: true if it must wake the reader. Of several writers one is told.
+    /// For a writer, after a push: whether it must wake the reader. Only one of several writers gets true.
     pub fn must_wake(&self) -> bool {
         fence(Ordering::SeqCst);
         take(&self.0)
     }
 }
 
-/// Turns a flag off and says whether it was on. A flag that went off meanwhile is left alone: an unconditional swap would
-/// be as right by the language's rules, but its needless second `false` is one more store to order, and loom cannot.
+/// Clears a flag, and returns whether it was set. An unconditional swap would be equally correct in the memory model,
+/// but loom cannot order its redundant store of `false`.
 pub(super) fn take(flag: &AtomicBool) -> bool {
     flag.load(Ordering::Relaxed) && flag.compare_exchange(true, false, Ordering::AcqRel, Ordering::Relaxed).is_ok()
 }

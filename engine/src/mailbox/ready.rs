@@ -1,4 +1,5 @@
-//! One bit per sender that says "look into my ring", so that a receiver need not scan the rings of all shards.
+//! One bit per sender that marks its ring as possibly non-empty, so that a receiver need not scan the rings of all
+//! shards.
 //!
 //! ```text
 //!  sender                         receiver
@@ -6,7 +7,7 @@
 //!  set its bit                    pop from those rings until they are empty
 //! ```
 //! Both sides change the word in one atomic step. Either the receiver takes the bit after it was set, and then sees the push, or the
-//! bit stays set for its next look.
+//! bit stays set for its next check.
 
 use crate::sync::{AtomicUsize, Ordering};
 use crossbeam_utils::CachePadded;

@@ -1,8 +1,8 @@
-//! A bounded ring from one sender to one receiver.
+//! A bounded single-producer, single-consumer ring.
 //!
 //! Indexes only grow; an index modulo the slot count is its slot. The sender owns slots `tail..head + slots`, the
 //! receiver owns `head..tail`; storing an index with Release hands slots over, loading it with Acquire takes them.
-//! Each side keeps a copy of the other's index and looks again only when the copy says full or empty.
+//! Each side keeps a copy of the other's index and reloads it only when the copy says full or empty.
 
 use super::park::take;
 use crate::sync::{Arc, AtomicBool, AtomicUsize, Ordering, UnsafeCell, fence};
@@ -15,7 +15,7 @@ struct Shared<T> {
     head: CachePadded<AtomicUsize>,
     /// Next index to push; stored by the sender.
     tail: CachePadded<AtomicUsize>,
-    /// The sender found the ring full and wants to hear when it is not.
+    /// The sender found the ring full, and must be woken when it has space.
     stalled: CachePadded<AtomicBool>,
 }
 
@@ -28,7 +28,7 @@ unsafe impl<T: Send> Sync for Shared<T> {}
 pub struct Sender<T> {
     shared: Arc<Shared<T>>,
     tail: usize,
-    /// The receiver's index when we last looked; it may have moved on since.
+    /// A cached copy of the receiver's index, which may be stale.
     head_seen: usize,
 }
 
@@ -36,7 +36,7 @@ pub struct Sender<T> {
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     head: usize,
-    /// The sender's index when we last looked; it may have moved on since.
+    /// A cached copy of the sender's index, which may be stale.
     tail_seen: usize,
 }
 
@@ -83,8 +83,8 @@ impl<T> Sender<T> {
         full(self.head_seen)
     }
 
-    /// Asks to be woken when a full ring has room. True if it is full indeed: then the receiver will find out with
-    /// [`Receiver::take_stalled`]. False if there is room by now.
+    /// Requests a wake-up for when the ring has space. Returns true if it is still full, in which case the receiver
+    /// sees the request in [`Receiver::take_stalled`].
     ///
     /// The flag and the receiver's index are a Dekker pair: each side writes its own, fences, and reads the other's, so
     /// at least one of them sees the other.
@@ -118,7 +118,7 @@ impl<T> Receiver<T> {
         Some(value)
     }
 
-    /// Pops what is there now, oldest first; what is pushed meanwhile may or may not come along.
+    /// Pops values, oldest first, until the ring is empty. Concurrent pushes may or may not be included.
     pub fn drain(&mut self) -> impl Iterator<Item = T> {
         std::iter::from_fn(|| self.try_pop())
     }

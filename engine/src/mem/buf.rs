@@ -7,7 +7,7 @@ use crate::sync::Arc;
 use std::fmt;
 use std::ptr::NonNull;
 
-/// Unique memory: `len` bytes that were written, and room up to `capacity`.
+/// A uniquely owned buffer, with `len` written bytes and space up to `capacity`.
 ///
 /// ```text
 ///  0            len                 capacity
@@ -17,12 +17,12 @@ pub struct Buf {
     ptr: NonNull<u8>,
     /// Bytes written so far; everything below is initialised.
     len: usize,
-    /// What the owner asked for; the memory below may be larger.
+    /// The requested capacity. The allocation may be larger.
     capacity: usize,
     home: Home,
 }
 
-/// Who gets the memory back.
+/// Where the memory returns when the buffer is dropped.
 pub(super) enum Home {
     /// The pool, when the region drops.
     Pool(Region),
@@ -56,7 +56,7 @@ impl Buf {
         Buf { ptr: region.ptr(), len: 0, capacity: bytes, home: Home::Pool(region) }
     }
 
-    /// As [`Buf::with_capacity`], counted on `gauge` until nobody has any of it.
+    /// As [`Buf::with_capacity`], and counted on `gauge` until the buffer and all its slices are dropped.
     pub fn counted(bytes: usize, gauge: &super::Gauge) -> Buf {
         let mut region = Region::new(bytes);
         region.count_on(gauge);
@@ -84,7 +84,7 @@ impl Buf {
         self.len == 0
     }
 
-    /// Bytes that fit in all.
+    /// The total capacity in bytes.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
@@ -94,14 +94,14 @@ impl Buf {
         self.capacity - self.len
     }
 
-    /// What was written.
+    /// The written bytes.
     pub fn as_slice(&self) -> &[u8] {
         track::reading(self.ptr.as_ptr(), self.len);
         // SAFETY: everything below `len` was written, and this Buf is its only owner.
         unsafe { std::slice::from_raw_parts(self.ptr.as_ptr(), self.len) }
     }
 
-    /// What was written, to change it.
+    /// The written bytes, mutably.
     pub fn as_mut_slice(&mut self) -> &mut [u8] {
         track::writing(self.ptr.as_ptr(), self.len);
         // SAFETY: as in as_slice, and &mut self keeps every other view away.
@@ -126,18 +126,18 @@ impl Buf {
         self.len += count;
     }
 
-    /// Forgets what was written from `len` on.
+    /// Discards the bytes from `len` on.
     pub fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);
     }
 
-    /// Forgets what was written; the room is whole again.
+    /// Discards all written bytes.
     pub fn clear(&mut self) {
         self.len = 0;
     }
 
-    /// Shares what was written, without a copy. A buffer that a tail lent goes back to it
-    /// ([`Tail::accept`](super::Tail::accept)) and cannot be frozen.
+    /// Converts the written bytes into a shared slice, without a copy. Panics for a buffer that is leased from a tail,
+    /// which must be returned with [`Tail::accept`](super::Tail::accept).
     pub fn freeze(self) -> Slice {
         match self.home {
             Home::Pool(region) => Slice::of_region(region, self.len),
@@ -151,7 +151,7 @@ impl Buf {
         unsafe { self.ptr.as_ptr().add(self.len) }
     }
 
-    /// Takes over `count` bytes that were written to the spare room.
+    /// Extends `len` by `count` bytes that were written to the spare capacity.
     ///
     /// # Safety
     /// The first `count` bytes at [`Buf::spare_ptr`] were written since.

@@ -1,4 +1,4 @@
-//! How much memory of one kind is alive, wherever it is by now.
+//! Tracks the live memory of one category of buffers, across threads.
 
 use crate::sync::{Arc, AtomicUsize, Ordering};
 
@@ -16,7 +16,7 @@ use crate::sync::{Arc, AtomicUsize, Ordering};
 pub struct Gauge(Arc<AtomicUsize>);
 
 impl Gauge {
-    /// Bytes alive now. Nothing is ordered by it: a moment later there may be fewer.
+    /// The live bytes. The load is relaxed, so the value may already be stale.
     pub fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Bounds of the memory pool and what they have to do with each other.
+//! The limits of the buffer pool, and how they relate.
 
 /// Alignment of every buffer and the unit of direct I/O, in bytes: a multiple of any device's sector. A page may be larger.
 pub const BLOCK: usize = 4096;
@@ -6,7 +6,7 @@ pub const BLOCK: usize = 4096;
 /// Smallest size class, in bytes.
 pub(super) const CLASS_MIN: usize = BLOCK;
 
-/// Largest size class, in bytes; anything larger is mapped for itself and unmapped when dropped.
+/// The largest size class, in bytes. Larger buffers get their own mapping, which is unmapped on drop.
 pub(super) const CLASS_MAX: usize = 4 << 20;
 
 /// How many size classes there are: powers of two from [`CLASS_MIN`] to [`CLASS_MAX`].
@@ -15,7 +15,7 @@ pub(super) const CLASSES: usize = (CLASS_MAX / CLASS_MIN).trailing_zeros() as us
 /// Most idle memory that one thread keeps, in bytes.
 pub(super) const POOL_BYTES_MAX: usize = 16 << 20;
 
-/// From this size on memory is mapped on a huge-page boundary and the kernel asked for huge pages, in bytes.
+/// Allocations of at least this many bytes are aligned to a huge page, and use transparent huge pages.
 pub(super) const HUGE_PAGE: usize = 2 << 20;
 
 const _: () = assert!(CLASS_MIN << (CLASSES - 1) == CLASS_MAX, "the classes must end exactly at CLASS_MAX");

@@ -6,12 +6,12 @@
 //! * [`Tail`] is an append-only chunk: what was published is frozen and shared as slices while the rest is still being
 //!   written by its one owner. A [`Lease`] lends the next bytes of it to a receive.
 //!
-//! Recycled memory holds what its last user left there. No type here hands out a byte that was not written through it:
-//! every safe face ends at `len`, and [`Buf::fill_zero`] is the way to pad.
+//! Recycled memory is not zeroed. No type here exposes a byte that was not written through it: every safe accessor ends
+//! at `len`, and [`Buf::fill_zero`] pads.
 //!
-//! A buffer dropped on another thread joins *that* thread's pool. Home queues would keep pools balanced, but every path
-//! that moves memory between cores (produce to the owner, fetch back) also copies or returns it, so they are not worth
-//! their atomics; the pool's bound catches the imbalance.
+//! A buffer dropped on another thread joins *that* thread's pool. Returning it to its origin would keep the pools
+//! balanced, but is not worth the atomics: every path that moves memory between cores (a produce to the partition's
+//! shard, a fetch response back) also copies or returns it, and the pool's size limit bounds any imbalance.
 
 mod buf;
 mod gauge;

@@ -1,6 +1,6 @@
-//! Idle memory under the address sanitizer (`--cfg asan`, see `cargo xtask sanitize`): what rests in a pool, and what a
-//! region has beyond what was asked for, may be touched by nobody, and a touch is reported. Without it, memory that was
-//! given back too early would look alive for as long as the pool keeps it. Other builds have nothing of it.
+//! Poisons pooled memory and unused capacity under the address sanitizer (`--cfg asan`, see `cargo xtask sanitize`).
+//! Otherwise a use after free would go undetected while the pool holds the memory. In other builds these functions are
+//! empty.
 
 #[cfg(asan)]
 unsafe extern "C" {
@@ -8,7 +8,7 @@ unsafe extern "C" {
     fn __asan_unpoison_memory_region(at: *const u8, len: usize);
 }
 
-/// Nobody may touch `len` bytes at `at` from here on; they are mapped and stay so.
+/// Poisons `len` bytes at `at`, which stay mapped.
 #[inline(always)]
 pub(super) fn forbid(at: *const u8, len: usize) {
     #[cfg(asan)]
@@ -19,7 +19,7 @@ pub(super) fn forbid(at: *const u8, len: usize) {
     let _ = (at, len);
 }
 
-/// The `len` bytes at `at` are somebody's again.
+/// Unpoisons `len` bytes at `at`.
 #[inline(always)]
 pub(super) fn allow(at: *const u8, len: usize) {
     #[cfg(asan)]

@@ -1,4 +1,4 @@
-//! The idle memory of one thread, by size class.
+//! The per-thread pool of free buffers, by size class.
 
 use super::limits::{CLASS_MAX, CLASS_MIN, CLASSES, POOL_BYTES_MAX};
 use super::{poison, region};
@@ -16,9 +16,10 @@ loom::thread_local! {
 }
 
 struct Pool {
-    /// Idle pieces of `CLASS_MIN << index` bytes, owned by the pool; the last freed, and so the warmest, is taken first.
+    /// The free allocations of `CLASS_MIN << index` bytes, which the pool owns. They are reused LIFO, for cache
+    /// locality.
     free: [Vec<NonNull<u8>>; CLASSES],
-    /// The fewest that each of `free` had since [`release_idle`] last looked: so many were not needed in all that time.
+    /// The minimum length of each free list since the last [`release_idle`]. That many allocations were never needed.
     unused: [usize; CLASSES],
     /// What all of `free` adds up to, in bytes; at most [`POOL_BYTES_MAX`].
     bytes: usize,
@@ -37,7 +38,7 @@ impl Pool {
         Some(ptr)
     }
 
-    /// True once `size` more bytes of `class` fit; false if that class holds most itself.
+    /// Evicts from the largest free lists until `size` more bytes fit. Returns false if `class` itself is the largest.
     fn make_room(&mut self, class: usize, size: usize) -> bool {
         while self.bytes + size > POOL_BYTES_MAX {
             let held = |class: usize| self.free[class].len() * (CLASS_MIN << class);
@@ -52,7 +53,7 @@ impl Pool {
         true
     }
 
-    /// Gives the system the `count` pieces of `class` that lie idle longest.
+    /// Frees the `count` allocations of `class` that have been idle longest.
     fn release(&mut self, class: usize, count: usize) {
         let free = &mut self.free[class];
         for ptr in free.drain(..count) {
@@ -60,7 +61,7 @@ impl Pool {
             unsafe { region::release(ptr, CLASS_MIN << class) };
             self.bytes -= CLASS_MIN << class;
         }
-        // The list itself is eight bytes for each piece that was ever in it.
+        // Shrink the list too: it keeps eight bytes for each entry of its peak length.
         free.shrink_to(free.len() * 2);
         self.unused[class] = free.len();
     }
@@ -90,8 +91,8 @@ pub fn trim() {
     LOCAL.with(|pool| pool.borrow_mut().release_all());
 }
 
-/// Gives back to the system what was not needed since the last call. Called at intervals, it leaves a thread what it works
-/// with and takes what its busiest moment left behind.
+/// Frees the pooled memory that has been unused since the last call. Periodic calls shrink the pool to the thread's
+/// working set.
 pub fn release_idle() {
     LOCAL.with(|pool| pool.borrow_mut().release_unused());
 }
@@ -103,12 +104,12 @@ fn class_of(size: usize) -> Option<usize> {
 /// An idle piece of exactly `size` bytes, if there is one.
 pub(super) fn take(size: usize) -> Option<NonNull<u8>> {
     let class = class_of(size)?;
-    // No pool while the thread ends: its buffers are then allocated.
+    // The pool is unavailable during thread exit, and the caller then allocates.
     LOCAL.try_with(|pool| pool.borrow_mut().pop(class)).ok().flatten()
 }
 
-/// Offers memory to the pool, which owns it if this returns true. `size` is the allocated size. A full pool makes room
-/// by giving up the size class that holds most, so that yesterday's sizes do not keep out today's.
+/// Offers an allocation of `size` bytes to the pool, which owns it if this returns true. A full pool evicts from the
+/// size class that holds the most memory, so that it adapts when the workload changes.
 pub(super) fn give(ptr: NonNull<u8>, size: usize) -> bool {
     let Some(class) = class_of(size) else { return false };
     LOCAL

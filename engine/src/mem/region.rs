@@ -1,4 +1,4 @@
-//! One aligned piece of memory and where it comes from. What may be read of it is the business of its users.
+//! One aligned allocation, from the pool, the allocator or `mmap`. Its users track which bytes are initialised.
 
 use super::gauge::Counted;
 use super::limits::{BLOCK, CLASS_MAX, CLASS_MIN, HUGE_PAGE};
@@ -9,9 +9,9 @@ use std::ptr::NonNull;
 /// Block-aligned memory that goes back to the pool of the thread that drops it.
 pub(super) struct Region {
     ptr: NonNull<u8>,
-    /// Whole memory in bytes: a size class, or above [`CLASS_MAX`] whole blocks.
+    /// The allocated size in bytes: a size class, or whole blocks above [`CLASS_MAX`].
     size: usize,
-    /// Who counts it, if anybody does.
+    /// Its entry on a gauge, if any.
     counted: Option<Counted>,
 }
 
@@ -74,7 +74,7 @@ fn layout(size: usize) -> Layout {
         .expect("a size class is a valid layout")
 }
 
-/// True for memory from the kernel itself. Miri cannot cut a mapping to size, and takes the allocator's.
+/// Whether an allocation of `size` uses `mmap`. Miri cannot unmap part of a mapping, so it always uses the allocator.
 const fn is_mapped(size: usize) -> bool {
     size >= HUGE_PAGE && !cfg!(miri)
 }
@@ -106,7 +106,7 @@ pub(super) unsafe fn release(ptr: NonNull<u8>, size: usize) {
     }
 }
 
-/// Maps `size` bytes on a huge-page boundary: maps one huge page more and cuts both ends off.
+/// Maps `size` bytes on a huge-page boundary, by mapping one extra huge page and unmapping the excess at both ends.
 fn map_huge(size: usize, page_bytes: usize) -> NonNull<u8> {
     // munmap fails at an address inside a page, and a page may be larger than a block.
     let size = size.next_multiple_of(page_bytes);

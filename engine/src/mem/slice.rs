@@ -1,4 +1,4 @@
-//! The shared, immutable view, and the memory that views keep alive.
+//! Reference-counted immutable byte slices, and the memory that they keep alive.
 
 use super::limits::BLOCK;
 use super::region::Region;
@@ -17,7 +17,7 @@ pub struct Slice {
     memory: Memory,
 }
 
-/// What keeps the bytes of a slice where they are.
+/// The owner that keeps a slice's bytes alive.
 #[derive(Clone)]
 enum Memory {
     Static,
@@ -83,7 +83,7 @@ impl Slice {
         Slice::from_static(&[])
     }
 
-    /// Bytes of the program itself.
+    /// A slice of static bytes.
     pub const fn from_static(bytes: &'static [u8]) -> Slice {
         let ptr = NonNull::new(bytes.as_ptr().cast_mut());
         #[expect(clippy::expect_used, reason = "a reference is never null")]
@@ -119,7 +119,7 @@ impl Slice {
         Slice { ptr, len: range.len(), memory: self.memory.clone() }
     }
 
-    /// The whole vector that it was made of, if it is the last view of one.
+    /// Returns the whole vector that backs this slice, if this is its last reference.
     pub fn into_vec(self) -> Option<Vec<u8>> {
         let Memory::Vec(memory) = self.memory else { return None };
         let memory = ManuallyDrop::new(Arc::try_unwrap(memory).ok()?);
@@ -127,7 +127,7 @@ impl Slice {
         Some(unsafe { Vec::from_raw_parts(memory.ptr.as_ptr(), memory.len, memory.capacity) })
     }
 
-    /// True when a direct write may take it: address and length are whole blocks.
+    /// Whether the slice can be written with direct I/O: its address and length are multiples of the block size.
     pub fn is_aligned(&self) -> bool {
         self.ptr.as_ptr().addr().is_multiple_of(BLOCK) && self.len.is_multiple_of(BLOCK)
     }

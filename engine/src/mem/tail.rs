@@ -1,4 +1,5 @@
-//! The append-only chunk in which batches lie: written by one owner behind what is already shared.
+//! The append-only buffer that holds a log's newest batches. One owner appends, while readers share the published
+//! prefix.
 
 use super::buf::{Buf, Home, LentRange};
 use super::slice::{Slice, TailMemory};
@@ -18,7 +19,7 @@ use std::ops::Range;
 /// While a lease is out, `append` and a second `lease` are refused: ask [`Tail::is_leased`] first.
 pub struct Tail {
     memory: Arc<TailMemory>,
-    /// What the owner asked for, in bytes; the memory may be larger.
+    /// The requested capacity in bytes. The allocation may be larger.
     capacity: usize,
     /// Everything below is frozen and may be in slices.
     published: usize,
@@ -34,7 +35,7 @@ impl Tail {
         Tail { memory: Arc::new(memory), capacity, published: 0, len: 0 }
     }
 
-    /// Bytes that fit in all.
+    /// The total capacity in bytes.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
@@ -59,12 +60,12 @@ impl Tail {
         self.capacity - self.len
     }
 
-    /// True while a lease of this tail is held by somebody.
+    /// Whether a lease is outstanding.
     pub fn is_leased(&self) -> bool {
         self.memory.is_leased()
     }
 
-    /// Copies `bytes` behind what is there; they must fit, and no lease may be out. Not shared before
+    /// Appends a copy of `bytes`, which must fit. No lease may be outstanding. Readers see them after
     /// [`Tail::publish`].
     pub fn append(&mut self, bytes: &[u8]) -> Range<usize> {
         assert!(!self.is_leased(), "append while a lease is out would write under the receiver");
@@ -118,7 +119,7 @@ impl Tail {
         matches!(lease.0.home(), Home::Tail(lent) if Arc::ptr_eq(&lent.memory, &self.memory) && lent.start == self.len)
     }
 
-    /// Appends what was received into `lease`, without a copy; unused room of the lease is room of the tail again.
+    /// Appends the bytes that were received into `lease`, without a copy. Its unused capacity returns to the tail.
     pub fn accept(&mut self, lease: Lease) -> Range<usize> {
         let Home::Tail(lent) = lease.0.home() else { unreachable!("a Lease is made from a lent Buf only") };
         assert!(Arc::ptr_eq(&lent.memory, &self.memory), "a lease goes back to the tail that gave it");
@@ -135,18 +136,18 @@ impl fmt::Debug for Tail {
     }
 }
 
-/// The exclusive right to fill the next bytes of a [`Tail`]. Dropping it revokes it: what arrived is forgotten, so copy
-/// it out first ([`Lease::as_slice`]) if it is still wanted.
+/// Exclusive access to the next bytes of a [`Tail`], for a zero-copy receive. Dropping the lease discards the received
+/// bytes, so copy them first ([`Lease::as_slice`]) if they are needed.
 #[derive(Debug)]
 pub struct Lease(Buf);
 
 impl Lease {
-    /// As the target of a receive. The buffer comes back by [`Lease::from_buf`].
+    /// Converts the lease into a receive buffer. [`Lease::from_buf`] converts it back.
     pub fn into_buf(self) -> Buf {
         self.0
     }
 
-    /// The lease behind a buffer; a buffer that no tail lent is given back.
+    /// Converts a leased buffer back into its lease. Any other buffer is returned as the error.
     pub fn from_buf(buf: Buf) -> Result<Lease, Buf> {
         match buf.home() {
             Home::Tail(_) => Ok(Lease(buf)),
@@ -154,12 +155,12 @@ impl Lease {
         }
     }
 
-    /// What arrived so far.
+    /// The bytes received so far.
     pub fn as_slice(&self) -> &[u8] {
         self.0.as_slice()
     }
 
-    /// Forgets what arrived from `len` on: it is not for the tail.
+    /// Discards the received bytes from `len` on, so that they are not appended.
     pub fn truncate(&mut self, len: usize) {
         self.0.truncate(len);
     }

@@ -1,9 +1,8 @@
-//! Who reads and writes which bytes, for the models only: in a build for loom every access to a region is an access to one
-//! of loom's cells for each byte, so that two threads on one byte without order between them are reported. Other builds
-//! have nothing of it.
+//! Race detection for buffer memory under loom. Each byte is shadowed by a loom cell, so that unsynchronised accesses
+//! from two threads are reported. In other builds these functions are empty.
 //!
-//! An access counts where the reference is made, not for as long as it lives. A byte is known from its first write on,
-//! also while its memory rests in a pool: what the next user writes is held against what the last ones read.
+//! An access is recorded when its reference is created, not for the reference's lifetime. A byte is tracked from its
+//! first write on, even while its memory is pooled, so that the next user's writes are checked against earlier reads.
 
 #[cfg(loom)]
 pub(super) use cells::{reading, released, writing};
@@ -62,7 +61,7 @@ mod cells {
         CELLS.with_borrow(|cells| cells.range(at.addr()..at.addr() + len).for_each(|(_, cell)| cell.with_mut(|_| ())));
     }
 
-    /// For a control, which must be found wanting: counts as a write to bytes that nobody may write.
+    /// Records a write to shared bytes. A test uses it to verify that the race is detected.
     pub fn scribble(slice: &[u8]) {
         writing(slice.as_ptr(), slice.len());
     }

@@ -1,4 +1,5 @@
-//! A class of background work: at most so many of its tasks do I/O at a time, so that clients go first.
+//! An async semaphore. It limits how many background tasks do I/O at a time, so that they do not starve client
+//! requests.
 
 use super::executor::TaskId;
 use super::io::Io;
@@ -21,7 +22,7 @@ struct State {
     waiting: VecDeque<TaskId>,
 }
 
-/// The right to work; given back when dropped.
+/// One permit of the semaphore, which is released on drop.
 pub struct Permit(Class);
 
 struct Acquire {
@@ -30,7 +31,7 @@ struct Acquire {
 }
 
 impl Class {
-    /// A class of which at most `permits` tasks work at a time.
+    /// Creates a semaphore with `permits` permits.
     pub fn new(io: &Io, permits: usize) -> Class {
         assert!(permits > 0, "a class without permits would never work");
         Class { io: io.clone(), state: Rc::new(RefCell::new(State { free: permits, waiting: VecDeque::new() })) }
@@ -46,7 +47,7 @@ impl Class {
         self.wake_first();
     }
 
-    /// The first who waits stays first until it runs, so that nobody passes it in between.
+    /// Wakes the first waiter. It stays at the front until it runs, so that no other task can overtake it.
     fn wake_first(&self) {
         let state = self.state.borrow();
         if let Some(&first) = state.waiting.front().filter(|_| state.free > 0) {

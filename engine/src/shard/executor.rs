@@ -1,7 +1,7 @@
-//! The run queue: which task is polled next. First in, first out, so that equal inputs give equal runs.
+//! The task executor. Its run queue is FIFO, so that equal inputs give equal executions.
 //!
-//! There are no `std::task::Waker`s behind this: a leaf future remembers the number of the task that polled it and wakes
-//! that number. It is why only our own leaves may be awaited here.
+//! It does not use `std::task::Waker`: a leaf future records the id of the task that polled it, and wakes that id.
+//! Tasks may therefore await only this crate's leaf futures.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -9,7 +9,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Waker};
 
-/// A task of this shard, by its place in the table. Places are reused after the task ended.
+/// A task's index in the task table. Indexes are reused after a task ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TaskId(u32);
 
@@ -20,7 +20,7 @@ pub(super) struct Executor {
     tasks: RefCell<Vec<Entry>>,
     free: RefCell<Vec<u32>>,
     ready: RefCell<VecDeque<TaskId>>,
-    /// Tasks that gave up their turn; they are ready again in the next one.
+    /// Tasks that yielded. They become ready in the next turn.
     yielded: RefCell<Vec<TaskId>>,
     current: Cell<Option<TaskId>>,
     running: Cell<usize>,
@@ -30,7 +30,7 @@ pub(super) struct Executor {
 struct Entry {
     /// Absent while the task is being polled and after it ended.
     task: Option<BoxedTask>,
-    /// True while the id lies in `ready` or `yielded`, so that it lies there once.
+    /// Whether the id is in `ready` or `yielded`, so that it is queued at most once.
     queued: bool,
 }
 
@@ -49,14 +49,14 @@ impl Executor {
     /// Puts a task at the end of the queue unless it is there already.
     pub(super) fn wake(&self, id: TaskId) {
         let mut tasks = self.tasks.borrow_mut();
-        // The table is empty once the tasks were cleared; what they held may still wake them while it drops.
+        // The table is empty after `clear`, but the destructors of the dropped tasks may still wake tasks.
         let Some(entry) = tasks.get_mut(id.0 as usize) else { return };
         if !std::mem::replace(&mut entry.queued, true) {
             self.ready.borrow_mut().push_back(id);
         }
     }
 
-    /// The task being polled. Our leaves may be awaited inside a task only.
+    /// The task being polled. Panics outside a task.
     pub(super) fn current(&self) -> TaskId {
         let Some(id) = self.current.get() else { panic!("an engine future was polled outside a task of its shard") };
         id
@@ -99,7 +99,8 @@ impl Executor {
             entry.queued = false;
             entry.task.take()
         };
-        // A wake may outlive its task; the place is then empty or belongs to a task that tolerates one more poll.
+        // A wake-up may outlive its task. The entry is then empty, or belongs to a new task, which tolerates a spurious
+        // poll.
         let Some(mut task) = taken else { return };
         let outer = self.current.replace(Some(id));
         let done = task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();

@@ -1,4 +1,4 @@
-//! The handle that everything on one shard shares: the driver, the tasks, and who waits for which op.
+//! A shard's I/O handle: its driver, its task executor, and the ops (I/O operations) that its tasks are awaiting.
 
 use super::executor::Executor;
 use super::op_future::{OpFuture, PendingOps, YieldNow};
@@ -8,9 +8,10 @@ use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
 
-/// One shard's way to the world. Clones are the same shard.
+/// The handle through which a shard does all I/O. Clones refer to the same shard.
 ///
-/// Calling order of a loop: [`Io::turn`], hand its completions to their owners, let the machines submit, [`Io::park`].
+/// Each turn of the event loop calls [`Io::turn`], passes the completions to the state machines that own them, lets
+/// those submit new ops, and calls [`Io::park`].
 #[derive(Clone)]
 pub struct Io(Rc<Inner>);
 
@@ -25,7 +26,7 @@ struct Inner {
 }
 
 impl Io {
-    /// A shard over `driver`.
+    /// Creates the handle of a shard that uses `driver`.
     pub fn new(driver: Box<dyn Driver>) -> Io {
         let caps = driver.caps().clone();
         Io(Rc::new(Inner {
@@ -39,32 +40,34 @@ impl Io {
         }))
     }
 
-    /// Starts an op of a machine; its completion comes out of [`Io::turn`].
+    /// Submits an op for a state machine. [`Io::turn`] returns its completion.
     pub fn submit(&self, token: Token, op: Op) {
         assert!(token.owner() != Owner::Task, "tasks use Io::call, which owns the tokens of Owner::Task");
         self.0.driver.borrow_mut().submit(token, op);
     }
 
-    /// Starts an op now; await the result in a task.
+    /// Submits an op immediately, and returns a future for its completion, which a task awaits.
     pub fn call(&self, op: Op) -> OpFuture {
         let slot = self.begin(op, false);
         OpFuture::new(self.clone(), slot)
     }
 
-    /// Starts an op whose result nobody needs. Nothing happens while tasks are abandoned: what they close may still have
-    /// ops in flight, and the driver closes everything when it goes.
+    /// Submits an op whose result is discarded.
+    ///
+    /// During [`Io::abandon_tasks`] the op is dropped instead. It comes from a destructor that closes a file, which may
+    /// still have ops in flight, and the driver closes all files when it is dropped.
     pub fn detach(&self, op: Op) {
         if !self.0.abandoning.get() {
             self.begin(op, true);
         }
     }
 
-    /// Waits until `at` or a little longer.
+    /// Sleeps until at least `at`.
     pub async fn sleep_until(&self, at: Mono) {
         self.call(Op::Timer { at }).await;
     }
 
-    /// Lets everything else that is ready go first.
+    /// Suspends the current task until the next turn.
     pub fn yield_now(&self) -> YieldNow {
         YieldNow::new(self.clone())
     }
@@ -82,8 +85,8 @@ impl Io {
         result
     }
 
-    /// Reaps completions, gives tasks theirs, runs ready tasks until none is left, and appends everybody else's
-    /// completions to `out`.
+    /// Reaps completions, wakes the tasks that await them, and polls ready tasks until none is left. The completions of
+    /// state machines are appended to `out`.
     pub fn turn(&self, out: &mut Vec<OpCompletion>) {
         self.0.executor.begin_turn();
         let mut reaped = self.0.reaped.take();
@@ -108,8 +111,8 @@ impl Io {
         }
     }
 
-    /// Turns and parks until `task` has ended, and returns its value. For boot and tests: completions of machines are
-    /// handed to `other`.
+    /// Runs the event loop until `task` ends, and returns its value. For startup and tests. The completions of state
+    /// machines are passed to `other`.
     pub fn block_on<T: 'static>(
         &self,
         task: impl Future<Output = T> + 'static,
@@ -147,12 +150,12 @@ impl Io {
         self.0.driver.borrow_mut().random()
     }
 
-    /// What the driver can do.
+    /// The driver's capabilities.
     pub fn caps(&self) -> &Caps {
         &self.0.caps
     }
 
-    /// Reaches what is not an op: listeners, wakers, peers. Not to be nested.
+    /// Gives access to the driver's other functions: listeners, wakers and peer addresses. Calls must not be nested.
     pub fn with_driver<T>(&self, then: impl FnOnce(&mut dyn Driver) -> T) -> T {
         then(self.0.driver.borrow_mut().as_mut())
     }

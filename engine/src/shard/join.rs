@@ -1,11 +1,11 @@
-//! Many futures side by side within one task.
+//! Runs many futures concurrently within one task.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::task::Poll;
 
-/// Runs `futures`, at most `at_once` at a time, as parts of the calling task; what they end with, in their order. All are asked
-/// whenever one op of theirs completes, so `at_once` is a few dozen.
+/// Runs `futures` within the calling task, at most `at_once` at a time, and returns their outputs in input order. All
+/// running futures are polled whenever one of their ops completes, so keep `at_once` to a few dozen.
 pub async fn side_by_side<F: Future>(at_once: usize, futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     assert!(at_once > 0, "without room for one, none would ever begin");
     let mut ended: Vec<Option<F::Output>> = Vec::new();

@@ -1,8 +1,8 @@
-//! One core's runtime: a driver, and a small deterministic executor for long sequential work over it.
+//! The runtime of one shard (a thread on one core): an I/O driver, and a small deterministic executor for async tasks.
 //!
-//! Machines submit ops with their own [`Owner`](crate::io::Owner) and get the completions from [`Io::turn`]; tasks await
-//! [`Io::call`]. The order of a turn is the loop's business and lives with the loop, in the node and in tests. A task
-//! owns no shard state: it ends by handing one value to the machine that started it.
+//! State machines submit ops with their own [`Owner`](crate::io::Owner), and get the completions from [`Io::turn`].
+//! Tasks, which do long sequential work, await [`Io::call`]. A task owns no shard state: it returns one value to the
+//! state machine that spawned it. The event loop itself is in the node and in tests.
 
 mod class;
 mod executor;

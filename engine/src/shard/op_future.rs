@@ -1,4 +1,4 @@
-//! The leaves: waiting for one op, and giving up one turn. The table of pending ops lives here too.
+//! The leaf futures, which await one op or yield for one turn, and the table of pending ops.
 
 use super::executor::TaskId;
 use super::io::Io;
@@ -7,8 +7,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// Waits for one op. The op was submitted when this was made, so several made before the first await run side by side.
-/// Dropping it early lets the op finish and forgets its result.
+/// Awaits one op. The op is submitted when the future is created, so ops created before the first await run
+/// concurrently. Dropping the future does not cancel the op, but discards its result.
 #[must_use = "the op runs, but nobody would see its result"]
 pub struct OpFuture {
     io: Io,
@@ -32,10 +32,10 @@ pub(super) struct PendingOps {
 
 enum Slot {
     Free,
-    /// Submitted; `Some` once a task has asked for it.
+    /// Submitted. It has the task to wake, once one has polled the future.
     Pending(Option<TaskId>),
     Done(Box<OpCompletion>),
-    /// Nobody waits any more, but the op still holds its slot.
+    /// The result will be discarded, but the op holds its slot until it completes.
     Forgotten,
 }
 
@@ -50,7 +50,7 @@ impl PendingOps {
         u32::try_from(self.slots.len() - 1).unwrap_or_else(|_| unreachable!("memory ends before 2^32 ops"))
     }
 
-    /// Stores a completion and says which task waits for it.
+    /// Stores a completion, and returns the task that awaits it.
     pub(super) fn complete(&mut self, done: OpCompletion) -> Option<TaskId> {
         let at = u32::try_from(done.token.payload()).unwrap_or_else(|_| unreachable!("begin() gave a u32"));
         match std::mem::replace(&mut self.slots[at as usize], Slot::Free) {

@@ -1,4 +1,4 @@
-//! The executor over the simulated driver: order, permits, forgotten ops.
+//! Tests of the executor on the simulated driver: task order, semaphores and detached ops.
 
 use super::{Class, Io};
 use crate::io::Op;
@@ -74,7 +74,7 @@ fn a_class_lets_so_many_work_and_serves_in_order() {
 fn nobody_passes_who_waits_for_a_class() {
     let (io, story) = shard(6);
     let class = Class::new(&io, 1);
-    // The third asks in the very round in which the first gives back, before the second has run.
+    // The third task acquires in the same turn in which the first releases, before the second has run.
     for (name, sleeps_until_ms) in [("first", &[][..]), ("second", &[]), ("third", &[5, 10])] {
         let (own, class, story) = (io.clone(), class.clone(), Rc::clone(&story));
         io.spawn(async move {

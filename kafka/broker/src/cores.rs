@@ -1,13 +1,13 @@
-//! One address and one broker id for each core (`core.endpoints`): clients see as many brokers as there are cores, and speak
-//! to the core that owns a partition by themselves. Only what they are told differs; a request that reaches another core is
-//! served all the same, by crossing.
+//! Advertises each core as a broker with its own id and port (`core.endpoints`), so that clients connect directly to
+//! the core that owns a partition. Only the metadata that clients receive differs: a request that reaches another core
+//! is still served, by forwarding it to the owner.
 //!
 //! ```text
-//!  core 0: id node.id               listener's port      controller, as without
+//!  core 0: id node.id               listener's port      as without core endpoints
 //!  core 1: id 1000000 + node.id     the next port
 //!  core c: id c × 1000000 + node.id  ...
 //! ```
-//! So ids of two nodes never meet, and a person can read them. In the metadata itself a partition belongs to the node.
+//! The ids of two nodes never collide, and are easy to read. The cluster metadata itself assigns partitions to nodes.
 
 use crate::metadata::shard_of;
 use crate::settings::BrokerSettings;
@@ -15,16 +15,16 @@ pub use crate::settings::Endpoint;
 use protocol::Uuid;
 use std::net::SocketAddr;
 
-/// Between the ids of two neighbouring cores of a node. Node ids are smaller where cores have ids.
+/// The difference between the broker ids of consecutive cores. With core endpoints, node ids must be smaller than this.
 pub const ID_STRIDE: i32 = 1_000_000;
 
-/// Most cores whose ids are told apart.
+/// The most cores that can have their own broker id.
 pub const CORES_MAX: u16 = 1024;
 
 const _: () = assert!((CORES_MAX as i64) * (ID_STRIDE as i64) < i32::MAX as i64, "every core's id is an id");
 
 impl BrokerSettings {
-    /// How many brokers this node is to its clients: its cores, or one.
+    /// The number of brokers that this node advertises: one per core with core endpoints, otherwise one.
     pub fn cores(&self) -> u16 {
         self.core_ports.first().map_or(1, |ports| u16::try_from(ports.len()).unwrap_or(CORES_MAX))
     }
@@ -39,13 +39,13 @@ impl BrokerSettings {
         i32::from(core) * ID_STRIDE + self.node_id
     }
 
-    /// The node that this broker id belongs to: ours for those of our cores.
+    /// Maps the broker id of one of this node's cores to the node id. Other ids are returned unchanged.
     pub fn node_of(&self, id: i32) -> i32 {
         let is_ours = (0..self.cores()).any(|core| self.id_of_core(core) == id);
         if is_ours { self.node_id } else { id }
     }
 
-    /// As which broker a client is shown `node` where that has a partition.
+    /// The broker id that clients are given for the replica of a partition on `node`.
     pub fn shown(&self, node: i32, topic: Uuid, partition: i32) -> i32 {
         if node == self.node_id { self.id_of_core(shard_of(topic, partition, self.cores()).0) } else { node }
     }
@@ -55,13 +55,13 @@ impl BrokerSettings {
         nodes.iter().map(|node| self.shown(*node, topic, partition)).collect()
     }
 
-    /// What a client that reached us at `local` is told of a core.
+    /// The endpoint of a core, as advertised to a client that connected to `local`.
     pub fn core_endpoint(&self, local: SocketAddr, core: u16) -> Endpoint {
         let (host, port) = self.endpoint_of_core(local, core);
         Endpoint { id: self.id_of_core(core), host, port }
     }
 
-    /// What a client that reached us at `local` is told of all our cores.
+    /// The endpoints of all cores, as advertised to a client that connected to `local`.
     pub fn core_endpoints(&self, local: SocketAddr) -> Vec<Endpoint> {
         (0..self.cores()).map(|core| self.core_endpoint(local, core)).collect()
     }

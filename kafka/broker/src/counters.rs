@@ -1,67 +1,68 @@
-//! What a shard counts for operators. Plain numbers, written by one thread, which decide nothing.
+//! A shard's counters for metrics. Only the shard's thread writes them, and they never affect behaviour.
 
 use crate::PartitionKey;
 use crate::metadata::PartitionImage;
 use protocol::{ApiKey, Uuid};
 use std::collections::BTreeMap;
 
-/// The upper ends of a histogram's buckets, in microseconds. A last bucket has the rest.
+/// The upper bounds of the latency histogram's buckets, in microseconds. One more bucket holds everything above.
 pub const BOUNDS_US: [u64; 14] =
     [100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000, 5_000_000, 30_000_000];
 
-/// From the turn in which a request was taken to that of its answer.
+/// A histogram of request latency, from the event loop turn that received a request to the turn that responded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
-    /// By bucket; each has its own requests alone.
+    /// The number of requests in each bucket. The counts are not cumulative.
     pub counts: [u64; BOUNDS_US.len() + 1],
-    /// Of all.
+    /// The sum of all latencies, in microseconds.
     pub sum_us: u64,
 }
 
-/// Of one topic, by the answers that have left this shard.
+/// The counters of one topic, updated when this shard sends a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicCounts {
-    /// Produce requests that named it.
+    /// Produce requests that included the topic.
     pub produces: u64,
-    /// Those of which a partition failed.
+    /// Produce requests in which a partition of the topic failed.
     pub failed_produces: u64,
-    /// The same two of consumers' fetches.
+    /// Consumer Fetch requests that included the topic.
     pub fetches: u64,
-    /// See `fetches`.
+    /// Consumer Fetch requests in which a partition of the topic failed.
     pub failed_fetches: u64,
-    /// Of records, to consumers.
+    /// Record bytes sent to consumers.
     pub fetched_bytes: u64,
-    /// The same to followers.
+    /// Record bytes sent to followers.
     pub replicated_bytes: u64,
 }
 
-/// What producers have appended to a partition while this shard has had it.
+/// What producers have appended to a partition since this shard opened it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Appended {
-    /// Records.
+    /// The number of records.
     pub records: u64,
-    /// As stored.
+    /// The size of their batches as stored.
     pub bytes: u64,
 }
 
-/// Counts of one shard, since its start.
+/// The counters of one shard, since it started.
 #[derive(Clone, Debug, Default)]
 pub struct Counters {
-    /// By the number of the key.
+    /// Request latency, indexed by API key.
     pub latencies: Vec<Latency>,
-    /// Those of topics that are gone are added up under the id 0 in time, so that a sum never shrinks.
+    /// By topic id. The counters of deleted topics are eventually merged under the zero id, so that totals never
+    /// decrease.
     pub topics: BTreeMap<Uuid, TopicCounts>,
-    /// To all partitions, those that are gone too.
+    /// The total over all partitions, including deleted ones.
     pub appended: Appended,
-    /// Logins that were proven.
+    /// Successful authentications.
     pub logins: u64,
-    /// Those that were refused.
+    /// Failed authentications.
     pub failed_logins: u64,
-    /// What access rules have denied.
+    /// Operations that ACLs denied.
     pub denials: u64,
-    /// Delays of quotas, in milliseconds.
+    /// The total quota throttle time, in milliseconds.
     pub throttled_ms: u64,
-    /// Leaders that this node's controller has made of replicas out of sync.
+    /// Unclean leader elections by this node's controller.
     pub unclean_elections: u64,
 }
 
@@ -71,7 +72,7 @@ pub struct Counters {
 pub struct ReplicationCounters {
     /// ISR changes that removed a replica from a partition that this node leads.
     pub isr_shrinks: u64,
-    /// Those that added one.
+    /// ISR changes that added a replica.
     pub isr_expands: u64,
     /// The Fetch requests of other nodes.
     pub follower_fetches: Latency,
@@ -105,26 +106,26 @@ pub struct ShareCounters {
     pub dropped_dead_letters: u64,
 }
 
-/// One replica.
+/// The metrics of one replica.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaReading {
-    /// Which.
+    /// The partition.
     pub key: PartitionKey,
-    /// On its disk.
+    /// The size of the log on disk.
     pub size_bytes: u64,
-    /// Its first offset.
+    /// The log start offset.
     pub start: i64,
-    /// The offset behind its last.
+    /// The log end offset.
     pub end: i64,
-    /// See there.
+    /// What producers have appended.
     pub appended: Appended,
-    /// It is damaged, or takes no records.
+    /// Whether the replica is damaged or cannot accept appends.
     pub is_ailing: bool,
 }
 
-/// This node's part in the quorum.
+/// This node's state in the metadata quorum.
 #[derive(Clone, Copy, Debug)]
-#[expect(missing_docs, reason = "the words are Raft's")]
+#[expect(missing_docs, reason = "the fields are standard Raft terms")]
 pub struct QuorumReading {
     pub state: raft::State,
     pub leader: Option<i32>,
@@ -135,7 +136,7 @@ pub struct QuorumReading {
 }
 
 impl Latency {
-    /// Adds another shard's.
+    /// Adds another shard's histogram.
     pub fn add(&mut self, other: &Latency) {
         self.counts.iter_mut().zip(other.counts).for_each(|(own, other)| *own += other);
         self.sum_us += other.sum_us;
@@ -167,7 +168,7 @@ impl ReplicationCounters {
 }
 
 impl TopicCounts {
-    /// Adds another shard's, or another topic's.
+    /// Adds the counters of another shard or topic.
     pub fn add(&mut self, other: &TopicCounts) {
         self.produces += other.produces;
         self.failed_produces += other.failed_produces;
@@ -191,7 +192,8 @@ impl Counters {
         self.topics.entry(topic).or_default().fetches += count;
     }
 
-    /// Those of a topic; none for a name or an id that a client has made up.
+    /// The counters of a topic, by `id`, or by `name` if the id is zero. `None` for an unknown topic, so that clients
+    /// cannot grow the map.
     pub(crate) fn of(
         &mut self,
         image: &crate::metadata::MetadataImage,

@@ -1,9 +1,9 @@
-//! The words for log directories: which there are, what each holds, and where new and moved replicas go.
+//! The types that describe log directories and their replicas, for DescribeLogDirs and AlterReplicaLogDirs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A directory of `log.dirs`, by its place there.
+/// A log directory, by its index in `log.dirs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DirId(pub u16);
 
@@ -12,20 +12,20 @@ pub struct DirId(pub u16);
 pub struct LogDir {
     /// Its absolute path.
     pub path: String,
-    /// It could not be used when the broker started; what lies there is out of service until a start that can.
+    /// The directory was unusable at startup. Its replicas are offline until a restart finds it usable.
     pub is_offline: bool,
 }
 
-/// The volume that a directory lies on.
+/// The file system that holds a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// All its bytes.
+    /// Its total size.
     pub total_bytes: u64,
-    /// Bytes that we may still fill.
+    /// The space that the broker can still use.
     pub usable_bytes: u64,
 }
 
-/// Partitions that a client wants to hear of, by topic; none: all.
+/// The partitions that a DescribeLogDirs request selects, by topic. `None` selects all.
 pub type Wanted = Option<Arc<BTreeMap<String, BTreeSet<i32>>>>;
 
 /// A replica in a directory.
@@ -35,32 +35,32 @@ pub struct Replica {
     pub topic: Arc<str>,
     /// Its partition.
     pub partition: i32,
-    /// Where it lies.
+    /// Its log directory.
     pub dir: DirId,
     /// Bytes of its batches.
     pub size_bytes: u64,
-    /// Offsets that it is behind the partition's current replica.
+    /// How many offsets it lags behind the partition's current log.
     pub offset_lag: i64,
-    /// It becomes the partition's replica once it has caught up.
+    /// Whether it is a future log, which replaces the current one once it has caught up.
     pub is_future: bool,
-    /// Where it leads in a follower region.
+    /// Its cross-region replication state, if it is a leader in a follower region.
     pub observed: Option<Observed>,
 }
 
-/// How a partition of a follower region stands.
+/// The replication state of a partition in a follower region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Where what is durable ends.
+    /// The durable end offset.
     pub end: i64,
-    /// The high watermark in the other region, as it was last told.
+    /// The last known high watermark in the other region.
     pub peer_end: Option<i64>,
-    /// From this offset on it has what the other region lacks.
+    /// The first offset of the local records that the other region lacks.
     pub tail: Option<i64>,
-    /// Milliseconds since that region has last answered this shard.
+    /// Milliseconds since that region last responded to this shard.
     pub silent_ms: Option<u64>,
 }
 
-/// Where a partition is to be made that does not exist yet.
+/// The preferred log directory of a partition that does not exist yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirWish {
     /// Its topic.

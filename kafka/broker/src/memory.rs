@@ -77,7 +77,7 @@ impl MemoryLimit {
     }
 }
 
-/// What one shard holds of a limit.
+/// One shard's usage of a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryUsage {
@@ -131,13 +131,14 @@ impl Pool {
         self.max
     }
 
-    /// Whether so many more bytes are within the limit. A change that adds nothing always is.
+    /// Whether `more` bytes fit within the limit. Zero bytes always fit.
     #[inline]
     pub(crate) fn has_room(&self, more: usize) -> bool {
         more == 0 || self.used() + more <= self.max
     }
 
-    /// The same with a reserve above the limit, which keeps admitted clients working while new ones are refused.
+    /// Like [`Pool::has_room`], with a reserve above the limit. It keeps admitted clients working while new ones are
+    /// rejected.
     pub(crate) fn has_reserve(&self, more: usize) -> bool {
         more == 0 || self.used() + more <= self.max + self.max / RESERVE_DIVISOR
     }
@@ -146,7 +147,7 @@ impl Pool {
         Charge::of(&self.used, bytes)
     }
 
-    /// Tells the operator what the limit has caused, at most once a minute.
+    /// Logs the consequence of reaching the limit, at most once a minute.
     #[cold]
     pub(crate) fn warn(&mut self, now_ms: u64, limit: MemoryLimit, consequence: &str) {
         if self.is_to_warn(now_ms) {
@@ -206,7 +207,7 @@ impl Drop for Charge {
     }
 }
 
-/// What a value costs is no part of what it is.
+/// All charges are equal, so that they do not affect comparisons of the values that own them.
 impl PartialEq for Charge {
     fn eq(&self, _: &Self) -> bool {
         true

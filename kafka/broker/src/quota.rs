@@ -1,36 +1,37 @@
-//! Quotas of clients: which one holds, and how long somebody has to wait who has used more.
+//! Rate limiting for client and replication quotas: measures usage, and computes throttle times.
 //!
-//! A [`Meter`] is one number, the time up to which its allowance is used, so all shards share it without a lock and a client gains nothing by
-//! more connections. After silence a client may use the window's worth at once, as in Kafka.
+//! A [`Meter`] is a single atomic timestamp: the time up to which its quota has been used, as in the generic cell rate
+//! algorithm. All shards share it without a lock, so a client gains nothing by opening more connections. After being
+//! idle, a client may use a whole quota window in one burst, as in Kafka.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Whom a quota is for: names by type, where `None` is the default.
+/// A quota entity: a name for each entity type (user, client id or IP), where `None` is the default entity.
 pub type Entity = BTreeMap<String, Option<String>>;
-/// Values by key. No entity is without one.
+/// The quota values of each entity, by key. Every entity has at least one.
 pub type Quotas = BTreeMap<Entity, BTreeMap<String, f64>>;
 
 pub(crate) const USER: &str = "user";
 pub(crate) const CLIENT_ID: &str = "client-id";
 pub(crate) const IP: &str = "ip";
 
-/// What is counted.
+/// The resource that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
     /// Bytes of Produce requests.
     Produce,
     /// Bytes of records that are fetched.
     Fetch,
-    /// Hundredths of a second that a shard works on requests.
+    /// Time that a shard spends on requests, in hundredths of a second.
     Request,
-    /// Partitions that are made or deleted.
+    /// Partitions that are created or deleted.
     Mutation,
     /// Connections from one address.
     Connection,
-    /// Wrong passwords for one user from one address. No quota names it.
+    /// Wrong passwords for one user from one address. This limit is not configurable.
     Guess,
     /// Bytes that leaders send to throttled replicas.
     ReplicationOut,
@@ -41,7 +42,7 @@ pub(crate) enum Kind {
 impl Kind {
     pub(crate) const ALL: [Kind; 5] = [Kind::Produce, Kind::Fetch, Kind::Request, Kind::Mutation, Kind::Connection];
 
-    /// Kafka's name for how much of it there may be in a second.
+    /// Kafka's configuration key for the quota's rate.
     pub(crate) fn key(self) -> &'static str {
         [
             "producer_byte_rate",
@@ -56,41 +57,41 @@ impl Kind {
     }
 }
 
-/// Who shares a meter: a user, or an address; and a client id.
+/// Identifies the clients that share a meter: the kind of quota, a user or an address, and a client id.
 type Sharers = (Kind, Option<String>, Option<String>);
 
-/// Also by the bits of the rate: a quota that is raised leaves no debt of the old one.
+/// The key includes the bits of the rate, so that a changed quota does not inherit the debt of the old one.
 type ByQuota = HashMap<(Sharers, u64), Arc<Meter>>;
 
-/// Up to when an allowance is used, in monotonic nanoseconds.
+/// The time up to which a quota has been used, in monotonic nanoseconds.
 #[derive(Debug)]
 struct Meter(AtomicI64);
 
-/// The meters of a node. The lock is taken when a connection learns of its quota, not for a request.
+/// The meters of a node. The lock is taken when a connection looks up its quota, not for each request.
 #[derive(Debug)]
 pub(crate) struct Meters {
-    /// With the number at which those are dropped that nobody needs.
+    /// The meters, and the count at which unused ones are next removed.
     all: Mutex<(ByQuota, usize)>,
-    /// Samples and the length of each, in milliseconds.
+    /// The number of samples in a quota window, and the length of each in milliseconds.
     window: (i64, i64),
     mutation_window: (i64, i64),
     /// Each share session holds a reference.
     share_sessions: Arc<()>,
-    /// What all shards hold of `group.members.bytes.max`.
+    /// The bytes that all shards have charged to `group.members.bytes.max`.
     pub(crate) member_bytes: Arc<AtomicUsize>,
-    /// The same of `group.offsets.bytes.max`.
+    /// The bytes that all shards have charged to `group.offsets.bytes.max`.
     pub(crate) offset_bytes: Arc<AtomicUsize>,
 }
 
 /// Counts against `group.share.max.share.sessions` until it is dropped.
 pub(crate) type SessionSlot = Arc<()>;
 
-/// A quota, with the meter of those who share it.
+/// A quota's rate, with the meter of the clients that share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Allowance {
     meter: Arc<Meter>,
     per_second: f64,
-    /// How much time can be saved up, in nanoseconds.
+    /// The most unused time that can accumulate for a burst, in nanoseconds.
     burst_ns: i64,
 }
 
@@ -111,17 +112,17 @@ impl Meters {
         Some(Arc::clone(&self.share_sessions)).filter(|slot| Arc::strong_count(slot) - 1 <= max)
     }
 
-    /// The length of a sample, which is the longest delay for time and for connections.
+    /// The length of a sample, which is the longest throttle time for request and connection quotas.
     pub(crate) fn sample_ms(&self) -> u64 {
         self.window.1.unsigned_abs()
     }
 
-    /// Counts a wrong password; whether there have been too many of late.
+    /// Records a wrong password, and returns whether there have been too many recently.
     pub(crate) fn is_guessing(&self, from: IpAddr, user: String, now_ms: u64) -> bool {
         let sharers = (Kind::Guess, Some(from.to_canonical().to_string()), Some(user));
         let allowance = self.allowance(sharers, f64::from(crate::limits::GUESSES_FREE) / 60.0, now_ms);
         let is_beyond = allowance.charge(1.0, now_ms) > 0;
-        // No debt is run up: a minute of peace forgives all.
+        // Attempts beyond the limit are refunded, so that a minute without failures always resets it.
         allowance.charge(-f64::from(is_beyond), now_ms);
         is_beyond
     }
@@ -129,7 +130,7 @@ impl Meters {
     pub(crate) fn allowance(&self, sharers: Sharers, per_second: f64, now_ms: u64) -> Allowance {
         let burst_ms = match (sharers.0, self.window, self.mutation_window) {
             (Kind::Guess, ..) => 60_000,
-            // A fetch that the leader held back is looked at again only when it has waited.
+            // A throttled fetch is read again only when its wait has expired.
             (Kind::ReplicationOut, ..) => 1_000,
             // A follower paces itself, and a burst would delay the acknowledgements on its disk.
             (Kind::ReplicationIn, ..) => 100,
@@ -152,7 +153,7 @@ impl Meters {
 }
 
 impl Allowance {
-    /// Counts `amount`, which may be negative to give something back. Returns the milliseconds until the quota is kept again.
+    /// Records the use of `amount`, which is negative for a refund. Returns the throttle time in milliseconds.
     pub(crate) fn charge(&self, amount: f64, now_ms: u64) -> u64 {
         let (cost_ns, now_ns) = ((amount * 1e9 / self.per_second) as i64, nanos(now_ms));
         let after = |used_ns: i64| used_ns.max(now_ns.saturating_sub(self.burst_ns)).saturating_add(cost_ns);
@@ -161,25 +162,27 @@ impl Allowance {
         after(before).saturating_sub(now_ns).max(0).unsigned_abs() / 1_000_000
     }
 
-    /// The same without counting anything.
+    /// The current throttle time in milliseconds, without recording any use.
     pub(crate) fn owed_ms(&self, now_ms: u64) -> u64 {
         self.meter.0.load(Ordering::Relaxed).saturating_sub(nanos(now_ms)).max(0).unsigned_abs() / 1_000_000
     }
 
-    /// How much can be charged by `at_ms` without owing anything.
+    /// How much can be charged at `at_ms` without being throttled.
     pub(crate) fn saved(&self, at_ms: u64) -> f64 {
         let saved_ns = nanos(at_ms).saturating_sub(self.meter.0.load(Ordering::Relaxed));
         saved_ns.min(self.burst_ns).max(0) as f64 * self.per_second / 1e9
     }
 
-    /// When nothing is owed any more, in monotonic milliseconds.
+    /// When throttling ends, in monotonic milliseconds.
     pub(crate) fn free_ms(&self) -> u64 {
         self.owed_ms(0)
     }
 
-    /// How much one request may take now; nothing while the debt is at its bound, which is the window or the longest delay.
+    /// How much one request may use now. It is zero while the debt is at its limit, which is the quota window or the
+    /// longest throttle time.
     ///
-    /// Without savings each connection gets an equal part of that bound. They then take turns, and none is starved by another.
+    /// Without unused quota, each connection gets an equal share of that limit. They then take turns, and none starves
+    /// another.
     pub(crate) fn available(&self, now_ms: u64) -> f64 {
         let saved_ns = nanos(now_ms).saturating_sub(self.meter.0.load(Ordering::Relaxed)).min(self.burst_ns);
         let debt_ns_max = self.burst_ns.min(nanos(crate::limits::THROTTLE_MS_MAX));

@@ -16,8 +16,8 @@ impl Inbound {
         }
     }
 
-    /// The buffer for the next receive. Inside a frame, a `confined` receive does not read beyond the frame's end. Call
-    /// [`Inbound::received`] before calling this again.
+    /// The buffer for the next receive. Inside a frame, it does not read beyond the frame's end if `is_memory_short`.
+    /// Call [`Inbound::received`] before calling this again.
     pub fn target(&mut self, confined: bool) -> RecvInto {
         match std::mem::replace(&mut self.state, IDLE) {
             State::Staged { len, data } if confined => {

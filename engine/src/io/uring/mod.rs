@@ -114,7 +114,8 @@ impl UringDriver {
 
         let waker = Arc::new(EventWaker::new(0).map_err(UringRefused::Other)?);
         let disk_client = DiskClient::start(Arc::<EventWaker>::clone(&waker)).map_err(UringRefused::Other)?;
-        // Linux 5.15 added the limit; 0 leaves that for sockets, which hardly ever need a worker, as it is.
+        // Limit the kernel's disk workers (Linux 5.15 and later). The 0 keeps the default limit for sockets, which
+        // rarely need a worker.
         let _ = ring.submitter().register_iowq_max_workers(&mut [disk_client.workers_per_ring(), 0]);
 
         let caps = Caps { name: "uring", direct: true, block: BLOCK as u32, notes };

@@ -1,5 +1,6 @@
-//! The audit log, in the words of Kafka's `kafka.authorizer.logger`: refusals at INFO, permissions at DEBUG. A client that is refused
-//! tries again a hundred times a second, so a line is written once in ten seconds, with a count.
+//! The audit log, in the format of Kafka's `kafka.authorizer.logger`: denials at INFO, and allowed operations at DEBUG.
+//! A denied client may retry a hundred times per second, so each distinct line is written once per ten seconds, with a
+//! count.
 
 use super::java_address;
 use protocol::ApiKey;
@@ -8,25 +9,25 @@ use security::printable;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-/// For so many milliseconds a line is not written again.
+/// The window in which duplicate lines are suppressed, in milliseconds.
 const QUIET_MS: u64 = 10_000;
-/// Most different lines of a shard in that time.
+/// The most distinct lines that a shard writes in one window.
 const LINES_MAX: usize = 1_000;
 
-/// One shard's, with the number of its refusals.
+/// One shard's audit log: the current window, and the total number of denials.
 #[derive(Debug, Default)]
 pub(crate) struct Audit(RefCell<Lately>, Cell<u64>);
 
 #[derive(Debug, Default)]
 struct Lately {
     until_ms: u64,
-    /// How often each line was left out.
+    /// How often each line was suppressed.
     lines: BTreeMap<String, u64>,
-    /// Refusals for whose lines there was no room.
+    /// Denials that were not logged because the window had too many distinct lines.
     dropped: u64,
 }
 
-/// What was asked.
+/// The operation that is authorized, with its principal and resource.
 #[derive(Clone, Copy)]
 pub(super) struct Question<'a> {
     pub(super) asker: Asker<'a>,

@@ -1,22 +1,23 @@
-//! Which right each API needs, as data: the checks read it, and docs/security-rights.md is made of it.
+//! The table of the ACL operations that each API requires. Authorization reads it, and docs/security-rights.md is
+//! generated from it.
 
 use protocol::ApiKey;
 use security::acl::Operation::{self, *};
 
-/// What a request of one key needs. A resource for which it has nothing is refused to it.
+/// The ACL operations that one API requires. Access to a resource type without an operation here is denied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
-    /// On the cluster, for the request as a whole. One of them is enough.
+    /// Operations on the cluster, any one of which authorizes the request as a whole.
     pub cluster: &'static [Operation],
-    /// On the cluster. One of them stands for the right to every topic.
+    /// Operations on the cluster, any one of which replaces the check on each topic.
     pub instead: &'static [Operation],
-    /// On each topic.
+    /// The operation required on each topic.
     pub topic: Option<Operation>,
-    /// On each group.
+    /// The operation required on each group.
     pub group: Option<Operation>,
-    /// On each transactional id.
+    /// The operation required on each transactional id.
     pub transactional_id: Option<Operation>,
-    /// What its handler asks beside.
+    /// A description of the handler's additional checks, for the documentation.
     pub also: &'static str,
 }
 
@@ -34,11 +35,11 @@ const fn group(operation: Operation) -> Rights {
     Rights { group: Some(operation), ..NONE }
 }
 
-/// Of a follower's Fetch, and of AddPartitionsToTxn from version 4 on.
+/// The requirement for requests between brokers, such as a follower's Fetch, and AddPartitionsToTxn from version 4 on.
 pub(crate) const OF_NODES: Rights = cluster(&[ClusterAction]);
 
 impl Rights {
-    /// Those of a key. One that is not named here is for nodes alone.
+    /// The requirements of an API. An API that is not listed here requires CLUSTER_ACTION.
     pub const fn of(key: ApiKey) -> Rights {
         use ApiKey as Key;
         const WRITTEN: Rights = Rights { transactional_id: Some(Write), ..NONE };

@@ -7,23 +7,23 @@ use crate::metadata::MetadataImage;
 use crate::settings::BrokerSettings;
 use raft::Address;
 
-/// `P` is the machine's own record of what a request is for. It comes back with the response.
+/// `P` is the state machine's tag for a request, which is returned with the response.
 pub(crate) struct Context<'a, P> {
     pub(crate) now: Now,
     pub(crate) image: &'a MetadataImage,
     pub(crate) settings: &'a BrokerSettings,
     pub(crate) links: &'a mut dyn Outbound<P>,
-    /// When the shard drives its machines next, in monotonic milliseconds.
+    /// When the shard next drives its state machines, in monotonic milliseconds.
     pub(crate) wake_ms: &'a mut u64,
 }
 
 impl<P> Context<'_, P> {
-    /// Has the shard drive its machines again at once.
+    /// Makes the shard drive its state machines again immediately.
     pub(crate) fn wake(&mut self) {
         *self.wake_ms = 0;
     }
 
-    /// False where no controller is known.
+    /// Sends a request to the active controller. Returns false if none is known.
     pub(crate) fn call_controller(&mut self, call: Call, purpose: P) -> bool {
         let Some(to) = self.image.controller_address() else { return false };
         // The response waits for the commits of all earlier changes, and a retry would queue behind them again.
@@ -34,7 +34,8 @@ impl<P> Context<'_, P> {
     }
 }
 
-/// The sending side of the shard's [`Links`](super::links::Links). Machines share connections through it without knowing of each other.
+/// The sending side of the shard's [`Links`](super::links::Links). It lets state machines with different tags share
+/// connections.
 pub(crate) trait Outbound<P> {
     fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64);
     fn refuse(&mut self, purpose: P);

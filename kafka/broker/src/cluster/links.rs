@@ -1,5 +1,7 @@
-//! Requests to other nodes: one connection for each address and lane, made when it is needed, with versions negotiated and a login made first. Each
-//! call ends exactly once. Trying again is the caller's business.
+//! The client for requests to other nodes, comparable to Kafka's `NetworkClient`.
+//!
+//! There is one connection (a link) per address and [`Lane`]. It is opened on first use, and negotiates API versions
+//! and authenticates before it sends requests. Each call completes exactly once. Retrying is up to the caller.
 
 use super::context::Outbound;
 use super::{ClusterEffect, Destination, LinkId};
@@ -22,27 +24,33 @@ use std::{fmt, io};
 
 /// The address of this node's own controller. No real host has this empty name.
 pub(crate) const IN_PROCESS: Address = Address { host: String::new(), port: u16::MAX };
-/// The operator hears of an address that has failed for so many milliseconds: longer than a restart takes.
+/// A warning is logged once an address has been unreachable for this many milliseconds, which is longer than a restart
+/// takes.
 const WARN_MS: u64 = 3_000;
-/// And again after so many.
+/// The interval at which that warning repeats, in milliseconds.
 const WARN_AGAIN_MS: u64 = 60_000;
 /// The first request of every connection.
 const HELLO: InFlight = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: 0 };
 
-/// Answers come in order, so what may wait has a connection of its own.
+/// Selects one of the connections to a node. Responses arrive in request order, so each kind of request that can block,
+/// such as a long-polling fetch, has a connection of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
+    /// Raft election requests.
     Elections,
+    /// Fetches of the metadata log and its snapshots.
     Metadata,
+    /// Broker heartbeats.
     Heartbeats,
-    /// What a broker asks of the controller for itself.
+    /// The broker's own requests to the controller, such as AlterPartition.
     Changes,
-    /// What it asks for clients.
+    /// Client requests that are forwarded to the controller.
     Forwarding,
-    /// Fetches of replicas in the ISR, by the number of their fetcher.
+    /// Fetches of followers that are in the ISR, by fetcher number.
     InSync(u8),
-    /// Those of the others, which read old records from disk.
+    /// Fetches of followers that are outside the ISR, by fetcher number. The leader serves them from disk.
     CatchingUp(u8),
+    /// Fetches of followers that are subject to a replication quota.
     Throttled,
     /// Fetches of damaged ranges.
     Repairs,
@@ -52,29 +60,29 @@ pub(crate) enum Lane {
     DeadLetters,
     /// Probes of the neighbouring brokers.
     Probes,
-    /// What a follower asks that is answered at once.
+    /// A follower's requests that the leader responds to without waiting, such as flush acknowledgements.
     Acknowledgements,
-    /// What leaders ask the coordinators of transactions.
+    /// Transaction verification requests, from partition leaders to transaction coordinators.
     Verifications,
-    /// What these send to leaders.
+    /// WriteTxnMarkers requests, from transaction coordinators to partition leaders.
     Markers,
     /// Requests to share coordinators.
     ShareState,
     /// Requests for high watermarks, for the lag of share groups.
     ShareLag,
-    /// Fetches from another region.
+    /// Fetches from the leaders in another region.
     Observing(Queue),
-    /// Probes of the round-trip time to its leaders.
+    /// Probes of the round-trip time to the other region's leaders.
     RegionProbes,
-    /// What that region is asked about its topics.
+    /// Requests for the other region's topic metadata.
     Region,
-    /// What it is asked that needs its quorum.
+    /// Requests to the other region that need its metadata quorum.
     RegionQuorum,
-    /// Its group offsets and end offsets.
+    /// Requests for the other region's group offsets and log end offsets.
     RegionOffsets,
-    /// Status reports to its controller.
+    /// Status reports to the other region's controller.
     RegionReports,
-    /// A follower region's controller to its own brokers.
+    /// Requests from a follower region's controller to its own brokers.
     RegionLocal,
 }
 
@@ -100,20 +108,20 @@ impl Lane {
     }
 }
 
-/// Why a call has no answer. The peer may have acted on it all the same.
+/// Why a call got no response. The peer may still have executed the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallError {
-    /// Nothing listens there.
+    /// The connection was refused, or no address is known.
     Refused,
-    /// The connection broke, took too long, or carried nonsense.
+    /// The connection failed or timed out, or the response was malformed.
     Broken,
-    /// The peer has no version in which the request can be written.
+    /// The peer supports no version in which the request can be encoded.
     Version,
 }
 
 type Encode = Box<dyn FnOnce(&mut Writer, i16) -> Result<(), EncodeError>>;
 
-/// A request whose version is not known yet.
+/// A request that is encoded once its version has been negotiated.
 pub(crate) struct Call {
     pub(crate) key: ApiKey,
     pub(crate) versions: VersionRange,
@@ -131,7 +139,7 @@ impl Call {
         Call::of(DescribeQuorumRequest { topics: vec![TopicData { topic_name: raft::TOPIC.into(), partitions }] })
     }
 
-    /// Of a request that has to be made to `fit` older versions.
+    /// A request that `adapt` adjusts to the negotiated version before it is encoded.
     pub(crate) fn fitted<Q: Api + 'static>(mut request: Q, fit: fn(&mut Q, i16)) -> Call {
         let encode = move |w: &mut Writer, version| {
             fit(&mut request, version);
@@ -147,12 +155,12 @@ impl fmt::Debug for Call {
     }
 }
 
-/// How a call ended: with the request and the body of its answer, or without.
+/// The result of a call: the request's header and the response body, or an error.
 #[derive(Debug)]
 pub(crate) struct Outcome<C>(Result<(InFlight, C), CallError>);
 
 impl<C: Chunk> Outcome<C> {
-    /// The answer, read by `decode`.
+    /// Decodes the response with `decode`.
     pub(crate) fn read<'a, T>(
         &'a self,
         decode: impl FnOnce(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
@@ -162,32 +170,32 @@ impl<C: Chunk> Outcome<C> {
     }
 }
 
-/// One connection. Each call has its purpose and its deadline.
+/// One connection. Each queued call has the caller's tag and a deadline in monotonic milliseconds.
 #[derive(Debug)]
 struct Link<P> {
     to: Address,
     lane: Lane,
-    /// The peer's, once it has said them.
+    /// The peer's supported versions, once its ApiVersions response has arrived.
     versions: Option<Vec<ApiVersion>>,
-    /// Under way. Nothing else is sent meanwhile.
+    /// The SASL exchange in progress. No other request is sent during it.
     login: Option<Login>,
-    /// When it has to be made again, in monotonic milliseconds.
+    /// When to re-authenticate (KIP-368), in monotonic milliseconds.
     renew_ms: Option<u64>,
     unsent: VecDeque<(Call, P, u64)>,
     sent: VecDeque<(InFlight, P, u64)>,
     correlation_id: i32,
 }
 
-/// An address to which no connection can be made.
+/// The failure history of an unreachable address.
 #[derive(Debug)]
 struct Failing {
     since_ms: u64,
     last_ms: u64,
-    /// When the operator is told.
+    /// When to log the next warning.
     warn_ms: u64,
-    /// What was wrong the last time, if it was more than silence or a closed port.
+    /// The last error, unless it was only a timeout or a refused connection.
     fault: Option<String>,
-    /// The port was closed the last time.
+    /// Whether the last attempt was refused.
     is_refused: bool,
 }
 
@@ -198,23 +206,25 @@ struct Handshakes {
     completed_ms: Option<u64>,
 }
 
-/// The connections of one shard. `P` is the caller's note of what a call is for.
+/// The outgoing connections of one shard. `P` is the caller's tag for a call, which is returned with its outcome.
 ///
-/// After each method the caller drains `effects`, `local_requests` and `ended`.
+/// After each method, the caller drains `effects`, `local_requests` and `completed`.
 #[derive(Debug)]
 pub(crate) struct Links<P, C> {
     client_id: String,
-    /// At brokers, and at controllers.
+    /// The SASL credentials for broker listeners and for controller listeners.
     credentials: [Option<Arc<Credentials>>; 2],
-    /// At another region, if they differ.
+    /// The SASL credentials for another region, if they differ.
     region_credentials: Option<Arc<Credentials>>,
     by_id: BTreeMap<LinkId, Link<P>>,
     next_id: u64,
     failing: BTreeMap<Address, Failing>,
     handshakes: BTreeMap<Address, Handshakes>,
-    /// Calls to [`IN_PROCESS`], by number. They cannot be lost, so they have no deadline, and they may end in any order.
+    /// Calls to [`IN_PROCESS`], by number. They cannot be lost, so they have no deadline, and they may complete in any
+    /// order.
     local_calls: FxHashMap<u64, (InFlight, P)>,
-    /// Their frames, without the length, for [`Links::handle_local_response`].
+    /// The request frames of those calls, without length prefix. Their responses go to
+    /// [`Links::handle_local_response`].
     pub(crate) local_requests: VecDeque<(u64, C)>,
     pub(crate) effects: VecDeque<ClusterEffect>,
     pub(crate) ended: VecDeque<(P, Outcome<C>)>,
@@ -237,7 +247,7 @@ impl<P, C: Chunk> Links<P, C> {
         }
     }
 
-    /// Sends a request. Without an answer by `deadline_ms` its connection is given up.
+    /// Sends a request. If there is no response by `deadline_ms`, the connection is closed and all its calls fail.
     pub(crate) fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
         if *to == IN_PROCESS && lane.is_to_controllers() {
             return self.call_in_process(call, purpose);
@@ -276,7 +286,7 @@ impl<P, C: Chunk> Links<P, C> {
         self.local_requests.push_back((self.next_id, C::from_vec(frame.split_off(size_of::<u32>()))));
     }
 
-    /// The response to one of `local_requests`, without its length.
+    /// Handles the response frame, without length prefix, to one of `local_requests`.
     pub(crate) fn handle_local_response(&mut self, number: u64, frame: &[u8]) {
         let Some((request, purpose)) = self.local_calls.remove(&number) else { return };
         let body = request.body(frame).map(|body| (request, C::from_vec(body.to_vec())));
@@ -309,7 +319,8 @@ impl<P, C: Chunk> Links<P, C> {
         }
     }
 
-    /// Begins a login where the peer's listener has one. Its answers come behind those that are under way.
+    /// Starts SASL authentication if credentials are configured for the peer's listener. Its responses follow those of
+    /// the requests in flight.
     fn log_in(&mut self, id: LinkId) {
         let Some(link) = self.by_id.get_mut(&id) else { return };
         let own = self.credentials[usize::from(link.lane.is_to_controllers())].as_ref();
@@ -323,7 +334,7 @@ impl<P, C: Chunk> Links<P, C> {
         self.effects.push_back(ClusterEffect::Send(id, frame));
     }
 
-    /// A frame came.
+    /// Handles a response frame: ApiVersions first, then the SASL exchange, then the responses to calls in order.
     pub(crate) fn handle_frame(&mut self, id: LinkId, frame: &C, now_ms: u64) {
         let Some(link) = self.by_id.get_mut(&id) else { return };
         if link.versions.is_none()
@@ -356,7 +367,7 @@ impl<P, C: Chunk> Links<P, C> {
         }
     }
 
-    /// A connection has failed.
+    /// Handles a failed or closed connection, and fails its calls.
     pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
         // Dialers use this kind for what the peer sent, such as a TLS alert or an untrusted certificate.
         if error.kind() == io::ErrorKind::Other {
@@ -364,7 +375,8 @@ impl<P, C: Chunk> Links<P, C> {
         }
         let Some(Link { to, versions, lane, login, .. }) = self.by_id.get(&id) else { return };
         if versions.is_some() && login.is_none() {
-            // It has worked, and may only have been idle. Whether the peer is there, the next one shows.
+            // The connection was established, and may only have been closed as idle. The next attempt shows whether the
+            // peer is down.
             return self.close(id, CallError::Broken);
         }
         self.failing.retain(|_, it| now_ms < it.last_ms + WARN_AGAIN_MS);
@@ -401,7 +413,8 @@ impl<P, C: Chunk> Links<P, C> {
         }
     }
 
-    /// Gives up the connections on which an answer is overdue, and logs in again where a session is about to end.
+    /// Re-authenticates where a SASL session is about to expire, and closes the connections on which a response is
+    /// overdue.
     pub(crate) fn expire(&mut self, timer: &mut Timer) {
         let ending = self.by_id.iter().filter(|(_, link)| link.renew_ms.is_some_and(|ms| timer.is_due(ms)));
         ending.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.log_in(id));
@@ -417,7 +430,7 @@ impl<P, C: Chunk> Links<P, C> {
         }
     }
 
-    /// Closes the connections that are `unwanted`.
+    /// Closes the connections that match `unwanted`, and fails their calls.
     pub(crate) fn hang_up(&mut self, unwanted: impl Fn(&Address, Lane) -> bool) {
         let links = self.by_id.iter().filter(|(_, link)| unwanted(&link.to, link.lane));
         links.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.close(id, CallError::Broken));
@@ -440,12 +453,12 @@ impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
         Links::hang_up(self, unwanted);
     }
 
-    /// Ends a call for which there is no address.
+    /// Fails a call for which no address is known.
     fn refuse(&mut self, purpose: P) {
         self.ended.push_back((purpose.into(), Outcome(Err(CallError::Refused))));
     }
 
-    /// What has kept connections to an address from being made for some seconds, if waiting will not mend it.
+    /// The error that has prevented connections to an address for several seconds, if waiting is unlikely to fix it.
     fn fault(&self, to: &Address) -> Option<&str> {
         self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
     }

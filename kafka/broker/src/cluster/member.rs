@@ -1,4 +1,4 @@
-//! A node's side of its membership (KIP-631): what it tells the controller, and when.
+//! Broker registration, heartbeats and controlled shutdown (KIP-631), as in Kafka's `BrokerLifecycleManager`.
 //!
 //! ```text
 //! metadata read ─► registration ─► it is in the image ─► all shards have their roles ─► unfenced ─► controlled shutdown
@@ -23,14 +23,15 @@ use protocol::messages::{
 use protocol::{ErrorCode, Uuid};
 use raft::VoterSet;
 
-/// Milliseconds between heartbeats while the broker waits to be unfenced, to be let go, or for its cordons to be recorded.
+/// Milliseconds between heartbeats while the broker waits to be unfenced, for permission to shut down, or for its
+/// cordoned directories to be recorded.
 const HURRIED_MS: u64 = 20;
-/// A stop waits so many milliseconds for a controller that is silent: one election.
+/// How long a controlled shutdown waits for an unresponsive controller, in milliseconds: one election.
 const LEAVE_SILENCE_MS: u64 = 2_000;
-/// And so many for one that answers: longer than it waits for a Kafka broker that is dead.
+/// How long it waits for a responsive controller, in milliseconds: longer than that takes to fence a dead Kafka broker.
 const LEAVE_MS_MAX: u64 = 20_000;
 
-/// The broker's standing with the controller. On shard 0.
+/// The broker's registration and heartbeat state. Shard 0 only.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     pub(crate) incarnation: Uuid,
@@ -38,19 +39,20 @@ pub(crate) struct Member {
     pub(crate) probe_files: ProbeFiles,
     /// The node has started without any record in its metadata log.
     was_empty: bool,
-    /// Once the image has the registration.
+    /// The broker epoch, once the registration is in the metadata image.
     pub(crate) epoch: Option<i64>,
-    /// Registrations and heartbeats that are not answered yet.
+    /// The number of registrations and heartbeats in flight.
     unanswered: usize,
     sent_ms: Option<u64>,
     has_failed: bool,
     /// When a controller last accepted a heartbeat.
     heard_ms: Option<u64>,
-    /// What it responded then. The metadata cannot say so while its disk hangs.
+    /// Whether that heartbeat's response said that the broker is fenced. The metadata cannot show it while the local
+    /// disk hangs.
     pub(crate) is_fenced: bool,
-    /// Since when the controller says that another process has this id, and whether the operator knows.
+    /// Since when the controller has reported a duplicate registration, and whether that has been logged.
     duplicate: Option<(u64, bool)>,
-    /// In a controlled shutdown: when it began, and when it ends at the latest.
+    /// The start and the deadline of a controlled shutdown.
     leaving: Option<(u64, u64)>,
 }
 
@@ -66,7 +68,7 @@ impl Member {
         std::iter::once(self.incarnation).chain(self.past.incarnations.iter().copied())
     }
 
-    /// Looks for the registration in the committed metadata. The error says why the broker cannot go on.
+    /// Looks for this process's registration in the committed metadata. An error is fatal to the broker.
     pub(crate) fn follow(&mut self, image: &MetadataImage) -> Result<(), String> {
         let id = image.settings().node_id;
         match image.broker(id) {
@@ -82,19 +84,21 @@ impl Member {
         Ok(())
     }
 
-    /// A session tells a controller when to choose another broker, so the only node needs none once it is registered and unfenced.
+    /// The controller uses a session to decide on failover, so a single node needs none once it is registered and
+    /// unfenced.
     pub(crate) fn needs_session(&self, image: &MetadataImage) -> bool {
         let id = image.settings().node_id;
         let is_registered = image.broker(id).is_some_and(|own| own.incarnation_id == self.incarnation);
         image.has_peers() || !is_registered || !image.is_active(id) || self.leaving.is_some()
     }
 
-    /// No heartbeats are sent for now, so the controller's silence means nothing.
+    /// Records that heartbeats are paused, so that the lack of responses does not count as a lost controller.
     pub(crate) fn suspend_session(&mut self) {
         self.heard_ms = None;
     }
 
-    /// Whether a registration or a heartbeat is due; it counts as sent then. Heartbeats do not wait for each other's answers.
+    /// Whether a registration or a heartbeat is due. If so, it is recorded as sent. A heartbeat does not wait for the
+    /// previous response.
     pub(crate) fn is_due(&mut self, image: &MetadataImage, cluster: &ClusterSettings, timer: &mut Timer) -> bool {
         let is_waiting =
             self.leaving.is_some() || !image.is_alive(image.settings().node_id) || has_unregistered_cordons(image);
@@ -111,7 +115,7 @@ impl Member {
         is_due
     }
 
-    /// The next heartbeat is due at once: there is another controller, or news of the disks.
+    /// Makes the next heartbeat due at once, after a change of the controller or of disk health.
     pub(crate) fn hurry(&mut self) {
         self.sent_ms = None;
     }
@@ -121,7 +125,7 @@ impl Member {
         self.heard_ms.is_some_and(|ms| timer.is_due(ms + cluster.unheard_ms() + extra_ms))
     }
 
-    /// The registration, by metadata that is up to date.
+    /// Builds the BrokerRegistration request. `image` must be up to date.
     pub(crate) fn registration(&self, image: &MetadataImage, cluster: &ClusterSettings, voters: &VoterSet) -> Call {
         let (settings, broker_id) = (image.settings(), image.settings().node_id);
         // Where logs are compared, each replica reports whether it may have lost its end, so one topic need not cost all their eligibility.
@@ -194,7 +198,7 @@ impl Member {
         }
     }
 
-    /// The controller's answer to it. The error says why the broker cannot go on.
+    /// Handles the BrokerRegistration response. An error is fatal to the broker.
     pub(crate) fn registered(
         &mut self,
         answer: Result<BrokerRegistrationResponse, CallError>,
@@ -254,7 +258,7 @@ impl Member {
         }
     }
 
-    /// The heartbeat, when all shards act on the metadata below `applied`.
+    /// Builds the BrokerHeartbeat request. All shards have applied the metadata below offset `applied`.
     pub(crate) fn heartbeat(
         &self,
         image: &MetadataImage,
@@ -301,7 +305,7 @@ impl Member {
         Call { encode: Box::new(encode), ..Call::of(BrokerHeartbeatRequest::default()) }
     }
 
-    /// The controller's answer to it.
+    /// Handles the BrokerHeartbeat response.
     pub(crate) fn heard(&mut self, answer: Result<BrokerHeartbeatResponse, CallError>, now_ms: u64) {
         let answer = answer.ok().filter(|answer| answer.error_code == ErrorCode::None.code());
         (self.unanswered, self.has_failed) = (self.unanswered - 1, answer.is_none());
@@ -324,7 +328,7 @@ impl Member {
         self.leaving.get_or_insert((now_ms, now_ms + if self.epoch.is_some() { LEAVE_SILENCE_MS } else { 0 }));
     }
 
-    /// Whether that is over, well or not.
+    /// Whether the controlled shutdown has been granted or has timed out.
     pub(crate) fn has_left(&self, timer: &mut Timer) -> bool {
         self.leaving.is_some_and(|(_, end_ms)| timer.is_due(end_ms))
     }
@@ -380,7 +384,7 @@ pub(crate) fn has_unregistered_cordons(image: &MetadataImage) -> bool {
         && dirs.any(|(dir, id)| cordon::is_cordoned(image.layers(), &dir.path) != registered.contains(&id))
 }
 
-/// Those that can take partitions, with their ids.
+/// The log directories that can hold partitions, with their ids.
 fn directories<'a>(
     settings: &'a BrokerSettings,
     cluster: &'a ClusterSettings,
@@ -389,7 +393,7 @@ fn directories<'a>(
     all.filter(|(at, (_, id))| !id.is_zero() && settings.is_for_partitions(*at)).map(|(_, dir)| dir)
 }
 
-/// Whether this version has all feature levels that are in force; if not, what the operator can do.
+/// Checks that this release supports all finalized feature levels. The error tells the operator what to do.
 pub(crate) fn check_levels(image: &MetadataImage) -> Result<(), String> {
     features::check(image.levels())
 }

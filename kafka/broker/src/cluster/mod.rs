@@ -1,7 +1,8 @@
-//! A node's part in its cluster, which may have no other node: the interface to the host, and the state machines.
+//! A node's membership in its cluster, which may be a single node: the state machines, and their inputs and effects.
 //!
-//! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
-//! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; `kafka/broker/design/cluster.md` has the whole picture.
+//! [`links`] has the connections to other nodes, [`metadata_replica`] the local copy of the metadata log, [`member`]
+//! broker registration and heartbeats, and [`health`] the state of the disks. `serve::cluster` drives them, and
+//! `kafka/broker/design/cluster.md` describes the design.
 
 pub(crate) mod clock;
 pub(crate) mod context;
@@ -25,7 +26,7 @@ use protocol::Uuid;
 use raft::{Address, DiskOp, OffsetAndEpoch, QuorumState};
 use std::sync::Arc;
 
-/// Why nothing can be changed, for clients.
+/// The error message for a client whose request needs a controller while there is none.
 pub(crate) const NO_CONTROLLER: &str =
     "There is no active controller: more than half of the controllers must run and reach each other";
 
@@ -33,89 +34,93 @@ pub(crate) const NO_CONTROLLER: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkId(pub u64);
 
-/// Where a connection goes.
+/// The remote end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// The listener.
+    /// The address of the listener.
     pub address: Address,
-    /// It is a controller's, not a broker's.
+    /// Whether it is a controller listener rather than a broker listener.
     pub is_controller: bool,
 }
 
-/// What a node of a cluster wants of its host.
+/// I/O that the cluster's state machines request from the host, which is the node or the simulator.
 #[derive(Debug)]
 pub enum ClusterEffect {
     /// Open a connection.
     Connect(LinkId, Destination),
-    /// Send this frame, with its length, behind those before it.
+    /// Send this length-prefixed frame after the earlier ones.
     Send(LinkId, Vec<u8>),
-    /// Close a connection; nothing more is to be said of it.
+    /// Close a connection, and report no further input for it.
     Close(LinkId),
-    /// Do this to the files of the metadata log, then give [`ClusterInput::Disk`]. On shard 0.
+    /// Perform this operation on the metadata log's files, then report [`ClusterInput::Disk`]. Shard 0 only.
     Disk(DiskOp),
-    /// Store this snapshot durably, then give [`ClusterInput::SnapshotStored`]. On shard 0.
+    /// Store this snapshot durably, then report [`ClusterInput::SnapshotStored`]. Shard 0 only.
     StoreSnapshot(OffsetAndEpoch, Vec<u8>),
-    /// Keep this shard's [high watermarks](crate::replication::checkpoint) for the next start, then give
-    /// [`ClusterInput::HighWatermarksStored`]. A write that a newer one replaces may be skipped.
+    /// Checkpoint this shard's [high watermarks](crate::replication::checkpoint), then report
+    /// [`ClusterInput::HighWatermarksStored`]. A write that a newer one supersedes may be skipped.
     StoreHighWatermarks(Vec<u8>),
-    /// Write and flush [a few bytes](crate::Broker::probe_contents) in this log directory, then give [`ClusterInput::DirProbed`]. On shard 0.
+    /// Write and flush [a few bytes](crate::Broker::probe_contents) in this log directory, then report
+    /// [`ClusterInput::DirProbed`]. Shard 0 only.
     ProbeDir(DirId),
 }
 
-/// What the host tells it.
+/// An event that the host reports to the cluster's state machines.
 #[derive(Debug)]
 pub enum ClusterInput<C> {
-    /// A frame came, without its length.
+    /// A response frame has arrived. It excludes the length prefix.
     Frame(LinkId, C),
-    /// A connection could not be made, or has ended.
+    /// A connection attempt has failed, or a connection has closed.
     Closed(LinkId, std::io::Error),
-    /// A [`DiskOp`] is done, and has read these bytes.
+    /// A [`DiskOp`] has completed, with the bytes that it read.
     Disk(Vec<u8>),
-    /// A snapshot of so many bytes is durable.
+    /// A snapshot is durable, with its size in bytes.
     SnapshotStored(OffsetAndEpoch, u64),
     /// These high watermarks are durable. `None` if a write has failed.
     HighWatermarksStored(Option<Vec<u8>>),
-    /// A file of the metadata log was deleted or truncated. It is repeated until a snapshot has replaced that file.
+    /// A file of the metadata log was deleted or truncated. This input repeats until a snapshot has replaced that file.
     MetadataFilesLost,
-    /// A write to the metadata log found no space. It goes on with reserved space, or waits.
+    /// A write to the metadata log found the disk full. It continues in reserved space, or waits.
     MetadataDiskFull,
     /// The files of the metadata log cannot be used any more.
     DiskFailed(String),
-    /// The process is to end: hand everything over, until [`Broker::may_stop`](crate::Broker::may_stop). On shard 0.
+    /// Start a controlled shutdown, which is complete when [`Broker::may_stop`](crate::Broker::may_stop) is true. Shard
+    /// 0 only.
     Leave,
     /// The result of [`ClusterEffect::ProbeDir`].
     DirProbed(DirId, health::Probed),
 }
 
-/// What a start found of the metadata log, for shard 0.
+/// The metadata log as recovered at startup, for shard 0.
 #[derive(Clone, Debug, Default)]
 pub struct FoundMetadata {
-    /// `quorum-state`.
+    /// The contents of the `quorum-state` file.
     pub state: QuorumState,
     /// The newest snapshot.
     pub snapshot: Option<(OffsetAndEpoch, Vec<u8>)>,
-    /// Where `log` starts.
+    /// The first offset of `log`.
     pub log_start: i64,
-    /// Whole batches.
+    /// The log's record batches, all complete.
     pub log: Vec<u8>,
-    /// Who had the data folders before.
+    /// The processes that previously used the log directories.
     pub predecessors: Predecessors,
 }
 
-/// The processes that had a node's data folders.
+/// The processes that previously used a node's log directories.
 #[derive(Clone, Debug, Default)]
 pub struct Predecessors {
-    /// The last of ours.
+    /// The incarnation ids of the most recent Ringlog processes.
     pub incarnations: Vec<Uuid>,
-    /// The broker epoch with which a Kafka stopped cleanly there.
+    /// The broker epoch with which a Kafka broker shut down cleanly in these directories.
     pub kafka_epoch: Option<i64>,
 }
 
 impl Predecessors {
-    /// The epoch of this broker's registration in `image`, if the folders with these ids have all that it has acknowledged.
+    /// The epoch of this broker's registration in `image`, if the log directories with these ids still have every
+    /// record that the broker acknowledged. It is the registration's `PreviousBrokerEpoch` (KIP-966).
     pub fn vouches_for(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Option<i64> {
         let id = image.settings().node_id;
-        // Logs that flush before they acknowledge lose nothing in a crash, so unlike Kafka this needs no clean stop.
+        // Logs that flush before they acknowledge lose nothing in a crash, so unlike Kafka this needs no clean
+        // shutdown.
         let mut unsynced = image
             .topics()
             .filter(|topic| topic.settings.durability != Durability::Fsync)
@@ -124,7 +129,8 @@ impl Predecessors {
         self.last_epoch(image, directory_ids).filter(|epoch| !may_have_lost || self.kafka_epoch == Some(*epoch))
     }
 
-    /// The same epoch, if the directories are as its process left them. Logs that are not flushed may still lack their end.
+    /// The epoch of this broker's registration, if the directories are as that process left them. Logs that do not
+    /// flush may still have lost their newest records.
     pub(crate) fn last_epoch(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Option<i64> {
         let last = image.members().brokers.get(&image.settings().node_id)?;
         let is_known = self.incarnations.contains(&last.incarnation_id) || self.kafka_epoch == Some(last.broker_epoch);
@@ -132,12 +138,13 @@ impl Predecessors {
     }
 }
 
-/// What this process registers as.
+/// The incarnation id with which this process registers.
 pub fn incarnation_id(settings: &BrokerSettings) -> Uuid {
     crate::metadata::image::incarnation_id(settings.incarnation)
 }
 
-/// The image before the first record. The log does not say the cluster's id; `meta.properties` does.
+/// The metadata image before the first record. The cluster id comes from `meta.properties`, because the log does not
+/// have it.
 pub(crate) fn empty_image(settings: &Arc<BrokerSettings>) -> MetadataImage {
     MetadataImage::new(Arc::clone(settings)).of_cluster(settings.cluster_id.as_deref().unwrap_or_default())
 }

@@ -1,5 +1,8 @@
-//! The review of a shard's partitions, which runs periodically and on demand, and skips the quiescent ones. It sends ISR changes,
-//! replica reports and directory assignments to the controller, finds the replicas to replace, and checkpoints the high watermarks.
+//! A shard's periodic replication task, called the review. It does the work of Kafka's `isr-expiration` and
+//! `highwatermark-checkpoint` tasks, of `AlterPartitionManager` and of `AssignmentsManager`.
+//!
+//! A review also runs on demand, and skips quiescent partitions. It sends ISR changes, replica reports and directory
+//! assignments to the controller, finds the replicas to replace, and checkpoints the high watermarks.
 
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, Outcome};
@@ -18,7 +21,8 @@ use protocol::messages::assign_replicas_to_dirs::{self as assign, AssignReplicas
 use protocol::{ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
 
-/// Partitions of one request: Kafka's controller takes at most 2,250 assignments at once, and writes at most 10,000 records.
+/// The most partitions in one request. Kafka's controller accepts at most 2,250 assignments at once, and writes at most
+/// 10,000 records.
 const PARTITIONS_MAX: usize = 2_000;
 
 /// The longest wait before a failed write of the high watermarks is repeated.
@@ -29,24 +33,25 @@ type Context<'a> = super::context::Context<'a, ReviewCall>;
 /// What a request to the controller is for.
 #[derive(Debug)]
 pub(crate) enum ReviewCall {
-    /// ISRs, each on top of that partition epoch.
+    /// An AlterPartition request, with the partition epoch that each proposed ISR is based on.
     Proposals(FxHashMap<PartitionKey, PartitionEpoch>),
     Directories,
     Reports,
 }
 
-/// When each part is due, in monotonic milliseconds.
+/// The schedule of the review and its requests in flight. Times are in monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Review {
     due_ms: u64,
-    /// Requests with proposals that are not answered yet. Further proposals gather meanwhile.
+    /// The number of AlterPartition requests in flight. Further ISR changes accumulate meanwhile.
     proposing: usize,
-    /// Requests with reports that are not answered yet.
+    /// The number of replica report requests in flight.
     reporting: usize,
-    /// What was reported last, and when the same is sent again: a new controller knows nothing of it.
+    /// The reports that were sent last. They are resent at `report_again_ms`, because a new controller does not have
+    /// them.
     reported: Vec<report::Report>,
     report_again_ms: u64,
-    /// Never while a request is out.
+    /// When directory assignments may next be sent. `u64::MAX` while such a request is in flight.
     assign_ms: u64,
     checkpoint_ms: u64,
     /// The high watermarks that were stored last.
@@ -180,7 +185,8 @@ impl Review {
         partitions.needs_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
     }
 
-    /// Only a refusal is taken from the answer. After anything else the proposal may be in force, and the metadata will say.
+    /// Only a rejection is taken from the response. After any other outcome the new ISR may be in effect, and the
+    /// metadata will show it.
     fn proposals_answered(
         &mut self,
         partitions: &mut Partitions<impl Storage>,
@@ -197,7 +203,7 @@ impl Review {
         }
     }
 
-    /// The metadata says what has come of it.
+    /// The response is ignored, because the metadata shows which assignments succeeded.
     fn directories_answered(&mut self, cx: &mut Context<'_>) {
         self.assign_ms = cx.now.mono_ms + CONTROLLER_RETRY_MS;
         self.due_ms = self.assign_ms;

@@ -1,8 +1,9 @@
-//! The metadata of the cluster as one immutable value: what every shard holds and every request reads.
+//! An immutable snapshot of the cluster metadata, like Kafka's `MetadataImage`. Every shard holds one, and every
+//! request reads it.
 //!
-//! It changes only by records, which the [controller](crate::controller) alone writes; a shard that is given a newer
-//! image learns with [`diff`] which of its logs to make, configure or delete. Cloning shares everything; applying a
-//! record copies the maps it touches, once, and only while somebody else still holds them.
+//! It changes only by applying the records that the [controller](crate::controller) writes. A shard that receives a
+//! newer image uses [`diff`] to find which logs to create, reconfigure or delete. Clones share all data, and applying a
+//! record copies a map only if it is still shared.
 
 mod apply;
 mod balancing;
@@ -52,16 +53,16 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic of the share coordinator.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
-/// Topics that the broker writes for itself.
+/// Kafka's internal topics.
 pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
-/// Where one partition lives: its record, with every change since.
+/// A partition's replicas, leader, ISR and epochs: its `PartitionRecord` with all later changes applied.
 pub type PartitionImage = protocol::messages::PartitionRecord;
 
 /// `LeaderRecoveryState` after an election that may have lost records.
 pub const RECOVERING: i8 = 1;
 
-/// Of a resource for which nothing is set.
+/// The configuration of a resource without overrides.
 static NO_VALUES: Values = Values::new();
 
 /// One topic.
@@ -69,26 +70,26 @@ static NO_VALUES: Values = Values::new();
 pub struct TopicImage {
     /// Its name.
     pub name: Arc<str>,
-    /// Its id; a topic made again under the same name has another.
+    /// Its id. A topic that is recreated under the same name gets a new one.
     pub id: Uuid,
-    /// Written by the broker for itself.
+    /// Whether it is one of the [`INTERNAL_TOPICS`].
     pub internal: bool,
     /// By partition index.
     pub partitions: Vec<PartitionImage>,
-    /// What was set on the topic itself.
+    /// The topic-level configuration overrides.
     pub overrides: Arc<Values>,
-    /// What all layers of configuration come to.
+    /// The effective configuration, from the overrides and the broker's defaults.
     pub settings: Arc<TopicSettings>,
 }
 
 impl TopicImage {
-    /// Replicas that must be in sync for a partition's high watermark to move.
+    /// The effective `min.insync.replicas`: the ISR size that the partition's high watermark needs to advance.
     pub fn min_isr(&self, partition: &PartitionImage) -> usize {
         (self.settings.min_insync_replicas.unsigned_abs() as usize).min(partition.replicas.len()).max(1)
     }
 
-    /// The same, but replicas that are being added do not raise it. So, unlike in Kafka, a partition with fewer replicas than
-    /// `min.insync.replicas` stays writable while it moves.
+    /// Like [`TopicImage::min_isr`], but replicas that a reassignment is adding do not raise it. So, unlike in Kafka, a
+    /// partition with fewer replicas than `min.insync.replicas` stays writable during a reassignment.
     pub(crate) fn min_isr_of_original(&self, partition: &PartitionImage) -> usize {
         self.min_isr(partition).min(partition.replicas.len().saturating_sub(partition.adding_replicas.len())).max(1)
     }
@@ -98,7 +99,9 @@ impl TopicImage {
         self.partitions.first().map_or(1, |it| it.replicas.len().saturating_sub(it.removing_replicas.len()).max(1))
     }
 
-    /// What the leader requires. Eligible leader replicas must miss no commit, and the controller may name them by Kafka's rule.
+    /// The minimum ISR size that the leader enforces. While there are eligible leader replicas (KIP-966) it follows
+    /// Kafka's rule, because the controller may have chosen them by that rule, and they must have every committed
+    /// record.
     pub(crate) fn min_isr_to_commit(&self, partition: &PartitionImage) -> usize {
         let has_eligible = partition.eligible_leader_replicas.as_ref().is_some_and(|ids| !ids.is_empty());
         if has_eligible { self.min_isr(partition) } else { self.min_isr_of_original(partition) }
@@ -110,22 +113,22 @@ impl TopicImage {
     }
 }
 
-/// The whole cluster as of one point of the metadata log.
+/// The cluster metadata as of one offset of the metadata log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataImage {
     version: i64,
     cluster_id: Option<Arc<str>>,
     settings: Arc<BrokerSettings>,
-    /// By name, in order: paging through topics needs it.
+    /// Sorted by name, which pagination needs.
     topics: Arc<BTreeMap<Arc<str>, Arc<TopicImage>>>,
-    /// Names by id. Every id here is that of the topic of that name, and the other way round.
+    /// Topic names by id. It has exactly the topics of `topics`.
     ids: Arc<FxHashMap<Uuid, Arc<str>>>,
-    /// Topics that were deleted, as long as a folder of theirs may be left somewhere.
+    /// Deleted topics whose partition directories may still exist.
     deleted: Arc<BTreeSet<Uuid>>,
     history: history::History,
-    /// By kind and name; none without a value. A topic that exists has its own.
+    /// The non-empty configurations, by resource type and name. An existing topic's is in its [`TopicImage`].
     configs: BTreeMap<ResourceType, Arc<BTreeMap<String, Arc<Values>>>>,
-    /// This broker's name among them.
+    /// This broker's resource name in `configs`.
     node_name: Arc<str>,
     /// Levels above 0, by feature.
     features: Arc<BTreeMap<String, i16>>,
@@ -137,11 +140,11 @@ pub struct MetadataImage {
     quorum: Arc<QuorumState>,
     clients: Clients,
     next_producer_id: i64,
-    /// Id and address of the active controller. No record says it: the quorum does.
+    /// The id and address of the active controller. They come from the quorum, not from a record.
     controller: Option<Arc<(i32, raft::Address)>>,
-    /// Of this node. No record says it either.
+    /// This node's health, which does not come from a record either.
     health: Arc<crate::metadata::health::NodeHealth>,
-    /// Of this process. Shard 0 adds it when it publishes the image.
+    /// The assignment of partitions to this process's shards. Shard 0 adds it when it publishes the image.
     shard_map: Arc<ShardMap>,
 }
 
@@ -187,7 +190,7 @@ impl MetadataImage {
         self.cluster_id.as_deref()
     }
 
-    /// The static configuration that topic settings rest on.
+    /// The static broker configuration, which supplies the defaults of topic settings.
     pub fn settings(&self) -> &Arc<BrokerSettings> {
         &self.settings
     }
@@ -235,7 +238,7 @@ impl MetadataImage {
         &self.members
     }
 
-    /// What the log says of its voters.
+    /// The quorum's voters, according to the metadata log.
     pub fn quorum(&self) -> &QuorumState {
         &self.quorum
     }
@@ -244,7 +247,7 @@ impl MetadataImage {
         Arc::make_mut(&mut self.quorum)
     }
 
-    /// Quotas, credentials, tokens and access rules.
+    /// Quotas, credentials, delegation tokens and ACLs.
     pub fn clients(&self) -> &Clients {
         &self.clients
     }
@@ -259,7 +262,7 @@ impl MetadataImage {
         self.topics.get(self.ids.get(&id)?)
     }
 
-    /// Empty for a topic that is gone.
+    /// The name of a topic, or an empty string if it does not exist.
     pub(crate) fn topic_name(&self, id: Uuid) -> String {
         self.topic_by_id(id).map(|topic| topic.name.to_string()).unwrap_or_default()
     }
@@ -279,17 +282,17 @@ impl MetadataImage {
         Arc::ptr_eq(&self.members, &other.members)
     }
 
-    /// True for a topic that was deleted and of which a folder may be left.
+    /// Whether the topic was deleted, and its partition directories may still exist.
     pub fn was_deleted(&self, id: Uuid) -> bool {
         self.deleted.contains(&id)
     }
 
-    /// All such topics.
+    /// All deleted topics whose partition directories may still exist.
     pub fn deleted(&self) -> &Arc<BTreeSet<Uuid>> {
         &self.deleted
     }
 
-    /// No folder of these topics is left.
+    /// Forgets deleted topics whose partition directories have all been removed.
     pub fn forget_deleted(&mut self, gone: &BTreeSet<Uuid>) {
         if self.deleted.iter().any(|id| gone.contains(id)) {
             Arc::make_mut(&mut self.deleted).retain(|id| !gone.contains(id));
@@ -327,7 +330,7 @@ impl MetadataImage {
         Layers { broker: of(&self.node_name), cluster: of(""), statics: &self.settings.statics }
     }
 
-    /// What was set for a resource, by key. A broker's name is its id, or empty for all brokers.
+    /// The dynamic configuration of a resource. A broker's name is its id, or empty for the cluster-wide default.
     pub fn configs(&self, kind: ResourceType, name: &str) -> Option<&Values> {
         if kind == ResourceType::Topic
             && let Some(topic) = self.topic(name)
@@ -337,20 +340,20 @@ impl MetadataImage {
         self.configs.get(&kind)?.get(name).map(|values| &**values)
     }
 
-    /// The names of the resources of that kind for which something was set.
+    /// The names of the resources of that type that have a dynamic configuration.
     pub fn configured(&self, kind: ResourceType) -> impl Iterator<Item = &str> {
         let topics = self.topics().take_while(move |_| kind == ResourceType::Topic);
         let topics = topics.filter(|topic| !topic.overrides.is_empty()).map(|topic| &*topic.name);
         topics.chain(self.configs.get(&kind).into_iter().flat_map(|named| named.keys().map(String::as_str)))
     }
 
-    /// What was set for a group, by key.
+    /// The dynamic configuration of a group.
     pub fn group_configs(&self, group: &str) -> Option<&Values> {
         self.configs(ResourceType::Group, group)
     }
 
-    /// The value of a group's configuration key (see [`group::KEYS`]) that counts: the group's own, or the broker's. `None` for a
-    /// name that is no such key.
+    /// The effective value of a group configuration key (see [`group::KEYS`]): the group's override, or else the
+    /// broker's. `None` for an unknown key.
     pub fn group_value(&self, group: &str, key: &str) -> Option<String> {
         let (value, _) = group::find(key)?.value(self.layers(), self.group_configs(group));
         Some(value.trim().to_owned())
@@ -361,17 +364,17 @@ impl MetadataImage {
         self.group_value(group, key)?.parse().ok()
     }
 
-    /// All groups for which something was set, by name.
+    /// The names of all groups that have a dynamic configuration.
     pub fn configured_groups(&self) -> impl Iterator<Item = &str> {
         self.configured(ResourceType::Group)
     }
 
-    /// What was set for a subscription to metrics of clients, by key.
+    /// The configuration of a client metrics subscription (KIP-714).
     pub fn client_metrics(&self, name: &str) -> Option<&Values> {
         self.configs(ResourceType::ClientMetrics, name)
     }
 
-    /// All subscriptions to metrics of clients, by name.
+    /// The names of all client metrics subscriptions.
     pub fn client_metrics_names(&self) -> impl Iterator<Item = &str> {
         self.configured(ResourceType::ClientMetrics)
     }
@@ -382,7 +385,7 @@ impl MetadataImage {
         own.broker == others.broker && own.cluster == others.cluster
     }
 
-    /// The first producer id that no block was handed out for.
+    /// The first producer id that is not in an allocated block.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
     }
@@ -393,8 +396,9 @@ impl MetadataImage {
     }
 }
 
-/// The shard that owns a partition on a standalone broker; for a cluster, see [`ShardMap`]. Neighbouring partitions of a topic lie on
-/// neighbouring shards, so that a topic with as many partitions as there are shards uses all of them. Nothing on disk depends on it.
+/// The shard that owns a partition on a standalone broker; for a cluster, see [`ShardMap`]. Consecutive partitions of a
+/// topic go to consecutive shards, so a topic with as many partitions as there are shards uses all of them. Nothing on
+/// disk depends on it.
 pub fn shard_of(topic: Uuid, partition: i32, shards: u16) -> ShardId {
     assert!(shards > 0, "there is at least one shard");
     let hash = topic

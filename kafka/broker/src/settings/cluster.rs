@@ -104,7 +104,7 @@ impl ClusterSettings {
         self.controller.is_some() || !self.voters.is_empty() || !self.bootstrap_servers.is_empty()
     }
 
-    /// After so many milliseconds without a request or response, a peer that was merely down would have been fenced.
+    /// The milliseconds without a request or response after which a peer would have been fenced if it were simply down.
     pub(crate) fn unheard_ms(&self) -> u64 {
         self.session_timeout_ms + self.replica_fetch_wait_max_ms + 1_500
     }

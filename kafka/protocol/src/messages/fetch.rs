@@ -46,7 +46,7 @@ pub struct FetchRequest<'a> {
     pub forgotten_topics_data: Vec<ForgottenTopic<'a>>,
     /// `RackId`; versions 11-18; default "".
     pub rack_id: Str<'a>,
-    /// `Continues`: ours: reads on where the last answer of its session ended; versions 18; tag 7000.
+    /// `Continues`: Ringlog extension for pipelining: continue where the session's previous response ended; versions 18; tag 7000.
     pub continues: bool,
 }
 

@@ -231,7 +231,7 @@ pub struct PartitionProduceData<'a> {
     pub index: i32,
     /// `Records`; may be null.
     pub records: Records<'a>,
-    /// `MirrorAt`: ours: the batches keep their offsets, and the log has to end here; versions 9-13; tag 7000; default -1.
+    /// `MirrorAt`: Ringlog extension for mirroring: the batches keep their offsets, and this is the expected log end offset; versions 9-13; tag 7000; default -1.
     pub mirror_at: i64,
 }
 

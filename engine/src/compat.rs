@@ -2,6 +2,7 @@
 //!
 //! Each `in_*` module is re-exported by the module that had its items.
 
+use crate::io::uring::{Kernel, Ring, UringDriver, UringRefused};
 use crate::log::{AppendError, Shortage};
 
 impl AppendError {
@@ -13,6 +14,24 @@ impl AppendError {
 }
 
 mod log_set;
+
+impl UringDriver {
+    #[doc(hidden)]
+    #[deprecated(note = "use `for_kernel`")]
+    pub fn as_on(kernel: Kernel) -> Result<UringDriver, UringRefused> {
+        UringDriver::for_kernel(kernel)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `from_ring`")]
+    pub fn over(ring: Ring) -> Result<UringDriver, UringRefused> {
+        UringDriver::from_ring(ring)
+    }
+}
+
+pub(crate) mod in_shard {
+    pub use crate::shard::{Semaphore as Class, join_bounded as side_by_side};
+}
 
 pub(crate) mod in_io {
     pub use crate::io::{DetachedConn as Loose, OpCompletion as Done};

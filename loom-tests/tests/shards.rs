@@ -17,7 +17,7 @@ mod driver;
 use driver::{HelperDriver, ReapOrder};
 use engine::io::{Driver, Op, ShardId, Waker};
 use engine::mailbox::{Endpoint, mesh_with_slots};
-use engine::shard::{Class, Io};
+use engine::shard::{Io, Semaphore};
 use engine::time::Mono;
 use lifecycle::Lifecycle;
 use loom_tests::Bell;
@@ -63,7 +63,7 @@ struct Shard {
     io: Io,
     mail: Endpoint<Message>,
     lifecycle: Arc<Lifecycle>,
-    work: Class,
+    work: Semaphore,
     /// Answers of tasks.
     answers: Rc<RefCell<VecDeque<(usize, u64)>>>,
     sent: Vec<u64>,
@@ -86,7 +86,7 @@ impl Shard {
         let zeros = || vec![0; shards];
         Shard {
             me: usize::from(mail.me().0),
-            work: Class::new(&io, 2),
+            work: Semaphore::new(&io, 2),
             io,
             mail,
             lifecycle,

@@ -2,7 +2,7 @@
 //! are copied in user space, next to the bytes produced and fetched.
 
 use std::fmt;
-use transport::Tally;
+use transport::TransportCounters;
 
 /// The counters of one shard since its start.
 ///
@@ -15,7 +15,7 @@ use transport::Tally;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardCounters {
     /// The transports' counters.
-    pub net: Tally,
+    pub net: TransportCounters,
     /// Connections that are open now.
     pub connections: usize,
     /// Bytes that the I/O driver itself copied.
@@ -39,8 +39,17 @@ pub struct ShardCounters {
 
 impl fmt::Display for ShardCounters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tally { receives, received_bytes, frames, moved_bytes, kept_bytes, answers, sends, sent_bytes, moved_away } =
-            self.net;
+        let TransportCounters {
+            receives,
+            received_bytes,
+            frames,
+            moved_bytes,
+            kept_bytes,
+            answers,
+            sends,
+            sent_bytes,
+            moved_away,
+        } = self.net;
         for (name, value) in [
             ("connections", self.connections as u64),
             ("receives", receives),

@@ -161,7 +161,7 @@ fn on_fuse(path: &std::path::Path) -> String {
 pub fn open(kind: Kind, rings: &Rings) -> Result<Box<dyn Driver>, OpenError> {
     Ok(match kind {
         Kind::Uring => Box::new(match rings.take() {
-            Some(ring) => UringDriver::over(ring)?,
+            Some(ring) => UringDriver::from_ring(ring)?,
             None => UringDriver::new()?,
         }),
         Kind::Posix => Box::new(PosixDriver::new()?),

@@ -10,7 +10,7 @@ use engine::io::{DetachedConn, Op, ShardId as EngineShard};
 use engine::mailbox::{self, Endpoint, Parking};
 use engine::shard::Io;
 use std::collections::VecDeque;
-use transport::{Moving, Stray};
+use transport::{ForwardedDatagrams, MigrationState};
 
 /// A shard stops reading new requests while more than this many of its messages wait for space in full mailboxes.
 const PENDING_MAX: usize = 1024;
@@ -27,7 +27,7 @@ pub(crate) enum MailboxItem {
     /// A client connection that migrates to the receiving shard.
     Connection(Box<MigratedConnection>),
     /// QUIC datagrams of a connection that belongs to the receiving shard.
-    Datagrams(Box<Stray>),
+    Datagrams(Box<ForwardedDatagrams>),
 }
 
 /// A client connection on its way to another shard. It has no request in flight.
@@ -35,7 +35,7 @@ pub struct MigratedConnection {
     /// Its socket, released by the sender's driver.
     pub socket: DetachedConn,
     /// The transport's state of the connection.
-    pub moving: Moving,
+    pub moving: MigrationState,
     /// The broker's state of the connection; `None` if it was just accepted.
     pub state: Option<MovedState>,
 }
@@ -118,7 +118,7 @@ impl Mailboxes {
 
     /// Forwards datagrams. They are dropped while any mailbox is full, so that a flood cannot queue up here; QUIC
     /// retransmits them.
-    pub fn forward_datagrams(&mut self, to: ShardId, datagrams: Stray) {
+    pub fn forward_datagrams(&mut self, to: ShardId, datagrams: ForwardedDatagrams) {
         if self.endpoint.pending_total() == 0 {
             self.forwarded_datagrams += 1;
             let _ = self.endpoint.send(EngineShard(to.0), MailboxItem::Datagrams(Box::new(datagrams)));

@@ -18,7 +18,7 @@ use broker::{Broker, ShardId};
 use engine::internal::{CommitPolicy, Devices};
 use engine::io::Op;
 use engine::log::{self, CheckpointedLog, FoundLog, LogSet, ShardDir};
-use engine::shard::{Io, side_by_side};
+use engine::shard::{Io, join_bounded};
 pub use node_storage::RecoverError;
 use node_storage::journal;
 use node_storage::quorum_log::Inspected;
@@ -347,7 +347,7 @@ async fn foreign_topics(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundT
     let is_foreign = |log: &FoundLog| log.hints.recovery_point.is_none() || is_pending(log);
     let foreign: Vec<_> = logs.iter().filter(|log| is_foreign(log)).collect();
     let epochs = foreign.iter().map(|log| next_leader_epoch(io, &log.name.dir));
-    let next_epochs = side_by_side(OPEN_CONCURRENCY, epochs).await;
+    let next_epochs = join_bounded(OPEN_CONCURRENCY, epochs).await;
     for (log, next_epoch) in foreign.into_iter().zip(next_epochs) {
         let (Some(uid), Ok(index)) = (log.uid, usize::try_from(log.partition)) else { continue };
         if index >= PARTITIONS_MAX {

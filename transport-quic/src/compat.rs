@@ -1,7 +1,7 @@
 //! The type names of release 0.3 that have been replaced, and the frame codec of release 0.1 as a wrapper around
 //! [`transport::inbound`]. The binary uses none of them.
 
-pub use crate::{DialEvent as Dialed, DialTarget as Callee};
+pub use crate::{DialEvent as Dialed, DialTarget as Callee, ForwardedDatagrams as Stray};
 
 #[deprecated(note = "use `ClientCrypto`")]
 pub type Greeting = crate::ClientCrypto;

@@ -16,7 +16,7 @@ use quinn_proto::{
 };
 use std::net::SocketAddr;
 use std::time::Instant;
-use transport::replies::Answer;
+use transport::replies::RequestOutcome;
 use transport::{CloseReason, ConnId, Control, Event};
 
 /// A connection's lifecycle, as far as `quinn_proto` does not track it.
@@ -130,7 +130,7 @@ impl Connection {
         }
 
         self.follow_migration(shared, now);
-        let received_bytes = shared.tally.received_bytes;
+        let received_bytes = shared.counters.received_bytes;
         for index in 0..self.wires.len() {
             let Some(stream) = &mut self.wires[index] else { continue };
             match stream.read(&mut self.quic, shared) {
@@ -139,7 +139,7 @@ impl Connection {
                 Err(reason) => self.fail(index, reason, shared),
             }
         }
-        self.excess_bytes = self.excess_bytes.saturating_sub(shared.tally.received_bytes - received_bytes);
+        self.excess_bytes = self.excess_bytes.saturating_sub(shared.counters.received_bytes - received_bytes);
 
         if let Some(error) = lost {
             self.on_lost(&error, shared);
@@ -295,9 +295,9 @@ impl Connection {
     }
 
     /// Completes request `seq` of a wire.
-    pub(crate) fn answer(&mut self, id: ConnId, seq: u64, answer: Answer, shared: &mut Shared) {
+    pub(crate) fn answer(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome, shared: &mut Shared) {
         let Some(stream) = self.wire(id).filter(|stream| stream.is_open()) else { return };
-        if let Some(reason) = stream.answer(seq, answer, shared) {
+        if let Some(reason) = stream.answer(seq, outcome, shared) {
             self.close_after_responses(id, reason, shared);
         }
     }
@@ -399,13 +399,13 @@ impl Connection {
             stream.end_offer();
             stream.blocks_another_wire = is_awaited && !stream.awaits_rest();
 
-            let sent_bytes = shared.tally.sent_bytes;
+            let sent_bytes = shared.counters.sent_bytes;
             if let Err(reason) = stream.write(&mut self.quic, &self.pins, shared) {
                 self.fail(index, reason, shared);
                 continue;
             }
-            if shared.tally.sent_bytes > sent_bytes
-                && (!stream.is_flushed() || shared.tally.sent_bytes - sent_bytes > SMALL_RESPONSE_BYTES as u64)
+            if shared.counters.sent_bytes > sent_bytes
+                && (!stream.is_flushed() || shared.counters.sent_bytes - sent_bytes > SMALL_RESPONSE_BYTES as u64)
             {
                 self.next_writer = index + 1;
             }

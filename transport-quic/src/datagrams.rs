@@ -12,7 +12,7 @@ use engine::io::{Datagrams, OpCompletion};
 use engine::time::Mono;
 use quinn_proto::{DatagramEvent, Incoming, Transmit};
 use std::net::SocketAddr;
-use transport::{Event, Stray};
+use transport::{Event, ForwardedDatagrams};
 
 impl QuicTransport {
     /// Takes the completion of an op.
@@ -27,7 +27,7 @@ impl QuicTransport {
                     match batch {
                         (owner, batch) if owner == steering.own_shard => batches.push(batch),
                         stray if strays.len() < STRAYS_MAX => {
-                            strays.push_back((stray.0, Stray::new(NAMESPACE, stray.1)))
+                            strays.push_back((stray.0, ForwardedDatagrams::new(NAMESPACE, stray.1)))
                         }
                         _ => {}
                     }
@@ -46,12 +46,12 @@ impl QuicTransport {
     }
 
     /// The next datagrams to forward, and their destination shard.
-    pub fn poll_stray(&mut self) -> Option<(usize, Stray)> {
+    pub fn poll_stray(&mut self) -> Option<(usize, ForwardedDatagrams)> {
         self.strays.pop_front()
     }
 
     /// Takes datagrams that another shard received for this one.
-    pub fn take_stray(&mut self, stray: Stray, now: Mono) {
+    pub fn take_stray(&mut self, stray: ForwardedDatagrams, now: Mono) {
         self.shared.now = now;
         self.handle_batch(stray.open());
     }

@@ -19,8 +19,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use transport::limits::PLACED_MAX;
-use transport::replies::Answer;
-use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, Namespace, Stray, Tally, Transport};
+use transport::replies::RequestOutcome;
+use transport::{
+    Admission, CloseReason, ConnId, Control, Event, ForwardedDatagrams, Limits, Namespace, Transport, TransportCounters,
+};
 
 /// The QUIC transport of one shard. Its user sees each stream as a connection.
 ///
@@ -48,7 +50,7 @@ pub struct QuicTransport {
     pub(crate) blocked: Vec<usize>,
     timers: BTreeSet<(Mono, usize)>,
     /// Datagrams to forward, each with its destination shard.
-    pub(crate) strays: VecDeque<(usize, Stray)>,
+    pub(crate) strays: VecDeque<(usize, ForwardedDatagrams)>,
     /// Scratch space for outgoing packets.
     pub(crate) packets: Vec<u8>,
 }
@@ -194,10 +196,10 @@ impl Transport for QuicTransport {
         !batch.is_empty()
     }
 
-    fn answer(&mut self, conn: ConnId, seq: u64, answer: Answer) {
+    fn answer(&mut self, conn: ConnId, seq: u64, outcome: RequestOutcome) {
         let slot = slot_from_id(conn);
         if let Some(Some(connection)) = self.connections.get_mut(slot) {
-            connection.answer(conn, seq, answer, &mut self.shared);
+            connection.answer(conn, seq, outcome, &mut self.shared);
             self.mark_dirty(slot);
         }
     }
@@ -221,13 +223,13 @@ impl Transport for QuicTransport {
         budget.has_room(len).then_some((front, len))
     }
 
-    fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
+    fn place(&mut self, conn: ConnId, at: usize, buffer: Buf) {
         assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
         let Some(connection) = self.connections[slot_from_id(conn)].as_mut() else { return };
         let Some(stream) = connection.wire(conn) else { return };
         let moved_bytes = stream.wire.inbound.moved_bytes();
-        stream.wire.inbound.place(at, room);
-        self.shared.tally.moved_bytes += stream.wire.inbound.moved_bytes() - moved_bytes;
+        stream.wire.inbound.place(at, buffer);
+        self.shared.counters.moved_bytes += stream.wire.inbound.moved_bytes() - moved_bytes;
         self.shared.placed += 1;
         stream.account(&mut self.shared);
     }
@@ -273,19 +275,19 @@ impl Transport for QuicTransport {
         self.shared.admitted
     }
 
-    fn tally(&self) -> Tally {
-        self.shared.tally
+    fn tally(&self) -> TransportCounters {
+        self.shared.counters
     }
 
     fn spent_bytes(&self) -> usize {
         QuicTransport::spent_bytes(self)
     }
 
-    fn poll_stray(&mut self) -> Option<(usize, Stray)> {
+    fn poll_stray(&mut self) -> Option<(usize, ForwardedDatagrams)> {
         QuicTransport::poll_stray(self)
     }
 
-    fn take_stray(&mut self, stray: Stray, now: Mono) {
+    fn take_stray(&mut self, stray: ForwardedDatagrams, now: Mono) {
         marks::reached!("quic: datagrams came by way of another shard");
         QuicTransport::take_stray(self, stray, now);
     }

@@ -43,7 +43,7 @@ pub use limits::{CONTROLLER_PING_MS, SHARDS_MAX};
 pub use links::{QUIC_FEATURE, QuicLinks};
 pub use server::{Handshake, Server};
 pub use steering::STEERING_BYTE;
-pub use transport::Stray;
+pub use transport::ForwardedDatagrams;
 
 #[doc(hidden)]
 mod compat;

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use transport::inbound::ReceivedFrame;
-use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Tally};
+use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, TransportCounters};
 
 /// Passed to the methods of connections and streams.
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Shared {
     pub(crate) admitted: usize,
     pub(crate) handshakes: Handshakes,
     pub(crate) budget: Budget,
-    pub(crate) tally: Tally,
+    pub(crate) counters: TransportCounters,
     pub(crate) events: VecDeque<Event>,
     /// The time of the last `handle` or `tick`.
     pub(crate) now: Mono,

@@ -10,8 +10,8 @@ use engine::time::Mono;
 use quinn_proto::{Connection, ReadError, StreamId, WriteError};
 use transport::inbound::{Inbound, ReceivedFrame};
 use transport::limits::SPARSE_MAX;
-use transport::pace::Pace;
-use transport::replies::Answer;
+use transport::pace::FrameTimeout;
+use transport::replies::RequestOutcome;
 use transport::wire::Wire;
 use transport::{CloseReason, ConnId, Event};
 
@@ -60,7 +60,7 @@ impl Stream {
             id,
             stream_id,
             phase: Phase::Open,
-            wire: Wire::new(Inbound::new(shared.limits.frame_bytes_max), Pace::default()),
+            wire: Wire::new(Inbound::new(shared.limits.frame_bytes_max), FrameTimeout::default()),
             unread: Unread::Something,
             blocks_another_wire: false,
             is_offering: false,
@@ -150,13 +150,13 @@ impl Stream {
     /// Decodes one chunk of stream data.
     fn decode(&mut self, bytes: &[u8], shared: &mut Shared) -> Result<(), CloseReason> {
         self.last_active_at = shared.now;
-        shared.tally.receives += 1;
-        shared.tally.received_bytes += bytes.len() as u64;
-        shared.tally.moved_bytes += bytes.len() as u64;
+        shared.counters.receives += 1;
+        shared.counters.received_bytes += bytes.len() as u64;
+        shared.counters.moved_bytes += bytes.len() as u64;
 
         let decode_chunk = |inbound: &mut Inbound, frames: &mut Vec<ReceivedFrame>| inbound.push(bytes, frames);
-        let (frames, tally, is_sparse) = (&mut shared.frames, &mut shared.tally, bytes.len() <= SPARSE_MAX);
-        let (count, outcome) = self.wire.receive(decode_chunk, frames, is_sparse, &shared.limits, tally, shared.now);
+        let (frames, counters, is_sparse) = (&mut shared.frames, &mut shared.counters, bytes.len() <= SPARSE_MAX);
+        let (count, outcome) = self.wire.receive(decode_chunk, frames, is_sparse, &shared.limits, counters, shared.now);
 
         if self.wire.inbound.poll_placeable() {
             self.is_offering = true;
@@ -167,7 +167,7 @@ impl Stream {
         }
 
         self.dispatch_requests(shared);
-        shared.tally.kept_bytes += self.wire.detach_queued(count) as u64;
+        shared.counters.kept_bytes += self.wire.detach_queued(count) as u64;
         self.account(shared);
         outcome
     }
@@ -194,9 +194,9 @@ impl Stream {
     }
 
     /// Completes request `seq`. Returns a reason if the wire must close after it.
-    pub(crate) fn answer(&mut self, seq: u64, answer: Answer, shared: &mut Shared) -> Option<CloseReason> {
-        shared.tally.answers += u64::from(matches!(answer, Answer::Send(_)));
-        let close = self.wire.answer(seq, answer);
+    pub(crate) fn answer(&mut self, seq: u64, outcome: RequestOutcome, shared: &mut Shared) -> Option<CloseReason> {
+        shared.counters.answers += u64::from(matches!(outcome, RequestOutcome::Send(_)));
+        let close = self.wire.answer(seq, outcome);
         shared.budget.on_completed(1);
         self.account(shared);
         close.map(CloseReason::Requested)
@@ -210,7 +210,7 @@ impl Stream {
                 if parts.is_empty() {
                     break;
                 }
-                shared.tally.sends += 1;
+                shared.counters.sends += 1;
                 self.pieces.extend(parts.iter().flat_map(|part| pins.pin(part)));
             }
             match quic.send_stream(self.stream_id).write_chunks(&mut self.pieces) {
@@ -218,7 +218,7 @@ impl Stream {
                     self.pieces.drain(..written.chunks);
                     self.wire.sent(written.bytes);
                     self.last_active_at = shared.now;
-                    shared.tally.sent_bytes += written.bytes as u64;
+                    shared.counters.sent_bytes += written.bytes as u64;
                 }
                 Err(WriteError::Blocked) => break,
                 Err(WriteError::Stopped(_) | WriteError::ClosedStream) => return Err(CloseReason::PeerClosed),
@@ -248,8 +248,11 @@ impl Stream {
     /// The time of its next timeout, or the close reason if one has expired.
     pub(crate) fn check(&self, shared: &Shared) -> Result<Option<Mono>, CloseReason> {
         let now = shared.now;
-        let pace =
-            if self.phase == Phase::Open { self.wire.check_pace(self.unread == Unread::Nothing, now)? } else { None };
+        let pace = if self.phase == Phase::Open {
+            self.wire.check_frame_timeout(self.unread == Unread::Nothing, now)?
+        } else {
+            None
+        };
 
         let idle = shared.limits.idle_ms.map(|ms| {
             // A peer that is waiting for a response is not idle.

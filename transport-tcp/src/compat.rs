@@ -1,8 +1,13 @@
-//! The paths and methods of release 0.1 that moved to the `transport` crate. The binary uses none of them.
+//! The paths and methods of earlier releases that were renamed, or moved to the `transport` crate.
+//! The binary uses none of them.
 
 use crate::TcpTransport;
 use std::ops::{Deref, DerefMut};
 use transport::Transport;
+
+pub(crate) mod in_root {
+    pub use transport::{Migration as Leaving, MigrationState as Moving, TransportCounters as Tally};
+}
 
 pub(crate) mod in_limits {
     pub use transport::Limits;
@@ -23,5 +28,13 @@ impl Deref for TcpTransport {
 impl DerefMut for TcpTransport {
     fn deref_mut(&mut self) -> &mut Self::Target {
         self
+    }
+}
+
+impl TcpTransport {
+    #[doc(hidden)]
+    #[deprecated(note = "use `timer_count`")]
+    pub fn time_count(&self) -> usize {
+        self.timer_count()
     }
 }

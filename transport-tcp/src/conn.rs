@@ -50,7 +50,7 @@ pub(crate) struct Conn {
     pub(crate) recv_pending: bool,
     /// The pending receive is for only the first bytes of a large frame, so that the rest can be received without a
     /// copy.
-    pub(crate) awaits_head: bool,
+    pub(crate) is_receiving_head: bool,
     pub(crate) send_pending: bool,
     pub(crate) shutdown_pending: bool,
     /// The shard to migrate to.
@@ -83,7 +83,7 @@ impl Conn {
             alert: Vec::new(),
             sending_bytes: 0,
             recv_pending: false,
-            awaits_head: false,
+            is_receiving_head: false,
             send_pending: false,
             shutdown_pending: false,
             is_dirty: false,

@@ -23,10 +23,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use transport::inbound::ReceivedFrame;
 use transport::limits::PLACED_MAX;
-use transport::replies::Answer;
+use transport::replies::RequestOutcome;
 use transport::wire::Wire;
 use transport::{
-    Admission, Budget, CloseReason, ConnId, Control, Event, Leaving, Limits, Moving, Namespace, Tally, Transport,
+    Admission, Budget, CloseReason, ConnId, Control, Event, Limits, Migration, MigrationState, Namespace, Transport,
+    TransportCounters,
 };
 
 /// The kind of an op: the upper part of its token's payload.
@@ -100,10 +101,10 @@ pub struct TcpTransport {
     placed_count: usize,
     /// The number of pending receives for the head of a large frame.
     head_receives: usize,
-    tally: Tally,
+    counters: TransportCounters,
     /// This shard's number, if connections can migrate.
     own_shard: Option<usize>,
-    leaving: VecDeque<Leaving>,
+    leaving: VecDeque<Migration>,
     /// Connections with handshake bytes to process, oldest first.
     handshakes: VecDeque<ConnId>,
     /// The number of receives on established connections. Handshakes are throttled only while it grows.
@@ -132,7 +133,7 @@ impl TcpTransport {
     }
 
     /// The number of scheduled timeouts, including those of closed connections.
-    pub fn time_count(&self) -> usize {
+    pub fn timer_count(&self) -> usize {
         self.idle_timers.len() + self.frame_timers.len()
     }
 
@@ -196,7 +197,7 @@ impl Transport for TcpTransport {
             && at <= now
         {
             self.frame_timers.pop();
-            self.check_pace(id, now);
+            self.check_frame_timeout(id, now);
         }
 
         if self.budget.take_stalled_check(now) {
@@ -215,17 +216,17 @@ impl Transport for TcpTransport {
         !batch.is_empty()
     }
 
-    fn answer(&mut self, id: ConnId, seq: u64, answer: Answer) {
-        self.complete(id, 1, |wire, tally| {
-            tally.answers += u64::from(matches!(answer, Answer::Send(_)));
-            wire.answer(seq, answer)
+    fn answer(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
+        self.complete(id, 1, |wire, counters| {
+            counters.answers += u64::from(matches!(outcome, RequestOutcome::Send(_)));
+            wire.answer(seq, outcome)
         });
     }
 
     fn reply_copied(&mut self, id: ConnId, seqs: Range<u64>, frames: &[u8]) {
         let count = seqs.end - seqs.start;
-        self.complete(id, count as usize, |wire, tally| {
-            tally.answers += count;
+        self.complete(id, count as usize, |wire, counters| {
+            counters.answers += count;
             wire.reply_copied(seqs, frames)
         });
     }
@@ -251,15 +252,15 @@ impl Transport for TcpTransport {
         self.budget.has_room(len).then_some((front, len))
     }
 
-    fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
+    fn place(&mut self, conn: ConnId, at: usize, buffer: Buf) {
         assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
         let Some(slot) = self.slot_of(conn) else { return };
         let Some(conn) = self.conns[slot].as_mut() else { return };
 
         let before = conn.wire.inbound.held_bytes();
         let moved_bytes = conn.wire.inbound.moved_bytes();
-        conn.wire.inbound.place(at, room);
-        self.tally.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
+        conn.wire.inbound.place(at, buffer);
+        self.counters.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
         self.budget.account(before, conn.wire.inbound.held_bytes());
         self.placed_count += 1;
     }
@@ -311,8 +312,8 @@ impl Transport for TcpTransport {
         self.conns.len() - self.free_slots.len()
     }
 
-    fn tally(&self) -> Tally {
-        self.tally
+    fn tally(&self) -> TransportCounters {
+        self.counters
     }
 
     fn spent_bytes(&self) -> usize {
@@ -327,15 +328,15 @@ impl Transport for TcpTransport {
         TcpTransport::move_to(self, conn, to);
     }
 
-    fn poll_leaving(&mut self) -> Option<Leaving> {
+    fn poll_leaving(&mut self) -> Option<Migration> {
         TcpTransport::poll_leaving(self)
     }
 
-    fn adopt(&mut self, socket: Socket, moving: Moving, now: Mono) -> Option<ConnId> {
+    fn adopt(&mut self, socket: Socket, moving: MigrationState, now: Mono) -> Option<ConnId> {
         TcpTransport::adopt(self, socket, moving, now)
     }
 
-    fn lose(&mut self, moving: &Moving) {
+    fn lose(&mut self, moving: &MigrationState) {
         TcpTransport::lose(self, moving);
     }
 }
@@ -343,12 +344,17 @@ impl Transport for TcpTransport {
 impl TcpTransport {
     /// Calls `respond` to complete `count` requests, unless the connection has closed. `respond` may return a reason to
     /// close it.
-    fn complete(&mut self, id: ConnId, count: usize, respond: impl FnOnce(&mut Wire, &mut Tally) -> Option<String>) {
+    fn complete(
+        &mut self,
+        id: ConnId,
+        count: usize,
+        respond: impl FnOnce(&mut Wire, &mut TransportCounters) -> Option<String>,
+    ) {
         let Some(slot) = self.slot_of(id) else { return };
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
 
         let before = conn.wire.cost_bytes();
-        let close = respond(&mut conn.wire, &mut self.tally);
+        let close = respond(&mut conn.wire, &mut self.counters);
         self.budget.on_completed(count);
         self.budget.account(before, conn.wire.cost_bytes());
 
@@ -414,8 +420,8 @@ impl TcpTransport {
             && let to = self.admission.assign_shard(own_shard)
             && to != own_shard
         {
-            self.tally.moved_away += 1;
-            return self.leaving.push_back(Leaving { to, conn: None, socket, moving: moving.into_moving() });
+            self.counters.moved_away += 1;
+            return self.leaving.push_back(Migration { to, conn: None, socket, moving: moving.into_moving() });
         }
 
         // A TLS connection is reported once its handshake is complete.
@@ -499,8 +505,8 @@ impl TcpTransport {
             };
             if !bufs.is_empty() {
                 conn.send_pending = true;
-                self.tally.sends += 1;
-                self.tally.sent_bytes += conn.sending_bytes as u64;
+                self.counters.sends += 1;
+                self.counters.sent_bytes += conn.sending_bytes as u64;
                 self.ops.push_back((token(OpKind::Send, slot), Op::Send { conn: conn.socket, bufs }));
             }
         }
@@ -509,7 +515,7 @@ impl TcpTransport {
             Phase::Open if self.is_stopping && conn.is_drained() => self.abort(slot, CloseReason::Stopping),
             Phase::Open if !self.is_stopping => match conn.migrates_to {
                 Some(to) => self.advance_migration(slot, to),
-                None if !conn.recv_pending => self.read(slot),
+                None if !conn.recv_pending => self.start_receive(slot),
                 None => {}
             },
             Phase::Flushing if conn.is_flushed() => self.shut_down(slot),

@@ -19,8 +19,12 @@ pub mod limits;
 mod moving;
 
 pub use binding::{TcpBinding, bind};
+#[doc(hidden)]
+pub use compat::in_root::*;
 pub use connections::TcpTransport;
 pub use dialer::TcpDialer;
-pub use transport::{Admission, CloseReason, ConnId, Event, Leaving, Limits, Moving, Sniffed, Tally};
+pub use transport::{
+    Admission, CloseReason, ConnId, Event, Limits, Migration, MigrationState, Sniffed, TransportCounters,
+};
 
 const NAMESPACE: transport::Namespace = transport::Namespace::new(0);

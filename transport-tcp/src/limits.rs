@@ -4,7 +4,7 @@ pub use crate::compat::in_limits::*;
 
 /// The most connections that wait for the head of a large frame, each with a page of memory. The others wait without a
 /// buffer.
-pub(crate) const HEADS_MAX: usize = 1024;
+pub(crate) const HEAD_RECEIVES_MAX: usize = 1024;
 
 /// The most buffers in one vectored send: the kernel's `IOV_MAX`.
 pub(crate) const SEND_PIECES_MAX: usize = 1024;

@@ -2,7 +2,7 @@
 //! partial frame along.
 //!
 //! ```text
-//!  move_to ─► stop reading ─► cancel the receive ─► send responses ─► Leaving ══ mailbox ══► adopt ─► resume reading
+//!  move_to ─► stop reading ─► cancel the receive ─► send responses ─► Migration ══ mailbox ══► adopt ─► resume reading
 //! ```
 
 use crate::NAMESPACE;
@@ -12,9 +12,9 @@ use engine::time::Mono;
 use security::tls::config::Acceptor;
 use std::net::SocketAddr;
 use transport::inbound::Inbound;
-use transport::pace::Pace;
+use transport::pace::FrameTimeout;
 use transport::wire::Wire;
-use transport::{Limits, Moving, Parcel};
+use transport::{Limits, MigrationState, Parcel};
 
 /// A connection without its socket, and without requests in flight.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct Detached {
     pub(crate) peer: SocketAddr,
     pub(crate) local: SocketAddr,
     pub(crate) inbound: Inbound,
-    pub(crate) pace: Pace,
+    pub(crate) pace: FrameTimeout,
     pub(crate) tls: Option<Box<Tls>>,
     pub(crate) last_active_at: Mono,
 }
@@ -42,7 +42,7 @@ impl Detached {
             peer,
             local,
             inbound: Inbound::new(limits.frame_bytes_max),
-            pace: Pace::default(),
+            pace: FrameTimeout::default(),
             tls,
             last_active_at: now,
         }
@@ -53,9 +53,9 @@ impl Detached {
         self.tls.as_ref().is_some_and(|tls| tls.handshake_deadline.is_some())
     }
 
-    pub(crate) fn into_moving(self) -> Moving {
+    pub(crate) fn into_moving(self) -> MigrationState {
         let (peer, local, is_established) = (self.peer, self.local, !self.is_handshaking());
-        Moving { peer, local, is_established, state: Parcel::new(NAMESPACE, self) }
+        MigrationState { peer, local, is_established, state: Parcel::new(NAMESPACE, self) }
     }
 
     /// The state of a connection that has no pending request and no unsent response.

@@ -1,10 +1,25 @@
 //! The names of release 0.3 that have been replaced. The binary uses none of them.
 
 use crate::inbound::{Inbound, ReceivedFrame};
-use crate::pace::Pace;
+use crate::pace::FrameTimeout;
+use crate::replies::Replies;
 use crate::wire::Wire;
-use crate::{Admission, Budget, CloseReason, ConnId, Limits, Tally};
+use crate::{Admission, Budget, CloseReason, ConnId, Limits, TransportCounters};
 use engine::time::Mono;
+
+pub(crate) mod in_root {
+    pub use crate::{
+        ForwardedDatagrams as Stray, Migration as Leaving, MigrationState as Moving, TransportCounters as Tally,
+    };
+}
+
+pub(crate) mod in_pace {
+    pub use crate::pace::FrameTimeout as Pace;
+}
+
+pub(crate) mod in_replies {
+    pub use crate::replies::RequestOutcome as Answer;
+}
 
 pub(crate) mod in_inbound {
     pub use crate::inbound::ReceivedFrame as Whole;
@@ -120,7 +135,7 @@ impl Inbound {
     }
 }
 
-impl Pace {
+impl FrameTimeout {
     #[doc(hidden)]
     #[deprecated(note = "use `on_receive_started`")]
     pub fn asked(&mut self, fill_bytes: usize, now: Mono) {
@@ -134,7 +149,21 @@ impl Pace {
     }
 }
 
+impl Replies {
+    #[doc(hidden)]
+    #[deprecated(note = "use `register`")]
+    pub fn expect(&mut self, bytes: usize) -> u64 {
+        self.register(bytes)
+    }
+}
+
 impl Wire {
+    #[doc(hidden)]
+    #[deprecated(note = "use `check_frame_timeout`")]
+    pub fn check_pace(&self, is_reading: bool, now: Mono) -> Result<Option<Mono>, CloseReason> {
+        self.check_frame_timeout(is_reading, now)
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `receive`")]
     pub fn arrive(
@@ -143,10 +172,10 @@ impl Wire {
         frames: &mut Vec<ReceivedFrame>,
         is_sparse: bool,
         limits: &Limits,
-        tally: &mut Tally,
+        counters: &mut TransportCounters,
         now: Mono,
     ) -> (usize, Result<(), CloseReason>) {
-        self.receive(decode, frames, is_sparse, limits, tally, now)
+        self.receive(decode, frames, is_sparse, limits, counters, now)
     }
 
     #[doc(hidden)]

@@ -27,11 +27,11 @@ impl Parcel {
 }
 
 /// Datagrams that are forwarded to the shard that owns their connection. Delivery is best effort.
-pub type Stray = Parcel;
+pub type ForwardedDatagrams = Parcel;
 
 /// A connection that migrates to another shard.
 #[derive(Debug)]
-pub struct Leaving {
+pub struct Migration {
     /// The destination shard.
     pub to: usize,
     /// Its id on this shard, unless it migrates straight after the accept.
@@ -39,12 +39,12 @@ pub struct Leaving {
     /// The socket, which the caller releases from the driver. No op is pending on it.
     pub socket: Socket,
     /// The connection's state.
-    pub moving: Moving,
+    pub moving: MigrationState,
 }
 
 /// The state of a migrating connection, without its socket. It has no request in flight.
 #[derive(Debug)]
-pub struct Moving {
+pub struct MigrationState {
     /// The remote address.
     pub peer: SocketAddr,
     /// The local address that the peer connected to.
@@ -55,7 +55,7 @@ pub struct Moving {
     pub state: Parcel,
 }
 
-impl Moving {
+impl MigrationState {
     /// Whether the adopting transport has yet to report it as opened.
     pub fn is_handshaking(&self) -> bool {
         !self.is_established

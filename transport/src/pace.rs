@@ -1,6 +1,9 @@
 //! The timeout for partial frames, which closes a peer that trickles bytes (a slowloris). Time during which reading is
 //! paused does not count against the peer.
 
+#[doc(hidden)]
+pub use crate::compat::in_pace::*;
+
 use crate::limits::{FRAME_BYTES_PER_MS_MIN, FRAME_GRACE_MS, STALLED_BYTES_PER_MS, STALLED_MS};
 use engine::time::Mono;
 
@@ -13,7 +16,7 @@ use engine::time::Mono;
 /// A receive that fills a buffer reports no progress until it completes, so it is allowed the time that filling may
 /// take.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Pace {
+pub struct FrameTimeout {
     /// When the frame's first byte arrived; `None` between frames.
     begun_at: Option<Mono>,
     /// The deadline for more bytes.
@@ -26,7 +29,7 @@ pub struct Pace {
     is_paused: bool,
 }
 
-impl Pace {
+impl FrameTimeout {
     /// Records a receive of `bytes`. `has_partial_frame` says that a partial frame remains, and `is_new_frame` that it
     /// is a new one.
     pub fn received(&mut self, bytes: usize, has_partial_frame: bool, is_new_frame: bool, now: Mono) {
@@ -81,7 +84,7 @@ mod tests {
 
     /// When a frame that starts at 0 and receives `bytes` per second times out, in milliseconds.
     fn timed_out_at(bytes: usize) -> Option<u64> {
-        let mut pace = Pace::default();
+        let mut pace = FrameTimeout::default();
         pace.received(1, true, true, at(0));
         (1..1000).map(|second| second * 1000).find(|now| {
             let is_late = pace.deadline() <= at(*now);
@@ -101,7 +104,7 @@ mod tests {
 
     #[test]
     fn a_new_frame_gets_a_new_grace_period() {
-        let mut pace = Pace::default();
+        let mut pace = FrameTimeout::default();
         pace.received(1, true, true, at(0));
         pace.received(500, true, true, at(29_000));
         assert_eq!((pace.begun_at(), pace.deadline()), (Some(at(29_000)), at(59_000)));
@@ -111,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_filling_receive_extends_the_deadline() {
-        let mut pace = Pace::default();
+        let mut pace = FrameTimeout::default();
         pace.received(32 << 10, true, true, at(0));
         pace.on_receive_started(2 << 20, at(0));
         assert_eq!(pace.deadline(), at(131_072));
@@ -122,7 +125,7 @@ mod tests {
 
     #[test]
     fn paused_time_does_not_count() {
-        let mut pace = Pace::default();
+        let mut pace = FrameTimeout::default();
         pace.received(1, true, true, at(0));
         pace.pause();
         assert!(!pace.is_stalled(at(29_000)));

@@ -1,12 +1,15 @@
 //! Reorders responses, which complete in any order, into request order.
 
+#[doc(hidden)]
+pub use crate::compat::in_replies::*;
+
 use engine::mem::Slice;
 use std::collections::VecDeque;
 use std::ops::Range;
 
 /// The outcome of a request.
 #[derive(Debug)]
-pub enum Answer {
+pub enum RequestOutcome {
     /// Send this response.
     Send(Vec<Slice>),
     /// Send nothing, as for a Produce with `acks=0`.
@@ -18,7 +21,7 @@ pub enum Answer {
 #[derive(Debug)]
 enum Slot {
     Pending,
-    Complete(Answer),
+    Complete(RequestOutcome),
     /// Small responses that completed out of order. The first slot of a run holds the bytes of all.
     Copied(Vec<u8>),
 }
@@ -42,7 +45,7 @@ pub struct Replies {
 impl Replies {
     /// Registers a request of `bytes` bytes, and returns its sequence number.
     #[inline]
-    pub fn expect(&mut self, bytes: usize) -> u64 {
+    pub fn register(&mut self, bytes: usize) -> u64 {
         self.slots.push_back((Slot::Pending, bytes));
         self.waiting_bytes += bytes;
         self.waiting += 1;
@@ -50,13 +53,13 @@ impl Replies {
     }
 
     /// Completes request `seq`, and returns its size. Panics unless it is pending.
-    pub fn answer(&mut self, seq: u64, answer: Answer) -> usize {
-        self.complete(seq, Slot::Complete(answer))
+    pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> usize {
+        self.complete(seq, Slot::Complete(outcome))
     }
 
     /// Completes the consecutive requests `seqs`. Returns true if they are next in order, and the caller sends
     /// `frames`. Otherwise it keeps a copy for [`Replies::pop_copied`].
-    pub(crate) fn pass_or_copy(&mut self, seqs: Range<u64>, mut frames: &[u8]) -> bool {
+    pub(crate) fn complete_or_buffer(&mut self, seqs: Range<u64>, mut frames: &[u8]) -> bool {
         if seqs.start != self.first {
             for seq in seqs {
                 self.complete(seq, Slot::Copied(std::mem::take(&mut frames).to_vec()));
@@ -88,16 +91,16 @@ impl Replies {
     }
 
     /// Removes the oldest request's outcome, if it is complete.
-    pub fn pop(&mut self) -> Option<Answer> {
-        let (Slot::Complete(answer), _) = self.slots.pop_front_if(|(slot, _)| matches!(slot, Slot::Complete(_)))?
+    pub fn pop(&mut self) -> Option<RequestOutcome> {
+        let (Slot::Complete(outcome), _) = self.slots.pop_front_if(|(slot, _)| matches!(slot, Slot::Complete(_)))?
         else {
             return None;
         };
         self.first += 1;
-        Some(answer)
+        Some(outcome)
     }
 
-    /// As [`Replies::pop`], for the responses that [`Replies::pass_or_copy`] has copied.
+    /// As [`Replies::pop`], for the responses that [`Replies::complete_or_buffer`] has copied.
     pub(crate) fn pop_copied(&mut self) -> Option<Vec<u8>> {
         let (Slot::Copied(frames), _) = self.slots.pop_front_if(|(slot, _)| matches!(slot, Slot::Copied(_)))? else {
             return None;
@@ -136,15 +139,17 @@ impl Replies {
 mod tests {
     use super::*;
 
-    fn send(text: &'static str) -> Answer {
-        Answer::Send(vec![Slice::from_static(text.as_bytes())])
+    fn send(text: &'static str) -> RequestOutcome {
+        RequestOutcome::Send(vec![Slice::from_static(text.as_bytes())])
     }
 
     fn popped(replies: &mut Replies) -> String {
         match replies.pop() {
-            Some(Answer::Send(parts)) => parts.iter().map(|part| String::from_utf8_lossy(part).into_owned()).collect(),
-            Some(Answer::Silence) => "silence".into(),
-            Some(Answer::Close(reason)) => format!("close: {reason}"),
+            Some(RequestOutcome::Send(parts)) => {
+                parts.iter().map(|part| String::from_utf8_lossy(part).into_owned()).collect()
+            }
+            Some(RequestOutcome::Silence) => "silence".into(),
+            Some(RequestOutcome::Close(reason)) => format!("close: {reason}"),
             None => "wait".into(),
         }
     }
@@ -152,24 +157,24 @@ mod tests {
     #[test]
     fn responses_wait_for_earlier_ones() {
         let mut replies = Replies::default();
-        assert_eq!([10, 20, 30, 40].map(|bytes| replies.expect(bytes)), [0, 1, 2, 3]);
+        assert_eq!([10, 20, 30, 40].map(|bytes| replies.register(bytes)), [0, 1, 2, 3]);
         assert_eq!(replies.answer(1, send("one")), 20);
         assert_eq!(popped(&mut replies), "wait");
         assert_eq!((replies.waiting(), replies.len(), replies.waiting_bytes()), (3, 4, 80));
-        replies.answer(2, Answer::Silence);
+        replies.answer(2, RequestOutcome::Silence);
         replies.answer(0, send("zero"));
         assert_eq!([(); 4].map(|()| popped(&mut replies)), ["zero", "one", "silence", "wait"]);
-        replies.answer(3, Answer::Close("enough".into()));
+        replies.answer(3, RequestOutcome::Close("enough".into()));
         assert_eq!([(); 2].map(|()| popped(&mut replies)), ["close: enough", "wait"]);
-        assert_eq!(replies.expect(1), 4);
+        assert_eq!(replies.register(1), 4);
     }
 
     #[test]
     #[should_panic(expected = "answered exactly once")]
     fn completing_a_request_twice_panics() {
         let mut replies = Replies::default();
-        replies.expect(1);
-        replies.answer(0, Answer::Silence);
-        replies.answer(0, Answer::Silence);
+        replies.register(1);
+        replies.answer(0, RequestOutcome::Silence);
+        replies.answer(0, RequestOutcome::Silence);
     }
 }

@@ -1,10 +1,10 @@
 //! The listening side of a transport, as a shard's loop drives it. A [`Binding`](crate::Binding) gives it its sockets.
 
+use crate::counters::TransportCounters;
 use crate::event::{ConnId, Event};
-use crate::handoff::{Leaving, Moving, Stray};
+use crate::handoff::{ForwardedDatagrams, Migration, MigrationState};
 use crate::namespace::Namespace;
-use crate::replies::Answer;
-use crate::tally::Tally;
+use crate::replies::RequestOutcome;
 use engine::io::{ConnId as Socket, Op, OpCompletion, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
@@ -58,11 +58,11 @@ pub trait Transport {
     }
 
     /// Completes request `seq`. Call it exactly once per request. It does nothing if the wire has closed.
-    fn answer(&mut self, conn: ConnId, seq: u64, answer: Answer);
+    fn answer(&mut self, conn: ConnId, seq: u64, outcome: RequestOutcome);
 
     /// Responds to a request. `parts` start with the frame's length prefix.
     fn reply(&mut self, conn: ConnId, seq: u64, parts: Vec<Slice>) {
-        self.answer(conn, seq, Answer::Send(parts));
+        self.answer(conn, seq, RequestOutcome::Send(parts));
     }
 
     /// Responds to the consecutive requests `seqs` with a copy of `frames`, which has one length-prefixed frame for
@@ -78,12 +78,12 @@ pub trait Transport {
 
     /// Completes a request without a response, so that later responses do not wait for it.
     fn no_reply(&mut self, conn: ConnId, seq: u64) {
-        self.answer(conn, seq, Answer::Silence);
+        self.answer(conn, seq, RequestOutcome::Silence);
     }
 
     /// Closes the wire instead of responding, after the earlier responses have been sent.
     fn close(&mut self, conn: ConnId, seq: u64, reason: String) {
-        self.answer(conn, seq, Answer::Close(reason));
+        self.answer(conn, seq, RequestOutcome::Close(reason));
     }
 
     /// Applies a command to a wire, unless it has closed.
@@ -103,8 +103,8 @@ pub trait Transport {
     /// Zero-copy receive: receives a large frame from byte `at` on directly into `buffer`, whose capacity must be
     /// exactly the remainder. `at` must lie within [`large_front`](Self::large_front). The buffer returns in
     /// [`Event::Placed`], or is dropped if the wire closes first.
-    fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
-        unreachable!("{conn:?} offered no frame to place at {at} in {room:?}");
+    fn place(&mut self, conn: ConnId, at: usize, buffer: Buf) {
+        unreachable!("{conn:?} offered no frame to place at {at} in {buffer:?}");
     }
 
     /// The next op to submit.
@@ -130,7 +130,7 @@ pub trait Transport {
     fn connection_count(&self) -> usize;
 
     /// The transport's counters.
-    fn tally(&self) -> Tally;
+    fn tally(&self) -> TransportCounters;
 
     /// The memory that its wires hold, in bytes.
     fn spent_bytes(&self) -> usize {
@@ -145,23 +145,23 @@ pub trait Transport {
     fn move_to(&mut self, _conn: ConnId, _to: usize) {}
 
     /// The next connection that migrates to another shard. This transport no longer tracks it.
-    fn poll_leaving(&mut self) -> Option<Leaving> {
+    fn poll_leaving(&mut self) -> Option<Migration> {
         None
     }
 
     /// Takes over a connection that migrated from another shard. `None` if it is closed instead.
-    fn adopt(&mut self, _socket: Socket, _moving: Moving, _now: Mono) -> Option<ConnId> {
+    fn adopt(&mut self, _socket: Socket, _moving: MigrationState, _now: Mono) -> Option<ConnId> {
         unreachable!("no connection leaves this transport");
     }
 
     /// Releases the connection count of a migrating connection whose socket was lost.
-    fn lose(&mut self, _moving: &Moving) {}
+    fn lose(&mut self, _moving: &MigrationState) {}
 
     /// The next datagrams that arrived on the wrong shard, and the shard that owns their connection.
-    fn poll_stray(&mut self) -> Option<(usize, Stray)> {
+    fn poll_stray(&mut self) -> Option<(usize, ForwardedDatagrams)> {
         None
     }
 
     /// Takes datagrams that another shard forwarded.
-    fn take_stray(&mut self, _stray: Stray, _now: Mono) {}
+    fn take_stray(&mut self, _stray: ForwardedDatagrams, _now: Mono) {}
 }

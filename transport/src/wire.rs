@@ -6,12 +6,12 @@
 //! ```
 //! It performs no I/O; the transport that owns it does.
 
+use crate::counters::TransportCounters;
 use crate::event::CloseReason;
 use crate::inbound::{Inbound, ReceivedFrame};
 use crate::limits::{COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, STALLED_MS};
-use crate::pace::Pace;
-use crate::replies::{Answer, Replies};
-use crate::tally::Tally;
+use crate::pace::FrameTimeout;
+use crate::replies::{Replies, RequestOutcome};
 use crate::transport::Control;
 use engine::mem::Slice;
 use engine::time::Mono;
@@ -35,7 +35,7 @@ pub struct Wire {
     /// The frame decoder.
     pub inbound: Inbound,
     /// The timeout for partial frames.
-    pub pace: Pace,
+    pub pace: FrameTimeout,
     replies: Replies,
     /// Requests that are not dispatched yet, with their sequence numbers.
     queued: VecDeque<(u64, ReceivedFrame)>,
@@ -55,7 +55,7 @@ pub struct Wire {
 
 impl Wire {
     /// Creates a wire without requests. After a migration, `inbound` may hold a partial frame.
-    pub fn new(inbound: Inbound, pace: Pace) -> Wire {
+    pub fn new(inbound: Inbound, pace: FrameTimeout) -> Wire {
         Wire {
             inbound,
             pace,
@@ -106,7 +106,7 @@ impl Wire {
         frames: &mut Vec<ReceivedFrame>,
         is_sparse: bool,
         limits: &Limits,
-        tally: &mut Tally,
+        counters: &mut TransportCounters,
         now: Mono,
     ) -> (usize, Result<(), CloseReason>) {
         debug_assert!(frames.is_empty(), "the scratch vector is drained after each receive");
@@ -114,13 +114,13 @@ impl Wire {
         let (arrived_before, _) = self.inbound.progress();
         let moved_bytes = self.inbound.moved_bytes();
         let outcome = decode(&mut self.inbound, frames);
-        tally.moved_bytes += self.inbound.moved_bytes() - moved_bytes;
+        counters.moved_bytes += self.inbound.moved_bytes() - moved_bytes;
 
         let count = frames.len();
-        tally.frames += count as u64;
+        counters.frames += count as u64;
         for mut frame in frames.drain(..) {
             if is_sparse {
-                tally.kept_bytes += frame.detach(limits.is_brief) as u64;
+                counters.kept_bytes += frame.detach(limits.is_brief) as u64;
             }
             self.enqueue(frame);
         }
@@ -133,7 +133,7 @@ impl Wire {
     /// Queues a request for [`Wire::next_frame`].
     #[inline]
     pub fn enqueue(&mut self, frame: ReceivedFrame) {
-        let seq = self.replies.expect(frame.len());
+        let seq = self.replies.register(frame.len());
         self.queued.push_back((seq, frame));
     }
 
@@ -192,13 +192,13 @@ impl Wire {
 
     /// Completes request `seq`, and releases the responses that are now in order to [`Wire::next_send`]. Returns a
     /// reason if the wire must close after them.
-    pub fn answer(&mut self, seq: u64, answer: Answer) -> Option<String> {
+    pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> Option<String> {
         if self.large == LargeRequest::Dispatched(seq) {
             self.large = LargeRequest::Responded(seq);
         }
 
-        self.out_of_order_bytes += bytes_of(&answer);
-        self.replies.answer(seq, answer);
+        self.out_of_order_bytes += bytes_of(&outcome);
+        self.replies.answer(seq, outcome);
         self.release_in_order()
     }
 
@@ -211,7 +211,7 @@ impl Wire {
             self.large = LargeRequest::Responded(seq);
         }
 
-        if !self.replies.pass_or_copy(seqs, frames) {
+        if !self.replies.complete_or_buffer(seqs, frames) {
             self.out_of_order_bytes += frames.len();
             return None;
         }
@@ -228,17 +228,17 @@ impl Wire {
                 self.coalesce(&frames);
             }
 
-            let answer = self.replies.pop()?;
-            let bytes = bytes_of(&answer);
+            let outcome = self.replies.pop()?;
+            let bytes = bytes_of(&outcome);
             self.out_of_order_bytes -= bytes;
-            match answer {
-                Answer::Send(parts) => {
+            match outcome {
+                RequestOutcome::Send(parts) => {
                     self.seal_coalesced();
                     self.unsent_bytes += bytes;
                     self.outbox.extend(parts.into_iter().filter(|part| !part.is_empty()));
                 }
-                Answer::Silence => {}
-                Answer::Close(reason) => return Some(reason),
+                RequestOutcome::Silence => {}
+                RequestOutcome::Close(reason) => return Some(reason),
             }
         }
     }
@@ -304,7 +304,7 @@ impl Wire {
 
     /// When to check the partial frame again, if there is one. Fails if it has timed out, which it cannot unless the
     /// transport `is_reading`.
-    pub fn check_pace(&self, is_reading: bool, now: Mono) -> Result<Option<Mono>, CloseReason> {
+    pub fn check_frame_timeout(&self, is_reading: bool, now: Mono) -> Result<Option<Mono>, CloseReason> {
         let Some(begun_at) = self.pace.begun_at() else { return Ok(None) };
         let at = if is_reading { self.pace.deadline() } else { now.plus_millis(FRAME_GRACE_MS) };
         if at > now {
@@ -337,10 +337,10 @@ impl Wire {
     }
 }
 
-fn bytes_of(answer: &Answer) -> usize {
-    match answer {
-        Answer::Send(parts) => parts.iter().map(|part| part.len()).sum(),
-        Answer::Silence | Answer::Close(_) => 0,
+fn bytes_of(outcome: &RequestOutcome) -> usize {
+    match outcome {
+        RequestOutcome::Send(parts) => parts.iter().map(|part| part.len()).sum(),
+        RequestOutcome::Silence | RequestOutcome::Close(_) => 0,
     }
 }
 
@@ -348,8 +348,8 @@ fn bytes_of(answer: &Answer) -> usize {
 mod tests {
     use super::*;
 
-    fn send(text: &'static str) -> Answer {
-        Answer::Send(vec![Slice::from_static(text.as_bytes())])
+    fn send(text: &'static str) -> RequestOutcome {
+        RequestOutcome::Send(vec![Slice::from_static(text.as_bytes())])
     }
 
     /// The sequence numbers of the requests that can be dispatched now.
@@ -360,7 +360,7 @@ mod tests {
     #[test]
     fn a_large_request_waits_until_the_previous_response_is_sent() {
         let limits = Limits { is_large_ask: |frame| frame.starts_with(b"large"), ..Limits::default() };
-        let mut wire = Wire::new(Inbound::new(100), Pace::default());
+        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
         for frame in ["large", "small", "large", "small"] {
             wire.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
         }
@@ -375,8 +375,8 @@ mod tests {
         wire.sent(3);
         assert_eq!(dispatched(&mut wire, &limits), [2, 3]);
         assert!(!wire.is_answered());
-        wire.answer(2, Answer::Silence);
-        assert_eq!(wire.answer(3, Answer::Close("enough".into())), Some("enough".into()));
+        wire.answer(2, RequestOutcome::Silence);
+        assert_eq!(wire.answer(3, RequestOutcome::Close("enough".into())), Some("enough".into()));
         assert!(wire.is_answered() && wire.is_flushed() && wire.cost_bytes() == 0);
     }
 
@@ -384,7 +384,7 @@ mod tests {
     fn a_request_overtakes_large_ones_and_its_response_stays_in_order() {
         let limits =
             Limits { is_large_ask: |it| it == b"large", may_overtake: |it| it == b"hurry", ..Limits::default() };
-        let mut wire = Wire::new(Inbound::new(100), Pace::default());
+        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
         for frame in ["large", "large", "hurry"] {
             wire.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
         }
@@ -400,11 +400,11 @@ mod tests {
 
     #[test]
     fn a_send_respects_the_buffer_and_byte_limits() {
-        let mut wire = Wire::new(Inbound::new(100), Pace::default());
+        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
         wire.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
         wire.answer(
             0,
-            Answer::Send(["a", "", "bc", "def", "g"].map(|part| Slice::from_static(part.as_bytes())).into()),
+            RequestOutcome::Send(["a", "", "bc", "def", "g"].map(|part| Slice::from_static(part.as_bytes())).into()),
         );
         let mut lens = |pieces, bytes| wire.next_send(pieces, bytes).iter().map(|part| part.len()).collect::<Vec<_>>();
         assert_eq!([lens(1, 100), lens(9, 3), lens(9, 3)], [vec![1], vec![2, 3], vec![1]]);
@@ -412,7 +412,7 @@ mod tests {
 
     #[test]
     fn unread_responses_count_as_stalled_after_the_timeout() {
-        let mut wire = Wire::new(Inbound::new(100), Pace::default());
+        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
         wire.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
         let at = |ms| Mono(0).plus_millis(ms);
         assert_eq!(wire.stalled_bytes(at(0)), None);

@@ -23,7 +23,7 @@ pub struct Endpoint<T> {
     me: ShardId,
     slots: usize,
     /// The shared receive state of every shard, including this one.
-    doors: std::sync::Arc<[Door<T>]>,
+    mailboxes: std::sync::Arc<[Mailbox<T>]>,
     /// By destination shard.
     out: Vec<Option<Box<Outbox<T>>>>,
     /// By source shard.
@@ -41,7 +41,7 @@ pub struct Endpoint<T> {
 }
 
 /// The state that a receiving shard shares with all its senders.
-struct Door<T> {
+struct Mailbox<T> {
     ready: ReadyBits,
     park: Arc<ParkState>,
     /// Newly allocated rings, each with its source shard, until the receiver takes them.
@@ -73,18 +73,18 @@ pub fn mesh<T>(shards: usize) -> Vec<Endpoint<T>> {
 /// As [`mesh`], with rings of `slots` slots, a power of two.
 pub fn mesh_with_slots<T>(shards: usize, slots: usize) -> Vec<Endpoint<T>> {
     assert!(slots.is_power_of_two(), "{slots} slots: indexes wrap only around powers of two");
-    let door = |_| Door {
+    let mailbox = |_| Mailbox {
         ready: ReadyBits::new(shards),
         park: Arc::new(ParkState::new()),
         new_rings: Mutex::new(Vec::new()),
         is_closed: AtomicBool::new(false),
     };
-    let doors: std::sync::Arc<[Door<T>]> = (0..shards).map(door).collect();
+    let mailboxes: std::sync::Arc<[Mailbox<T>]> = (0..shards).map(mailbox).collect();
 
     let endpoint = |me| Endpoint {
         me: shard(me),
         slots,
-        doors: std::sync::Arc::clone(&doors),
+        mailboxes: std::sync::Arc::clone(&mailboxes),
         out: (0..shards).map(|_| None).collect(),
         inbox: (0..shards).map(|_| None).collect(),
         sent_to: Vec::new(),
@@ -101,7 +101,7 @@ fn shard(index: usize) -> ShardId {
     ShardId(u16::try_from(index).expect("a shard number fits 16 bits"))
 }
 
-impl<T> Door<T> {
+impl<T> Mailbox<T> {
     fn new_rings(&self) -> MutexGuard<'_, Vec<(usize, Receiver<T>)>> {
         self.new_rings.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
@@ -109,7 +109,7 @@ impl<T> Door<T> {
 
 impl<T> Outbox<T> {
     /// Moves messages from the overflow queue into the ring until that is full.
-    fn move_up(&mut self) {
+    fn drain_overflow(&mut self) {
         while let Some(value) = self.overflow.pop_front() {
             match self.sender.try_push(value) {
                 Ok(()) => self.pushed = true,
@@ -135,15 +135,15 @@ impl<T> Endpoint<T> {
     /// as the error only if that shard has stopped.
     pub fn send(&mut self, to: ShardId, value: T) -> Result<(), T> {
         let (me, to) = (usize::from(self.me.0), usize::from(to.0));
-        assert!(to != me && to < self.doors.len(), "shard {me} sends to shard {to}, which is not another one");
-        let door = &self.doors[to];
-        if door.is_closed.load(Ordering::Relaxed) {
+        assert!(to != me && to < self.mailboxes.len(), "shard {me} sends to shard {to}, which is not another one");
+        let mailbox = &self.mailboxes[to];
+        if mailbox.is_closed.load(Ordering::Relaxed) {
             return Err(value);
         }
 
         let outbox = self.out[to].get_or_insert_with(|| {
             let (sender, receiver) = ring(self.slots);
-            door.new_rings().push((me, receiver));
+            mailbox.new_rings().push((me, receiver));
             Box::new(Outbox { sender, overflow: VecDeque::new(), pushed: false })
         });
         if !outbox.pushed && outbox.overflow.is_empty() {
@@ -159,8 +159,8 @@ impl<T> Endpoint<T> {
             None => {
                 outbox.pushed = true;
                 // This lets a receiver that is awake begin early. Only the flush guarantees that it will.
-                if !door.ready.seems_set(me) {
-                    door.ready.set(me);
+                if !mailbox.ready.seems_set(me) {
+                    mailbox.ready.set(me);
                 }
             }
         }
@@ -191,10 +191,10 @@ impl<T> Endpoint<T> {
 
     /// Begins a round over the inboxes that may have messages.
     fn take_ready(&mut self) {
-        let door = &self.doors[usize::from(self.me.0)];
-        door.ready.take(|from| {
+        let mailbox = &self.mailboxes[usize::from(self.me.0)];
+        mailbox.ready.take(|from| {
             if self.inbox[from].is_none() {
-                for (from, receiver) in door.new_rings().drain(..) {
+                for (from, receiver) in mailbox.new_rings().drain(..) {
                     self.inbox[from] = Some(Box::new(Inbox { receiver, popped: false, is_ready: false }));
                 }
             }
@@ -214,11 +214,13 @@ impl<T> Endpoint<T> {
         let me = usize::from(self.me.0);
         self.pending = 0;
         self.sent_to.retain(|&to| {
-            let (Some(outbox), door) = (&mut self.out[to], &self.doors[to]) else { unreachable!("it was sent to") };
-            outbox.move_up();
+            let (Some(outbox), mailbox) = (&mut self.out[to], &self.mailboxes[to]) else {
+                unreachable!("it was sent to")
+            };
+            outbox.drain_overflow();
             if std::mem::take(&mut outbox.pushed) {
-                door.ready.set(me);
-                if door.park.must_wake() && !marks::planted!("engine: lose a wake-up") {
+                mailbox.ready.set(me);
+                if mailbox.park.must_wake() && !marks::planted!("engine: lose a wake-up") {
                     wake(shard(to));
                 }
             }
@@ -251,12 +253,12 @@ impl<T> Endpoint<T> {
     /// while asleep. Flush first: overflowed messages do not keep the shard awake, and their receiver wakes it when
     /// there is space.
     pub fn park(&mut self) -> Option<Parking> {
-        let door = &self.doors[usize::from(self.me.0)];
-        let parking = Parking(Arc::clone(&door.park));
+        let mailbox = &self.mailboxes[usize::from(self.me.0)];
+        let parking = Parking(Arc::clone(&mailbox.park));
         parking.0.announce();
 
         // A bit may be left over from messages that were received before their sender's flush.
-        if !door.ready.is_empty() {
+        if !mailbox.ready.is_empty() {
             self.take_ready();
         }
         let is_empty = |from: &usize| self.inbox[*from].as_mut().is_none_or(|inbox| inbox.receiver.is_empty());
@@ -266,7 +268,7 @@ impl<T> Endpoint<T> {
 
 impl<T> Drop for Endpoint<T> {
     fn drop(&mut self) {
-        self.doors[usize::from(self.me.0)].is_closed.store(true, Ordering::Relaxed);
+        self.mailboxes[usize::from(self.me.0)].is_closed.store(true, Ordering::Relaxed);
     }
 }
 

@@ -19,11 +19,11 @@ pub struct Buf {
     len: usize,
     /// The requested capacity. The allocation may be larger.
     capacity: usize,
-    home: Home,
+    origin: Origin,
 }
 
 /// Where the memory returns when the buffer is dropped.
-pub(super) enum Home {
+pub(super) enum Origin {
     /// The pool, when the region drops.
     Pool(Region),
     /// The tail that lent it.
@@ -44,7 +44,7 @@ impl Drop for LentRange {
 }
 
 // SAFETY: a Buf is the only one who reads or writes its range: the region is unique, and a tail touches a lent range
-// only after the lease has ended. Both homes may be dropped on any thread.
+// only after the lease has ended. Both origins may be dropped on any thread.
 unsafe impl Send for Buf {}
 // SAFETY: &Buf only reads, below `len`.
 unsafe impl Sync for Buf {}
@@ -53,14 +53,14 @@ impl Buf {
     /// An empty buffer with room for exactly `bytes` bytes, aligned to [`BLOCK`](super::BLOCK).
     pub fn with_capacity(bytes: usize) -> Buf {
         let region = Region::new(bytes);
-        Buf { ptr: region.ptr(), len: 0, capacity: bytes, home: Home::Pool(region) }
+        Buf { ptr: region.ptr(), len: 0, capacity: bytes, origin: Origin::Pool(region) }
     }
 
     /// As [`Buf::with_capacity`], and counted on `gauge` until the buffer and all its slices are dropped.
     pub fn counted(bytes: usize, gauge: &super::Gauge) -> Buf {
         let mut region = Region::new(bytes);
         region.count_on(gauge);
-        Buf { ptr: region.ptr(), len: 0, capacity: bytes, home: Home::Pool(region) }
+        Buf { ptr: region.ptr(), len: 0, capacity: bytes, origin: Origin::Pool(region) }
     }
 
     /// The range `start..start + capacity` of a tail as a buffer.
@@ -71,7 +71,7 @@ impl Buf {
     pub(super) unsafe fn lent(lent: LentRange, capacity: usize) -> Buf {
         // SAFETY: the caller promises that start is inside the memory.
         let ptr = unsafe { lent.memory.ptr().add(lent.start) };
-        Buf { ptr, len: 0, capacity, home: Home::Tail(lent) }
+        Buf { ptr, len: 0, capacity, origin: Origin::Tail(lent) }
     }
 
     /// Bytes written so far.
@@ -139,9 +139,9 @@ impl Buf {
     /// Converts the written bytes into a shared slice, without a copy. Panics for a buffer that is leased from a tail,
     /// which must be returned with [`Tail::accept`](super::Tail::accept).
     pub fn freeze(self) -> Slice {
-        match self.home {
-            Home::Pool(region) => Slice::of_region(region, self.len),
-            Home::Tail(_) => panic!("a lease is handed back to its tail, which publishes it"),
+        match self.origin {
+            Origin::Pool(region) => Slice::of_region(region, self.len),
+            Origin::Tail(_) => panic!("a lease is handed back to its tail, which publishes it"),
         }
     }
 
@@ -161,8 +161,8 @@ impl Buf {
         self.len += count;
     }
 
-    pub(super) fn home(&self) -> &Home {
-        &self.home
+    pub(super) fn origin(&self) -> &Origin {
+        &self.origin
     }
 }
 

@@ -1,7 +1,7 @@
 //! The append-only buffer that holds a log's newest batches. One owner appends, while readers share the published
 //! prefix.
 
-use super::buf::{Buf, Home, LentRange};
+use super::buf::{Buf, LentRange, Origin};
 use super::slice::{Slice, TailMemory};
 use super::track;
 use crate::sync::Arc;
@@ -116,12 +116,12 @@ impl Tail {
 
     /// True while `lease` is the next bytes of this tail: it may be accepted.
     pub fn has_lent(&self, lease: &Lease) -> bool {
-        matches!(lease.0.home(), Home::Tail(lent) if Arc::ptr_eq(&lent.memory, &self.memory) && lent.start == self.len)
+        matches!(lease.0.origin(), Origin::Tail(lent) if Arc::ptr_eq(&lent.memory, &self.memory) && lent.start == self.len)
     }
 
     /// Appends the bytes that were received into `lease`, without a copy. Its unused capacity returns to the tail.
     pub fn accept(&mut self, lease: Lease) -> Range<usize> {
-        let Home::Tail(lent) = lease.0.home() else { unreachable!("a Lease is made from a lent Buf only") };
+        let Origin::Tail(lent) = lease.0.origin() else { unreachable!("a Lease is made from a lent Buf only") };
         assert!(Arc::ptr_eq(&lent.memory, &self.memory), "a lease goes back to the tail that gave it");
         assert!(lent.start == self.len, "nothing is appended while a lease is out");
         let start = self.len;
@@ -149,9 +149,9 @@ impl Lease {
 
     /// Converts a leased buffer back into its lease. Any other buffer is returned as the error.
     pub fn from_buf(buf: Buf) -> Result<Lease, Buf> {
-        match buf.home() {
-            Home::Tail(_) => Ok(Lease(buf)),
-            Home::Pool(_) => Err(buf),
+        match buf.origin() {
+            Origin::Tail(_) => Ok(Lease(buf)),
+            Origin::Pool(_) => Err(buf),
         }
     }
 

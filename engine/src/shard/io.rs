@@ -119,10 +119,10 @@ impl Io {
         mut other: impl FnMut(OpCompletion),
     ) -> T {
         let result = self.spawn_for_result(task);
-        let mut dones = Vec::new();
+        let mut completions = Vec::new();
         loop {
-            self.turn(&mut dones);
-            dones.drain(..).for_each(&mut other);
+            self.turn(&mut completions);
+            completions.drain(..).for_each(&mut other);
             if let Some(value) = result.take() {
                 return value;
             }
@@ -172,8 +172,8 @@ impl Io {
         self.0.abandoning.set(false);
     }
 
-    fn begin(&self, op: Op, forgotten: bool) -> u32 {
-        let slot = self.0.pending.borrow_mut().begin(forgotten);
+    fn begin(&self, op: Op, is_detached: bool) -> u32 {
+        let slot = self.0.pending.borrow_mut().begin(is_detached);
         self.0.driver.borrow_mut().submit(Token::new(Owner::Task, u64::from(slot)), op);
         slot
     }

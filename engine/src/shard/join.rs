@@ -6,7 +6,7 @@ use std::task::Poll;
 
 /// Runs `futures` within the calling task, at most `at_once` at a time, and returns their outputs in input order. All
 /// running futures are polled whenever one of their ops completes, so keep `at_once` to a few dozen.
-pub async fn side_by_side<F: Future>(at_once: usize, futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+pub async fn join_bounded<F: Future>(at_once: usize, futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     assert!(at_once > 0, "without room for one, none would ever begin");
     let mut ended: Vec<Option<F::Output>> = Vec::new();
     let mut running: Vec<(usize, Pin<Box<F>>)> = Vec::with_capacity(at_once);

@@ -4,16 +4,18 @@
 //! Tasks, which do long sequential work, await [`Io::call`]. A task owns no shard state: it returns one value to the
 //! state machine that spawned it. The event loop itself is in the node and in tests.
 
-mod class;
 mod executor;
 mod io;
 mod join;
 mod op_future;
+mod semaphore;
 
-pub use class::{Class, Permit};
+#[doc(hidden)]
+pub use crate::compat::in_shard::*;
 pub use io::Io;
-pub use join::side_by_side;
+pub use join::join_bounded;
 pub use op_future::{OpFuture, YieldNow};
+pub use semaphore::{Permit, Semaphore};
 
 #[cfg(test)]
 mod tests;

@@ -36,12 +36,12 @@ enum Slot {
     Pending(Option<TaskId>),
     Done(Box<OpCompletion>),
     /// The result will be discarded, but the op holds its slot until it completes.
-    Forgotten,
+    Detached,
 }
 
 impl PendingOps {
-    pub(super) fn begin(&mut self, forgotten: bool) -> u32 {
-        let slot = if forgotten { Slot::Forgotten } else { Slot::Pending(None) };
+    pub(super) fn begin(&mut self, is_detached: bool) -> u32 {
+        let slot = if is_detached { Slot::Detached } else { Slot::Pending(None) };
         if let Some(at) = self.free.pop() {
             self.slots[at as usize] = slot;
             return at;
@@ -58,7 +58,7 @@ impl PendingOps {
                 self.slots[at as usize] = Slot::Done(Box::new(done));
                 waiter
             }
-            Slot::Forgotten => {
+            Slot::Detached => {
                 self.free.push(at);
                 None
             }
@@ -76,7 +76,7 @@ impl PendingOps {
                 self.slots[at as usize] = Slot::Pending(Some(waiter));
                 None
             }
-            Slot::Free | Slot::Forgotten => panic!("op slot {at} was polled after it was given back"),
+            Slot::Free | Slot::Detached => panic!("op slot {at} was polled after it was given back"),
         }
     }
 
@@ -87,13 +87,13 @@ impl PendingOps {
     }
 
     fn forget(&mut self, at: u32) {
-        match std::mem::replace(&mut self.slots[at as usize], Slot::Forgotten) {
+        match std::mem::replace(&mut self.slots[at as usize], Slot::Detached) {
             Slot::Pending(_) => {}
             Slot::Done(_) => {
                 self.slots[at as usize] = Slot::Free;
                 self.free.push(at);
             }
-            Slot::Free | Slot::Forgotten => panic!("op slot {at} was forgotten after it was given back"),
+            Slot::Free | Slot::Detached => panic!("op slot {at} was forgotten after it was given back"),
         }
     }
 }

@@ -40,12 +40,12 @@ macro_rules! on_every_ring {
         mod uring { $(#[test] fn $case() { crate::rig::Rig::uring().iter_mut().for_each(super::$case); })* }
         mod uring_of_5_11 {
             $(#[test] fn $case() {
-                crate::rig::Rig::uring_as_on(engine::io::uring::Kernel::V5_11).iter_mut().for_each(super::$case);
+                crate::rig::Rig::uring_for_kernel(engine::io::uring::Kernel::V5_11).iter_mut().for_each(super::$case);
             })*
         }
         mod uring_of_5_19 {
             $(#[test] fn $case() {
-                crate::rig::Rig::uring_as_on(engine::io::uring::Kernel::V5_19).iter_mut().for_each(super::$case);
+                crate::rig::Rig::uring_for_kernel(engine::io::uring::Kernel::V5_19).iter_mut().for_each(super::$case);
             })*
         }
         mod tokio_uring { $(#[test] fn $case() { crate::rig::Rig::tokio_uring().iter_mut().for_each(super::$case); })* }

@@ -50,8 +50,8 @@ impl Rig {
     }
 
     /// `uring` without what came after `kernel`.
-    pub(crate) fn uring_as_on(kernel: Kernel) -> Option<Rig> {
-        Rig::unless_refused(UringDriver::as_on(kernel))
+    pub(crate) fn uring_for_kernel(kernel: Kernel) -> Option<Rig> {
+        Rig::unless_refused(UringDriver::for_kernel(kernel))
     }
 
     /// `uring`, with sends that are not copied wherever they go.

@@ -194,7 +194,7 @@ impl Counters {
 
     /// The counters of a topic, by `id`, or by `name` if the id is zero. `None` for an unknown topic, so that clients
     /// cannot grow the map.
-    pub(crate) fn of(
+    pub(crate) fn topic_mut(
         &mut self,
         image: &crate::metadata::MetadataImage,
         id: Uuid,

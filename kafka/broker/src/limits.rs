@@ -36,7 +36,7 @@ pub const SNAPSHOT_INTERVAL_BYTES: u64 = 16 << 20;
 
 /// At least this multiple of a snapshot's size is appended before the next snapshot, because each lists every aborted
 /// transaction of its log.
-pub const SNAPSHOT_SHARE: u64 = 16;
+pub const SNAPSHOT_INTERVAL_FACTOR: u64 = 16;
 
 /// The largest producer snapshot that storage is guaranteed to load: six million aborted transactions. A log with more
 /// is replayed at every startup.
@@ -105,17 +105,17 @@ pub(crate) const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
 pub(crate) const SMALL_FETCH_PARTITIONS_MAX: usize = 64;
 
 /// The estimated memory of one partition in a delayed fetch, in bytes.
-pub(crate) const WAITING_PARTITION_BYTES: usize = 640;
+pub(crate) const DELAYED_FETCH_PARTITION_BYTES: usize = 640;
 
 /// The largest request header that a connection caches.
 pub(crate) const CACHED_HEADER_BYTES_MAX: usize = 256;
 
 /// The most entries in the `RecordErrors` of a rejected batch (KIP-467).
-pub const REFUSED_RECORDS_MAX: usize = 1_000;
+pub const RECORD_ERRORS_MAX: usize = 1_000;
 
 /// The most bytes that one fetch response recompresses for consumers after its first batch. Recompression blocks the
 /// shard's thread.
-pub const RESTORED_BYTES_MAX: usize = 1 << 20;
+pub const RECOMPRESSED_BYTES_MAX: usize = 1 << 20;
 
 /// A fetch session may be evicted once it has been unused, or has existed, for this many milliseconds (as in Kafka's
 /// `FetchSessionCache`).
@@ -139,7 +139,7 @@ pub(crate) const NODE_SESSIONS_PER_REPLICA: usize = 4;
 
 /// A session stops reading a partition after this many consecutive fetches with nothing to return. Watching an idle
 /// partition costs about as much as that many reads.
-pub(crate) const QUIET_FETCHES_MAX: u8 = 3;
+pub(crate) const EMPTY_FETCHES_MAX: u8 = 3;
 
 /// Shortest interval between two heartbeats for a follower's idle partitions, in milliseconds. Its lag is overstated by at most this.
 pub(crate) const SESSION_HEARTBEAT_MS: u64 = 50;
@@ -155,7 +155,7 @@ pub const LOOKUP_BYTES: usize = 1;
 
 /// A record set up to this size is copied out of its receive buffer when it must wait for storage, so that it does not
 /// pin that buffer. A larger one uses enough of the buffer to justify keeping it.
-pub const SPARSE_BYTES_MAX: usize = 4 << 10;
+pub const COPIED_RECORDS_BYTES_MAX: usize = 4 << 10;
 
 const _: () = assert!(PRODUCER_BATCHES_MAX < u8::MAX as usize, "a snapshot counts a producer's batches in a byte");
 const _: () = assert!(PRODUCERS_PER_PARTITION_MAX < u32::MAX as usize, "a snapshot counts producers in 32 bits");
@@ -166,7 +166,7 @@ pub const DIR_WISHES_MAX: usize = 10_000;
 
 /// For this many milliseconds after a follower outside the ISR has caught up, the high watermark waits for it.
 /// Otherwise it could never rejoin the ISR under constant load.
-pub const JOINING_MS: u64 = 500;
+pub const ISR_JOIN_WINDOW_MS: u64 = 500;
 
 /// The interval of `cluster::review`, which shrinks the ISR and finds reassigned replicas, in milliseconds.
 pub const REVIEW_MS: u64 = 500;
@@ -187,18 +187,18 @@ pub const PROPOSAL_RETRY_MS: u64 = 1_000;
 
 /// A follower's initial backoff after a fetch error, in milliseconds. It is short because usually the leader has only
 /// not applied the same metadata yet. It doubles up to `replica.fetch.backoff.ms`.
-pub const FETCH_PAUSE_MS: u64 = 5;
+pub const FETCH_BACKOFF_MS_MIN: u64 = 5;
 
 /// If a Kafka leader has not responded to a follower's fetch after this many milliseconds, the fetch is assumed to be a
 /// long poll, and may be abandoned.
-pub const KAFKA_ANSWERS_MS: u64 = 50;
+pub const KAFKA_LONG_POLL_AFTER_MS: u64 = 50;
 /// The most fetches that a follower pipelines on one connection to a Ringlog leader, while records keep arriving.
 pub const FETCHES_IN_FLIGHT: usize = 4;
 
 /// The most fetches that a bulk queue of a follower region has in flight.
-pub const OBSERVING_IN_FLIGHT: usize = 96;
+pub const BULK_FETCHES_IN_FLIGHT_MAX: usize = 96;
 /// The window of a bulk queue before any response has arrived, in bytes.
-pub const OBSERVING_BYTES: i32 = 128 << 10;
+pub const BULK_WINDOW_BYTES_INITIAL: i32 = 128 << 10;
 /// The smallest byte limit of a bulk fetch: two of a producer's default batches.
 pub(crate) const BULK_FETCH_BYTES_MIN: usize = 32 << 10;
 /// The largest byte limit of a bulk fetch. A full window is then 48 MiB, which covers four round trips of 100 ms at 1

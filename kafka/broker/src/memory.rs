@@ -150,14 +150,14 @@ impl Pool {
     /// Logs the consequence of reaching the limit, at most once a minute.
     #[cold]
     pub(crate) fn warn(&mut self, now_ms: u64, limit: MemoryLimit, consequence: &str) {
-        if self.is_to_warn(now_ms) {
+        if self.should_warn(now_ms) {
             let (used, max) = (self.used(), self.max);
             tracing::warn!(used, max, "{consequence}: the memory of {} is used up. {}", limit.key(), limit.remedy());
         }
     }
 
     /// True at most once a minute.
-    pub(crate) fn is_to_warn(&mut self, now_ms: u64) -> bool {
+    pub(crate) fn should_warn(&mut self, now_ms: u64) -> bool {
         let is_due = self.warned_ms.is_none_or(|warned| now_ms >= warned + WARNING_MS);
         if is_due {
             self.warned_ms = Some(now_ms);

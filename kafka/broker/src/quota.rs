@@ -58,10 +58,10 @@ impl Kind {
 }
 
 /// Identifies the clients that share a meter: the kind of quota, a user or an address, and a client id.
-type Sharers = (Kind, Option<String>, Option<String>);
+type MeterKey = (Kind, Option<String>, Option<String>);
 
 /// The key includes the bits of the rate, so that a changed quota does not inherit the debt of the old one.
-type ByQuota = HashMap<(Sharers, u64), Arc<Meter>>;
+type ByQuota = HashMap<(MeterKey, u64), Arc<Meter>>;
 
 /// The time up to which a quota has been used, in monotonic nanoseconds.
 #[derive(Debug)]
@@ -119,16 +119,16 @@ impl Meters {
 
     /// Records a wrong password, and returns whether there have been too many recently.
     pub(crate) fn is_guessing(&self, from: IpAddr, user: String, now_ms: u64) -> bool {
-        let sharers = (Kind::Guess, Some(from.to_canonical().to_string()), Some(user));
-        let allowance = self.allowance(sharers, f64::from(crate::limits::GUESSES_FREE) / 60.0, now_ms);
+        let meter_key = (Kind::Guess, Some(from.to_canonical().to_string()), Some(user));
+        let allowance = self.allowance(meter_key, f64::from(crate::limits::GUESSES_FREE) / 60.0, now_ms);
         let is_beyond = allowance.charge(1.0, now_ms) > 0;
         // Attempts beyond the limit are refunded, so that a minute without failures always resets it.
         allowance.charge(-f64::from(is_beyond), now_ms);
         is_beyond
     }
 
-    pub(crate) fn allowance(&self, sharers: Sharers, per_second: f64, now_ms: u64) -> Allowance {
-        let burst_ms = match (sharers.0, self.window, self.mutation_window) {
+    pub(crate) fn allowance(&self, meter_key: MeterKey, per_second: f64, now_ms: u64) -> Allowance {
+        let burst_ms = match (meter_key.0, self.window, self.mutation_window) {
             (Kind::Guess, ..) => 60_000,
             // A throttled fetch is read again only when its wait has expired.
             (Kind::ReplicationOut, ..) => 1_000,
@@ -146,7 +146,9 @@ impl Meters {
             meters.shrink_to(*sweep_at);
         }
         let meter = Arc::clone(
-            meters.entry((sharers, per_second.to_bits())).or_insert_with(|| Arc::new(Meter(AtomicI64::new(i64::MIN)))),
+            meters
+                .entry((meter_key, per_second.to_bits()))
+                .or_insert_with(|| Arc::new(Meter(AtomicI64::new(i64::MIN)))),
         );
         Allowance { meter, per_second, burst_ns }
     }
@@ -163,7 +165,7 @@ impl Allowance {
     }
 
     /// The current throttle time in milliseconds, without recording any use.
-    pub(crate) fn owed_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn throttle_ms(&self, now_ms: u64) -> u64 {
         self.meter.0.load(Ordering::Relaxed).saturating_sub(nanos(now_ms)).max(0).unsigned_abs() / 1_000_000
     }
 
@@ -174,8 +176,8 @@ impl Allowance {
     }
 
     /// When throttling ends, in monotonic milliseconds.
-    pub(crate) fn free_ms(&self) -> u64 {
-        self.owed_ms(0)
+    pub(crate) fn throttled_until_ms(&self) -> u64 {
+        self.throttle_ms(0)
     }
 
     /// How much one request may use now. It is zero while the debt is at its limit, which is the quota window or the

@@ -8,7 +8,7 @@ use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
 use broker::{Broker, Input, ShardId};
 use engine::log::{self, LogLimits};
-use engine::shard::{Io, side_by_side};
+use engine::shard::{Io, join_bounded};
 use engine::time::Mono;
 use node_storage::checkpoints::PRIVATE;
 pub use node_storage::checkpoints::high_watermarks;
@@ -83,7 +83,7 @@ impl ClusterFiles {
                     }
                 }),
             ];
-            side_by_side(steps.len(), steps).await;
+            join_bounded(steps.len(), steps).await;
 
             let Some((opened, mut found)) = opened.transpose()? else { unreachable!("both steps have ended") };
             if let Some((end, kraft_version)) = opened.loss() {

@@ -4,14 +4,14 @@
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
 use crate::store::EngineChunk;
 use broker::{Message, ShardId};
-use transport::Stray;
+use transport::ForwardedDatagrams;
 
 #[doc(hidden)]
 #[deprecated(note = "the messages between shards are internal")]
 pub enum Mail {
     Message(Message<EngineChunk>),
     Connection(Box<MigratedConnection>),
-    Datagrams(Box<Stray>),
+    Datagrams(Box<ForwardedDatagrams>),
 }
 
 impl Mailboxes {

@@ -26,7 +26,7 @@ use protocol::Uuid;
 use security::tls::config::Connector;
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, SyncSender};
-use transport::Stray;
+use transport::ForwardedDatagrams;
 
 impl Level {
     /// The operator need not act. As a constant, it still works in patterns.
@@ -223,7 +223,7 @@ impl Lifecycle {
 impl Mailboxes {
     #[doc(hidden)]
     #[deprecated(note = "use `forward_datagrams`")]
-    pub fn send_stray(&mut self, to: ShardId, stray: Stray) {
+    pub fn send_stray(&mut self, to: ShardId, stray: ForwardedDatagrams) {
         self.forward_datagrams(to, stray);
     }
 

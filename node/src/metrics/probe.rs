@@ -16,7 +16,7 @@ use std::net::TcpListener;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use transport::Tally;
+use transport::TransportCounters;
 
 /// A shard that does not respond within this time is reported as stuck.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ pub struct ShardReading {
     pub image: Arc<MetadataImage>,
     pub counters: Counters,
     pub quorum: Option<QuorumReading>,
-    pub net: Tally,
+    pub net: TransportCounters,
     pub disk: DiskWork,
     pub folders: Vec<StoreDir>,
     pub connections: usize,

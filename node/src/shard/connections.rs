@@ -9,7 +9,7 @@ use broker::{Broker, Client, Input, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
-use transport::{CloseReason, Event, Leaving, Stray, Transport};
+use transport::{CloseReason, Event, ForwardedDatagrams, Migration, Transport};
 
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::shard::peers";
@@ -96,7 +96,7 @@ impl Shard {
 
     /// Takes datagrams that another shard has forwarded. Until this shard listens they are dropped, and the client
     /// retransmits them.
-    pub(super) fn receive_datagrams(&mut self, datagrams: Stray, now: Mono) {
+    pub(super) fn receive_datagrams(&mut self, datagrams: ForwardedDatagrams, now: Mono) {
         if let Some(transport) = self.transports.get(datagrams.namespace) {
             transport.take_stray(datagrams, now);
         }
@@ -106,7 +106,7 @@ impl Shard {
     pub(super) fn send_connections(&mut self) {
         loop {
             let leaving = self.transports.iter_mut().find_map(Transport::poll_leaving);
-            let Some(Leaving { to, conn, socket, moving }) = leaving else { break };
+            let Some(Migration { to, conn, socket, moving }) = leaving else { break };
             conn.into_iter().for_each(|conn| self.unidentified.forget(conn));
             let state = conn.and_then(|conn| self.broker.detach_connection(broker::ConnId(conn.0)));
 

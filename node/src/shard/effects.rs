@@ -18,7 +18,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use transport::Control;
-use transport::replies::Answer;
+use transport::replies::RequestOutcome;
 
 impl Shard {
     /// Carries out the broker's effects and drives the logs, until neither has anything left to do.
@@ -81,10 +81,10 @@ impl Shard {
         match effect {
             Effect::Reply { conn, seq, parts } => {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
-                self.respond(conn, seq, Answer::Send(parts));
+                self.respond(conn, seq, RequestOutcome::Send(parts));
             }
-            Effect::NoReply { conn, seq } => self.respond(conn, seq, Answer::Silence),
-            Effect::Close { conn, seq, reason } => self.respond(conn, seq, Answer::Close(reason)),
+            Effect::NoReply { conn, seq } => self.respond(conn, seq, RequestOutcome::Silence),
+            Effect::Close { conn, seq, reason } => self.respond(conn, seq, RequestOutcome::Close(reason)),
             Effect::Control { conn, control } => self.control_connection(conn, control),
             Effect::Move { conn, to } => self.move_connection(conn, to),
             Effect::Send { to, msg } => self.mailboxes.send_bundled(to, msg),
@@ -112,9 +112,9 @@ impl Shard {
     }
 
     /// Completes request `seq` of a connection, on a broker or a controller listener.
-    fn respond(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
+    fn respond(&mut self, conn: broker::ConnId, seq: u64, outcome: RequestOutcome) {
         let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
-        transport.answer(conn, seq, answer);
+        transport.answer(conn, seq, outcome);
     }
 
     /// Mutes, limits or closes a connection, on a broker or a controller listener.

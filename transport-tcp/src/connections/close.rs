@@ -31,14 +31,14 @@ impl TcpTransport {
     }
 
     /// Enforces the handshake and partial-frame timeouts.
-    pub(super) fn check_pace(&mut self, id: ConnId, now: Mono) {
+    pub(super) fn check_frame_timeout(&mut self, id: ConnId, now: Mono) {
         let Some(slot) = self.slot_of(id) else { return };
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
         if conn.handshake_deadline().is_some() {
             return self.abort(slot, CloseReason::Tls(format!("its TLS handshake timed out after {HANDSHAKE_MS} ms")));
         }
 
-        match conn.wire.check_pace(conn.recv_pending, now) {
+        match conn.wire.check_frame_timeout(conn.recv_pending, now) {
             Ok(None) => conn.has_frame_timer = false,
             Ok(Some(at)) => self.frame_timers.push(Reverse((at, id))),
             Err(reason) => self.abort(slot, reason),

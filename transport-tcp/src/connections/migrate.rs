@@ -6,7 +6,7 @@ use crate::conn::Phase;
 use crate::moving::Detached;
 use engine::io::{ConnId as Socket, Op};
 use engine::time::Mono;
-use transport::{ConnId, Leaving, Moving};
+use transport::{ConnId, Migration, MigrationState};
 
 impl TcpTransport {
     /// Enables balancing and migration among the shards that call this with the same
@@ -30,12 +30,12 @@ impl TcpTransport {
     }
 
     /// The next connection that migrates to another shard. This transport has forgotten it.
-    pub fn poll_leaving(&mut self) -> Option<Leaving> {
+    pub fn poll_leaving(&mut self) -> Option<Migration> {
         self.leaving.pop_front()
     }
 
     /// Takes over a connection that migrated from another shard. `None` if it is closed instead, because of a shutdown.
-    pub fn adopt(&mut self, socket: Socket, moving: Moving, now: Mono) -> Option<ConnId> {
+    pub fn adopt(&mut self, socket: Socket, moving: MigrationState, now: Mono) -> Option<ConnId> {
         if self.is_stopping {
             self.admission.leave_at(moving.peer.ip(), Some(moving.local), self.own_shard);
             self.refuse(socket);
@@ -45,7 +45,7 @@ impl TcpTransport {
     }
 
     /// Releases the connection count of a migrating connection whose socket was lost.
-    pub fn lose(&mut self, moving: &Moving) {
+    pub fn lose(&mut self, moving: &MigrationState) {
         self.admission.leave_at(moving.peer.ip(), Some(moving.local), self.own_shard);
     }
 
@@ -55,7 +55,7 @@ impl TcpTransport {
         if conn.wire.inbound.is_placed() {
             // The frame's buffer belongs to this shard, so finish receiving it first.
             if !conn.recv_pending {
-                self.read(slot);
+                self.start_receive(slot);
             }
             return;
         }
@@ -72,12 +72,12 @@ impl TcpTransport {
         let (true, Some(own_shard)) = (conn.is_drained(), self.own_shard) else { return };
         let Some(conn) = self.conns[slot].take() else { return };
         self.admission.record_migration(own_shard, to);
-        self.tally.moved_away += 1;
+        self.counters.moved_away += 1;
         self.budget.account(conn.wire.cost_bytes(), 0);
         self.budget.release_overdraft(conn.id);
         self.free_slots.push(slot);
         self.prune_timers();
         let (id, socket) = (conn.id, conn.socket);
-        self.leaving.push_back(Leaving { to, conn: Some(id), socket, moving: Detached::of(conn).into_moving() });
+        self.leaving.push_back(Migration { to, conn: Some(id), socket, moving: Detached::of(conn).into_moving() });
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{OpKind, TcpTransport, token};
 use crate::conn::{Phase, Tls};
-use crate::limits::{HEADS_MAX, TLS_RECEIVE_BYTES};
+use crate::limits::{HEAD_RECEIVES_MAX, TLS_RECEIVE_BYTES};
 use engine::io::{Op, RecvInto};
 use engine::mem::Buf;
 use engine::time::Mono;
@@ -17,10 +17,10 @@ impl TcpTransport {
         let Some(conn) = self.conns[slot].as_mut() else { unreachable!("a connection outlives its ops") };
         conn.recv_pending = false;
         let is_cancelled = std::mem::take(&mut conn.is_cancelled);
-        self.head_receives -= usize::from(std::mem::take(&mut conn.awaits_head));
+        self.head_receives -= usize::from(std::mem::take(&mut conn.is_receiving_head));
         let bytes = u64::from(*result.as_ref().unwrap_or(&0));
-        self.tally.receives += u64::from(bytes > 0);
-        self.tally.received_bytes += bytes;
+        self.counters.receives += u64::from(bytes > 0);
+        self.counters.received_bytes += bytes;
         self.mark_dirty(slot);
 
         let outcome = match (result, into) {
@@ -74,8 +74,8 @@ impl TcpTransport {
         conn.last_active_at = now;
         let decode =
             |inbound: &mut Inbound, frames: &mut Vec<ReceivedFrame>| decode(conn.tls.as_deref_mut(), inbound, frames);
-        let (frames, tally) = (&mut self.frames, &mut self.tally);
-        let (count, outcome) = conn.wire.receive(decode, frames, is_sparse, &self.limits, tally, now);
+        let (frames, counters) = (&mut self.frames, &mut self.counters);
+        let (count, outcome) = conn.wire.receive(decode, frames, is_sparse, &self.limits, counters, now);
 
         // These bytes may have completed the TLS handshake. `Opened` must precede the first frame.
         if let Some(tls) =
@@ -101,7 +101,7 @@ impl TcpTransport {
 
         // Requests that cannot be dispatched yet must not pin the receive buffer.
         if let Some(conn) = self.conns[slot].as_mut() {
-            self.tally.kept_bytes += conn.wire.detach_queued(count) as u64;
+            self.counters.kept_bytes += conn.wire.detach_queued(count) as u64;
         }
         outcome
     }
@@ -122,13 +122,13 @@ impl TcpTransport {
     }
 
     /// Starts the next receive, unless backpressure applies.
-    pub(super) fn read(&mut self, slot: usize) {
+    pub(super) fn start_receive(&mut self, slot: usize) {
         let Some(conn) =
             self.conns[slot].as_mut().filter(|conn| conn.tls.as_ref().is_none_or(|tls| tls.unread.is_empty()))
         else {
             return;
         };
-        let confined = self.budget.is_exhausted();
+        let is_memory_short = self.budget.is_exhausted();
 
         // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
         if !conn.wire.is_within(&self.limits) {
@@ -145,18 +145,19 @@ impl TcpTransport {
 
         let before = conn.wire.inbound.held_bytes();
         let moved_bytes = conn.wire.inbound.moved_bytes();
-        conn.awaits_head = conn.tls.is_none() && conn.wire.inbound.expects_large() && self.head_receives < HEADS_MAX;
-        self.head_receives += usize::from(conn.awaits_head);
+        conn.is_receiving_head =
+            conn.tls.is_none() && conn.wire.inbound.expects_large() && self.head_receives < HEAD_RECEIVES_MAX;
+        self.head_receives += usize::from(conn.is_receiving_head);
         let into = match conn.tls {
-            Some(_) if !confined && conn.wire.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
+            Some(_) if !is_memory_short && conn.wire.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
                 RecvInto::Buf(Buf::with_capacity(TLS_RECEIVE_BYTES))
             }
             Some(_) => RecvInto::Any,
-            None if conn.awaits_head => conn.wire.inbound.target_head(),
-            None => conn.wire.inbound.target(confined),
+            None if conn.is_receiving_head => conn.wire.inbound.target_head(),
+            None => conn.wire.inbound.target(is_memory_short),
         };
 
-        self.tally.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
+        self.counters.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
         conn.wire.pace.on_receive_started(if let RecvInto::Fill(buf) = &into { buf.spare_len() } else { 0 }, self.now);
         self.budget.account(before, conn.wire.inbound.held_bytes());
         conn.recv_pending = true;

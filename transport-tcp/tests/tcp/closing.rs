@@ -146,7 +146,7 @@ fn short_connections_leave_no_timers() {
         let a = world.connect();
         world.send(a, &[0, 0]);
         world.hang_up(a);
-        assert!(world.transport.time_count() <= 2200, "{} times", world.transport.time_count());
+        assert!(world.transport.timer_count() <= 2200, "{} times", world.transport.timer_count());
     }
     world.advance_ms(600_000);
     assert!(world.peer(stays).was_closed, "the one that stayed still has its time");

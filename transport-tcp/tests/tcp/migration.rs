@@ -6,7 +6,7 @@
 use crate::world::{World, framed};
 use std::sync::Arc;
 use transport::{Admission, Limits, Transport};
-use transport_tcp::{Leaving, TcpTransport};
+use transport_tcp::{Migration, TcpTransport};
 
 /// A world around the transport of shard 0, and the transport of shard 1.
 fn shards() -> (World, TcpTransport, Arc<Admission>) {
@@ -26,7 +26,7 @@ fn start_migration(world: &mut World, socket: u32) {
 
 /// Delivers the migrating connection to shard 1, whose transport the world drives from then on.
 fn finish_migration(world: &mut World, other: TcpTransport, socket: u32) {
-    let Leaving { to, conn, socket: released, moving } = world.transport.poll_leaving().expect("it leaves");
+    let Migration { to, conn, socket: released, moving } = world.transport.poll_leaving().expect("it leaves");
     assert_eq!((to, conn, released.0), (1, Some(world.conn(socket)), socket));
     assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
     world.transport = other;
@@ -102,7 +102,7 @@ fn a_stopping_transport_neither_migrates_nor_adopts() {
     let [a, b] = [(); 2].map(|()| world.queue_connect());
     world.run();
     // The second was assigned to the other shard.
-    let Leaving { to, conn, socket, moving } = world.transport.poll_leaving().expect("dealt out");
+    let Migration { to, conn, socket, moving } = world.transport.poll_leaving().expect("dealt out");
     assert_eq!((to, conn, socket.0), (1, None, b));
     other.stop();
     assert!(other.adopt(socket, moving, world.now).is_none());

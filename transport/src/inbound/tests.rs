@@ -29,13 +29,13 @@ fn feed_placing(bytes: &[u8], chunk_bytes: usize, at: impl Fn(usize) -> Option<u
 fn feed_with(
     bytes: &[u8],
     chunk_bytes: usize,
-    confined: bool,
+    is_memory_short: bool,
     at: impl Fn(usize) -> Option<usize>,
 ) -> (Vec<ReceivedFrame>, usize) {
     let (mut inbound, mut frames, mut held) = (Inbound::new(MAX), Vec::new(), 0);
     let mut rest = bytes;
     while !rest.is_empty() {
-        let mut buf = match inbound.target(confined) {
+        let mut buf = match inbound.target(is_memory_short) {
             RecvInto::Any => Buf::with_capacity(chunk_bytes),
             RecvInto::Fill(buf) | RecvInto::Buf(buf) => buf,
         };
@@ -64,11 +64,11 @@ fn frames_are_decoded_at_any_chunk_size() {
         let (frames, _) = feed(&bytes, chunk_bytes);
         assert_eq!(frames.iter().map(|frame| frame.len()).collect::<Vec<_>>(), lens, "pieces of {chunk_bytes}");
         assert!(frames.iter().zip(lens).all(|(got, len)| **got == frame(len)[4..]), "pieces of {chunk_bytes}");
-        let (confined, _) = feed_with(&bytes, chunk_bytes, true, |_| None);
+        let (frames_when_short, _) = feed_with(&bytes, chunk_bytes, true, |_| None);
         assert_eq!(
-            confined.iter().map(ReceivedFrame::len).collect::<Vec<_>>(),
+            frames_when_short.iter().map(ReceivedFrame::len).collect::<Vec<_>>(),
             lens,
-            "confined pieces of {chunk_bytes}"
+            "pieces of {chunk_bytes} while memory is short"
         );
     }
 }

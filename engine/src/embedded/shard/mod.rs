@@ -183,8 +183,8 @@ fn run(setup: ShardSetup, started: Reply<ShardHandle>) -> Result<()> {
     let failed = |error| Error::io(&dir.path, error);
     let driver: Box<dyn Driver> = match disk {
         Disk::Uring { ring, running } => {
-            let mut driver =
-                UringDriver::over(*ring).map_err(|refused| Error::UringUnavailable { reason: refused.to_string() })?;
+            let mut driver = UringDriver::from_ring(*ring)
+                .map_err(|refused| Error::UringUnavailable { reason: refused.to_string() })?;
             driver.hold(&[running]).map_err(failed)?;
             Box::new(driver)
         }

@@ -12,7 +12,7 @@ use crate::embedded::reply::Reply;
 use crate::embedded::{Error, Finding, FindingKind, Result};
 use crate::io::OpCompletion;
 use crate::log::{Append, AppendError, LogEvent, LogId, LogSet, RecoveredLog, ShutdownError};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
 use std::cell::RefCell;
 use std::ops::Range;
@@ -31,7 +31,7 @@ pub(super) struct Partitions {
     burst: Burst,
     checksum: Arc<ChecksumSlot>,
     control: ControlHandle,
-    recoveries: Class,
+    recoveries: Semaphore,
     recoveries_running: usize,
     recovered: Rc<RefCell<Vec<Recovery>>>,
 }
@@ -45,7 +45,7 @@ struct Recovery {
 
 impl Partitions {
     pub(super) fn new(io: Io, logs: LogSet, checksum: Arc<ChecksumSlot>, control: ControlHandle) -> Partitions {
-        let recoveries = Class::new(&io, RECOVERIES_AT_ONCE);
+        let recoveries = Semaphore::new(&io, RECOVERIES_AT_ONCE);
         Partitions {
             retention_at: io.now(),
             io,

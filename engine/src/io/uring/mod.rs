@@ -77,21 +77,21 @@ pub struct UringDriver {
 impl UringDriver {
     /// Creates a driver for the calling thread.
     pub fn new() -> Result<UringDriver, UringRefused> {
-        UringDriver::as_on(Kernel::Today)
+        UringDriver::for_kernel(Kernel::Today)
     }
 
     /// As [`UringDriver::new`], without the features that are newer than `kernel`.
-    pub fn as_on(kernel: Kernel) -> Result<UringDriver, UringRefused> {
-        let ring = Ring::reserve_as_on(kernel, 1)?.pop().ok_or(UringRefused::Absent)?;
-        UringDriver::make(ring, kernel)
+    pub fn for_kernel(kernel: Kernel) -> Result<UringDriver, UringRefused> {
+        let ring = Ring::reserve_for_kernel(kernel, 1)?.pop().ok_or(UringRefused::Absent)?;
+        UringDriver::build(ring, kernel)
     }
 
     /// Creates a driver for the calling thread over a reserved ring.
-    pub fn over(ring: Ring) -> Result<UringDriver, UringRefused> {
-        UringDriver::make(ring, Kernel::Today)
+    pub fn from_ring(ring: Ring) -> Result<UringDriver, UringRefused> {
+        UringDriver::build(ring, Kernel::Today)
     }
 
-    fn make(ring: Ring, kernel: Kernel) -> Result<UringDriver, UringRefused> {
+    fn build(ring: Ring, kernel: Kernel) -> Result<UringDriver, UringRefused> {
         let setup::EnabledRing { ring, probe, mut notes } = setup::enable(ring)?;
         let probe = Ops::new(probe, kernel);
 
@@ -203,8 +203,8 @@ impl UringDriver {
     }
 
     fn sends_zero_copy(&mut self, conn: ConnId, fd: RawFd) -> bool {
-        let reaches = || self.zero_copy.applies_to(socket::local(fd), socket::peer(fd));
-        *self.sockets.zero_copy(conn).get_or_insert_with(reaches)
+        let is_eligible = || self.zero_copy.applies_to(socket::local(fd), socket::peer(fd));
+        *self.sockets.zero_copy(conn).get_or_insert_with(is_eligible)
     }
 
     fn start_disk(&mut self, token: Token, op: Op) {
@@ -260,8 +260,8 @@ impl UringDriver {
     fn handle_completion(&mut self, slot: u32, result: i32, flags: u32) {
         // A zero-copy send is finished only when its notification has released the buffers.
         if cqueue::notif(flags) {
-            if let Some(over) = self.zero_copy.on_notification(slot, result) {
-                self.finish(slot, over);
+            if let Some(result) = self.zero_copy.on_notification(slot, result) {
+                self.finish(slot, result);
             }
             return;
         }
@@ -274,8 +274,8 @@ impl UringDriver {
         let Some(ring_op) = self.ring_ops.get_mut(slot) else { unreachable!("a slot is kept until its completion") };
         match ring_op.step(result, picked) {
             Step::Finished(result) => {
-                if let Some(over) = self.zero_copy.on_result(slot, result) {
-                    self.finish(slot, over);
+                if let Some(result) = self.zero_copy.on_result(slot, result) {
+                    self.finish(slot, result);
                 }
             }
             Step::LostDirect => {

@@ -50,10 +50,10 @@ impl std::fmt::Debug for Ring {
 impl Ring {
     /// Creates `count` rings, smaller than usual if the locked-memory limit requires it.
     pub fn reserve(count: usize) -> Result<Vec<Ring>, UringRefused> {
-        Ring::reserve_as_on(Kernel::Today, count)
+        Ring::reserve_for_kernel(Kernel::Today, count)
     }
 
-    pub(super) fn reserve_as_on(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
+    pub(super) fn reserve_for_kernel(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
         rings::exclusively(|| reserve(kernel, count))
     }
 

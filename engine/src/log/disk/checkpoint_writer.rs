@@ -1,7 +1,7 @@
 //! Writes a shard's checkpoint files, one at a time and in order.
 
 use super::file_ops;
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use std::rc::Rc;
 #[derive(Clone)]
 pub(crate) struct CheckpointJob {
     /// Serializes the shard's checkpoints, so that they reach the disk in the order in which they were taken.
-    pub(crate) lock: Class,
+    pub(crate) lock: Semaphore,
     /// The log directory.
     pub(crate) data: PathBuf,
     pub(crate) path: PathBuf,
@@ -36,7 +36,7 @@ impl CheckpointJob {
 pub(crate) struct SharedCheckpoint(Rc<Shared>);
 
 struct Shared {
-    turn: Class,
+    turn: Semaphore,
     /// `None` once the checkpoint is being written.
     job: RefCell<Option<CheckpointJob>>,
     is_durable: Cell<bool>,
@@ -46,7 +46,7 @@ struct Shared {
 
 impl SharedCheckpoint {
     pub(crate) fn new(io: &Io, job: CheckpointJob) -> SharedCheckpoint {
-        let turn = Class::new(io, 1);
+        let turn = Semaphore::new(io, 1);
         SharedCheckpoint(Rc::new(Shared {
             turn,
             job: RefCell::new(Some(job)),

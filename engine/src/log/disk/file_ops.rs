@@ -7,7 +7,7 @@ use crate::io::{DirEntry, Op, OpenMode};
 use crate::log::limits::{BLOCK_BYTES, DESCRIPTOR_TIMEOUT_MS, OPEN_RETRY_MS, ZERO_BYTES};
 use crate::log::shortage::Shortage;
 use crate::mem::{Buf, Slice};
-use crate::shard::{Io, OpFuture, side_by_side};
+use crate::shard::{Io, OpFuture, join_bounded};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -68,7 +68,7 @@ pub(crate) async fn for_each_file<I, T, E>(
     cause: impl Fn(&E) -> Option<&io::Error>,
 ) -> Vec<Result<T, E>> {
     let lacks_descriptor = |error: &E| cause(error).and_then(Shortage::of) == Some(Shortage::Files);
-    let mut results = side_by_side(concurrency, items.iter().map(|item| step(item))).await;
+    let mut results = join_bounded(concurrency, items.iter().map(|item| step(item))).await;
 
     let mut pauses_left = DESCRIPTOR_TIMEOUT_MS / OPEN_RETRY_MS;
     for (item, result) in items.iter().zip(&mut results) {

@@ -8,7 +8,7 @@ use crate::log::event::LogEvent;
 use crate::log::read::segment_caches::SegmentCaches;
 use crate::log::read::suspects::SuspectSegments;
 use crate::log::state::{Log, RunQueue};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use crate::time::{Mono, Wall};
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -51,7 +51,7 @@ pub(crate) type OutcomeSink = Rc<dyn Fn(LogId, JobOutcome)>;
 /// The resources that all background work of a shard shares.
 pub(crate) struct Runtime {
     /// Bounds the background operations in flight.
-    class: Class,
+    semaphore: Semaphore,
     is_closing: Rc<Cell<bool>>,
     /// In the order of the set's log directories.
     log_dirs: Vec<LogDirQueues>,
@@ -63,22 +63,22 @@ pub(crate) struct Runtime {
 pub(crate) struct LogDirQueues {
     pub(crate) path: PathBuf,
     pub(crate) scheduler: DiskScheduler,
-    pub(crate) file_checks: Class,
+    pub(crate) file_checks: Semaphore,
 }
 
 impl Runtime {
     pub(crate) fn new(
-        class: Class,
+        semaphore: Semaphore,
         is_closing: Rc<Cell<bool>>,
         log_dirs: Vec<LogDirQueues>,
         sink: OutcomeSink,
     ) -> Runtime {
-        Runtime { class, is_closing, log_dirs, sink, last_serial: Cell::new(0) }
+        Runtime { semaphore, is_closing, log_dirs, sink, last_serial: Cell::new(0) }
     }
 
     /// The semaphore that a background task holds while it does I/O.
-    pub(crate) fn class(&self) -> Class {
-        self.class.clone()
+    pub(crate) fn semaphore(&self) -> Semaphore {
+        self.semaphore.clone()
     }
 
     /// A number for the name of a temporary file, unique on this shard until a restart.
@@ -125,6 +125,6 @@ impl Context<'_> {
     /// A throttle for a compaction or repair of `log`. Setting `stop` cancels the work.
     pub(super) fn throttle(&self, log: &Log, bytes_per_s: Rc<Cell<u64>>, stop: Rc<Cell<bool>>) -> Throttle {
         let scheduler = self.runtime.queues_of(log).scheduler.clone();
-        Throttle::new(self.io, self.runtime.class(), scheduler, bytes_per_s, self.runtime.closing_flag(), stop)
+        Throttle::new(self.io, self.runtime.semaphore(), scheduler, bytes_per_s, self.runtime.closing_flag(), stop)
     }
 }

@@ -13,7 +13,7 @@ use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::scheduler::DiskScheduler;
 use crate::log::format::scan::{Parsed, parse_batch, read_at};
 use crate::log::limits::{BLOCK_BYTES, READ_BYTES, SEGMENT_BYTES_MAX};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use records::batch::layout::HEADER_LEN;
 use records::batch::message_set::{Upgrade, front_of_stored};
 use records::batch::{Limits, for_consumers};
@@ -145,7 +145,7 @@ pub(crate) async fn replace(
     // The shard serves no clients yet, so the conversion is not throttled.
     let (pace, never_set) = (Rc::new(Cell::new(u64::MAX)), Rc::new(Cell::new(false)));
     let throttle =
-        Throttle::new(io, Class::new(io, 1), DiskScheduler::default(), pace, Rc::clone(&never_set), never_set);
+        Throttle::new(io, Semaphore::new(io, 1), DiskScheduler::default(), pace, Rc::clone(&never_set), never_set);
     let out = Output::create(io, cleaned.clone(), base, interval_bytes).await.map_err(into_io)?;
     let mut out = Some((out, throttle));
     let unconverted = convert(io, &file, base, may_be_torn, for_kafka, &mut out).await;

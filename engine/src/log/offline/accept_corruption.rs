@@ -20,7 +20,7 @@ use crate::log::maintenance::repair::lost_markers::KnownTransactions;
 use crate::log::maintenance::repair::rebuild::{Rebuilt, SegmentRepair, Target};
 use crate::log::maintenance::repair::salvage::Salvage;
 use crate::log::maintenance::repair::survey::Expected;
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use std::cell::Cell;
 use std::io;
 use std::ops::Range;
@@ -164,5 +164,5 @@ async fn install(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
 
 fn unthrottled(io: &Io) -> Throttle {
     let bytes_per_s = Rc::new(Cell::new(u64::MAX));
-    Throttle::new(io, Class::new(io, 4), DiskScheduler::default(), bytes_per_s, Rc::default(), Rc::default())
+    Throttle::new(io, Semaphore::new(io, 4), DiskScheduler::default(), bytes_per_s, Rc::default(), Rc::default())
 }

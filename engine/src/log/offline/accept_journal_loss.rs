@@ -19,7 +19,7 @@ use crate::log::kafka::topic_file;
 use crate::log::limits::{BLOCK_BYTES, LOST_JOURNAL_OFFSETS, READ_BYTES, REPLAY_WINDOW_BYTES};
 use crate::log::recovery::journal::{is_lost, load, remove, replay};
 use crate::mem::Buf;
-use crate::shard::{Io, side_by_side};
+use crate::shard::{Io, join_bounded};
 use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
@@ -71,7 +71,7 @@ pub async fn accept_journal_loss(
         };
         skipped.await.map_err(|error| in_dir(dir, &error))
     });
-    let skipped = side_by_side(LOG_CONCURRENCY, skips).await.into_iter().collect::<io::Result<_>>()?;
+    let skipped = join_bounded(LOG_CONCURRENCY, skips).await.into_iter().collect::<io::Result<_>>()?;
 
     for path in lost {
         file_ops::unlink(io, &path).await?;
@@ -93,7 +93,7 @@ pub async fn preview_journal_loss(
         let plan = Plan::of(io, dir, *uid, *partition, &checkpoints.of(*uid, *partition)).await;
         plan.map(|plan| plan.skipped()).map_err(|error| in_dir(dir, &error))
     });
-    side_by_side(LOG_CONCURRENCY, skips).await.into_iter().collect()
+    join_bounded(LOG_CONCURRENCY, skips).await.into_iter().collect()
 }
 
 async fn check_lost(io: &Io, journal: &Path) -> io::Result<()> {

@@ -13,7 +13,7 @@ use crate::log::event::ReadError;
 use crate::log::format::scan::{Parsed, parse_batch};
 use crate::log::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_BYTES, READ_HISTORY_BYTES};
 use crate::mem::Buf;
-use crate::shard::{Class, Permit};
+use crate::shard::{Permit, Semaphore};
 use records::batch::layout::HEADER_LEN;
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -162,7 +162,7 @@ impl DiskReader {
     /// Registers a read as in flight. `None` if another task is already reading there, which happens when an earlier
     /// read cached nothing.
     async fn begin_load(&self, load: Load, usage: Use) -> Option<Loading<'_>> {
-        let gate = Class::new(&self.io, 1);
+        let gate = Semaphore::new(&self.io, 1);
         let permit = gate.acquire().await;
         let mut cache = self.cache.borrow_mut();
         cache.loading(load.batch).is_none().then(|| {

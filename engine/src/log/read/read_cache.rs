@@ -3,7 +3,7 @@
 
 use crate::log::config::LogId;
 use crate::mem::Slice;
-use crate::shard::Class;
+use crate::shard::Semaphore;
 use crate::time::Mono;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ pub(crate) struct ReadCache {
     /// The memory of the extents, indexed by [`Use`].
     bytes: [usize; 2],
     /// The reads in flight: a semaphore whose only permit the read holds, and the bytes that it reads ahead.
-    loading: BTreeMap<Location, (Class, usize)>,
+    loading: BTreeMap<Location, (Semaphore, usize)>,
     loading_ahead_bytes: usize,
     serial: u64,
 }
@@ -115,11 +115,11 @@ impl ReadCache {
     }
 
     /// The semaphore to wait on, if `batch` is being read.
-    pub(crate) fn loading(&self, batch: Location) -> Option<Class> {
+    pub(crate) fn loading(&self, batch: Location) -> Option<Semaphore> {
         self.loading.get(&batch).map(|(gate, _)| gate.clone())
     }
 
-    pub(crate) fn begin_load(&mut self, batch: Location, gate: Class, ahead_bytes: usize) {
+    pub(crate) fn begin_load(&mut self, batch: Location, gate: Semaphore, ahead_bytes: usize) {
         self.loading_ahead_bytes += ahead_bytes;
         assert!(self.loading.insert(batch, (gate, ahead_bytes)).is_none(), "{batch:?} is being read already");
     }

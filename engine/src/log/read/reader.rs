@@ -21,7 +21,7 @@ use crate::log::format::index::{ScanStart, SegmentIndex};
 use crate::log::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, MISSING_MS_MAX, OPEN_RETRY_MS, READ_AHEAD_FETCHES, READ_BYTES};
 use crate::log::shortage::Shortage;
 use crate::mem::{Gauge, Slice};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -107,9 +107,9 @@ impl PlannedSegment {
 pub(crate) struct DiskReader {
     pub(crate) io: Io,
     /// Limits the reads in flight.
-    pub(crate) read_permits: Class,
+    pub(crate) read_permits: Semaphore,
     /// Limits the files that reads hold open outside the `files` cache. It is acquired before `read_permits`.
-    pub(crate) file_permits: Class,
+    pub(crate) file_permits: Semaphore,
     pub(crate) descriptors: Arc<Descriptors>,
     /// The time until which the read retries when the process is out of file descriptors.
     pub(crate) descriptor_deadline: Mono,

@@ -13,7 +13,7 @@ use crate::log::format::checkpoint::CheckpointFile;
 use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Integrity, Log, LogStatus};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ pub(super) struct DirCheckpoint {
     /// Shared with the task that writes it.
     periodic: Rc<PeriodicWrite>,
     /// Admits one writer of the file at a time, in the order of their arrival.
-    lock: Class,
+    lock: Semaphore,
     /// The newest checkpoint, if segment removals wait for it. Later removals join it until it is being written.
     for_removals: Cell<Option<SharedCheckpoint>>,
 }
@@ -39,7 +39,12 @@ struct PeriodicWrite {
 
 impl DirCheckpoint {
     pub(super) fn new(io: &Io) -> DirCheckpoint {
-        DirCheckpoint { due_at: None, periodic: Rc::default(), lock: Class::new(io, 1), for_removals: Cell::default() }
+        DirCheckpoint {
+            due_at: None,
+            periodic: Rc::default(),
+            lock: Semaphore::new(io, 1),
+            for_removals: Cell::default(),
+        }
     }
 
     /// Schedules a checkpoint for the time `at`, unless one is scheduled already.

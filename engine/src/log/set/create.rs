@@ -25,7 +25,7 @@ use crate::log::shortage::Shortage;
 use crate::log::state::Log;
 use crate::log::write::new_segment::{NewSegment, SpareFile, create_spare, open_recycled};
 use crate::log::write::writer::{CreationState, WriterFile};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ const SPARE_RATE_MIN: u64 = 64 << 10;
 /// Bounds the new logs that a shard creates at a time. A new topic can bring thousands.
 pub(super) struct Creations {
     /// Held while a partition directory is being created.
-    dir_permits: Class,
+    dir_permits: Semaphore,
     /// New logs whose first batches are in the journal, and whose files wait to be flushed. Nothing else waits for
     /// these.
     background: VecDeque<LogId>,
@@ -51,7 +51,7 @@ impl Creations {
     pub(super) fn new(io: &Io, shards: usize) -> Creations {
         let running_max = (CREATE_CONCURRENCY / shards).max(CREATE_CONCURRENCY_MIN);
         Creations {
-            dir_permits: Class::new(io, running_max),
+            dir_permits: Semaphore::new(io, running_max),
             background: VecDeque::new(),
             urgent: VecDeque::new(),
             running: 0,

@@ -8,7 +8,7 @@ use super::preallocate::DirSpace;
 use super::write_back::ShardWriteBacks;
 use crate::log::device::DeviceHandle;
 use crate::log::maintenance::LogDirQueues;
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ pub(super) struct DirState {
     pub(super) checkpoint: DirCheckpoint,
     pub(super) markers: Vec<Marker>,
     /// Checks and trims of segment files use one descriptor at a time, and do not wait for another disk.
-    pub(super) file_checks: Class,
+    pub(super) file_checks: Semaphore,
     /// The state that all shards share for this directory.
     pub(super) device: Rc<DeviceHandle>,
     pub(super) journal: ShardJournal,
@@ -79,7 +79,7 @@ impl DirState {
             incarnation,
             checkpoint: DirCheckpoint::new(io),
             markers: Vec::new(),
-            file_checks: Class::new(io, 1),
+            file_checks: Semaphore::new(io, 1),
             device: Rc::new(device),
             journal: ShardJournal::default(),
             write_backs: ShardWriteBacks::default(),

@@ -56,7 +56,7 @@ use crate::log::recovery::RecoveredLog;
 use crate::log::state::{Log, Logs, RunQueue};
 use crate::log::write::policy::CommitPolicy;
 use crate::log::write::stats::CommitStats;
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use crate::time::{Mono, Wall};
 use dirs::{DirState, Dirs};
 use std::cell::Cell;
@@ -127,7 +127,7 @@ impl LogSet {
 
         let (now, is_closing, tasks) = (io.now(), Rc::new(Cell::new(false)), tasks::Tasks::new(&io));
         let queues = dirs.iter().map(DirState::queues).collect();
-        let background = Class::new(&io, limits.background_ops);
+        let background = Semaphore::new(&io, limits.background_ops);
         LogSet {
             shard,
             devices: devices.clone(),

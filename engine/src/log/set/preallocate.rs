@@ -208,10 +208,10 @@ impl LogSet {
             (writer.is_trimmed, writer.is_check_outdated) = (true, true);
 
             let file = if let WriterFile::Open(file) = &writer.file { Some(Rc::clone(file)) } else { None };
-            let (io, class) = (self.io.clone(), self.dirs[log.dir.log_dir].file_checks.clone());
+            let (io, semaphore) = (self.io.clone(), self.dirs[log.dir.log_dir].file_checks.clone());
             let path = names::segment(&log.name.dir, base);
             self.tasks.spawn_for(log, async move {
-                let _permit = class.acquire().await;
+                let _permit = semaphore.acquire().await;
                 LogOutcome::Trimmed { base, result: trim(&io, file, &path, len, is_recycled).await }
             });
         }

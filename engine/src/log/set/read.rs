@@ -12,7 +12,7 @@ use crate::log::read::reader::{DiskReader, Read, ReadPlan, TimeHit};
 use crate::log::read::segment_caches::SegmentCaches;
 use crate::log::read::suspects::SuspectSegments;
 use crate::mem::{Gauge, Slice};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -23,9 +23,9 @@ pub(super) struct DiskReads {
     pub(super) segments: SegmentCaches,
     pub(super) suspects: SuspectSegments,
     /// Bounds the reads in flight, which producers' writes queue behind.
-    ops: Class,
+    ops: Semaphore,
     /// Bounds the reads that hold a descriptor.
-    descriptors: Class,
+    descriptors: Semaphore,
     cache: Rc<RefCell<ReadCache>>,
     /// The bytes that were read and are still referenced, including those in `cache`.
     held: Gauge,
@@ -37,8 +37,8 @@ impl DiskReads {
         DiskReads {
             segments: SegmentCaches::new(limits.read_files_max),
             suspects: SuspectSegments::default(),
-            ops: Class::new(io, limits.catch_up_ops),
-            descriptors: Class::new(io, limits.read_files_max.max(1)),
+            ops: Semaphore::new(io, limits.catch_up_ops),
+            descriptors: Semaphore::new(io, limits.read_files_max.max(1)),
             cache: Rc::new(RefCell::new(cache)),
             held: Gauge::default(),
         }

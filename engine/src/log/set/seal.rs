@@ -57,9 +57,9 @@ impl LogSet {
         let SegmentIndexState::Memory(index) = &segment.index else { return };
 
         let (index, path, index_path) = (Rc::clone(index), segment.path.clone(), names::index(&log.name.dir, base));
-        let (io, class) = (self.io.clone(), self.runtime.class());
+        let (io, semaphore) = (self.io.clone(), self.runtime.semaphore());
         self.tasks.spawn_for(log, async move {
-            let _permit = class.acquire().await;
+            let _permit = semaphore.acquire().await;
             LogOutcome::Sealed { base, result: seal_file(&io, writer, &path, &index, &index_path).await }
         });
     }

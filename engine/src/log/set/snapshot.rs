@@ -28,9 +28,9 @@ impl LogSet {
         }
         let Some((snapshot, obsolete)) = log.snapshots.begin_write() else { return };
 
-        let (io, class, dir) = (self.io.clone(), self.runtime.class(), log.name.dir.clone());
+        let (io, semaphore, dir) = (self.io.clone(), self.runtime.semaphore(), log.name.dir.clone());
         self.tasks.spawn_for(log, async move {
-            let _permit = class.acquire().await;
+            let _permit = semaphore.acquire().await;
             let path = names::snapshot(&dir, snapshot.offset);
             let payload = [&snapshot.offset.to_le_bytes()[..], &snapshot.bytes].concat();
             if let Err(error) = file_ops::replace(&io, &path, envelope::encode(Kind::Snapshot, &payload)).await {

@@ -10,16 +10,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 /// The window in which duplicate lines are suppressed, in milliseconds.
-const QUIET_MS: u64 = 10_000;
+const WINDOW_MS: u64 = 10_000;
 /// The most distinct lines that a shard writes in one window.
 const LINES_MAX: usize = 1_000;
 
 /// One shard's audit log: the current window, and the total number of denials.
 #[derive(Debug, Default)]
-pub(crate) struct Audit(RefCell<Lately>, Cell<u64>);
+pub(crate) struct Audit(RefCell<Window>, Cell<u64>);
 
 #[derive(Debug, Default)]
-struct Lately {
+struct Window {
     until_ms: u64,
     /// How often each line was suppressed.
     lines: BTreeMap<String, u64>,
@@ -29,7 +29,7 @@ struct Lately {
 
 /// The operation that is authorized, with its principal and resource.
 #[derive(Clone, Copy)]
-pub(super) struct Question<'a> {
+pub(super) struct Action<'a> {
     pub(super) asker: Asker<'a>,
     pub(super) key: ApiKey,
     pub(super) operation: Operation,
@@ -38,27 +38,27 @@ pub(super) struct Question<'a> {
 }
 
 impl Audit {
-    pub(super) fn notes_permissions() -> bool {
+    pub(super) fn logs_allowed() -> bool {
         tracing::enabled!(tracing::Level::DEBUG)
     }
 
-    pub(super) fn note(&self, question: Question<'_>, verdict: Verdict<'_>, now_ms: u64) {
+    pub(super) fn record(&self, action: Action<'_>, verdict: Verdict<'_>, now_ms: u64) {
         if verdict.allows() {
-            return tracing::debug!("{}", line(question, verdict));
+            return tracing::debug!("{}", line(action, verdict));
         }
         self.1.update(|count| count + 1);
         self.on_time(now_ms);
-        let (lately, line) = (&mut *self.0.borrow_mut(), line(question, verdict));
-        if lately.lines.is_empty() {
-            lately.until_ms = now_ms + QUIET_MS;
+        let (window, line) = (&mut *self.0.borrow_mut(), line(action, verdict));
+        if window.lines.is_empty() {
+            window.until_ms = now_ms + WINDOW_MS;
         }
-        let is_full = lately.lines.len() >= LINES_MAX;
-        match lately.lines.get_mut(&line) {
+        let is_full = window.lines.len() >= LINES_MAX;
+        match window.lines.get_mut(&line) {
             Some(count) => *count += 1,
-            None if is_full => lately.dropped += 1,
+            None if is_full => window.dropped += 1,
             None => {
                 tracing::info!("{line}");
-                lately.lines.insert(line, 0);
+                window.lines.insert(line, 0);
             }
         }
     }
@@ -69,13 +69,13 @@ impl Audit {
 
     /// When counts are due, in monotonic milliseconds.
     pub(crate) fn deadline(&self) -> Option<u64> {
-        Some(self.0.borrow()).filter(|lately| !lately.lines.is_empty()).map(|lately| lately.until_ms)
+        Some(self.0.borrow()).filter(|window| !window.lines.is_empty()).map(|window| window.until_ms)
     }
 
     /// Writes the counts that are due.
     pub(crate) fn on_time(&self, now_ms: u64) {
         if self.deadline().is_some_and(|ms| ms <= now_ms) {
-            let Lately { lines, dropped, .. } = self.0.take();
+            let Window { lines, dropped, .. } = self.0.take();
             lines
                 .iter()
                 .filter(|(_, count)| **count > 0)
@@ -87,7 +87,7 @@ impl Audit {
     }
 }
 
-fn line(Question { asker, key, operation, resource, name }: Question<'_>, verdict: Verdict<'_>) -> String {
+fn line(Action { asker, key, operation, resource, name }: Action<'_>, verdict: Verdict<'_>) -> String {
     let rule = match verdict {
         Verdict::Rule(acl) => format!(
             "MatchingAcl(acl=StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, operation={}, permissionType={}])",

@@ -10,20 +10,20 @@ mod rights;
 
 pub(crate) use audit::Audit;
 pub(crate) use granted::Granted;
-pub(crate) use rights::OF_NODES;
+pub(crate) use rights::INTER_BROKER;
 pub use rights::Rights;
 
 use crate::Client;
 use crate::client::loopback;
 use crate::metadata::{MetadataImage, TopicImage};
-use audit::Question;
+use audit::Action;
 use protocol::{ApiKey, ErrorCode, Uuid};
 use security::acl::{Asker, Authorizer, CLUSTER, Operation, Resource, Verdict};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The value of `authorized_operations` (KIP-430) if the client has not requested them.
-pub(crate) const NOT_ASKED: i32 = i32::MIN;
+pub(crate) const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// The authorizer for one client's request.
 #[derive(Clone, Copy)]
@@ -62,7 +62,7 @@ impl<'a> Access<'a> {
 
     /// Requires the permissions of a broker, for a request that only brokers send.
     pub(crate) fn as_node(self) -> Self {
-        Access { rights: Some(&OF_NODES), granted: None, ..self }
+        Access { rights: Some(&INTER_BROKER), granted: None, ..self }
     }
 
     #[inline]
@@ -89,7 +89,7 @@ impl<'a> Access<'a> {
             verdict => verdict,
         };
         if let Some((audit, now_ms)) = self.audit {
-            audit.note(Question { asker: self.asker(), key: self.key, operation, resource, name }, verdict, now_ms);
+            audit.record(Action { asker: self.asker(), key: self.key, operation, resource, name }, verdict, now_ms);
         }
         verdict.allows()
     }
@@ -130,7 +130,7 @@ impl<'a> Access<'a> {
                 || self.rights().topic.is_some_and(|it| self.may(it, Resource::Topic, name))
         };
         let may = match self.granted {
-            Some(granted) if !Audit::notes_permissions() => {
+            Some(granted) if !Audit::logs_allowed() => {
                 granted.allows(&self.image.clients().acls, self.client, self.key, name, decide)
             }
             _ => decide(),
@@ -215,7 +215,7 @@ impl<'a> Access<'a> {
     /// The `authorized_operations` of a resource (KIP-430): one bit for each allowed operation.
     pub(crate) fn operations(&self, is_requested: bool, resource: Resource, name: &str) -> i32 {
         let allowed = resource.operations().iter().filter(|it| self.quietly().may(**it, resource, name));
-        if is_requested { allowed.fold(0, |bits, it| bits | 1 << *it as i32) } else { NOT_ASKED }
+        if is_requested { allowed.fold(0, |bits, it| bits | 1 << *it as i32) } else { OPERATIONS_OMITTED }
     }
 
     /// The `authorized_operations` of the cluster. They are empty without DESCRIBE on it.

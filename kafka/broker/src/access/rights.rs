@@ -36,7 +36,7 @@ const fn group(operation: Operation) -> Rights {
 }
 
 /// The requirement for requests between brokers, such as a follower's Fetch, and AddPartitionsToTxn from version 4 on.
-pub(crate) const OF_NODES: Rights = cluster(&[ClusterAction]);
+pub(crate) const INTER_BROKER: Rights = cluster(&[ClusterAction]);
 
 impl Rights {
     /// The requirements of an API. An API that is not listed here requires CLUSTER_ACTION.
@@ -137,7 +137,7 @@ impl Rights {
             | Key::RemoveRaftVoter => cluster(&[Alter]),
             Key::DescribeClientQuotas | Key::ListConfigResources => cluster(&[DescribeConfigs]),
             Key::AlterClientQuotas => cluster(&[AlterConfigs]),
-            _ => OF_NODES,
+            _ => INTER_BROKER,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What a state machine that talks to other nodes borrows from its shard for the duration of one call.
 
-use super::links::{Call, Lane};
+use super::links::{Call, Channel};
 use crate::io::Now;
 use crate::limits::CONTROLLER_WAIT_MS;
 use crate::metadata::MetadataImage;
@@ -28,7 +28,7 @@ impl<P> Context<'_, P> {
         let Some(to) = self.image.controller_address() else { return false };
         // The response waits for the commits of all earlier changes, and a retry would queue behind them again.
         let wait_ms = if self.image.health().is_slow { 12 * CONTROLLER_WAIT_MS } else { CONTROLLER_WAIT_MS };
-        self.links.call(to, Lane::Changes, call, purpose, self.now.mono_ms + wait_ms);
+        self.links.call(to, Channel::BrokerToController, call, purpose, self.now.mono_ms + wait_ms);
         self.wake();
         true
     }
@@ -37,9 +37,9 @@ impl<P> Context<'_, P> {
 /// The sending side of the shard's [`Links`](super::links::Links). It lets state machines with different tags share
 /// connections.
 pub(crate) trait Outbound<P> {
-    fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64);
-    fn refuse(&mut self, purpose: P);
-    fn hang_up(&mut self, unwanted: &dyn Fn(&Address, Lane) -> bool);
+    fn call(&mut self, to: &Address, channel: Channel, call: Call, purpose: P, deadline_ms: u64);
+    fn fail_unroutable(&mut self, purpose: P);
+    fn disconnect(&mut self, unwanted: &dyn Fn(&Address, Channel) -> bool);
     fn fault(&self, to: &Address) -> Option<&str>;
     fn is_rejected(&self, to: &Address, since_ms: u64) -> bool;
     fn is_refused(&self, to: &Address) -> bool;

@@ -6,7 +6,7 @@
 
 use super::NO_CONTROLLER;
 use crate::client::Identity;
-use crate::cluster::links::{Call, CallError, Lane, Outcome};
+use crate::cluster::links::{Call, CallError, Channel, Outcome};
 use crate::cluster::member::has_unregistered_cordons;
 use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
 use crate::io::Timer;
@@ -240,7 +240,7 @@ impl<C: Chunk> Forwards<C> {
                 ForwardedFor::FirstUsers => direct(&forward.request, ADD_USERS),
             };
             let deadline_ms = timer.now_ms + u64::from(cx.settings.request_timeout_ms.unsigned_abs());
-            cx.links.call(to, Lane::Forwarding, call, ForwardCall::Forward(*id), deadline_ms);
+            cx.links.call(to, Channel::Forwarding, call, ForwardCall::Forward(*id), deadline_ms);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The client for requests to other nodes, comparable to Kafka's `NetworkClient`.
 //!
-//! There is one connection (a link) per address and [`Lane`]. It is opened on first use, and negotiates API versions
+//! There is one connection (a link) per address and [`Channel`]. It is opened on first use, and negotiates API versions
 //! and authenticates before it sends requests. Each call completes exactly once. Retrying is up to the caller.
 
 use super::context::Outbound;
@@ -30,20 +30,20 @@ const WARN_MS: u64 = 3_000;
 /// The interval at which that warning repeats, in milliseconds.
 const WARN_AGAIN_MS: u64 = 60_000;
 /// The first request of every connection.
-const HELLO: InFlight = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: 0 };
+const API_VERSIONS: InFlight = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: 0 };
 
 /// Selects one of the connections to a node. Responses arrive in request order, so each kind of request that can block,
 /// such as a long-polling fetch, has a connection of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lane {
+pub(crate) enum Channel {
     /// Raft election requests.
     Elections,
     /// Fetches of the metadata log and its snapshots.
     Metadata,
-    /// Broker heartbeats.
+    /// Broker registrations and heartbeats.
     Heartbeats,
     /// The broker's own requests to the controller, such as AlterPartition.
-    Changes,
+    BrokerToController,
     /// Client requests that are forwarded to the controller.
     Forwarding,
     /// Fetches of followers that are in the ISR, by fetcher number.
@@ -71,10 +71,10 @@ pub(crate) enum Lane {
     /// Requests for high watermarks, for the lag of share groups.
     ShareLag,
     /// Fetches from the leaders in another region.
-    Observing(Queue),
+    CrossRegion(Queue),
     /// Probes of the round-trip time to the other region's leaders.
     RegionProbes,
-    /// Requests for the other region's topic metadata.
+    /// Requests to the other region about its topics and configuration.
     Region,
     /// Requests to the other region that need its metadata quorum.
     RegionQuorum,
@@ -86,24 +86,31 @@ pub(crate) enum Lane {
     RegionLocal,
 }
 
-impl Lane {
+impl Channel {
     pub(crate) fn queue(self) -> Option<Queue> {
-        if let Lane::Observing(queue) = self { Some(queue) } else { None }
+        if let Channel::CrossRegion(queue) = self { Some(queue) } else { None }
     }
 
     fn is_to_controllers(self) -> bool {
-        matches!(self, Lane::Elections | Lane::Metadata | Lane::Heartbeats | Lane::Changes | Lane::Forwarding)
+        matches!(
+            self,
+            Channel::Elections
+                | Channel::Metadata
+                | Channel::Heartbeats
+                | Channel::BrokerToController
+                | Channel::Forwarding
+        )
     }
 
     pub(crate) fn is_between_regions(self) -> bool {
         matches!(
             self,
-            Lane::Observing(_)
-                | Lane::RegionProbes
-                | Lane::Region
-                | Lane::RegionQuorum
-                | Lane::RegionOffsets
-                | Lane::RegionReports
+            Channel::CrossRegion(_)
+                | Channel::RegionProbes
+                | Channel::Region
+                | Channel::RegionQuorum
+                | Channel::RegionOffsets
+                | Channel::RegionReports
         )
     }
 }
@@ -130,7 +137,7 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn of<Q: Api + 'static>(request: Q) -> Call {
-        Call::fitted(request, |_, _| {})
+        Call::with_version_adapter(request, |_, _| {})
     }
 
     /// Requests the leader and high watermark of the metadata log.
@@ -140,9 +147,9 @@ impl Call {
     }
 
     /// A request that `adapt` adjusts to the negotiated version before it is encoded.
-    pub(crate) fn fitted<Q: Api + 'static>(mut request: Q, fit: fn(&mut Q, i16)) -> Call {
+    pub(crate) fn with_version_adapter<Q: Api + 'static>(mut request: Q, adapt: fn(&mut Q, i16)) -> Call {
         let encode = move |w: &mut Writer, version| {
-            fit(&mut request, version);
+            adapt(&mut request, version);
             request.encode(w, version)
         };
         Call { key: Q::KEY, versions: Q::VERSIONS, encode: Box::new(encode) }
@@ -174,13 +181,13 @@ impl<C: Chunk> Outcome<C> {
 #[derive(Debug)]
 struct Link<P> {
     to: Address,
-    lane: Lane,
+    channel: Channel,
     /// The peer's supported versions, once its ApiVersions response has arrived.
     versions: Option<Vec<ApiVersion>>,
     /// The SASL exchange in progress. No other request is sent during it.
     login: Option<Login>,
     /// When to re-authenticate (KIP-368), in monotonic milliseconds.
-    renew_ms: Option<u64>,
+    reauthenticate_ms: Option<u64>,
     unsent: VecDeque<(Call, P, u64)>,
     sent: VecDeque<(InFlight, P, u64)>,
     correlation_id: i32,
@@ -227,7 +234,7 @@ pub(crate) struct Links<P, C> {
     /// [`Links::handle_local_response`].
     pub(crate) local_requests: VecDeque<(u64, C)>,
     pub(crate) effects: VecDeque<ClusterEffect>,
-    pub(crate) ended: VecDeque<(P, Outcome<C>)>,
+    pub(crate) completed: VecDeque<(P, Outcome<C>)>,
 }
 
 impl<P, C: Chunk> Links<P, C> {
@@ -243,29 +250,30 @@ impl<P, C: Chunk> Links<P, C> {
             local_calls: FxHashMap::default(),
             local_requests: VecDeque::new(),
             effects: VecDeque::new(),
-            ended: VecDeque::new(),
+            completed: VecDeque::new(),
         }
     }
 
     /// Sends a request. If there is no response by `deadline_ms`, the connection is closed and all its calls fail.
-    pub(crate) fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
-        if *to == IN_PROCESS && lane.is_to_controllers() {
+    pub(crate) fn call(&mut self, to: &Address, channel: Channel, call: Call, purpose: P, deadline_ms: u64) {
+        if *to == IN_PROCESS && channel.is_to_controllers() {
             return self.call_in_process(call, purpose);
         }
 
-        let known = self.by_id.iter().find(|(_, link)| link.lane == lane && link.to == *to).map(|(id, _)| *id);
+        let known = self.by_id.iter().find(|(_, link)| link.channel == channel && link.to == *to).map(|(id, _)| *id);
         let id = known.unwrap_or(LinkId(self.next_id));
         let link = self.by_id.entry(id).or_insert_with(|| {
             self.next_id += 1;
-            let is_controller = lane.is_to_controllers();
+            let is_controller = channel.is_to_controllers();
             self.effects.push_back(ClusterEffect::Connect(id, Destination { address: to.clone(), is_controller }));
-            self.effects.extend(HELLO.frame(&self.client_id, |_| Ok(())).map(|frame| ClusterEffect::Send(id, frame)));
+            self.effects
+                .extend(API_VERSIONS.frame(&self.client_id, |_| Ok(())).map(|frame| ClusterEffect::Send(id, frame)));
             Link {
                 to: to.clone(),
-                lane,
+                channel,
                 versions: None,
                 login: None,
-                renew_ms: None,
+                reauthenticate_ms: None,
                 unsent: VecDeque::new(),
                 sent: VecDeque::new(),
                 correlation_id: 0,
@@ -278,7 +286,7 @@ impl<P, C: Chunk> Links<P, C> {
     fn call_in_process(&mut self, Call { key, versions, encode }: Call, purpose: P) {
         let request = InFlight { key, version: versions.max, correlation_id: 0 };
         let Ok(mut frame) = request.frame(&self.client_id, |w| encode(w, request.version)) else {
-            return self.ended.push_back((purpose, Outcome(Err(CallError::Version))));
+            return self.completed.push_back((purpose, Outcome(Err(CallError::Version))));
         };
 
         self.next_id += 1;
@@ -290,11 +298,11 @@ impl<P, C: Chunk> Links<P, C> {
     pub(crate) fn handle_local_response(&mut self, number: u64, frame: &[u8]) {
         let Some((request, purpose)) = self.local_calls.remove(&number) else { return };
         let body = request.body(frame).map(|body| (request, C::from_vec(body.to_vec())));
-        self.ended.push_back((purpose, Outcome(body.map_err(|_| CallError::Broken))));
+        self.completed.push_back((purpose, Outcome(body.map_err(|_| CallError::Broken))));
     }
 
     fn send(&mut self, id: LinkId) {
-        let Some(Link { versions: Some(theirs), login: None, unsent, sent, correlation_id, .. }) =
+        let Some(Link { versions: Some(peer_versions), login: None, unsent, sent, correlation_id, .. }) =
             self.by_id.get_mut(&id)
         else {
             return;
@@ -304,7 +312,7 @@ impl<P, C: Chunk> Links<P, C> {
             let overlaps = |it: &&ApiVersion| {
                 it.api_key == key as i16 && it.min_version <= versions.max && versions.min <= it.max_version
             };
-            let framed = theirs.iter().find(overlaps).and_then(|it| {
+            let framed = peer_versions.iter().find(overlaps).and_then(|it| {
                 let request =
                     InFlight { key, version: it.max_version.min(versions.max), correlation_id: *correlation_id };
                 Some((request, request.frame(&self.client_id, |w| encode(w, request.version)).ok()?))
@@ -314,23 +322,23 @@ impl<P, C: Chunk> Links<P, C> {
                     sent.push_back((request, purpose, deadline_ms));
                     self.effects.push_back(ClusterEffect::Send(id, frame));
                 }
-                None => self.ended.push_back((purpose, Outcome(Err(CallError::Version)))),
+                None => self.completed.push_back((purpose, Outcome(Err(CallError::Version)))),
             }
         }
     }
 
     /// Starts SASL authentication if credentials are configured for the peer's listener. Its responses follow those of
     /// the requests in flight.
-    fn log_in(&mut self, id: LinkId) {
+    fn authenticate(&mut self, id: LinkId) {
         let Some(link) = self.by_id.get_mut(&id) else { return };
-        let own = self.credentials[usize::from(link.lane.is_to_controllers())].as_ref();
-        let of_region = self.region_credentials.as_ref().filter(|_| link.lane.is_between_regions());
+        let own = self.credentials[usize::from(link.channel.is_to_controllers())].as_ref();
+        let of_region = self.region_credentials.as_ref().filter(|_| link.channel.is_between_regions());
         let Some(credentials) = of_region.or(own).cloned() else {
             self.failing.remove(&link.to);
             return self.send(id);
         };
         let (login, frame) = Login::begin(credentials);
-        (link.login, link.renew_ms) = (Some(login), None);
+        (link.login, link.reauthenticate_ms) = (Some(login), None);
         self.effects.push_back(ClusterEffect::Send(id, frame));
     }
 
@@ -338,20 +346,20 @@ impl<P, C: Chunk> Links<P, C> {
     pub(crate) fn handle_frame(&mut self, id: LinkId, frame: &C, now_ms: u64) {
         let Some(link) = self.by_id.get_mut(&id) else { return };
         if link.versions.is_none()
-            && let Ok(body) = HELLO.body(frame)
-            && let Ok(answer) = ApiVersionsResponse::decode(&mut Reader::new(body), HELLO.version)
+            && let Ok(body) = API_VERSIONS.body(frame)
+            && let Ok(response) = ApiVersionsResponse::decode(&mut Reader::new(body), API_VERSIONS.version)
         {
-            link.versions = Some(answer.api_keys);
-            self.log_in(id);
-            self.note_handshake(id, now_ms);
+            link.versions = Some(response.api_keys);
+            self.authenticate(id);
+            self.record_handshake(id, now_ms);
         } else if let Some(login) = link.login.as_mut().filter(|_| link.sent.is_empty()) {
             match login.answered(frame) {
                 Ok(Progress::Send(frame)) => self.effects.push_back(ClusterEffect::Send(id, frame)),
                 Ok(Progress::Done { renew_after_ms }) => {
-                    (link.login, link.renew_ms) =
+                    (link.login, link.reauthenticate_ms) =
                         (None, renew_after_ms.map(|ms| now_ms.saturating_add(ms.max(RELOGIN_MS_MIN))));
                     self.failing.remove(&link.to);
-                    self.note_handshake(id, now_ms);
+                    self.record_handshake(id, now_ms);
                     self.send(id);
                 }
                 Err(why) => {
@@ -361,7 +369,8 @@ impl<P, C: Chunk> Links<P, C> {
         } else if let Some(Ok(body)) = link.sent.front().map(|(request, ..)| request.body(frame))
             && let Some((request, purpose, _)) = link.sent.pop_front()
         {
-            self.ended.push_back((purpose, Outcome(Ok((request, frame.slice(frame.len() - body.len()..frame.len()))))));
+            self.completed
+                .push_back((purpose, Outcome(Ok((request, frame.slice(frame.len() - body.len()..frame.len()))))));
         } else {
             self.handle_closed(id, &io::Error::other("its response is not valid Kafka protocol"), now_ms);
         }
@@ -371,9 +380,9 @@ impl<P, C: Chunk> Links<P, C> {
     pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
         // Dialers use this kind for what the peer sent, such as a TLS alert or an untrusted certificate.
         if error.kind() == io::ErrorKind::Other {
-            self.note_handshake(id, now_ms);
+            self.record_handshake(id, now_ms);
         }
-        let Some(Link { to, versions, lane, login, .. }) = self.by_id.get(&id) else { return };
+        let Some(Link { to, versions, channel, login, .. }) = self.by_id.get(&id) else { return };
         if versions.is_some() && login.is_none() {
             // The connection was established, and may only have been closed as idle. The next attempt shows whether the
             // peer is down.
@@ -389,7 +398,7 @@ impl<P, C: Chunk> Links<P, C> {
         failing.is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
         if now_ms >= failing.warn_ms {
             failing.warn_ms = now_ms + WARN_AGAIN_MS;
-            let keys = if lane.is_between_regions() { "region.peer" } else { "controller.quorum.voters" };
+            let keys = if channel.is_between_regions() { "region.peer" } else { "controller.quorum.voters" };
             match &failing.fault {
                 Some(fault) => tracing::warn!("{to} cannot be reached: {fault}"),
                 None => tracing::warn!(
@@ -403,8 +412,8 @@ impl<P, C: Chunk> Links<P, C> {
     }
 
     /// The peer has responded to a step of the handshake.
-    fn note_handshake(&mut self, id: LinkId, now_ms: u64) {
-        let Some(link) = self.by_id.get(&id).filter(|link| link.lane.is_between_regions()) else { return };
+    fn record_handshake(&mut self, id: LinkId, now_ms: u64) {
+        let Some(link) = self.by_id.get(&id).filter(|link| link.channel.is_between_regions()) else { return };
         self.handshakes.retain(|_, it| now_ms < it.responded_ms + WARN_AGAIN_MS);
         let handshakes = self.handshakes.entry(link.to.clone()).or_default();
         handshakes.responded_ms = now_ms;
@@ -416,12 +425,12 @@ impl<P, C: Chunk> Links<P, C> {
     /// Re-authenticates where a SASL session is about to expire, and closes the connections on which a response is
     /// overdue.
     pub(crate) fn expire(&mut self, timer: &mut Timer) {
-        let ending = self.by_id.iter().filter(|(_, link)| link.renew_ms.is_some_and(|ms| timer.is_due(ms)));
-        ending.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.log_in(id));
-        let late = self.by_id.iter().filter(|(_, link)| {
+        let expiring = self.by_id.iter().filter(|(_, link)| link.reauthenticate_ms.is_some_and(|ms| timer.is_due(ms)));
+        expiring.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.authenticate(id));
+        let overdue = self.by_id.iter().filter(|(_, link)| {
             link.unsent.iter().map(|it| it.2).chain(link.sent.iter().map(|it| it.2)).any(|ms| timer.is_due(ms))
         });
-        for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
+        for id in overdue.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.handle_closed(
                 id,
                 &io::Error::new(io::ErrorKind::TimedOut, "it does not respond in time"),
@@ -431,8 +440,8 @@ impl<P, C: Chunk> Links<P, C> {
     }
 
     /// Closes the connections that match `unwanted`, and fails their calls.
-    pub(crate) fn hang_up(&mut self, unwanted: impl Fn(&Address, Lane) -> bool) {
-        let links = self.by_id.iter().filter(|(_, link)| unwanted(&link.to, link.lane));
+    pub(crate) fn disconnect(&mut self, unwanted: impl Fn(&Address, Channel) -> bool) {
+        let links = self.by_id.iter().filter(|(_, link)| unwanted(&link.to, link.channel));
         links.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.close(id, CallError::Broken));
     }
 
@@ -440,22 +449,22 @@ impl<P, C: Chunk> Links<P, C> {
         let Some(link) = self.by_id.remove(&id) else { return };
         self.effects.push_back(ClusterEffect::Close(id));
         let purposes = link.sent.into_iter().map(|it| it.1).chain(link.unsent.into_iter().map(|it| it.1));
-        self.ended.extend(purposes.map(|purpose| (purpose, Outcome(Err(error)))));
+        self.completed.extend(purposes.map(|purpose| (purpose, Outcome(Err(error)))));
     }
 }
 
 impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
-    fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
-        Links::call(self, to, lane, call, purpose.into(), deadline_ms);
+    fn call(&mut self, to: &Address, channel: Channel, call: Call, purpose: P, deadline_ms: u64) {
+        Links::call(self, to, channel, call, purpose.into(), deadline_ms);
     }
 
-    fn hang_up(&mut self, unwanted: &dyn Fn(&Address, Lane) -> bool) {
-        Links::hang_up(self, unwanted);
+    fn disconnect(&mut self, unwanted: &dyn Fn(&Address, Channel) -> bool) {
+        Links::disconnect(self, unwanted);
     }
 
     /// Fails a call for which no address is known.
-    fn refuse(&mut self, purpose: P) {
-        self.ended.push_back((purpose.into(), Outcome(Err(CallError::Refused))));
+    fn fail_unroutable(&mut self, purpose: P) {
+        self.completed.push_back((purpose.into(), Outcome(Err(CallError::Refused))));
     }
 
     /// The error that has prevented connections to an address for several seconds, if waiting is unlikely to fix it.

@@ -25,11 +25,11 @@ use raft::VoterSet;
 
 /// Milliseconds between heartbeats while the broker waits to be unfenced, for permission to shut down, or for its
 /// cordoned directories to be recorded.
-const HURRIED_MS: u64 = 20;
+const FAST_HEARTBEAT_MS: u64 = 20;
 /// How long a controlled shutdown waits for an unresponsive controller, in milliseconds: one election.
-const LEAVE_SILENCE_MS: u64 = 2_000;
+const SHUTDOWN_SILENCE_MS: u64 = 2_000;
 /// How long it waits for a responsive controller, in milliseconds: longer than that takes to fence a dead Kafka broker.
-const LEAVE_MS_MAX: u64 = 20_000;
+const SHUTDOWN_MS_MAX: u64 = 20_000;
 
 /// The broker's registration and heartbeat state. Shard 0 only.
 #[derive(Debug, Default)]
@@ -42,11 +42,11 @@ pub(crate) struct Member {
     /// The broker epoch, once the registration is in the metadata image.
     pub(crate) epoch: Option<i64>,
     /// The number of registrations and heartbeats in flight.
-    unanswered: usize,
+    in_flight: usize,
     sent_ms: Option<u64>,
     has_failed: bool,
     /// When a controller last accepted a heartbeat.
-    heard_ms: Option<u64>,
+    accepted_ms: Option<u64>,
     /// Whether that heartbeat's response said that the broker is fenced. The metadata cannot show it while the local
     /// disk hangs.
     pub(crate) is_fenced: bool,
@@ -94,7 +94,7 @@ impl Member {
 
     /// Records that heartbeats are paused, so that the lack of responses does not count as a lost controller.
     pub(crate) fn suspend_session(&mut self) {
-        self.heard_ms = None;
+        self.accepted_ms = None;
     }
 
     /// Whether a registration or a heartbeat is due. If so, it is recorded as sent. A heartbeat does not wait for the
@@ -102,27 +102,27 @@ impl Member {
     pub(crate) fn is_due(&mut self, image: &MetadataImage, cluster: &ClusterSettings, timer: &mut Timer) -> bool {
         let is_waiting =
             self.leaving.is_some() || !image.is_alive(image.settings().node_id) || has_unregistered_cordons(image);
-        let pause_ms = match self.unanswered {
+        let pause_ms = match self.in_flight {
             0 if self.has_failed => CONTROLLER_RETRY_MS,
-            0 if is_waiting => HURRIED_MS,
+            0 if is_waiting => FAST_HEARTBEAT_MS,
             _ => cluster.heartbeat_interval_ms,
         };
         let is_due = self.sent_ms.is_none_or(|ms| timer.is_due(ms + pause_ms));
         if is_due {
-            (self.sent_ms, self.unanswered) = (Some(timer.now_ms), self.unanswered + 1);
+            (self.sent_ms, self.in_flight) = (Some(timer.now_ms), self.in_flight + 1);
             timer.after(cluster.heartbeat_interval_ms);
         }
         is_due
     }
 
     /// Makes the next heartbeat due at once, after a change of the controller or of disk health.
-    pub(crate) fn hurry(&mut self) {
+    pub(crate) fn request_heartbeat(&mut self) {
         self.sent_ms = None;
     }
 
     /// Whether the controller has been silent for so long that it has probably fenced this broker.
     pub(crate) fn has_lost_controller(&self, cluster: &ClusterSettings, extra_ms: u64, timer: &mut Timer) -> bool {
-        self.heard_ms.is_some_and(|ms| timer.is_due(ms + cluster.unheard_ms() + extra_ms))
+        self.accepted_ms.is_some_and(|ms| timer.is_due(ms + cluster.peer_timeout_ms() + extra_ms))
     }
 
     /// Builds the BrokerRegistration request. `image` must be up to date.
@@ -199,15 +199,15 @@ impl Member {
     }
 
     /// Handles the BrokerRegistration response. An error is fatal to the broker.
-    pub(crate) fn registered(
+    pub(crate) fn handle_registration_response(
         &mut self,
-        answer: Result<BrokerRegistrationResponse, CallError>,
+        response: Result<BrokerRegistrationResponse, CallError>,
         image: &MetadataImage,
         cluster: &ClusterSettings,
         now_ms: u64,
     ) -> Result<(), String> {
-        let code = answer.ok().and_then(|answer| ErrorCode::try_from(answer.error_code).ok());
-        (self.unanswered, self.has_failed) = (self.unanswered - 1, code != Some(ErrorCode::None));
+        let code = response.ok().and_then(|response| ErrorCode::try_from(response.error_code).ok());
+        (self.in_flight, self.has_failed) = (self.in_flight - 1, code != Some(ErrorCode::None));
         let id = image.settings().node_id;
         match code {
             Some(ErrorCode::DuplicateBrokerRegistration) => {
@@ -226,10 +226,10 @@ impl Member {
                     text += ". To replace that broker with this node, stop it and run `ringlog kafka-cluster unregister`, which gives up the \
                              records that only that broker has";
                 }
-                let (since_ms, is_told) = self.duplicate.get_or_insert((now_ms, false));
+                let (since_ms, is_logged) = self.duplicate.get_or_insert((now_ms, false));
                 if now_ms >= *since_ms + cluster.initial_broker_registration_timeout_ms {
                     return Err(text);
-                } else if now_ms >= *since_ms + 2 * cluster.session_timeout_ms && !std::mem::replace(is_told, true) {
+                } else if now_ms >= *since_ms + 2 * cluster.session_timeout_ms && !std::mem::replace(is_logged, true) {
                     if is_barred {
                         tracing::error!("{text}");
                     } else if image.broker(id).is_some_and(|before| before.fenced) {
@@ -306,30 +306,34 @@ impl Member {
     }
 
     /// Handles the BrokerHeartbeat response.
-    pub(crate) fn heard(&mut self, answer: Result<BrokerHeartbeatResponse, CallError>, now_ms: u64) {
-        let answer = answer.ok().filter(|answer| answer.error_code == ErrorCode::None.code());
-        (self.unanswered, self.has_failed) = (self.unanswered - 1, answer.is_none());
-        if let Some(answer) = &answer {
-            (self.heard_ms, self.is_fenced) = (Some(now_ms), answer.is_fenced);
+    pub(crate) fn handle_heartbeat_response(
+        &mut self,
+        response: Result<BrokerHeartbeatResponse, CallError>,
+        now_ms: u64,
+    ) {
+        let response = response.ok().filter(|response| response.error_code == ErrorCode::None.code());
+        (self.in_flight, self.has_failed) = (self.in_flight - 1, response.is_none());
+        if let Some(response) = &response {
+            (self.accepted_ms, self.is_fenced) = (Some(now_ms), response.is_fenced);
         }
-        if let (Some(answer), Some((begin_ms, end_ms))) = (answer, &mut self.leaving)
+        if let (Some(response), Some((begin_ms, end_ms))) = (response, &mut self.leaving)
             && now_ms < *end_ms
         {
-            *end_ms = if answer.should_shut_down {
+            *end_ms = if response.should_shut_down {
                 now_ms
             } else {
-                (now_ms + LEAVE_SILENCE_MS).min(*begin_ms + LEAVE_MS_MAX)
+                (now_ms + SHUTDOWN_SILENCE_MS).min(*begin_ms + SHUTDOWN_MS_MAX)
             };
         }
     }
 
     /// Begins a controlled shutdown.
     pub(crate) fn leave(&mut self, now_ms: u64) {
-        self.leaving.get_or_insert((now_ms, now_ms + if self.epoch.is_some() { LEAVE_SILENCE_MS } else { 0 }));
+        self.leaving.get_or_insert((now_ms, now_ms + if self.epoch.is_some() { SHUTDOWN_SILENCE_MS } else { 0 }));
     }
 
     /// Whether the controlled shutdown has been granted or has timed out.
-    pub(crate) fn has_left(&self, timer: &mut Timer) -> bool {
+    pub(crate) fn is_shutdown_complete(&self, timer: &mut Timer) -> bool {
         self.leaving.is_some_and(|(_, end_ms)| timer.is_due(end_ms))
     }
 

@@ -133,9 +133,9 @@ impl Review {
         outcome: &Outcome<impl Chunk>,
     ) {
         match call {
-            ReviewCall::Proposals(epochs) => self.proposals_answered(partitions, &epochs, outcome),
-            ReviewCall::Directories => self.directories_answered(cx),
-            ReviewCall::Reports => self.reports_answered(partitions, outcome),
+            ReviewCall::Proposals(epochs) => self.handle_alter_partition_response(partitions, &epochs, outcome),
+            ReviewCall::Directories => self.handle_assignment_response(cx),
+            ReviewCall::Reports => self.handle_report_response(partitions, outcome),
         }
     }
 
@@ -151,7 +151,7 @@ impl Review {
                 proposals.iter().map(|(key, proposal)| (*key, PartitionEpoch(proposal.partition_epoch))).collect();
             let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
             let request = AlterPartitionRequest { broker_id: me.broker_id, broker_epoch: me.broker_epoch, topics };
-            let call = Call::fitted(request, |request, version| {
+            let call = Call::with_version_adapter(request, |request, version| {
                 for partition in
                     request.topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|_| version < 3)
                 {
@@ -180,14 +180,14 @@ impl Review {
     }
 
     /// Reports that have changed meanwhile are sent now. After a failure they wait for the next review.
-    fn reports_answered(&mut self, partitions: &mut Partitions<impl Storage>, outcome: &Outcome<impl Chunk>) {
+    fn handle_report_response(&mut self, partitions: &mut Partitions<impl Storage>, outcome: &Outcome<impl Chunk>) {
         self.reporting -= 1;
         partitions.needs_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
     }
 
     /// Only a rejection is taken from the response. After any other outcome the new ISR may be in effect, and the
     /// metadata will show it.
-    fn proposals_answered(
+    fn handle_alter_partition_response(
         &mut self,
         partitions: &mut Partitions<impl Storage>,
         epochs: &FxHashMap<PartitionKey, PartitionEpoch>,
@@ -204,7 +204,7 @@ impl Review {
     }
 
     /// The response is ignored, because the metadata shows which assignments succeeded.
-    fn directories_answered(&mut self, cx: &mut Context<'_>) {
+    fn handle_assignment_response(&mut self, cx: &mut Context<'_>) {
         self.assign_ms = cx.now.mono_ms + CONTROLLER_RETRY_MS;
         self.due_ms = self.assign_ms;
     }

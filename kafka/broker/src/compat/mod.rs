@@ -154,6 +154,42 @@ pub(crate) mod in_limits {
     /// Milliseconds after which an append that is blocked on memory is retried.
     #[deprecated(note = "this interval is internal to the broker")]
     pub const PARKED_RETRY_MS: u64 = crate::limits::BLOCKED_APPEND_RETRY_MS;
+
+    /// An alias of [`crate::limits::COPIED_RECORDS_BYTES_MAX`].
+    #[deprecated(note = "use `COPIED_RECORDS_BYTES_MAX`")]
+    pub const SPARSE_BYTES_MAX: usize = crate::limits::COPIED_RECORDS_BYTES_MAX;
+
+    /// An alias of [`crate::limits::ISR_JOIN_WINDOW_MS`].
+    #[deprecated(note = "use `ISR_JOIN_WINDOW_MS`")]
+    pub const JOINING_MS: u64 = crate::limits::ISR_JOIN_WINDOW_MS;
+
+    /// An alias of [`crate::limits::FETCH_BACKOFF_MS_MIN`].
+    #[deprecated(note = "use `FETCH_BACKOFF_MS_MIN`")]
+    pub const FETCH_PAUSE_MS: u64 = crate::limits::FETCH_BACKOFF_MS_MIN;
+
+    /// An alias of [`crate::limits::KAFKA_LONG_POLL_AFTER_MS`].
+    #[deprecated(note = "use `KAFKA_LONG_POLL_AFTER_MS`")]
+    pub const KAFKA_ANSWERS_MS: u64 = crate::limits::KAFKA_LONG_POLL_AFTER_MS;
+
+    /// An alias of [`crate::limits::BULK_FETCHES_IN_FLIGHT_MAX`].
+    #[deprecated(note = "use `BULK_FETCHES_IN_FLIGHT_MAX`")]
+    pub const OBSERVING_IN_FLIGHT: usize = crate::limits::BULK_FETCHES_IN_FLIGHT_MAX;
+
+    /// An alias of [`crate::limits::BULK_WINDOW_BYTES_INITIAL`].
+    #[deprecated(note = "use `BULK_WINDOW_BYTES_INITIAL`")]
+    pub const OBSERVING_BYTES: i32 = crate::limits::BULK_WINDOW_BYTES_INITIAL;
+
+    /// An alias of [`crate::limits::RECOMPRESSED_BYTES_MAX`].
+    #[deprecated(note = "use `RECOMPRESSED_BYTES_MAX`")]
+    pub const RESTORED_BYTES_MAX: usize = crate::limits::RECOMPRESSED_BYTES_MAX;
+
+    /// An alias of [`crate::limits::RECORD_ERRORS_MAX`].
+    #[deprecated(note = "use `RECORD_ERRORS_MAX`")]
+    pub const REFUSED_RECORDS_MAX: usize = crate::limits::RECORD_ERRORS_MAX;
+
+    /// An alias of [`crate::limits::SNAPSHOT_INTERVAL_FACTOR`].
+    #[deprecated(note = "use `SNAPSHOT_INTERVAL_FACTOR`")]
+    pub const SNAPSHOT_SHARE: u64 = crate::limits::SNAPSHOT_INTERVAL_FACTOR;
 }
 
 pub(crate) mod in_request {

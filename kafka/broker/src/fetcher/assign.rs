@@ -2,7 +2,7 @@
 
 use super::state::AssignedEpoch;
 use super::{Context, FetcherKey, Fetchers};
-use crate::cluster::links::Lane;
+use crate::cluster::links::Channel;
 use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 use crate::partition::Partitions;
 use crate::region::Peer;
@@ -97,7 +97,7 @@ impl Fetchers {
             };
             partitions.set_source_leader_epoch(&key, epoch);
             let queue = self.schedulers.entry(leader).or_default().queue(&key);
-            return Some(((leader, Lane::Observing(queue)), AssignedEpoch::Leader(epoch)));
+            return Some(((leader, Channel::CrossRegion(queue)), AssignedEpoch::Leader(epoch)));
         }
 
         let topic = image.topic_by_id(key.topic)?;
@@ -105,12 +105,12 @@ impl Fetchers {
         let number = self.numbers.assign(key, leader, cluster.fetchers_from(image.layers(), image.is_ringlog(leader)));
         let partition_epoch = AssignedEpoch::Partition(PartitionEpoch(state.partition_epoch));
         Some(if state.isr.contains(&me) {
-            ((leader, Lane::InSync(number)), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
+            ((leader, Channel::InSync(number)), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
         } else if topic.settings.follower_throttled_replicas.has(key.index, me) || image.is_throttled_by_job(state, me)
         {
-            ((leader, Lane::Throttled), partition_epoch)
+            ((leader, Channel::Throttled), partition_epoch)
         } else {
-            ((leader, Lane::CatchingUp(number)), partition_epoch)
+            ((leader, Channel::CatchingUp(number)), partition_epoch)
         })
     }
 
@@ -133,19 +133,20 @@ impl Fetchers {
     }
 
     /// Points a fetcher at its leader's current process, and closes the connections that it no longer needs.
-    fn update_connection(&mut self, cx: &mut Context<'_>, primary: Option<&Peer>, key @ (leader, lane): FetcherKey) {
+    fn update_connection(&mut self, cx: &mut Context<'_>, primary: Option<&Peer>, key @ (leader, channel): FetcherKey) {
         let address = leader_address(cx, primary, key).unwrap_or_default();
         let Some(fetcher) = self.by_key.get_mut(&key) else { return };
-        let is_region = matches!(lane, Lane::Observing(_));
+        let is_region = matches!(channel, Channel::CrossRegion(_));
         let broker_epoch = BrokerEpoch(if is_region { 0 } else { cx.image.broker_epoch(leader) });
 
         // A machine that has lost power does not close its connections, so the metadata has to show that its process is gone.
         let is_gone = !(is_region || cx.image.is_alive(leader))
             || (fetcher.leader_broker_epoch, &fetcher.leader_address) != (broker_epoch, &address);
         let is_unwanted = |of| {
-            (of == lane && (is_gone || fetcher.partitions.is_empty())) || (of == Lane::Acknowledgements && is_gone)
+            (of == channel && (is_gone || fetcher.partitions.is_empty()))
+                || (of == Channel::Acknowledgements && is_gone)
         };
-        cx.links.hang_up(&|to, of| *to == fetcher.leader_address && is_unwanted(of));
+        cx.links.disconnect(&|to, of| *to == fetcher.leader_address && is_unwanted(of));
         (fetcher.leader_address, fetcher.leader_broker_epoch) = (address, broker_epoch);
     }
 
@@ -198,8 +199,8 @@ fn observed_leader(cx: &Context<'_>, primary: Option<&Peer>, key: PartitionKey) 
     primary?.leader(key).filter(|_| leader_of_replica(cx, key) == Some(cx.settings.node_id))
 }
 
-fn leader_address(cx: &Context<'_>, primary: Option<&Peer>, (leader, lane): FetcherKey) -> Option<Address> {
-    if let Lane::Observing(_) = lane {
+fn leader_address(cx: &Context<'_>, primary: Option<&Peer>, (leader, channel): FetcherKey) -> Option<Address> {
+    if let Channel::CrossRegion(_) = channel {
         return primary?.address(leader).cloned();
     }
     cx.image.inter_broker_address(leader)

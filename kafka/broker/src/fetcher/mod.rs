@@ -20,7 +20,7 @@ mod send;
 mod state;
 mod wan;
 
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::connections::sender::REPLICA_STATE_SINCE;
 use crate::io::Timer;
 use crate::metadata::MetadataImage;
@@ -43,7 +43,7 @@ use state::Fetcher;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Identifies a fetcher: the leader's broker id, and the connection to that leader that the fetcher uses.
-type FetcherKey = (i32, Lane);
+type FetcherKey = (i32, Channel);
 
 type Context<'a> = crate::cluster::context::Context<'a, FetchCall>;
 
@@ -92,8 +92,8 @@ pub(crate) struct Fetchers {
 impl Fetchers {
     /// Whether the leader of some in-sync replica of this shard has not responded for `for_ms`.
     pub(crate) fn has_silent_leader(&self, for_ms: u64, now_ms: u64) -> bool {
-        self.by_key.iter().any(|((_, lane), fetcher)| {
-            matches!(lane, Lane::InSync(_))
+        self.by_key.iter().any(|((_, channel), fetcher)| {
+            matches!(channel, Channel::InSync(_))
                 && !fetcher.partitions.is_empty()
                 && fetcher.unanswered_since_ms.is_some_and(|ms| now_ms >= ms + for_ms)
         })
@@ -161,8 +161,8 @@ impl Fetchers {
 
         let mut round = FetchRound::new(cx, partitions, timer, &self.throttle, &progressed, cluster);
         for (&key, fetcher) in &mut self.by_key {
-            let (leader, lane) = key;
-            match lane.queue() {
+            let (leader, channel) = key;
+            match channel.queue() {
                 Some(queue) => round.fetch_from_region(key, fetcher, queue, self.schedulers.get(&leader)),
                 None if round.is_ringlog(leader) => round.fetch_from_ringlog(key, fetcher, &mut self.flush_acks),
                 None => round.fetch_from_kafka(key, fetcher),
@@ -188,7 +188,7 @@ fn ping() -> Call {
 
 /// Wraps a request that has its replica id in `replica_state`, and moves the id if the leader needs an older version.
 fn fetch_call(request: FetchRequest<'static>) -> Call {
-    Call::fitted(request, |request, version| {
+    Call::with_version_adapter(request, |request, version| {
         if version < REPLICA_STATE_SINCE {
             request.replica_id = std::mem::take(&mut request.replica_state).replica_id;
         }

@@ -1,7 +1,7 @@
 //! What a fetcher may request from each kind of leader, as pure functions of the settings. `send` acts on the result.
 
 use crate::connections::sender::QUIET_RACK;
-use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, OBSERVING_IN_FLIGHT, QUIET_BYTES};
+use crate::limits::{BULK_FETCHES_IN_FLIGHT_MAX, FETCH_BACKOFF_MS_MIN, FETCHES_IN_FLIGHT, QUIET_BYTES};
 use crate::replication::wan::{FetchLimits, Queue};
 use crate::settings::ClusterSettings;
 use protocol::messages::fetch::FetchPartition;
@@ -83,7 +83,7 @@ impl FetchPlan {
             Source::Kafka => FetchPlan { in_flight_max: 1, ..local },
             Source::Region(queue) => FetchPlan {
                 // The leader serves pipelined fetches one at a time, and each may wait for records.
-                timeout_ms: local.timeout_ms + OBSERVING_IN_FLIGHT as u64 * config.wait_ms_max,
+                timeout_ms: local.timeout_ms + BULK_FETCHES_IN_FLIGHT_MAX as u64 * config.wait_ms_max,
                 partition_bytes_max: match queue {
                     Queue::Quiet => local.partition_bytes_max.min(QUIET_BYTES as i32),
                     Queue::Bulk(_) => local.partition_bytes_max,
@@ -139,7 +139,7 @@ impl FetchPlan {
 
 /// The backoff after a failed fetch. It doubles up to `backoff_ms_max`.
 pub(super) fn next_backoff_ms(last_ms: u64, backoff_ms_max: u64) -> u64 {
-    (last_ms * 2).max(FETCH_PAUSE_MS).min(backoff_ms_max)
+    (last_ms * 2).max(FETCH_BACKOFF_MS_MIN).min(backoff_ms_max)
 }
 
 #[cfg(test)]
@@ -161,7 +161,7 @@ mod tests {
     fn limits_depend_on_the_source_the_throttle_and_the_window() {
         let plan = |source| FetchPlan::new(source, &CONFIG);
         let window = FetchLimits { in_flight: 20, bytes: 1_000, full_fetch_bytes: 4_000 };
-        let wan_timeout_ms = 30_500 + OBSERVING_IN_FLIGHT as u64 * 500;
+        let wan_timeout_ms = 30_500 + BULK_FETCHES_IN_FLIGHT_MAX as u64 * 500;
 
         // Fetches in flight, bytes of a full and of an incremental fetch, timeout, and rack id.
         for (plan, expected) in [
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn the_backoff_doubles_up_to_its_limit() {
         for (last_ms, backoff_ms_max, expected) in
-            [(0, 1_000, FETCH_PAUSE_MS), (40, 1_000, 80), (640, 1_000, 1_000), (0, 0, 0)]
+            [(0, 1_000, FETCH_BACKOFF_MS_MIN), (40, 1_000, 80), (640, 1_000, 1_000), (0, 0, 0)]
         {
             assert_eq!(next_backoff_ms(last_ms, backoff_ms_max), expected);
         }

@@ -1,7 +1,7 @@
 //! Sends the fetches that [repairs](crate::partition::repair) need. They are ordinary Fetch requests with a reserved replica id.
 
 use super::{Context, FetchCall, fetch_call, partition_data};
-use crate::cluster::links::{Lane, Outcome};
+use crate::cluster::links::{Channel, Outcome};
 use crate::limits::{REPAIR_FETCH_BYTES, REPAIR_FETCH_MS};
 use crate::partition::Partitions;
 use crate::partition::repair::{FetchPurpose, RepairFetch};
@@ -42,7 +42,7 @@ pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Storag
     };
 
     let deadline_ms = cx.now.mono_ms + REPAIR_FETCH_MS;
-    cx.links.call(&to, Lane::Repairs, fetch_call(request), FetchCall::Repair(fetch), deadline_ms);
+    cx.links.call(&to, Channel::Repairs, fetch_call(request), FetchCall::Repair(fetch), deadline_ms);
 }
 
 pub(super) fn handle_response(

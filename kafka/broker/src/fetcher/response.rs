@@ -3,7 +3,7 @@
 
 use super::plan::next_backoff_ms;
 use super::{Context, FetchCall, FetcherKey, Fetchers, partition_data};
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::io::{LeaderEpoch, Offset};
 use crate::metadata::MetadataImage;
 use crate::metadata::shadow::{SHADOWS, name_in_primary};
@@ -25,7 +25,7 @@ impl Fetchers {
         &mut self,
         cx: &mut Context<'_>,
         partitions: &mut Partitions<impl Storage>,
-        fetcher_key @ (leader, lane): FetcherKey,
+        fetcher_key @ (leader, channel): FetcherKey,
         sent_ms: u64,
         response: &FetchResponse<'_>,
         cluster: &ClusterSettings,
@@ -34,7 +34,7 @@ impl Fetchers {
         fetcher.session.handle_response(response.session_id);
         (fetcher.backoff_ms, fetcher.unanswered_since_ms) = (0, None);
 
-        let region_queue = lane.queue();
+        let region_queue = channel.queue();
         if region_queue.is_some() {
             partitions.record_source_response(Some(cx.now.mono_ms));
             self.needs_region_refresh |=
@@ -71,7 +71,7 @@ impl Fetchers {
             if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 out_of_range.push((key, position));
             }
-            if lane == Lane::Throttled {
+            if channel == Channel::Throttled {
                 self.throttle.charge(data.records.len(), cx.now.mono_ms);
             }
         }
@@ -80,17 +80,17 @@ impl Fetchers {
             self.update_scheduler(cx, leader, queue, &deliveries, sent_ms, cluster);
         }
         if !out_of_range.is_empty() {
-            request_log_start_offsets(cx, &self.by_key[&fetcher_key].leader_address, lane, out_of_range, cluster);
+            request_log_start_offsets(cx, &self.by_key[&fetcher_key].leader_address, channel, out_of_range, cluster);
         }
     }
 
     /// A fetch has got no response, or one with a top-level error.
     pub(super) fn handle_fetch_failure(&mut self, key: FetcherKey, cluster: &ClusterSettings, now_ms: u64) {
-        let (leader, lane) = key;
+        let (leader, channel) = key;
         let Some(fetcher) = self.by_key.get_mut(&key) else { return };
 
         // A queue that has become empty closes its own connection, which says nothing about the primary region.
-        if let Some(queue) = lane.queue().filter(|_| !fetcher.partitions.is_empty()) {
+        if let Some(queue) = channel.queue().filter(|_| !fetcher.partitions.is_empty()) {
             self.needs_region_refresh = true;
             self.schedulers.entry(leader).and_modify(|scheduler| scheduler.handle_failure(queue));
         }
@@ -125,16 +125,16 @@ pub(super) fn handle_flush_ack(
     }
 }
 
-/// Sends a ListOffsets request for the earliest offsets of the partitions that got OFFSET_OUT_OF_RANGE on `fetch_lane`.
+/// Sends a ListOffsets request for the earliest offsets of the partitions that got OFFSET_OUT_OF_RANGE on `fetch_channel`.
 fn request_log_start_offsets(
     cx: &mut Context<'_>,
     leader: &Address,
-    fetch_lane: Lane,
+    fetch_channel: Channel,
     mut positions: Positions,
     cluster: &ClusterSettings,
 ) {
     positions.sort_by_key(|(key, _)| *key);
-    let is_region = fetch_lane.queue().is_some();
+    let is_region = fetch_channel.queue().is_some();
 
     let earliest = |position: &FetchPartition| ListOffsetsPartition {
         partition_index: position.partition,
@@ -149,10 +149,11 @@ fn request_log_start_offsets(
     });
 
     // The request avoids the fetcher's connection, where it would wait behind the fetches.
-    let (replica_id, lane) = if is_region { (-1, Lane::Region) } else { (cx.settings.node_id, Lane::Acknowledgements) };
+    let (replica_id, channel) =
+        if is_region { (-1, Channel::Region) } else { (cx.settings.node_id, Channel::Acknowledgements) };
     let call = Call::of(ListOffsetsRequest { replica_id, topics, ..Default::default() });
     let deadline_ms = cx.now.mono_ms + cluster.replica_socket_timeout_ms;
-    cx.links.call(leader, lane, call, FetchCall::LogStartOffsets(positions), deadline_ms);
+    cx.links.call(leader, channel, call, FetchCall::LogStartOffsets(positions), deadline_ms);
 }
 
 /// Passes the leader's log start offsets to the replicas. One whose log ends before that offset restarts there.

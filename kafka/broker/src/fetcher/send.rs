@@ -7,10 +7,10 @@ use super::plan::{FetchConfig, FetchPlan, Source};
 use super::state::{Fetcher, Pipeline};
 use super::{Context, FetchCall, FetcherKey, fetch_call, ping};
 use crate::cluster::health::DirHealth;
-use crate::cluster::links::Lane;
+use crate::cluster::links::Channel;
 use crate::connections::sender::OBSERVER;
 use crate::io::Timer;
-use crate::limits::KAFKA_ANSWERS_MS;
+use crate::limits::KAFKA_LONG_POLL_AFTER_MS;
 use crate::partition::Partitions;
 use crate::replication::session::{Positions, fetch_topics};
 use crate::replication::throttle::Throttle;
@@ -72,28 +72,28 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
     }
 
     /// Fetches from an Apache Kafka leader, one request at a time.
-    pub(super) fn fetch_from_kafka(&mut self, key @ (_, lane): FetcherKey, fetcher: &mut Fetcher) {
-        if self.is_ready_to_start(lane, fetcher) {
-            let plan = self.local_plan(Source::Kafka, lane);
+    pub(super) fn fetch_from_kafka(&mut self, key @ (_, channel): FetcherKey, fetcher: &mut Fetcher) {
+        if self.is_ready_to_start(channel, fetcher) {
+            let plan = self.local_plan(Source::Kafka, channel);
             return self.send_fetches(key, fetcher, &plan);
         }
 
         // No request ends Kafka's wait for records of the old partitions, and the producers of a new partition would wait just as long.
         // So the fetch is abandoned by closing its connection.
-        if matches!(lane, Lane::InSync(_))
+        if matches!(channel, Channel::InSync(_))
             && fetcher.has_outdated_fetches()
             && fetcher.abandon_from_ms.is_some_and(|ms| self.timer.is_due(ms))
         {
-            self.cx.links.hang_up(&|address, of| *address == fetcher.leader_address && of == lane);
+            self.cx.links.disconnect(&|address, of| *address == fetcher.leader_address && of == channel);
             fetcher.pipeline = Pipeline::Interrupted;
         }
     }
 
     /// Fetches from a Ringlog leader, with pipelining, and queues the acknowledgements of new flushes.
     pub(super) fn fetch_from_ringlog(&mut self, key: FetcherKey, fetcher: &mut Fetcher, acks: &mut FlushAcks) {
-        let (leader, lane) = key;
-        let plan = self.local_plan(Source::Ringlog, lane);
-        if self.is_ready_to_start(lane, fetcher) {
+        let (leader, channel) = key;
+        let plan = self.local_plan(Source::Ringlog, channel);
+        if self.is_ready_to_start(channel, fetcher) {
             // The leader reads this fetch at once, so its flushed offsets are the acknowledgement.
             return self.send_fetches(key, fetcher, &plan);
         }
@@ -106,13 +106,13 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             let first = || (fetcher.leader_address.clone(), BTreeSet::new());
             acks.unsent.entry(leader).or_insert_with(first).1.insert(*partition);
         }
-        self.interrupt_if_outdated(lane, fetcher, &plan);
+        self.interrupt_if_outdated(channel, fetcher, &plan);
     }
 
     /// Fetches one queue from a leader in the primary region, as an observer.
     pub(super) fn fetch_from_region(
         &mut self,
-        key @ (_, lane): FetcherKey,
+        key @ (_, channel): FetcherKey,
         fetcher: &mut Fetcher,
         queue: Queue,
         scheduler: Option<&Scheduler>,
@@ -126,13 +126,13 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             }
         }
 
-        if self.is_ready_to_start(lane, fetcher) {
+        if self.is_ready_to_start(channel, fetcher) {
             return self.send_fetches(key, fetcher, &plan);
         }
         if fetcher.can_pipeline(plan.in_flight_max) {
             self.send_fetches(key, fetcher, &plan);
         }
-        self.interrupt_if_outdated(lane, fetcher, &plan);
+        self.interrupt_if_outdated(channel, fetcher, &plan);
     }
 
     /// Sends each Ringlog leader one fetch with the new flushed offsets, unless the previous one is still in flight. It requests no
@@ -148,24 +148,24 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
                 ..FetchRequest::default()
             };
             let purpose = FetchCall::FlushAck { leader, positions };
-            self.cx.links.call(&address, Lane::Acknowledgements, fetch_call(request), purpose, deadline_ms);
+            self.cx.links.call(&address, Channel::Acknowledgements, fetch_call(request), purpose, deadline_ms);
         }
     }
 
     /// The plan for a leader of this cluster.
-    fn local_plan(&self, source: Source, lane: Lane) -> FetchPlan {
+    fn local_plan(&self, source: Source, channel: Channel) -> FetchPlan {
         let plan = FetchPlan::new(source, &self.config);
-        if lane == Lane::Throttled { plan.throttled(self.throttle.fetch_bytes(self.timer.now_ms)) } else { plan }
+        if channel == Channel::Throttled { plan.throttled(self.throttle.fetch_bytes(self.timer.now_ms)) } else { plan }
     }
 
     /// Whether the fetcher has nothing in flight, and neither a backoff nor the throttle delays its next fetch.
-    fn is_ready_to_start(&mut self, lane: Lane, fetcher: &Fetcher) -> bool {
-        let throttled_until_ms = if lane == Lane::Throttled { self.throttle.throttled_until_ms() } else { 0 };
+    fn is_ready_to_start(&mut self, channel: Channel, fetcher: &Fetcher) -> bool {
+        let throttled_until_ms = if channel == Channel::Throttled { self.throttle.throttled_until_ms() } else { 0 };
         !fetcher.session.has_fetch_in_flight() && self.timer.is_due(fetcher.backoff_until_ms.max(throttled_until_ms))
     }
 
     /// Updates the fetch positions, and sends as many fetches as the plan allows.
-    fn send_fetches(&mut self, key @ (_, lane): FetcherKey, fetcher: &mut Fetcher, plan: &FetchPlan) {
+    fn send_fetches(&mut self, key @ (_, channel): FetcherKey, fetcher: &mut Fetcher, plan: &FetchPlan) {
         let (now_ms, is_first, has_full_disk) =
             (self.timer.now_ms, !fetcher.session.has_fetch_in_flight(), self.has_full_disk);
         let mut backoffs = Timer::new(self.cx.now);
@@ -185,7 +185,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
 
         // Two consecutive fetches are never abandoned, or frequent changes could keep any from being answered.
         let may_abandon = plan.source == Source::Kafka && fetcher.pipeline != Pipeline::Interrupted;
-        fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_ANSWERS_MS);
+        fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_LONG_POLL_AFTER_MS);
         fetcher.unanswered_since_ms.get_or_insert(now_ms);
         let is_current = is_first || fetcher.session.expects_desired_positions();
         fetcher.pipeline = if is_current { Pipeline::Current } else { Pipeline::Outdated };
@@ -207,13 +207,19 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
                 ..request
             };
             let purpose = FetchCall::Fetch { fetcher: key, sent_ms: now_ms };
-            self.cx.links.call(&fetcher.leader_address, lane, fetch_call(request), purpose, now_ms + plan.timeout_ms);
+            self.cx.links.call(
+                &fetcher.leader_address,
+                channel,
+                fetch_call(request),
+                purpose,
+                now_ms + plan.timeout_ms,
+            );
         }
     }
 
     /// Makes a Ringlog leader complete the fetches in flight if they are outdated. Any other request on their connection has that effect
     /// (`connections::follower_wait`).
-    fn interrupt_if_outdated(&mut self, lane: Lane, fetcher: &mut Fetcher, plan: &FetchPlan) {
+    fn interrupt_if_outdated(&mut self, channel: Channel, fetcher: &mut Fetcher, plan: &FetchPlan) {
         // A partition that was left out of these fetches, such as during a truncation, can be fetched again once it has progressed.
         let is_left_out = |partition: &PartitionKey| {
             fetcher.partitions.contains_key(partition)
@@ -226,7 +232,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
 
         if fetcher.has_outdated_fetches() {
             let deadline_ms = self.timer.now_ms + plan.timeout_ms;
-            self.cx.links.call(&fetcher.leader_address, lane, ping(), FetchCall::Interrupt, deadline_ms);
+            self.cx.links.call(&fetcher.leader_address, channel, ping(), FetchCall::Interrupt, deadline_ms);
             fetcher.pipeline = Pipeline::Interrupted;
         }
     }

@@ -3,7 +3,7 @@
 
 use super::state::Fetcher;
 use super::{Context, FetchCall, Fetchers, ping};
-use crate::cluster::links::{Lane, Outcome};
+use crate::cluster::links::{Channel, Outcome};
 use crate::replication::wan::{Delivery, Queue};
 use crate::settings::ClusterSettings;
 use crate::{Chunk, PartitionKey};
@@ -27,9 +27,9 @@ impl Fetchers {
         // Only the windows of bulk queues depend on the round-trip time.
         let has_bulk_traffic = deliveries.iter().any(|it| it.is_behind || queue != Queue::Quiet);
         if has_bulk_traffic && scheduler.round_trip.poll_probe(now_ms) {
-            let to = &self.by_key[&(leader, Lane::Observing(queue))].leader_address;
+            let to = &self.by_key[&(leader, Channel::CrossRegion(queue))].leader_address;
             let deadline_ms = now_ms + cluster.replica_socket_timeout_ms;
-            cx.links.call(to, Lane::RegionProbes, ping(), FetchCall::RoundTrip { leader }, deadline_ms);
+            cx.links.call(to, Channel::RegionProbes, ping(), FetchCall::RoundTrip { leader }, deadline_ms);
         }
     }
 
@@ -43,10 +43,12 @@ impl Fetchers {
 
     /// Drops the schedulers and probe connections of leaders from which nothing is fetched any more.
     pub(super) fn prune_schedulers(&mut self, cx: &mut Context<'_>) {
-        let used = self.by_key.iter().filter(|((_, lane), it)| lane.queue().is_some() && !it.partitions.is_empty());
+        let used =
+            self.by_key.iter().filter(|((_, channel), it)| channel.queue().is_some() && !it.partitions.is_empty());
         self.schedulers.retain(|leader, _| used.clone().any(|((id, _), _)| id == leader));
-        cx.links
-            .hang_up(&|to, lane| lane == Lane::RegionProbes && !used.clone().any(|(_, it)| it.leader_address == *to));
+        cx.links.disconnect(&|to, channel| {
+            channel == Channel::RegionProbes && !used.clone().any(|(_, it)| it.leader_address == *to)
+        });
     }
 }
 

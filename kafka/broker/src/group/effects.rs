@@ -203,7 +203,7 @@ impl Effects {
 
     /// What a member is told for which there is no memory. Whoever runs the broker is told which bound that is.
     pub(crate) fn refuse_for_memory(&mut self, group: &GroupId) -> ErrorCode {
-        if self.memory.pool.is_to_warn(self.now.mono_ms) {
+        if self.memory.pool.should_warn(self.now.mono_ms) {
             let used = self.memory.used();
             let max = self.settings.member_bytes_max;
             tracing::warn!(

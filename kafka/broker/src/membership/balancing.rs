@@ -2,7 +2,7 @@
 
 use super::Membership;
 use crate::cluster::context::Context;
-use crate::cluster::links::{Call, Lane};
+use crate::cluster::links::{Call, Channel};
 use crate::controller::Controller;
 use crate::controller::balancer::Measurement;
 use crate::io::Timer;
@@ -29,7 +29,7 @@ impl Membership {
             };
             let (to, call) =
                 (Address { host: at.host, port: at.port }, Call::of(DescribeLogDirsRequest { topics: None }));
-            cx.links.call(&to, Lane::Balancer, call, measurement, timer.now_ms + CONTROLLER_WAIT_MS);
+            cx.links.call(&to, Channel::Balancer, call, measurement, timer.now_ms + CONTROLLER_WAIT_MS);
         }
         has_run
     }

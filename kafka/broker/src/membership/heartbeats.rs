@@ -3,7 +3,7 @@
 
 use super::{Context, MemberCall, Membership};
 use crate::cluster::health::NodeHealth;
-use crate::cluster::links::Lane;
+use crate::cluster::links::Channel;
 use crate::cluster::member::check_levels;
 use crate::cluster::{NO_CONTROLLER, tiered};
 use crate::config::{Layers, Source, Values, topic};
@@ -32,7 +32,7 @@ impl Membership {
     ) {
         let is_ready = cx.image.cluster_id().is_some();
         let (applied, member) = (self.applied(), &mut self.member);
-        if member.has_left(timer) {
+        if member.is_shutdown_complete(timer) {
             if !std::mem::replace(&mut self.is_leaving_quorum, true) {
                 self.replica.quorum.shut_down(cx.now.into());
             }
@@ -88,8 +88,8 @@ impl Membership {
         }
         // While none is known, the last one still gets the heartbeats: it may be only this node that doubts it.
         if controller.is_some() && controller != self.controller {
-            cx.links.hang_up(&|_, lane| lane == Lane::Heartbeats);
-            member.hurry();
+            cx.links.disconnect(&|_, channel| channel == Channel::Heartbeats);
+            member.request_heartbeat();
             self.controller = controller;
         }
         let Some(to) = &self.controller else { return };
@@ -104,14 +104,14 @@ impl Membership {
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
                 tagged::append_as(generations::TAG, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
             });
-            cx.links.call(to, Lane::Heartbeats, heartbeat, MemberCall::Heartbeat, deadline_ms);
+            cx.links.call(to, Channel::Heartbeats, heartbeat, MemberCall::Heartbeat, deadline_ms);
         } else if member.epoch.is_none() && cluster.is_broker && has_caught_up && member.is_due(image, cluster, timer) {
             let registration = member.registration(image, cluster, self.replica.quorum.voters());
-            cx.links.call(to, Lane::Heartbeats, registration, MemberCall::Registration, deadline_ms);
+            cx.links.call(to, Channel::Heartbeats, registration, MemberCall::Registration, deadline_ms);
         }
         if is_ready && !self.screen.is_barred && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
             self.register_ms = member.controller_registration(image, cluster).map(|call| {
-                cx.links.call(to, Lane::Changes, call, MemberCall::ControllerRegistration, deadline_ms);
+                cx.links.call(to, Channel::BrokerToController, call, MemberCall::ControllerRegistration, deadline_ms);
                 timer.after(PROPOSAL_RETRY_MS)
             });
         }

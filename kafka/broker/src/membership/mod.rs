@@ -189,12 +189,14 @@ impl Membership {
             MemberCall::Quorum(id, key) => self.quorum_answered(now, id, key, outcome),
             MemberCall::Registration => {
                 let response = outcome.read(BrokerRegistrationResponse::decode);
-                self.member.registered(response, self.replica.image(), cluster, now.mono_ms)?;
+                self.member.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
             }
             MemberCall::Duplicate(at) => return Err(self.duplicate_of(&at)),
             // The metadata shows whether it has worked.
             MemberCall::ControllerRegistration => {}
-            MemberCall::Heartbeat => self.member.heard(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms),
+            MemberCall::Heartbeat => {
+                self.member.handle_heartbeat_response(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms)
+            }
             MemberCall::Offer => self.offer_answered(now, outcome),
             MemberCall::Probe(peer) => {
                 let response = outcome.read(ApiVersionsResponse::decode).ok().map(|response| response.ringlog == 1);

@@ -2,7 +2,7 @@
 
 use super::{Context, MemberCall, Membership};
 use crate::Chunk;
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::cluster::newest_log::Piece;
 use crate::io::Now;
 use crate::limits::CONTROLLER_WAIT_MS;
@@ -81,7 +81,7 @@ impl Membership {
         };
         let call =
             Call { key: FetchSnapshotRequest::KEY, versions: FetchSnapshotRequest::VERSIONS, encode: Box::new(encode) };
-        cx.links.call(&transfer.to, Lane::Elections, call, MemberCall::Offer, cx.now.mono_ms + CONTROLLER_WAIT_MS);
+        cx.links.call(&transfer.to, Channel::Elections, call, MemberCall::Offer, cx.now.mono_ms + CONTROLLER_WAIT_MS);
     }
 
     /// After a failure, the survivor asks again.

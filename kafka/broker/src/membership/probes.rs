@@ -2,7 +2,7 @@
 
 use super::{Context, MemberCall, Membership};
 use crate::cluster::health::{DirHealth, NodeHealth, Probed};
-use crate::cluster::links::{Call, Lane};
+use crate::cluster::links::{Call, Channel};
 use crate::cluster::neighbours::{CLIENT_SOFTWARE_NAME, Peer};
 use crate::controller::Controller;
 use crate::io::{Now, Timer};
@@ -67,7 +67,7 @@ impl Membership {
         health.unreachable = self.neighbours.unreachable();
         health.is_cut_off = self.neighbours.is_cut_off() && !health.has_lost_controller;
         if health.is_cut_off && !cx.image.health().is_cut_off {
-            self.member.hurry();
+            self.member.request_heartbeat();
             let direction = if health.unreachable.is_empty() { "from" } else { "to" };
             tracing::error!(
                 "connections {direction} the other brokers fail, so this broker gives up its leaderships and gets no new partitions. \
@@ -76,7 +76,7 @@ impl Membership {
         }
 
         if cx.image.cluster_id().is_some() && health.dirs != cx.image.health().dirs {
-            self.member.hurry();
+            self.member.request_heartbeat();
         }
 
         let has_successor = self.replica.quorum.voters().iter().nth(1).is_some();
@@ -97,14 +97,14 @@ impl Membership {
         let ring = image.brokers().into_iter().filter(|id| image.is_active(*id) && image.sends_reports(*id));
         let ring: Vec<Peer> = ring.map(|id| (id, image.broker_epoch(id))).collect();
         if self.neighbours.follow(cx.settings.node_id, &ring, cx.now.mono_ms) {
-            cx.links.hang_up(&|_, lane| lane == Lane::Probes);
+            cx.links.disconnect(&|_, channel| channel == Channel::Probes);
         }
     }
 
     pub(crate) fn send_probes(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings, timer: &mut Timer) {
         while let Some(peer) = self.neighbours.poll(timer) {
             let Some(to) = cx.image.inter_broker_address(peer.0) else {
-                cx.links.refuse(MemberCall::Probe(peer));
+                cx.links.fail_unroutable(MemberCall::Probe(peer));
                 continue;
             };
             let request = ApiVersionsRequest {
@@ -113,7 +113,7 @@ impl Membership {
             };
             let call = Call { versions: VersionRange::new(4, 4), ..Call::of(request) };
 
-            cx.links.call(&to, Lane::Probes, call, MemberCall::Probe(peer), timer.now_ms + timeout_ms(cluster) / 2);
+            cx.links.call(&to, Channel::Probes, call, MemberCall::Probe(peer), timer.now_ms + timeout_ms(cluster) / 2);
         }
     }
 }

@@ -4,7 +4,7 @@ use super::screen::OTHER_HISTORY;
 use super::{Context, MemberCall, MemberEvent, Membership};
 use crate::Chunk;
 use crate::cluster::ClusterEffect;
-use crate::cluster::links::{Call, CallError, Lane, Outcome};
+use crate::cluster::links::{Call, CallError, Channel, Outcome};
 use crate::controller::incumbents::Incumbents;
 use crate::controller::sessions::Sessions;
 use crate::controller::{ChangeTicket, Controller};
@@ -205,10 +205,10 @@ impl Membership {
             match effect {
                 raft::Effect::Send { id, to, request } => {
                     let key = request.key();
-                    let lane = if matches!(key, ApiKey::Fetch | ApiKey::FetchSnapshot) {
-                        Lane::Metadata
+                    let channel = if matches!(key, ApiKey::Fetch | ApiKey::FetchSnapshot) {
+                        Channel::Metadata
                     } else {
-                        Lane::Elections
+                        Channel::Elections
                     };
                     let Some(row) = raft::VERSIONS.iter().find(|row| row.key == key) else {
                         unreachable!("{key:?} is the quorum's")
@@ -225,7 +225,7 @@ impl Membership {
                     }
                     let deadline_ms =
                         cx.now.mono_ms + cluster.quorum_timeouts.request_ms + self.replica.quorum.slack_ms();
-                    cx.links.call(to, lane, call, MemberCall::Quorum(id, key), deadline_ms);
+                    cx.links.call(to, channel, call, MemberCall::Quorum(id, key), deadline_ms);
                 }
                 raft::Effect::Reply(to, reply) => {
                     let Some((origin, header)) = self.asked.remove(&to.0) else {
@@ -250,7 +250,7 @@ impl Membership {
                 raft::Effect::Alarm(Alarm::Twin(at)) if cluster.is_broker => {
                     let call = self.member.registration(self.replica.image(), cluster, self.replica.quorum.voters());
                     let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
-                    cx.links.call(&at, Lane::Heartbeats, call, MemberCall::Duplicate(at.clone()), deadline_ms);
+                    cx.links.call(&at, Channel::Heartbeats, call, MemberCall::Duplicate(at.clone()), deadline_ms);
                 }
                 raft::Effect::Alarm(Alarm::Twin(at)) => return Some(MemberEvent::Failed(self.duplicate_of(&at))),
                 // Once elected, it would send its followers there. Configured voters override what is advertised.

@@ -12,7 +12,7 @@ use super::catalog::{BUCKETS, FNV_BASIS, hash};
 use super::context::Context;
 use super::{Duty, Region, error_name, private_resource};
 use crate::Chunk;
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::config::region::COPIED_GROUPS;
 use crate::controller::limits::CONFIG_VALUE_BYTES_MAX;
 use crate::controller::plan::{PeerClients, Scope};
@@ -108,7 +108,7 @@ impl Region {
         let lines = [kinds].into_iter().chain(self.duties.clients.digests()).map(Into::into).collect();
         let request =
             DescribeConfigsRequest { resources: vec![private_resource(CLIENTS, lines)], ..Default::default() };
-        self.call_for(cx, Duty::Clients(version), &to, Lane::Region, Call::of(request));
+        self.call_for(cx, Duty::Clients(version), &to, Channel::Region, Call::of(request));
     }
 
     pub(super) fn clients_answered(&mut self, cx: &mut Context<'_>, version: i64, outcome: &Outcome<impl Chunk>) {

@@ -5,7 +5,7 @@ use super::sample::{BY_NAME, list_ends};
 use super::{CALL_MS, RegionCall};
 use crate::PartitionKey;
 use crate::cluster::context::Outbound;
-use crate::cluster::links::{Call, Lane};
+use crate::cluster::links::{Call, Channel};
 use crate::controller::Controller;
 use crate::controller::plan::Plan;
 use crate::io::{LeaderEpoch, Now};
@@ -27,8 +27,8 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) fn call(&mut self, to: &Address, lane: Lane, call: Call, about: RegionCall) {
-        self.links.call(to, lane, call, about, self.now.mono_ms + CALL_MS);
+    pub(super) fn call(&mut self, to: &Address, channel: Channel, call: Call, about: RegionCall) {
+        self.links.call(to, channel, call, about, self.now.mono_ms + CALL_MS);
     }
 
     /// Stages a change, if this node is the active controller and the cluster's role still is `role`.

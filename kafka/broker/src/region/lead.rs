@@ -5,7 +5,7 @@ use super::catalog::Catalog;
 use super::context::Context;
 use super::{Duty, Region, error_name, private_resource};
 use crate::Chunk;
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::config::layers::Source;
 use crate::config::region::COPIED_GROUPS;
 use crate::config::resource::ResourceType;
@@ -67,7 +67,7 @@ impl Region {
             cx,
             duty,
             &to,
-            Lane::Region,
+            Channel::Region,
             Call::of(DescribeConfigsRequest { resources, ..Default::default() }),
         );
     }
@@ -196,7 +196,7 @@ impl Region {
             vec![AlterConfigsResource { resource_type: ResourceType::Broker as i8, resource_name: "".into(), configs }];
         let call = Call::of(IncrementalAlterConfigsRequest { resources, validate_only: false });
         self.turn += 1;
-        self.call_for(cx, Duty::Depose, &to, Lane::RegionQuorum, call);
+        self.call_for(cx, Duty::Depose, &to, Channel::RegionQuorum, call);
     }
 
     pub(super) fn depose_answered(&mut self, cx: &mut Context<'_>, outcome: &Outcome<impl Chunk>) {

@@ -19,7 +19,7 @@ mod share_offsets;
 mod stalls;
 mod topics;
 
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::region::{self, PEER, PEER_ID, RegionRole, TROUBLE};
 use crate::metadata::shadow::{SHADOWS, is_shadow_name};
@@ -267,7 +267,7 @@ impl Region {
         if is_other {
             (self.peer, self.strangers) = (None, Vec::new());
             self.events.push_back(RegionEvent::PeerHeard(None));
-            cx.links.hang_up(&|_, lane| lane.is_between_regions());
+            cx.links.disconnect(&|_, channel| channel.is_between_regions());
         }
         if is_other || role != old.region_role() {
             self.events.push_back(RegionEvent::LeadersChanged);
@@ -315,7 +315,7 @@ impl Region {
             let addresses = self.addresses(cx.image);
             let Some(to) = self.turn.checked_rem(addresses.len()).map(|at| &addresses[at]) else { return };
             self.due_ms = u64::MAX;
-            cx.call(to, Lane::Region, metadata_call(), RegionCall::Look(to.clone()));
+            cx.call(to, Channel::Region, metadata_call(), RegionCall::Look(to.clone()));
         }
         if leads {
             self.decide_promotion(cx, timer);
@@ -327,8 +327,8 @@ impl Region {
         }
     }
 
-    fn call_for(&mut self, cx: &mut Context<'_>, duty: Duty, to: &Address, lane: Lane, call: Call) {
-        cx.call(to, lane, call, RegionCall::Duty(self.duties.run, duty));
+    fn call_for(&mut self, cx: &mut Context<'_>, duty: Duty, to: &Address, channel: Channel, call: Call) {
+        cx.call(to, channel, call, RegionCall::Duty(self.duties.run, duty));
     }
 
     pub(crate) fn handle_response(&mut self, cx: &mut Context<'_>, about: RegionCall, outcome: &Outcome<impl Chunk>) {
@@ -380,7 +380,7 @@ impl Region {
         let Some(peer) = peer.filter(|_| cx.image.region_role() != RegionRole::First) else {
             (self.due_ms, self.turn) = (now_ms + pause_ms, self.turn + 1);
             // After an outage a connection that has waited through it would be slow to try again.
-            return cx.links.hang_up(&|to, lane| lane.is_between_regions() && to == at);
+            return cx.links.disconnect(&|to, channel| channel.is_between_regions() && to == at);
         };
         let partitions: usize = peer.topics.values().map(|topic| topic.leaders.len()).sum();
         self.due_ms = now_ms + LOOK_MS + partitions as u64 / 2;

@@ -13,7 +13,7 @@ use super::context::Context;
 use super::sample::{ROUND_MS, fetched_offsets, list_ends, listed_offsets, offset_fetches};
 use super::stalls::Stalls;
 use super::{Duty, Region, error_name, share_offsets};
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::controller::plan::auto_topic;
 use crate::io::Timer;
 use crate::metadata::OFFSETS_TOPIC;
@@ -172,7 +172,7 @@ impl Region {
     fn call_local(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, asked: Asked) -> bool {
         let Some(to) = cx.image.broker_address(broker) else { return false };
         self.duties.offsets.waiting += 1;
-        self.call_for(cx, Duty::Offsets(asked), &to, Lane::RegionLocal, call);
+        self.call_for(cx, Duty::Offsets(asked), &to, Channel::RegionLocal, call);
         true
     }
 

@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::{Duty, Region};
 use crate::Chunk;
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::io::Timer;
 use crate::metadata::region::{CUT, ROLE, RegionRole};
 use protocol::ErrorCode;
@@ -37,7 +37,7 @@ impl Region {
         addresses.retain(|to| !self.strangers.contains(to));
         if self.duties.promotion.is_none() {
             // An earlier attempt's connection may be stuck in authentication, where a running primary looks silent.
-            cx.links.hang_up(&|_, lane| lane == Lane::RegionQuorum);
+            cx.links.disconnect(&|_, channel| channel == Channel::RegionQuorum);
         }
         let new = Promotion { started_ms: now_ms, grant_ms: now_ms + SILENCE_MS, probe_ms: now_ms };
         let promotion = self.duties.promotion.get_or_insert(new);
@@ -61,7 +61,7 @@ impl Region {
         } else if timer.is_due(promotion.probe_ms) {
             promotion.probe_ms = timer.after(PROBE_INTERVAL_MS);
             for to in addresses {
-                self.call_for(cx, Duty::Promotion, &to, Lane::RegionQuorum, Call::describe_quorum());
+                self.call_for(cx, Duty::Promotion, &to, Channel::RegionQuorum, Call::describe_quorum());
             }
         }
     }

@@ -5,7 +5,7 @@ use super::checkpoint::{LAGS, Position};
 use super::context::Context;
 use super::{Duties, Peer, Region, RegionCall, private_resource};
 use crate::PartitionKey;
-use crate::cluster::links::{Call, Lane};
+use crate::cluster::links::{Call, Channel};
 use crate::io::Now;
 use crate::metadata::MetadataImage;
 use crate::metadata::region::TROUBLE;
@@ -60,7 +60,7 @@ impl Region {
             let lines = report.encode(SENT_ITEMS_MAX).into_iter().map(Into::into).collect();
             let request =
                 DescribeConfigsRequest { resources: vec![private_resource(REPORT, lines)], ..Default::default() };
-            cx.call(&to, Lane::RegionReports, Call::of(request), RegionCall::Report);
+            cx.call(&to, Channel::RegionReports, Call::of(request), RegionCall::Report);
         }
         self.duties.reports = vec![(now_ms, report)];
     }

@@ -7,7 +7,7 @@
 use super::checkpoint::{Checkpoint, Committed, GroupOffsets};
 use super::context::Context;
 use super::{Duty, Peer, Region, error_name, metadata_call, partitions_of, share_offsets};
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::group::share;
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
@@ -138,7 +138,7 @@ impl Region {
 
     fn call_for_sample(&mut self, cx: &mut Context<'_>, to: &Address, call: Call, asked: Asked) {
         self.duties.sampler.waiting += 1;
-        self.call_for(cx, Duty::Sample(asked), to, Lane::RegionOffsets, call);
+        self.call_for(cx, Duty::Sample(asked), to, Channel::RegionOffsets, call);
     }
 
     pub(super) fn sample_answered(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {

@@ -5,7 +5,7 @@
 //! `min.insync.replicas` that the controller saw.
 
 use crate::io::{Offset, PartitionEpoch};
-use crate::limits::{JOINING_MS, PROPOSAL_RETRY_MS};
+use crate::limits::{ISR_JOIN_WINDOW_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::PartitionImage;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, directory_of};
 use protocol::ErrorCode;
@@ -236,11 +236,11 @@ impl Leader {
         let caught_up_ms = if flushed >= log_end { Some(now_ms) } else { reached.map(|target| target.at_ms) };
         if let Some(caught_up_ms) = caught_up_ms {
             follower.last_caught_up_ms = caught_up_ms;
-            follower.joining_until_ms = caught_up_ms + JOINING_MS;
+            follower.joining_until_ms = caught_up_ms + ISR_JOIN_WINDOW_MS;
         }
         follower.catch_up_target.get_or_insert(CatchUpTarget { log_end, at_ms: now_ms });
 
-        follower.proposable_until_ms = now_ms + JOINING_MS;
+        follower.proposable_until_ms = now_ms + ISR_JOIN_WINDOW_MS;
         if !fetch.may_join {
             (follower.joining_until_ms, follower.proposable_until_ms) = (0, 0);
         }

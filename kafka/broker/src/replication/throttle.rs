@@ -28,7 +28,7 @@ impl Throttle {
 
     /// When the quota allows the next transfer, in monotonic milliseconds.
     pub(crate) fn throttled_until_ms(&self) -> u64 {
-        self.allowance.as_ref().map_or(0, Allowance::free_ms)
+        self.allowance.as_ref().map_or(0, Allowance::throttled_until_ms)
     }
 
     /// The size of the next fetch. It grows with the unused rate, so a long round trip does not lower the throughput.

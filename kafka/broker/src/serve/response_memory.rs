@@ -4,7 +4,7 @@
 //! it has already read. So large responses beyond that budget have their own limit, and one that exceeds it closes its connection.
 
 use crate::io::{Origin, ReplyPart};
-use crate::limits::{SMALL_FETCH_PARTITIONS_MAX, SMALL_RESPONSE_BYTES_MAX, WAITING_PARTITION_BYTES};
+use crate::limits::{DELAYED_FETCH_PARTITION_BYTES, SMALL_FETCH_PARTITIONS_MAX, SMALL_RESPONSE_BYTES_MAX};
 use crate::memory::{Charge, MemoryLimit, Pool};
 use crate::{Broker, Storage};
 
@@ -39,7 +39,7 @@ impl ResponseMemory {
     /// Reserves the memory to delay a consumer's fetch. `None` if there is no room, so that the fetch must complete at once.
     #[inline]
     pub(crate) fn charge_delayed_fetch(&mut self, partitions: usize, now_ms: u64) -> Option<Charge> {
-        let bytes = partitions * WAITING_PARTITION_BYTES;
+        let bytes = partitions * DELAYED_FETCH_PARTITION_BYTES;
         if partitions <= SMALL_FETCH_PARTITIONS_MAX {
             Some(Charge::default())
         } else if self.waiting.used() == 0 || self.waiting.has_room(bytes) {

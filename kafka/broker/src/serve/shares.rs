@@ -3,7 +3,7 @@
 
 use super::cluster::context;
 use crate::api::{k78_share_fetch, k79_share_acknowledge};
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::controller::CONTROLLER;
 use crate::counters::ShareCounters;
 use crate::partition::request::{Acks, PartitionRequest, PartitionResponse, ProduceParams, ReplyTo};
@@ -153,7 +153,7 @@ impl<S: Storage> Broker<S> {
                 let (cx, call) = (context!(self), produce_call(target, batch));
                 cx.links.call(
                     &to,
-                    Lane::DeadLetters,
+                    Channel::DeadLetters,
                     call,
                     DeadLetterCall(ticket),
                     cx.now.mono_ms + DEAD_LETTER_PRODUCE_MS,

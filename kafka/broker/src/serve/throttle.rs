@@ -73,7 +73,8 @@ impl Connections {
             .as_ref()
             .filter(|_| request.header.key == ApiKey::Produce)
             .map(|it| it.charge(bytes as f64, now_ms));
-        let request_rate_ms = throttle.request.as_ref().filter(|_| !throttle.is_exempt).map(|it| it.owed_ms(now_ms));
+        let request_rate_ms =
+            throttle.request.as_ref().filter(|_| !throttle.is_exempt).map(|it| it.throttle_ms(now_ms));
         let delay_ms =
             byte_rate_ms.max(request_rate_ms.map(|ms| ms.min(cx.settings.security.meters.sample_ms()))).unwrap_or(0);
         if delay_ms > 0 {

@@ -105,7 +105,7 @@ impl ClusterSettings {
     }
 
     /// The milliseconds without a request or response after which a peer would have been fenced if it were simply down.
-    pub(crate) fn unheard_ms(&self) -> u64 {
+    pub(crate) fn peer_timeout_ms(&self) -> u64 {
         self.session_timeout_ms + self.replica_fetch_wait_max_ms + 1_500
     }
 

@@ -7,7 +7,7 @@ use super::limits::{
     BACKOFF_MS_MAX, BACKOFF_MS_MIN, CALL_JOBS_MAX, CALL_MS, CALLS_MAX, JOBS_MAX, RETRY_MS, SUMMARY_RETRY_MS,
 };
 use super::{Operation, ShareKey, ShareState, StateResult, wire};
-use crate::cluster::links::{Lane, Outcome};
+use crate::cluster::links::{Channel, Outcome};
 use crate::io::{Now, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::store::Chunk;
@@ -152,9 +152,9 @@ impl Persister {
             self.peers.entry(call.broker).or_default().calls += 1;
             match cx.image.broker_address(call.broker) {
                 Some(to) => {
-                    cx.links.call(&to, Lane::ShareState, wire::call(&call.jobs), call, cx.now.mono_ms + CALL_MS)
+                    cx.links.call(&to, Channel::ShareState, wire::call(&call.jobs), call, cx.now.mono_ms + CALL_MS)
                 }
-                None => cx.links.refuse(call),
+                None => cx.links.fail_unroutable(call),
             }
             cx.wake();
         }

@@ -3,7 +3,7 @@
 
 use super::coordinator::TxnCoordinator;
 use super::service::{Sent, Verifications};
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::group::offsets::by_topic;
 use crate::partition::Partitions;
 use crate::txn::limits::CALL_MS;
@@ -28,10 +28,10 @@ pub(crate) enum TxnCall {
     Markers(Vec<Sent>),
 }
 
-fn call_broker(cx: &mut Context<'_>, id: i32, lane: Lane, call: Call, purpose: TxnCall) {
+fn call_broker(cx: &mut Context<'_>, id: i32, channel: Channel, call: Call, purpose: TxnCall) {
     match cx.image.broker_address(id) {
-        Some(to) => cx.links.call(&to, lane, call, purpose, cx.now.mono_ms + CALL_MS),
-        None => cx.links.refuse(purpose),
+        Some(to) => cx.links.call(&to, channel, call, purpose, cx.now.mono_ms + CALL_MS),
+        None => cx.links.fail_unroutable(purpose),
     }
     cx.wake();
 }
@@ -50,7 +50,7 @@ pub(crate) fn send_verifications(cx: &mut Context<'_>, coordinator: i32, verific
     };
     let call = Call::of(AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() });
     let call = Call { versions: VersionRange::new(INTER_BROKER_SINCE, call.versions.max), ..call };
-    call_broker(cx, coordinator, Lane::Verifications, call, TxnCall::Verifications(verifications));
+    call_broker(cx, coordinator, Channel::Verifications, call, TxnCall::Verifications(verifications));
 }
 
 pub(crate) fn handle_verification_response(
@@ -91,7 +91,7 @@ pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<Sent>) {
         versions: WriteTxnMarkersRequest::VERSIONS,
         encode: Box::new(move |writer, version| decision_times::encode(&request, &times, writer, version)),
     };
-    call_broker(cx, leader, Lane::Markers, call, TxnCall::Markers(sent));
+    call_broker(cx, leader, Channel::Markers, call, TxnCall::Markers(sent));
 }
 
 pub(crate) fn handle_markers_response(

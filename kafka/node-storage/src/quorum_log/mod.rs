@@ -39,7 +39,7 @@ use broker::settings::ClusterSettings;
 use engine::io::{FileId, Op, OpenMode};
 use engine::log;
 use engine::mem::Buf;
-use engine::shard::{Io, side_by_side};
+use engine::shard::{Io, join_bounded};
 use engine::time::Mono;
 use inspect::StateFile;
 use protocol::batch::BatchView;
@@ -175,7 +175,7 @@ impl QuorumLog {
         // A process that was killed may have left names that are not durable.
         log.call(Op::MakeDir { path: log.dir.clone() }).await?;
         let flushes = [data.join(".ringlog"), data, log.dir.clone()].map(|path| log.call(Op::SyncDir { path }));
-        side_by_side(flushes.len(), flushes).await.into_iter().collect::<io::Result<()>>()?;
+        join_bounded(flushes.len(), flushes).await.into_iter().collect::<io::Result<()>>()?;
         log.restore_text_files(state_file).await?;
         for (path, error) in inspected.unusable_snapshots {
             if let Some(error) = error {
@@ -354,7 +354,7 @@ impl QuorumLog {
         let write = |name| async move {
             if name == STATE { log.replace(STATE, text.as_bytes()).await } else { log.store_acknowledged().await }
         };
-        side_by_side(2, [STATE, ACKNOWLEDGED].map(write)).await.into_iter().collect()
+        join_bounded(2, [STATE, ACKNOWLEDGED].map(write)).await.into_iter().collect()
     }
 
     /// Records that the replica is durable up to `end`.

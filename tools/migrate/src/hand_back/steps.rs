@@ -24,7 +24,7 @@ use broker::{BrokerSettings, LogId};
 use engine::internal::REPLAY_WINDOW_BYTES;
 use engine::io::Op;
 use engine::log::{self, DataDir, FoundLog, RecoverHints, RecoveredLog};
-use engine::shard::{Io, side_by_side};
+use engine::shard::{Io, join_bounded};
 use node_storage::data_dir::{KAFKA_WAS_HERE, NOT_BY_FIRST};
 use node_storage::metadata_log::{self, FOLDER, MetadataLog, released};
 use node_storage::quorum_log::QuorumLog;
@@ -292,7 +292,7 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
 
 /// Takes our files from the `folders` of logs and from the data folders. With an epoch, Kafka believes that it stopped cleanly in it.
 pub(super) async fn let_go(io: &Io, job: &Job, folders: &[PathBuf], broker_epoch: Option<i64>) -> Result<(), Trouble> {
-    let removed = side_by_side(AT_ONCE, folders.iter().map(|folder| log::remove_our_files(io, folder))).await;
+    let removed = join_bounded(AT_ONCE, folders.iter().map(|folder| log::remove_our_files(io, folder))).await;
     removed.into_iter().collect::<Result<Vec<_>, _>>().map_err(Trouble::unusable)?;
     // That with the metadata last: until it is gone the others are found again.
     for folder in job.folders.iter().rev() {
@@ -339,7 +339,7 @@ pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Res
     for folder in &job.folders {
         is_fit &= was_born_fit(io, &folder.path).await;
     }
-    let prepared = side_by_side(AT_ONCE, found.into_iter().map(|log| prepare(io, log, is_fit))).await;
+    let prepared = join_bounded(AT_ONCE, found.into_iter().map(|log| prepare(io, log, is_fit))).await;
     let mut logs = prepared.into_iter().collect::<Result<Vec<_>, _>>()?;
     client::sort::by(&mut logs, |a, b| (&a.found.topic, a.found.partition).cmp(&(&b.found.topic, b.found.partition)));
     Ok(logs)

@@ -10,10 +10,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use transport::inbound::{Inbound, ReceivedFrame};
-use transport::pace::Pace;
-use transport::replies::Answer;
+use transport::pace::FrameTimeout;
+use transport::replies::RequestOutcome;
 use transport::wire::Wire;
-use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, ListenContext, Namespace, Tally, Transport};
+use transport::{
+    Admission, CloseReason, ConnId, Control, Event, Limits, ListenContext, Namespace, Transport, TransportCounters,
+};
 
 const NAMESPACE: Namespace = Namespace::new(1);
 /// ACLs and connection limits see every peer as the local host.
@@ -43,7 +45,7 @@ pub(crate) struct UnixTransport {
     accepted_count: u64,
     events: VecDeque<Event>,
     ops: VecDeque<(Token, Op)>,
-    tally: Tally,
+    counters: TransportCounters,
     is_under_pressure: bool,
     is_stopping: bool,
 }
@@ -80,7 +82,7 @@ impl UnixTransport {
             accepted_count: 0,
             events: VecDeque::new(),
             ops: VecDeque::new(),
-            tally: Tally::default(),
+            counters: TransportCounters::default(),
             is_under_pressure: false,
             is_stopping: false,
         };
@@ -107,7 +109,8 @@ impl UnixTransport {
             return self.ops.push_back((token(number, OpKind::Close), Op::CloseConn { conn: socket }));
         }
 
-        let (wire, phase) = (Wire::new(Inbound::new(self.limits.frame_bytes_max), Pace::default()), Phase::Open);
+        let (wire, phase) =
+            (Wire::new(Inbound::new(self.limits.frame_bytes_max), FrameTimeout::default()), Phase::Open);
         self.conns.insert(conn, Conn { number, socket, local, wire, phase, is_receiving: false, is_sending: false });
         self.events.push_back(Event::Opened { conn, peer: PEER, local, subject: None });
     }
@@ -159,14 +162,14 @@ impl UnixTransport {
         let outcome = match (op, result) {
             (_, Err(error)) => Err(CloseReason::Io(error)),
             (Op::Send { .. }, Ok(bytes)) => {
-                self.tally.sent_bytes += u64::from(bytes);
+                self.counters.sent_bytes += u64::from(bytes);
                 conn.wire.sent(bytes as usize);
                 Ok(())
             }
             (Op::Recv { into: RecvInto::Buf(buf), .. }, Ok(bytes @ 1..)) => {
-                self.tally.received_bytes += u64::from(bytes);
+                self.counters.received_bytes += u64::from(bytes);
                 let decode = |inbound: &mut Inbound, frames: &mut _| inbound.push(buf.as_slice(), frames);
-                conn.wire.receive(decode, &mut Vec::new(), false, &self.limits, &mut self.tally, now).1
+                conn.wire.receive(decode, &mut Vec::new(), false, &self.limits, &mut self.counters, now).1
             }
             _ => Err(conn.wire.inbound.eof_reason()),
         };
@@ -228,9 +231,9 @@ impl Transport for UnixTransport {
         self.events.pop_front()
     }
 
-    fn answer(&mut self, id: ConnId, seq: u64, answer: Answer) {
+    fn answer(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
         let Some(conn) = self.conns.get_mut(&id).filter(|conn| conn.phase == Phase::Open) else { return };
-        if let Some(reason) = conn.wire.answer(seq, answer) {
+        if let Some(reason) = conn.wire.answer(seq, outcome) {
             conn.end(Phase::Flushing, CloseReason::Requested(reason), &mut self.events);
         }
     }
@@ -266,8 +269,8 @@ impl Transport for UnixTransport {
         self.conns.len()
     }
 
-    fn tally(&self) -> Tally {
-        self.tally
+    fn tally(&self) -> TransportCounters {
+        self.counters
     }
 
     fn spent_bytes(&self) -> usize {

@@ -8,7 +8,7 @@ use crate::log::limits::{
     BLOCK_BYTES, JOURNAL_BLOCK_MAX, JOURNAL_BYTES_MAX, JOURNAL_REGIONS, JOURNAL_TRAILER_BYTES, JOURNAL_UNIT, READ_BYTES,
 };
 use crate::mem::Buf;
-use crate::shard::{Io, side_by_side};
+use crate::shard::{Io, join_bounded};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -123,7 +123,7 @@ impl BlockIndex {
         }
 
         let regions = regions(file_bytes).map(|range| Region::read(&file, range));
-        let regions = side_by_side(JOURNAL_REGIONS / 2, regions).await.into_iter().collect::<io::Result<_>>()?;
+        let regions = join_bounded(JOURNAL_REGIONS / 2, regions).await.into_iter().collect::<io::Result<_>>()?;
         Ok(BlockIndex { path: path.to_owned(), file_bytes, regions, ignores_corruption: false })
     }
 }

@@ -311,7 +311,7 @@ fn is_latest(offset: i64, keys: &OffsetMap, live: Option<&LiveOffsets>, key: Opt
 mod tests {
     use super::*;
     use crate::io::sim::SimWorld;
-    use crate::shard::Class;
+    use crate::shard::Semaphore;
     use records::batch::BatchBuilder;
     use std::rc::Rc;
 
@@ -321,7 +321,7 @@ mod tests {
         let keys = OffsetMap::new(7, u64::MAX, 8 * CHUNK_BYTES);
         let mut filter = Filter::new(keys, 0, io.wall(), 0, BTreeSet::new(), BTreeMap::new());
         let mut throttle =
-            Throttle::new(&io, Class::new(&io, 1), Default::default(), Rc::default(), Rc::default(), Rc::default());
+            Throttle::new(&io, Semaphore::new(&io, 1), Default::default(), Rc::default(), Rc::default(), Rc::default());
         let mut batch = BatchBuilder::new();
         (0..100).for_each(|key| batch.append(0, Some(&[key]), None, &[]));
 

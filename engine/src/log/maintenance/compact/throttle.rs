@@ -5,14 +5,14 @@ use super::pass::CleanError;
 use crate::log::device::KeyMemoryTicket;
 use crate::log::disk::scheduler::{Background, DiskScheduler};
 use crate::log::limits::{CLEAN_SLICE_BYTES, CLEAN_SLICE_US, CLEAN_WAIT_MS};
-use crate::shard::{Class, Io, Permit};
+use crate::shard::{Io, Permit, Semaphore};
 use crate::time::Mono;
 use std::cell::Cell;
 use std::rc::Rc;
 
 /// The throttle of one pass.
 pub(crate) struct Throttle {
-    class: Class,
+    semaphore: Semaphore,
     scheduler: DiskScheduler,
     /// It may change at any time.
     bytes_per_s: Rc<Cell<u64>>,
@@ -30,7 +30,7 @@ pub(crate) struct Throttle {
 impl Throttle {
     pub(crate) fn new(
         io: &Io,
-        class: Class,
+        semaphore: Semaphore,
         scheduler: DiskScheduler,
         bytes_per_s: Rc<Cell<u64>>,
         is_closing: Rc<Cell<bool>>,
@@ -38,7 +38,7 @@ impl Throttle {
     ) -> Throttle {
         let now = io.now();
         Throttle {
-            class,
+            semaphore,
             scheduler,
             bytes_per_s,
             is_closing,
@@ -73,7 +73,7 @@ impl Throttle {
         let bytes = self.scheduler.admit(io, Background::Maintenance, bytes).await.max(bytes_min);
         self.last_io = (io.now(), bytes * self.ticket.as_ref().map_or(1, KeyMemoryTicket::passes));
         self.check_stopped()?;
-        Ok((self.class.acquire().await, bytes))
+        Ok((self.semaphore.acquire().await, bytes))
     }
 
     /// When the rate allows the next read or write. `None` if it allows one at once.

@@ -19,7 +19,7 @@ use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::{file_ops, names};
 use crate::log::event::LogEvent;
 use crate::log::state::{Log, Logs};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, Semaphore};
 use files::SwitchError;
 use relocation::{AfterCancel, Relocation, end_switch, move_into};
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ pub struct FutureLog {
 pub(crate) struct Relocator {
     moves: BTreeMap<LogId, Relocation>,
     /// A shard takes one step at a time, whatever the number of its moves.
-    class: Class,
+    semaphore: Semaphore,
     bytes_per_s: u64,
     /// Applies `bytes_per_s` to the moves of all shards together.
     pacer: Arc<Pacer>,
@@ -81,7 +81,7 @@ pub(crate) enum SwitchAction {
 
 impl Relocator {
     pub(crate) fn new(io: &Io, bytes_per_s: u64, pacer: Arc<Pacer>) -> Relocator {
-        Relocator { moves: BTreeMap::new(), class: Class::new(io, 1), bytes_per_s: bytes_per_s.max(1), pacer }
+        Relocator { moves: BTreeMap::new(), semaphore: Semaphore::new(io, 1), bytes_per_s: bytes_per_s.max(1), pacer }
     }
 
     /// Every write asks this, so the usual case is decided without a lookup.
@@ -117,7 +117,7 @@ impl Relocator {
             // A request for the current directory is remembered too, because the switch may be past cancelling.
             Some(relocation) => relocation.redirect(to),
             None if is_there => {}
-            None => _ = self.moves.insert(log.id, Relocation::new(log, to, self.class.clone())),
+            None => _ = self.moves.insert(log.id, Relocation::new(log, to, self.semaphore.clone())),
         }
         cx.run_queue.push(log);
         Ok(())

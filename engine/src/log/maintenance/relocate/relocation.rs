@@ -21,7 +21,7 @@ use crate::log::maintenance::{Context, JobOutcome};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Log, LogJournal, LogStatus, ObsoleteSegments, Segment, SegmentIndexState};
 use crate::log::write::writer::SegmentWriter;
-use crate::shard::Class;
+use crate::shard::Semaphore;
 use crate::time::Mono;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub(super) struct Relocation {
     has_future_dir: bool,
     /// By base offset.
     copies: BTreeMap<i64, SegmentCopy>,
-    class: Class,
+    semaphore: Semaphore,
     is_busy: bool,
     /// The move is cancelled, and this follows once the future log is discarded.
     cancelled: Option<AfterCancel>,
@@ -96,13 +96,13 @@ pub(crate) enum CopyProgress {
 }
 
 impl Relocation {
-    pub(super) fn new(log: &Log, to: &Path, class: Class) -> Relocation {
+    pub(super) fn new(log: &Log, to: &Path, semaphore: Semaphore) -> Relocation {
         Relocation {
             to: to.to_owned(),
             future_dir: names::future_dir(&dir_in(log, to), &log.topic_id),
             has_future_dir: false,
             copies: BTreeMap::new(),
-            class,
+            semaphore,
             is_busy: false,
             cancelled: None,
             is_outdated: false,
@@ -239,11 +239,11 @@ impl Relocation {
     }
 
     fn create_dir(&mut self, cx: &Context<'_>, log: &mut Log) {
-        let (io, class, to) = (cx.io.clone(), self.class.clone(), self.future_dir.clone());
+        let (io, semaphore, to) = (cx.io.clone(), self.semaphore.clone(), self.future_dir.clone());
         let (topic_id, partition) = (log.topic_id, log.partition);
         let from = log.dir.exists.then(|| log.name.dir.clone());
         self.spawn(cx, log, async move {
-            let _permit = class.acquire().await;
+            let _permit = semaphore.acquire().await;
             let result = files::create_future_dir(&io, from.as_deref(), &to, &topic_id, partition).await;
             Step::Copying(Box::new(CopyProgress::DirCreated(result)))
         });
@@ -261,9 +261,9 @@ impl Relocation {
         let yields = check.left() > RELOCATE_BYTES as u64;
         let (source, target) = (cx.runtime.scheduler(log.name.data_dir()), cx.runtime.scheduler(&self.to));
         let (from, to) = (names::segment(&log.name.dir, base), names::segment(&self.future_dir, base));
-        let (io, class) = (cx.io.clone(), self.class.clone());
+        let (io, semaphore) = (cx.io.clone(), self.semaphore.clone());
         self.spawn(cx, log, async move {
-            let _permit = class.acquire().await;
+            let _permit = semaphore.acquire().await;
             let mut bytes = RELOCATE_BYTES;
             if yields {
                 // The source sets the size: there the log's own commits earn the credit that lets the copy catch up.
@@ -277,9 +277,10 @@ impl Relocation {
 
     fn complete_segment(&mut self, cx: &Context<'_>, log: &mut Log, base: i64) {
         let Some(check) = self.copies.get_mut(&base).and_then(|copy| copy.check.take()) else { return };
-        let (io, class, from, to) = (cx.io.clone(), self.class.clone(), log.name.dir.clone(), self.future_dir.clone());
+        let (io, semaphore, from, to) =
+            (cx.io.clone(), self.semaphore.clone(), log.name.dir.clone(), self.future_dir.clone());
         self.spawn(cx, log, async move {
-            let _permit = class.acquire().await;
+            let _permit = semaphore.acquire().await;
             let result = files::complete_segment(&io, &from, &to, base, &check).await;
             Step::Copying(Box::new(CopyProgress::Completed { base, check, result }))
         });

@@ -3,7 +3,7 @@
 use super::fetch::{Accepted, RepairFetch};
 use super::{RepairError, RepairEvent};
 use crate::log::config::LogId;
-use crate::shard::{Class, Io, Permit};
+use crate::shard::{Io, Permit, Semaphore};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ pub(crate) struct Exchange {
     pending: RefCell<Option<RepairFetch>>,
     accepted: Cell<Option<Accepted>>,
     /// The task waits for the gate's only permit, which is held here until the caller responds.
-    gate: Class,
+    gate: Semaphore,
     permit: Cell<Option<Permit>>,
     is_cancelled: Rc<Cell<bool>>,
 }
@@ -32,7 +32,7 @@ impl Exchange {
     /// An exchange that supplies nothing, and needs no caller.
     pub(crate) fn without_peers(io: &Io) -> Exchange {
         let (events, pending, accepted, permit, is_cancelled) = Default::default();
-        Exchange { id: None, events, pending, accepted, gate: Class::new(io, 1), permit, is_cancelled }
+        Exchange { id: None, events, pending, accepted, gate: Semaphore::new(io, 1), permit, is_cancelled }
     }
 
     pub(super) async fn fetch(&self, request: &RepairFetch) -> Result<Accepted, RepairError> {

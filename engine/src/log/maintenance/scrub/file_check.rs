@@ -71,11 +71,11 @@ impl FileChecker {
         let (base, is_known_lost) = (writer.base, writer.has_lost_file);
 
         // As one of the log's tasks, the check delays a truncation or a move, which would remove the file legitimately.
-        let (io, class) = (cx.io.clone(), cx.runtime.queues_of(log).file_checks.clone());
+        let (io, semaphore) = (cx.io.clone(), cx.runtime.queues_of(log).file_checks.clone());
         let path = names::segment(&log.name.dir, base);
         self.running += 1;
         cx.spawn_for(log, async move {
-            let _permit = class.acquire().await;
+            let _permit = semaphore.acquire().await;
             JobOutcome::FileCheck { base, is_lost: is_known_lost || expected.is_lost_at(&io, &path).await }
         });
     }

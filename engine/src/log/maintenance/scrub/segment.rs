@@ -15,7 +15,7 @@ use crate::log::maintenance::Context;
 use crate::log::read::reader::PlannedSegment;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Log, Segment, SegmentIndexState};
-use crate::shard::{Class, Io, Permit};
+use crate::shard::{Io, Permit, Semaphore};
 use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ pub(super) struct SegmentScrub {
     segment: PlannedSegment,
     index_file: Option<PathBuf>,
     snapshot_files: Vec<PathBuf>,
-    class: Class,
+    semaphore: Semaphore,
     scheduler: DiskScheduler,
     is_closing: Rc<Cell<bool>>,
 }
@@ -60,7 +60,7 @@ pub(super) struct ScrubRate {
 /// Paces the reads of one segment, and ends them when the segment is deleted or the shutdown begins.
 struct ReadThrottle {
     rate: ScrubRate,
-    class: Class,
+    semaphore: Semaphore,
     scheduler: DiskScheduler,
     is_live: Rc<Cell<bool>>,
     is_closing: Rc<Cell<bool>>,
@@ -80,7 +80,7 @@ impl Pace for ReadThrottle {
         // While producers are waiting for the disk, the scheduler grants less.
         let bytes = self.scheduler.admit(io, Background::Maintenance, bytes).await.max(bytes_min);
         pacer.refund((wanted - bytes) as u64, *bytes_per_s);
-        self.permit = Some(self.class.acquire().await);
+        self.permit = Some(self.semaphore.acquire().await);
         self.bytes += bytes as u64;
         (self.is_live.get() && !self.is_closing.get()).then_some(bytes)
     }
@@ -109,7 +109,7 @@ impl SegmentScrub {
             segment,
             index_file,
             snapshot_files: snapshots.iter().map(|&offset| names::snapshot(dir, offset)).collect(),
-            class: cx.runtime.class(),
+            semaphore: cx.runtime.semaphore(),
             scheduler: cx.runtime.queues_of(log).scheduler.clone(),
             is_closing: cx.runtime.closing_flag(),
         })
@@ -122,9 +122,9 @@ impl SegmentScrub {
 
     /// Reads and verifies the files. A read error is a finding, too.
     pub(super) async fn run(self, io: &Io, rate: ScrubRate) -> ScrubReport {
-        let SegmentScrub { id, segment, index_file, snapshot_files, class, scheduler, is_closing } = self;
+        let SegmentScrub { id, segment, index_file, snapshot_files, semaphore, scheduler, is_closing } = self;
         let is_live = Rc::clone(&segment.is_live);
-        let mut throttle = ReadThrottle { rate, class, scheduler, is_live, is_closing, bytes: 0, permit: None };
+        let mut throttle = ReadThrottle { rate, semaphore, scheduler, is_live, is_closing, bytes: 0, permit: None };
 
         let mut bad_files = Vec::new();
         for path in snapshot_files {

@@ -9,7 +9,7 @@ use crate::log::limits::{
     BLOCK_BYTES, JOURNAL_BYTES_MIN, JOURNAL_REGIONS, JOURNAL_TRAILER_BYTES, JOURNAL_UNIT, ZERO_BYTES,
 };
 use crate::mem::Buf;
-use crate::shard::{Io, side_by_side};
+use crate::shard::{Io, join_bounded};
 use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -143,7 +143,7 @@ pub(crate) async fn grow(
     let [stride, from, to] = [file_bytes, sizes.start, sizes.end].map(|bytes| bytes / JOURNAL_REGIONS as u64);
     // Each region gets one extent, however small the writes are.
     let allocate = |region| io.call(Op::Allocate { file: file.id, at: region * stride + from, len: to - from });
-    for done in side_by_side(JOURNAL_REGIONS, (0..JOURNAL_REGIONS as u64).map(allocate)).await {
+    for done in join_bounded(JOURNAL_REGIONS, (0..JOURNAL_REGIONS as u64).map(allocate)).await {
         match done.result {
             Err(error) if !file_ops::is_unsupported(&error) => return Err(error),
             _ => {}
@@ -162,7 +162,7 @@ pub(crate) async fn grow(
         let len = (admitted / JOURNAL_REGIONS).next_multiple_of(BLOCK_BYTES as usize);
         let write =
             |region| io.call(Op::WriteV { file: file.id, at: region * stride + at, bufs: vec![zeros.slice(0..len)] });
-        for done in side_by_side(JOURNAL_REGIONS, (0..JOURNAL_REGIONS as u64).map(write)).await {
+        for done in join_bounded(JOURNAL_REGIONS, (0..JOURNAL_REGIONS as u64).map(write)).await {
             done.result?;
         }
         at += len as u64;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::connections::sender::FetchSender;
 use crate::io::{Offset, ShardId};
-use crate::limits::QUIET_FETCHES_MAX;
+use crate::limits::EMPTY_FETCHES_MAX;
 use crate::memory::Charge;
 use crate::partition::PartitionKey;
 use crate::partition::fetch::idle::{IdleFetch, WatchId};
@@ -184,7 +184,7 @@ impl Session {
         let confirmed = OffsetAndEpoch { offset: position.fetch_offset, epoch: position.last_fetched_epoch };
         let is_confirmed = cached.records_end.is_none_or(|end| end == confirmed);
         cached.omitted_count = if is_included || !is_confirmed { 0 } else { cached.omitted_count + 1 };
-        if cached.omitted_count == QUIET_FETCHES_MAX {
+        if cached.omitted_count == EMPTY_FETCHES_MAX {
             cached.omitted_count = 0;
             self.idle_candidates.push(IdlePartition { partition: partition.clone(), position, sent: outcome.offsets });
         }

@@ -99,7 +99,7 @@ impl Coordinator {
         } else if check_room(&self.fx, id, Some(state), starts.iter().map(|(key, _)| *key)).is_err() {
             // The topics have grown since the members subscribed to them.
             state.initialize_ms = Some(self.fx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
-            if self.fx.share_memory.pool.is_to_warn(self.fx.now.mono_ms) {
+            if self.fx.share_memory.pool.should_warn(self.fx.now.mono_ms) {
                 tracing::warn!(
                     group = %id, partitions = starts.len(),
                     "share partitions stay unassigned for lack of memory; delete unused share groups, or raise group.members.bytes.max"

@@ -76,7 +76,7 @@ impl IdleSessions {
         let is_silent = |session: &IdleSession| {
             // The fetch that left the first watch may have been delayed.
             let first_fetch_ms = session.created_ms.saturating_sub(cluster.replica_fetch_wait_max_ms);
-            session.is_follower && now_ms >= session.heartbeat_ms.max(first_fetch_ms) + cluster.unheard_ms()
+            session.is_follower && now_ms >= session.heartbeat_ms.max(first_fetch_ms) + cluster.peer_timeout_ms()
         };
         self.by_key.iter().filter(|(_, session)| is_silent(session)).map(|(key, _)| *key).collect()
     }

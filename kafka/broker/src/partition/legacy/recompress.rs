@@ -4,7 +4,7 @@
 //! from before this process started are checked. They are recompressed for each fetch, within the budget for
 //! [conversions](super::convert).
 
-use crate::limits::RESTORED_BYTES_MAX;
+use crate::limits::RECOMPRESSED_BYTES_MAX;
 use crate::partition::legacy::convert::conversion_budget;
 use crate::partition::request::FetchResult;
 use crate::settings::BrokerSettings;
@@ -19,7 +19,7 @@ pub(crate) fn recompress_for_consumers<S: Storage>(
     results: &[&FetchResult<S::Chunk>],
     records: &mut [Vec<S::Chunk>],
 ) {
-    let mut bytes_left = RESTORED_BYTES_MAX;
+    let mut bytes_left = RECOMPRESSED_BYTES_MAX;
     for (_, chunks) in results.iter().zip(records).filter(|(result, _)| result.may_need_recompression) {
         *chunks = recompress_chunks(store, settings, std::mem::take(chunks), &mut bytes_left);
     }

@@ -22,7 +22,7 @@ use super::replica::purgatory::QueuedAppend;
 use super::request::{ProduceError, ProduceParams, ProduceResult, ReplyTo};
 use super::{PartitionKey, Partitions};
 use crate::io::Now;
-use crate::limits::SPARSE_BYTES_MAX;
+use crate::limits::COPIED_RECORDS_BYTES_MAX;
 use crate::store::{AppendRefused, Chunk, LogId, Storage};
 use internal::AppendCallback;
 use protocol::ErrorCode;
@@ -182,7 +182,7 @@ impl<C: Chunk> QueuedAppend<C> {
     /// Copies a small record set before it waits, so that it does not pin a receive buffer many times its size.
     fn detach(mut self) -> Self {
         if let QueuedAppend::Produce(_, params) = &mut self
-            && params.records.len() <= SPARSE_BYTES_MAX
+            && params.records.len() <= COPIED_RECORDS_BYTES_MAX
         {
             params.records = C::from_vec(params.records.to_vec());
         }

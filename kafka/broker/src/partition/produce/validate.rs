@@ -7,7 +7,7 @@
 
 use crate::config::TopicSettings;
 use crate::config::topic_settings::{CompressionType, TimestampType};
-use crate::limits::REFUSED_RECORDS_MAX;
+use crate::limits::RECORD_ERRORS_MAX;
 use crate::partition::producers::{BatchSequence, Producers, RetainedBatch, SequenceError};
 use crate::partition::request::ProduceError;
 use protocol::ErrorCode;
@@ -208,7 +208,7 @@ fn error_with_records(records: &[u8], error: &BatchError, checks: &ProduceRules)
     if !matches!(error, BatchError::Timestamp { .. } | BatchError::KeyMissing { .. }) {
         return batch_error(error);
     }
-    let refused = refused_records(records, checks, REFUSED_RECORDS_MAX);
+    let refused = refused_records(records, checks, RECORD_ERRORS_MAX);
     let timestamp_error =
         refused.iter().map(|(_, error)| error).find(|error| matches!(error, BatchError::Timestamp { .. }));
     let mut rejection = batch_error(timestamp_error.unwrap_or(error));

@@ -4,7 +4,7 @@
 //! could find the state of records that are gone.
 
 use crate::io::Offset;
-use crate::limits::{SNAPSHOT_BYTES_MAX, SNAPSHOT_INTERVAL_BYTES, SNAPSHOT_SHARE};
+use crate::limits::{SNAPSHOT_BYTES_MAX, SNAPSHOT_INTERVAL_BYTES, SNAPSHOT_INTERVAL_FACTOR};
 use crate::partition::producers::Producers;
 use crate::partition::snapshot;
 use crate::store::{LogId, Storage};
@@ -36,7 +36,7 @@ impl ProducerSnapshots {
     #[inline]
     pub(crate) fn count_batch(&mut self, size_bytes: usize, producers: &Producers, log_end: Offset) {
         self.bytes_since += size_bytes as u64;
-        if self.bytes_since >= SNAPSHOT_INTERVAL_BYTES.max(self.size_bytes * SNAPSHOT_SHARE) {
+        if self.bytes_since >= SNAPSHOT_INTERVAL_BYTES.max(self.size_bytes * SNAPSHOT_INTERVAL_FACTOR) {
             self.take(producers, log_end);
         }
     }

@@ -68,12 +68,12 @@ impl<S: Storage> Partitions<S> {
             // If every follower lags, the fault may be this leader's. They stay in the ISR long enough for one to take over.
             let mut lag_ms_max = cluster.replica_lag_time_max_ms;
             if can_hand_over && leader.would_shrink_to_leader(lag_ms_max, self.now_ms) {
-                lag_ms_max = lag_ms_max.max(cluster.unheard_ms() + 3 * REVIEW_MS);
+                lag_ms_max = lag_ms_max.max(cluster.peer_timeout_ms() + 3 * REVIEW_MS);
             }
 
             // This timeout expires after that of a handover. It grows with the setting, because on a slow link one response can
             // take long to arrive.
-            let silence_ms_max = (cluster.replica_lag_time_max_ms / 5).max(cluster.unheard_ms() + 2 * REVIEW_MS);
+            let silence_ms_max = (cluster.replica_lag_time_max_ms / 5).max(cluster.peer_timeout_ms() + 2 * REVIEW_MS);
             leader.mark_unreachable_followers(if can_hand_over { silence_ms_max } else { u64::MAX }, self.now_ms);
 
             let (high_watermark, log_end) = (partition.offsets.high_watermark(), partition.offsets.log_end());

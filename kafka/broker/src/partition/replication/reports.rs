@@ -176,7 +176,7 @@ fn hands_over_unreachable<C>(
     now_ms: u64,
     cluster: &ClusterSettings,
 ) -> bool {
-    let (for_ms, epoch) = (cluster.unheard_ms(), partition.metadata.leader_epoch());
+    let (for_ms, epoch) = (cluster.peer_timeout_ms(), partition.metadata.leader_epoch());
     let HandoverRequests { handover, resignation } = &mut partition.handover;
     let (request, interval_ms) = match partition.status.as_leader() {
         Some(leader) if leader.is_isr_silent(for_ms, now_ms) => (handover, HANDOVER_INTERVAL_MS),

@@ -12,7 +12,7 @@ use super::baseline::Bounds;
 use super::context::Context;
 use super::sample::{fetched_offsets, offset_fetches};
 use super::{Duty, Region, error_name};
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::region::{CUT, ROLE, RegionRole};
 use crate::metadata::shadow::{
@@ -141,7 +141,7 @@ impl Region {
         match to {
             Some(to) => {
                 attempt.waiting += 1;
-                self.call_for(cx, Duty::Cut(broker, asked), &to, Lane::RegionLocal, call);
+                self.call_for(cx, Duty::Cut(broker, asked), &to, Channel::RegionLocal, call);
             }
             None if broker < 0 => _ = attempt.failure.get_or_insert("a group coordinator is not available".to_owned()),
             None => attempt.failure = Some(format!("broker {broker} is down")),

@@ -6,7 +6,9 @@
 //! The window counts responses as well as bytes, because a response has at least one batch of any size.
 
 use super::FetchLimits;
-use crate::limits::{BULK_FETCH_BYTES_MAX, BULK_FETCH_BYTES_MIN, OBSERVING_BYTES, OBSERVING_IN_FLIGHT};
+use crate::limits::{
+    BULK_FETCH_BYTES_MAX, BULK_FETCH_BYTES_MIN, BULK_FETCHES_IN_FLIGHT_MAX, BULK_WINDOW_BYTES_INITIAL,
+};
 use std::collections::VecDeque;
 
 /// Fetches among which the bytes are divided. The primary serves them one at a time. If its disk or CPU allowed fewer within the
@@ -29,7 +31,7 @@ pub(super) struct Window {
 
 impl Default for Window {
     fn default() -> Window {
-        let bytes = OBSERVING_BYTES as usize;
+        let bytes = BULK_WINDOW_BYTES_INITIAL as usize;
         Window {
             recent: VecDeque::new(),
             recent_bytes: 0,
@@ -45,7 +47,7 @@ impl Window {
     pub(super) fn limits(&self) -> FetchLimits {
         // Light traffic needs many fetches, and a backlog large ones. Together they ask for a third more than the window, because
         // responses end at batch boundaries.
-        let mut in_flight = self.in_flight.min(OBSERVING_IN_FLIGHT);
+        let mut in_flight = self.in_flight.min(BULK_FETCHES_IN_FLIGHT_MAX);
         let shares = if self.is_saturated { FETCHES } else { FETCHES.max(in_flight * 3 / 4) };
         let [bytes, full_fetch_bytes] =
             [shares, 2].map(|n| (self.bytes / n).clamp(BULK_FETCH_BYTES_MIN, BULK_FETCH_BYTES_MAX));

@@ -15,7 +15,7 @@
 //! ([`cores`](crate::cores)).
 
 use super::dedup::distinct_by;
-use crate::access::{Access, NOT_ASKED};
+use crate::access::{Access, OPERATIONS_OMITTED};
 use crate::controller::names;
 use crate::cores::Endpoint;
 use crate::metadata::{MetadataImage, TopicImage};
@@ -216,6 +216,6 @@ fn describe_topic<'a>(image: &MetadataImage, topic: &'a TopicImage) -> MetadataR
         topic_id: topic.id,
         is_internal: topic.internal || topic.is_shadow(),
         partitions: partitions.collect(),
-        topic_authorized_operations: NOT_ASKED,
+        topic_authorized_operations: OPERATIONS_OMITTED,
     }
 }

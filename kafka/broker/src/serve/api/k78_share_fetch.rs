@@ -73,7 +73,7 @@ pub(crate) fn respond<S: Storage>(
             total += bytes;
         }
 
-        if let Some(counts) = broker.counters.of(&broker.image, topic_id, "") {
+        if let Some(counts) = broker.counters.topic_mut(&broker.image, topic_id, "") {
             counts.fetched_bytes += (total - before) as u64;
         }
         responses.push(ShareFetchableTopicResponse { topic_id, partitions });

@@ -14,7 +14,7 @@
 //! Kafka reports start offset -1. An unavailable leader gives lag -1, where Kafka reports an error. A group that is
 //! named twice is described once. Naming more than 100,000 partitions is INVALID_REQUEST.
 
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, Channel, Outcome};
 use crate::group::query::{GroupQuery, GroupResult, OffsetsTopic};
 use crate::io::{LeaderEpoch, Origin};
 use crate::partition::list_offsets::{EARLIEST, LATEST};
@@ -127,7 +127,7 @@ pub(crate) fn read_offsets<S: Storage>(
             let mut request = list_ends(&partitions, &|id| broker.image.topic_name(id));
             request.topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.timestamp = timestamp);
             let (call, purpose) = (Call::of(request), EndsCall(id, timestamp).into());
-            broker.cluster.links.call(&to, Lane::ShareLag, call, purpose, broker.now.mono_ms + ENDS_MS);
+            broker.cluster.links.call(&to, Channel::ShareLag, call, purpose, broker.now.mono_ms + ENDS_MS);
             missing += 1;
         }
         broker.cluster.wake_ms = 0;

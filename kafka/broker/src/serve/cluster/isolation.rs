@@ -32,7 +32,7 @@ impl<C> Cluster<C> {
         settings: &BrokerSettings,
         partitions: &Partitions<impl Storage>,
     ) -> bool {
-        let (health, me, silent_ms) = (image.health(), settings.node_id, settings.cluster().unheard_ms());
+        let (health, me, silent_ms) = (image.health(), settings.node_id, settings.cluster().peer_timeout_ms());
         let is_silent =
             || partitions.has_silent_followers(silent_ms) || self.fetchers.has_silent_leader(silent_ms, now.mono_ms);
         let shares_isr = || image.partitions().any(|it| it.isr.len() > 1 && it.isr.contains(&me));

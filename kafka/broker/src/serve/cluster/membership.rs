@@ -168,7 +168,7 @@ impl<S: Storage> Broker<S> {
     /// membership.
     pub(super) fn drive_membership(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let Some(membership) = &mut self.cluster.membership else { return };
-        let health = if self.cluster.has_left {
+        let health = if self.cluster.is_shutdown_complete {
             self.image.health().clone()
         } else {
             while let Some(dir) = membership.poll_dir_probe(timer) {

@@ -15,7 +15,7 @@ pub(crate) mod streams_topics;
 use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::DirHealth;
-use crate::cluster::links::{Lane, Links, Outcome};
+use crate::cluster::links::{Channel, Links, Outcome};
 use crate::cluster::review::{Review, ReviewCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::balancer::Measurement;
@@ -104,7 +104,7 @@ pub(crate) struct Cluster<C> {
     /// The system's time at this input. The broker acts on [`MetadataImage::time`].
     pub(super) system_wall_ms: i64,
     /// The controlled shutdown is over: the node has handed over all the leaderships that it could.
-    has_left: bool,
+    is_shutdown_complete: bool,
 }
 
 impl<C: Chunk> Cluster<C> {
@@ -126,12 +126,12 @@ impl<C: Chunk> Cluster<C> {
             faults: Default::default(),
             wake_ms: 0,
             system_wall_ms: 0,
-            has_left: false,
+            is_shutdown_complete: false,
         }
     }
 
     pub(super) fn leave(&mut self) {
-        self.has_left = true;
+        self.is_shutdown_complete = true;
         self.region.stop();
     }
 }
@@ -189,7 +189,7 @@ impl<S: Storage> Broker<S> {
 
     /// Whether the shutdown may go on to close connections: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
-        !self.settings.cluster().has_quorum_address() || self.cluster.has_left
+        !self.settings.cluster().has_quorum_address() || self.cluster.is_shutdown_complete
     }
 
     pub(super) fn handle_cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
@@ -218,7 +218,7 @@ impl<S: Storage> Broker<S> {
         let cluster = settings.cluster();
         let mut timer = Timer::new(self.now);
         self.cluster.wake_ms = u64::MAX;
-        while let Some((purpose, outcome)) = self.cluster.links.ended.pop_front() {
+        while let Some((purpose, outcome)) = self.cluster.links.completed.pop_front() {
             self.handle_call_outcome(purpose, &outcome, cluster);
         }
 
@@ -234,7 +234,7 @@ impl<S: Storage> Broker<S> {
         links.expire(&mut timer);
         self.effects.extend(links.effects.drain(..).map(Effect::Cluster));
         let quorum_ms = membership.as_ref().and_then(|it| it.quorum().deadline_ms()).unwrap_or(u64::MAX);
-        *wake_ms = if links.ended.is_empty() && links.local_requests.is_empty() {
+        *wake_ms = if links.completed.is_empty() && links.local_requests.is_empty() {
             timer.wake_ms.min(quorum_ms).min(*wake_ms)
         } else {
             0
@@ -255,7 +255,7 @@ impl<S: Storage> Broker<S> {
 
         let controller_epoch = self.controller_epoch().map(LeaderEpoch);
         self.with_region(|region, cx| region.drive(cx, controller_epoch, timer));
-        if self.cluster.has_left {
+        if self.cluster.is_shutdown_complete {
             self.partitions.progressed_followers.clear();
         } else {
             let peer = self.cluster.region.followed_peer(&self.image);
@@ -324,9 +324,9 @@ impl<S: Storage> Broker<S> {
 
         // Requests to a replaced controller fail now, and are retried at the new one.
         let controller = self.image.controller_address();
-        self.cluster
-            .links
-            .hang_up(|to, lane| matches!(lane, Lane::Changes | Lane::Forwarding) && Some(to) != controller);
+        self.cluster.links.disconnect(|to, channel| {
+            matches!(channel, Channel::BrokerToController | Channel::Forwarding) && Some(to) != controller
+        });
         self.partitions.leader_throttle.configure(&self.image, Kind::ReplicationOut, self.now.mono_ms);
         self.cluster.fetchers.follow_image(old, &self.image, self.now.mono_ms);
 
@@ -335,8 +335,9 @@ impl<S: Storage> Broker<S> {
         if !self.image.has_same_topics(old) || !has_same_members {
             // A fenced broker may never respond, and its partitions have other leaders.
             let alive = self.image.broker_addresses();
-            self.cluster.links.hang_up(|to, lane| {
-                matches!(lane, Lane::Verifications | Lane::Markers | Lane::ShareState) && !alive.contains(to)
+            self.cluster.links.disconnect(|to, channel| {
+                matches!(channel, Channel::Verifications | Channel::Markers | Channel::ShareState)
+                    && !alive.contains(to)
             });
         }
 

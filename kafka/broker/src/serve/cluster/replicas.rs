@@ -14,7 +14,7 @@ impl<S: Storage> Broker<S> {
     /// The periodic pass over the replicas, like Kafka's `isr-expiration` task: advances high watermarks, finds damage,
     /// and proposes ISR changes to the controller.
     pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
-        if !self.cluster.review.is_due(&mut self.partitions, timer) || self.cluster.has_left {
+        if !self.cluster.review.is_due(&mut self.partitions, timer) || self.cluster.is_shutdown_complete {
             return;
         }
         self.effects.extend(self.cluster.review.begin(&mut self.partitions, cluster, timer).map(Effect::Cluster));

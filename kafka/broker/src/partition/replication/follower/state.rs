@@ -1,7 +1,7 @@
 //! What a follower knows of its leader, and when it may fetch again.
 
 use crate::io::Offset;
-use crate::limits::FETCH_PAUSE_MS;
+use crate::limits::FETCH_BACKOFF_MS_MIN;
 
 /// A follower's state in one leader epoch. Times are monotonic milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -93,13 +93,13 @@ impl Follower {
 
     /// Delays the next fetch briefly, without counting an error.
     pub(super) fn pause(&mut self, now_ms: u64) {
-        self.backoff_until_ms = now_ms + FETCH_PAUSE_MS;
+        self.backoff_until_ms = now_ms + FETCH_BACKOFF_MS_MIN;
     }
 
     /// Delays the next fetch exponentially. Returns true once per run of errors, when they have outlasted the longest backoff.
     pub(super) fn back_off(&mut self, backoff_ms_max: u64, now_ms: u64) -> bool {
         let should_warn = self.backoff_ms == backoff_ms_max && !std::mem::replace(&mut self.has_warned, true);
-        self.backoff_ms = (self.backoff_ms * 2).max(FETCH_PAUSE_MS).min(backoff_ms_max);
+        self.backoff_ms = (self.backoff_ms * 2).max(FETCH_BACKOFF_MS_MIN).min(backoff_ms_max);
         self.backoff_until_ms = now_ms + self.backoff_ms;
         should_warn
     }

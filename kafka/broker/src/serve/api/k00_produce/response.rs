@@ -64,7 +64,7 @@ pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingPro
             && let Some(counts) = broker.counters.topics.get_mut(id)
         {
             counts.produces += 1;
-        } else if let Some(counts) = broker.counters.of(&broker.image, topic.id, request.body.name(topic)) {
+        } else if let Some(counts) = broker.counters.topic_mut(&broker.image, topic.id, request.body.name(topic)) {
             counts.produces += 1;
             counts.failed_produces += u64::from(error.is_some());
         }

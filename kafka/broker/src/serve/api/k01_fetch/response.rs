@@ -145,7 +145,7 @@ fn update_metrics<S: Storage>(
     let mut slots = 0..0;
     for topic in &request.topics {
         slots = slots.end..slots.end + topic.partitions.len();
-        let Some(counts) = broker.counters.of(&broker.image, topic.id, &topic.name) else { continue };
+        let Some(counts) = broker.counters.topic_mut(&broker.image, topic.id, &topic.name) else { continue };
         let bytes: u64 = records[slots.clone()].iter().map(|chunks| size_bytes(chunks) as u64).sum();
         if fetch.is_replica {
             counts.replicated_bytes += bytes;

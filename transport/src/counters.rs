@@ -2,7 +2,7 @@
 
 /// Monotonic counters since the transport was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct TransportCounters {
     /// Receives that returned data.
     pub receives: u64,
     /// Bytes received.
@@ -23,9 +23,9 @@ pub struct Tally {
     pub sent_bytes: u64,
 }
 
-impl std::iter::Sum for Tally {
-    fn sum<I: Iterator<Item = Tally>>(tallies: I) -> Tally {
-        tallies.fold(Tally::default(), |sum, one| Tally {
+impl std::iter::Sum for TransportCounters {
+    fn sum<I: Iterator<Item = TransportCounters>>(all: I) -> TransportCounters {
+        all.fold(TransportCounters::default(), |sum, one| TransportCounters {
             receives: sum.receives + one.receives,
             received_bytes: sum.received_bytes + one.received_bytes,
             frames: sum.frames + one.frames,

@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 
 /// A counting semaphore for the tasks of one shard. Waiters are served in order. Clones share the permits.
 #[derive(Clone)]
-pub struct Class {
+pub struct Semaphore {
     io: Io,
     state: Rc<RefCell<State>>,
 }
@@ -23,23 +23,23 @@ struct State {
 }
 
 /// One permit of the semaphore, which is released on drop.
-pub struct Permit(Class);
+pub struct Permit(Semaphore);
 
 struct Acquire {
-    class: Class,
+    semaphore: Semaphore,
     queued: Option<TaskId>,
 }
 
-impl Class {
+impl Semaphore {
     /// Creates a semaphore with `permits` permits.
-    pub fn new(io: &Io, permits: usize) -> Class {
-        assert!(permits > 0, "a class without permits would never work");
-        Class { io: io.clone(), state: Rc::new(RefCell::new(State { free: permits, waiting: VecDeque::new() })) }
+    pub fn new(io: &Io, permits: usize) -> Semaphore {
+        assert!(permits > 0, "a semaphore without permits would never work");
+        Semaphore { io: io.clone(), state: Rc::new(RefCell::new(State { free: permits, waiting: VecDeque::new() })) }
     }
 
     /// Waits for a permit.
     pub async fn acquire(&self) -> Permit {
-        Acquire { class: self.clone(), queued: None }.await
+        Acquire { semaphore: self.clone(), queued: None }.await
     }
 
     fn release(&self) {
@@ -66,8 +66,8 @@ impl Future for Acquire {
     type Output = Permit;
 
     fn poll(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Permit> {
-        let task = self.class.io.executor().current();
-        let mut state = self.class.state.borrow_mut();
+        let task = self.semaphore.io.executor().current();
+        let mut state = self.semaphore.state.borrow_mut();
         if self.queued.is_none() {
             state.waiting.push_back(task);
         }
@@ -81,15 +81,15 @@ impl Future for Acquire {
         state.waiting.pop_front();
         drop(state);
         self.queued = None;
-        self.class.wake_first();
-        Poll::Ready(Permit(self.class.clone()))
+        self.semaphore.wake_first();
+        Poll::Ready(Permit(self.semaphore.clone()))
     }
 }
 
 impl Drop for Acquire {
     fn drop(&mut self) {
         let Some(task) = self.queued else { return };
-        self.class.state.borrow_mut().waiting.retain(|&waiting| waiting != task);
-        self.class.wake_first();
+        self.semaphore.state.borrow_mut().waiting.retain(|&waiting| waiting != task);
+        self.semaphore.wake_first();
     }
 }

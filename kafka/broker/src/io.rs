@@ -45,10 +45,15 @@ impl Timer {
 
     /// Whether the deadline has passed. If not, a wake-up is scheduled for it.
     pub(crate) fn is_due(&mut self, deadline_ms: u64) -> bool {
+        self.wake_at(deadline_ms);
+        deadline_ms <= self.now_ms
+    }
+
+    /// Schedules a wake-up for the deadline, unless it has passed.
+    pub(crate) fn wake_at(&mut self, deadline_ms: u64) {
         if deadline_ms > self.now_ms {
             self.wake_ms = self.wake_ms.min(deadline_ms);
         }
-        deadline_ms <= self.now_ms
     }
 
     /// Returns the deadline `ms` milliseconds from now, and schedules a wake-up for it.

@@ -178,7 +178,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             is_ready
         });
         // Called only to schedule a wake-up for the end of the first backoff.
-        self.timer.is_due(backoffs.wake_ms);
+        self.timer.wake_at(backoffs.wake_ms);
         if is_first && !may_send {
             return;
         }

@@ -171,7 +171,7 @@ impl Membership {
         plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
         self.record_duplicates(&mut plan, &mut controller.attempts, timer.now_ms);
         controller.attempts.expire(&mut plan, timer.now_ms);
-        timer.is_due(controller.sessions.deadline_ms());
+        timer.wake_at(controller.sessions.deadline_ms());
         if let Some(ms) = plan.image().leader_rebalance_ms(cluster.rebalance_interval_ms)
             && timer.is_due(self.rebalance_ms)
             && !plan.rebalance_leaders()

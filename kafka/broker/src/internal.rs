@@ -11,7 +11,7 @@ pub use crate::serve::bundle::ProduceBundle;
 pub use crate::serve::shard_message::{ShardEffect, ShardMessage};
 pub use crate::serve::strays::StrayTask;
 pub use crate::store::dirs::{DirChoice, DirStorage, FutureReplica, LogLocation};
-pub use crate::store::interface::Storage;
+pub use crate::store::interface::{Native, Storage};
 pub use crate::store::log::{LogStorage, NewLog};
 pub use crate::store::repair::RepairStorage;
 pub use log_types::{BatchMetadata, LogBounds};

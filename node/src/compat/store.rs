@@ -3,7 +3,7 @@
 
 use crate::store::{EngineStore, into_chunks, read_fault};
 use broker::config::CleanerSettings;
-use broker::internal::{DirStorage, LogStorage, RepairStorage};
+use broker::internal::{DirStorage, LogStorage, Native, RepairStorage, Storage};
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
@@ -74,56 +74,66 @@ impl EngineStore {
     }
 }
 
-// The marker keeps the broker's adapter for `Store<()>` from overlapping the direct implementation of `Storage`.
-impl Store<EngineStore> for EngineStore {
+// The broker uses only the first two methods. The others are for programs that call them.
+impl Store for EngineStore {
     type Chunk = Mem;
 
+    #[inline(always)]
+    fn native_storage(&self) -> Option<&(impl Storage<Native, Chunk = Mem> + ?Sized)> {
+        Some(self)
+    }
+
+    #[inline(always)]
+    fn native_storage_mut(&mut self) -> Option<&mut (impl Storage<Native, Chunk = Mem> + ?Sized)> {
+        Some(self)
+    }
+
     fn create(&mut self, spec: &LogSpec) -> LogId {
-        LogStorage::create(self, &spec.into())
+        LogStorage::<Native>::create(self, &spec.into())
     }
 
     fn write_off(&mut self, spec: &LogSpec) {
-        LogStorage::forget_lost_log(self, &spec.into())
+        LogStorage::<Native>::forget_lost_log(self, &spec.into())
     }
 
     fn forget_absent_logs(&mut self) {
-        LogStorage::forget_absent_logs(self)
+        LogStorage::<Native>::forget_absent_logs(self)
     }
 
     fn is_blocked(&self, topic: &str, partition: i32) -> bool {
-        DirStorage::has_unreadable_dir(self, topic, partition)
+        DirStorage::<Native>::has_unreadable_dir(self, topic, partition)
     }
 
     fn configure(&mut self, log: LogId, settings: &LogSettings) {
-        LogStorage::set_config(self, log, &settings.into())
+        LogStorage::<Native>::set_config(self, log, &settings.into())
     }
 
     fn delete(&mut self, log: LogId) {
-        LogStorage::delete(self, log)
+        LogStorage::<Native>::delete(self, log)
     }
 
     fn put_aside(&mut self, log: LogId) {
-        DirStorage::rename_to_stray(self, log)
+        DirStorage::<Native>::rename_to_stray(self, log)
     }
 
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
-        LogStorage::append(self, log, batch.into())
+        LogStorage::<Native>::append(self, log, batch.into())
     }
 
     fn append_chunk(&mut self, log: LogId, records: &mut Mem, facts: BatchFacts) -> Result<(), AppendRefused> {
-        LogStorage::append_chunk(self, log, records, facts.into())
+        LogStorage::<Native>::append_chunk(self, log, records, facts.into())
     }
 
     fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
-        LogStorage::append_as_follower(self, log, batch)
+        LogStorage::<Native>::append_as_follower(self, log, batch)
     }
 
     fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
-        LogStorage::truncate_by_epoch(self, log, epoch, end)
+        LogStorage::<Native>::truncate_by_epoch(self, log, epoch, end)
     }
 
     fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
-        LogStorage::truncate_fully_and_start_at(self, log, offset)
+        LogStorage::<Native>::truncate_fully_and_start_at(self, log, offset)
     }
 
     fn retain_from(&mut self, log: LogId, offset: i64) {
@@ -131,143 +141,143 @@ impl Store<EngineStore> for EngineStore {
     }
 
     fn keep_tombstones(&mut self, log: LogId, on: bool) {
-        LogStorage::set_keep_tombstones(self, log, on)
+        LogStorage::<Native>::set_keep_tombstones(self, log, on)
     }
 
     fn set_peers_first_dirty(&mut self, log: LogId, offset: i64) {
-        LogStorage::set_peers_first_dirty_offset(self, log, offset)
+        LogStorage::<Native>::set_peers_first_dirty_offset(self, log, offset)
     }
 
     fn is_fenced(&self, log: LogId) -> bool {
-        LogStorage::is_fenced(self, log)
+        LogStorage::<Native>::is_fenced(self, log)
     }
 
     fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<Mem> {
-        LogStorage::read(self, log, range)
+        LogStorage::<Native>::read(self, log, range)
     }
 
     fn offsets(&self, log: LogId) -> LogOffsets {
-        LogStorage::offsets(self, log).to_offsets()
+        LogStorage::<Native>::offsets(self, log).to_offsets()
     }
 
     fn advance_start(&mut self, log: LogId, to: i64) {
-        LogStorage::advance_log_start(self, log, to)
+        LogStorage::<Native>::advance_log_start(self, log, to)
     }
 
     fn end_of_epoch(&self, log: LogId, epoch: i32) -> Option<(i32, i64)> {
-        LogStorage::end_offset_for_epoch(self, log, epoch)
+        LogStorage::<Native>::end_offset_for_epoch(self, log, epoch)
     }
 
     fn max_timestamp(&self, log: LogId) -> Option<(i64, i64)> {
-        LogStorage::max_timestamp(self, log)
+        LogStorage::<Native>::max_timestamp(self, log)
     }
 
     fn first_dirty(&self, log: LogId) -> i64 {
-        LogStorage::first_dirty_offset(self, log)
+        LogStorage::<Native>::first_dirty_offset(self, log)
     }
 
     fn size_bytes(&self, log: LogId) -> u64 {
-        LogStorage::size_bytes(self, log)
+        LogStorage::<Native>::size_bytes(self, log)
     }
 
     fn segments(&self, log: LogId) -> Vec<(i64, i64)> {
-        LogStorage::segment_timestamps(self, log)
+        LogStorage::<Native>::segment_timestamps(self, log)
     }
 
     fn hold_rebuilt(&mut self, bytes: Vec<u8>) -> Mem {
-        LogStorage::track_converted(self, bytes)
+        LogStorage::<Native>::track_converted(self, bytes)
     }
 
     fn rebuilt_bytes(&self) -> usize {
-        LogStorage::converted_bytes(self)
+        LogStorage::<Native>::converted_bytes(self)
     }
 
     fn place(&self, log: LogId) -> LogPlace {
-        DirStorage::location(self, log)
+        DirStorage::<Native>::location(self, log)
     }
 
     fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused> {
-        DirStorage::move_log(self, log, to)
+        DirStorage::<Native>::move_log(self, log, to)
     }
 
     fn compact(&mut self, log: LogId, terms: CompactionTerms) {
-        LogStorage::compact(self, log, terms)
+        LogStorage::<Native>::compact(self, log, terms)
     }
 
     fn set_cleaner(&mut self, settings: &CleanerSettings) {
-        LogStorage::set_cleaner_settings(self, settings)
+        LogStorage::<Native>::set_cleaner_settings(self, settings)
     }
 
     fn set_cordoned(&mut self, dirs: &[DirId]) {
-        DirStorage::set_cordoned_dirs(self, dirs)
+        DirStorage::<Native>::set_cordoned_dirs(self, dirs)
     }
 
     fn take_offline(&mut self, dir: DirId) {
-        DirStorage::mark_dir_offline(self, dir)
+        DirStorage::<Native>::mark_dir_offline(self, dir)
     }
 
     fn missing_start(&self, log: LogId) -> Option<i64> {
-        RepairStorage::missing_start(self, log)
+        RepairStorage::<Native>::missing_start(self, log)
     }
 
     fn set_missing_start(&mut self, log: LogId, start: Option<i64>) {
-        RepairStorage::set_missing_start(self, log, start)
+        RepairStorage::<Native>::set_missing_start(self, log, start)
     }
 
     fn keep_truncated(&mut self, log: LogId) -> Option<String> {
-        DirStorage::preserve_truncated(self, log)
+        DirStorage::<Native>::preserve_truncated(self, log)
     }
 
     fn read_back(&mut self, log: LogId) {
-        RepairStorage::start_verification(self, log)
+        RepairStorage::<Native>::start_verification(self, log)
     }
 
     fn is_read_back(&self, log: LogId) -> Option<bool> {
-        RepairStorage::is_verification_done(self, log)
+        RepairStorage::<Native>::is_verification_done(self, log)
     }
 
     fn suspect_logs(&self) -> Vec<LogId> {
-        RepairStorage::logs_with_read_errors(self)
+        RepairStorage::<Native>::logs_with_read_errors(self)
     }
 
     fn needs_repair(&self, log: LogId) -> bool {
-        RepairStorage::needs_repair(self, log)
+        RepairStorage::<Native>::needs_repair(self, log)
     }
 
     fn repair(&mut self, log: LogId, policy: RepairPolicy) {
-        RepairStorage::start_repair(self, log, policy)
+        RepairStorage::<Native>::start_repair(self, log, policy)
     }
 
     fn supply(&mut self, log: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String> {
-        RepairStorage::supply_batches(self, log, records, peer_epoch)
+        RepairStorage::<Native>::supply_batches(self, log, records, peer_epoch)
     }
 
     fn supply_nothing(&mut self, log: LogId) {
-        RepairStorage::report_batches_unavailable(self, log)
+        RepairStorage::<Native>::report_batches_unavailable(self, log)
     }
 
     fn unreadable_offsets(&self, log: LogId) -> Option<i64> {
-        RepairStorage::unreadable_offsets(self, log)
+        RepairStorage::<Native>::unreadable_offsets(self, log)
     }
 
     fn salvage(&mut self, log: LogId, known: KnownTransactions) {
-        RepairStorage::start_salvage(self, log, known)
+        RepairStorage::<Native>::start_salvage(self, log, known)
     }
 
     fn has_repair_event(&self) -> bool {
-        RepairStorage::has_repair_event(self)
+        RepairStorage::<Native>::has_repair_event(self)
     }
 
     fn poll_repair(&mut self) -> Option<(LogId, RepairEvent)> {
-        RepairStorage::poll_repair(self)
+        RepairStorage::<Native>::poll_repair(self)
     }
 
     fn set_move_rate(&mut self, bytes_per_s: Option<u64>) {
-        DirStorage::set_move_rate(self, bytes_per_s)
+        DirStorage::<Native>::set_move_rate(self, bytes_per_s)
     }
 
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
-        LogStorage::write_snapshot(self, log, upto, state)
+        LogStorage::<Native>::write_snapshot(self, log, upto, state)
     }
 }
 
@@ -300,6 +310,24 @@ mod tests {
         store.append_chunk(log, &mut Mem::from_vec(batch.build()), facts).unwrap();
         assert_eq!(store.offsets(broker_id(engine_id(log))), LogOffsets { start: 0, durable: 0, end: 1 });
         assert_eq!(store.end_of_epoch(log, 7), Some((3, 1)));
+
+        // It satisfies the released bound, and can be a trait object.
+        fn end_offset<S: Store + ?Sized>(store: &S, log: LogId) -> i64 {
+            store.offsets(log).end
+        }
+        assert_eq!(end_offset(&store, log), 1);
+        assert_eq!(end_offset::<dyn Store<Chunk = Mem>>(&store, log), 1);
+
+        // The broker's calls reach the operations that `Store` lacks.
+        assert_eq!(broker::internal::RepairStorage::<()>::damaged_offsets(&store, log), Some(Vec::new()));
+    }
+
+    #[expect(dead_code, reason = "it only has to compile")]
+    fn generic_code_accepts_the_broker_of_a_shard(broker: &mut broker::Broker<EngineStore>) {
+        fn poll<S: Store>(broker: &mut broker::Broker<S>) -> Option<broker::Effect<S::Chunk>> {
+            broker.poll_effect()
+        }
+        let _: Option<broker::Effect<Mem>> = poll(broker);
     }
 
     /// cargo-semver-checks does not see the types that moved to `log_types`. This stops compiling if one loses a path,

@@ -5,7 +5,6 @@ use super::Shard;
 use crate::disk_reads::{DiskRead, MAX_WAIT_MS, WaitLimit};
 use crate::store::{self, EngineChunk};
 use broker::Input;
-use broker::internal::LogStorage;
 use broker::io::ReadFault;
 use broker::store::{LogId, ReadRange};
 use engine::log::{Read, ReadError};
@@ -18,7 +17,7 @@ impl Shard {
             if may_be_empty { WaitLimit::Until(self.io.now().plus_millis(MAX_WAIT_MS)) } else { WaitLimit::Endless };
         let read = DiskRead { ticket, log, range, wait, cost_bytes: 0 };
 
-        let log_bytes = self.broker.store().size_bytes(log);
+        let log_bytes = self.broker.store().logs.size_bytes(log);
         let mut disk_reads = self.disk_reads.borrow_mut();
         if self.broker.is_read_optional(ticket) {
             // Its deadline is already due, so it does not wait either if compaction forces a retry.

@@ -3,14 +3,14 @@
 use super::convert::append_refused;
 use super::{EngineChunk, EngineStore, into_chunks};
 use broker::config::CleanerSettings;
-use broker::internal::{BatchMetadata, LogBounds, LogStorage, NewLog};
+use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog};
 use broker::store::{AppendRefused, ReadRange, StoreRead, VerbatimRefused};
 use engine::internal::RetentionHold;
 use engine::log::{Append, CompactionTerms, LeasedAppend, LogConfig, LogId, Read, VerbatimError};
 use engine::mem::{Buf, Slice};
 use protocol::batch::BatchView;
 
-impl LogStorage for EngineStore {
+impl LogStorage<Native> for EngineStore {
     type Chunk = EngineChunk;
 
     fn create(&mut self, log: &NewLog) -> LogId {
@@ -59,7 +59,7 @@ impl LogStorage for EngineStore {
     ) -> Result<(), AppendRefused> {
         let bytes = records.len() as u64;
         let result = match records {
-            EngineChunk::Slice(slice) => self.append(log, batch.with_bytes(slice)),
+            EngineChunk::Slice(slice) => LogStorage::<Native>::append(self, log, batch.with_bytes(slice)),
             EngineChunk::Leased(..) => self.append_in_place(log, records, batch),
         };
         self.produced_bytes += if result.is_ok() { bytes } else { 0 };
@@ -180,7 +180,7 @@ impl EngineStore {
             Ok(lease) => lease,
             Err(shared) => {
                 *records = shared;
-                return self.append(log, batch.with_bytes(records));
+                return LogStorage::<Native>::append(self, log, batch.with_bytes(records));
             }
         };
 

@@ -3,6 +3,9 @@
 //! [`EngineStore`] passes most calls straight to its [`LogSet`]: `log`, `repair` and `dirs` implement one trait each.
 //! Its own job is to choose the log directory of a new log (`dirs`), and to notice a log that has vanished since the
 //! last run (`create`).
+//!
+//! A call such as `store.append(..)` in the broker arrives at the method of that name in those three modules. The
+//! `Native` marker on their `impl`s is explained at [`broker::internal::Storage`].
 
 mod chunk;
 mod convert;

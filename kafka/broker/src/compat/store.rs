@@ -3,6 +3,7 @@
 
 use crate::config::{CleanerSettings, TopicSettings};
 use crate::log_dirs::DirId;
+use crate::store::interface::{Native, Storage};
 use crate::store::{
     AppendRefused, BatchMetadata, Chunk, CompactionTerms, Durability, KnownTransactions, LogConfig, LogId, LogOffsets,
     MoveRefused, NewLog, ReadRange, RepairEvent, RepairPolicy, StoreRead, VerbatimRefused,
@@ -11,12 +12,10 @@ use protocol::batch::BatchView;
 
 pub use crate::store::dirs::{DirChoice as Home, FutureReplica as Future, LogLocation as LogPlace};
 
-/// Every `Store<()>` implements [`Storage`](crate::internal::Storage), so no type can implement both directly. A type
-/// that implements `Storage` itself keeps the released methods by implementing `Store` with another `Marker`, which
-/// calls infer.
+/// Every `Store` implements [`Storage`], through `store_adapter`.
 #[doc(hidden)]
 #[deprecated(note = "the broker uses `broker::internal::Storage`, which may change in any release")]
-pub trait Store<Marker = ()> {
+pub trait Store {
     type Chunk: Chunk;
     fn create(&mut self, spec: &LogSpec) -> LogId;
     fn write_off(&mut self, _spec: &LogSpec) {}
@@ -88,7 +87,26 @@ pub trait Store<Marker = ()> {
     }
     fn set_move_rate(&mut self, _bytes_per_s: Option<u64>) {}
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>);
+
+    /// Unsupported. If this returns a storage, the broker calls that instead of the methods above.
+    fn native_storage(&self) -> Option<&(impl Storage<Native, Chunk = Self::Chunk> + ?Sized)>
+    where
+        Self: Sized,
+    {
+        None::<&NoStorage<Self::Chunk>>
+    }
+
+    /// Unsupported. The same storage as that of `native_storage`.
+    fn native_storage_mut(&mut self) -> Option<&mut (impl Storage<Native, Chunk = Self::Chunk> + ?Sized)>
+    where
+        Self: Sized,
+    {
+        None::<&mut NoStorage<Self::Chunk>>
+    }
 }
+
+/// Gives the defaults' `None` a type. No such object is ever created.
+type NoStorage<C> = dyn Storage<Native, Chunk = C>;
 
 #[doc(hidden)]
 #[deprecated(note = "use `engine::log::LogConfig`")]

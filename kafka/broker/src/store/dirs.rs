@@ -6,7 +6,7 @@ use log_types::LogId;
 use protocol::strays::Label;
 
 /// The log directories, as one shard uses them.
-pub trait DirStorage {
+pub trait DirStorage<Impl = ()> {
     // Placement
 
     /// The log directory that holds the log, and its future replica if it is being moved.

@@ -7,7 +7,7 @@ use log_types::{Append, BatchMetadata, CompactionTerms, LogBounds, LogConfig, Lo
 use protocol::batch::BatchView;
 
 /// The logs of one shard.
-pub trait LogStorage {
+pub trait LogStorage<Impl = ()> {
     /// The buffers that reads return.
     type Chunk: Chunk;
 

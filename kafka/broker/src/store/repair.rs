@@ -8,7 +8,7 @@ use log_types::{KnownTransactions, LogId, RepairEvent, RepairPolicy};
 use std::ops::Range;
 
 /// Verification and repair of one shard's logs.
-pub trait RepairStorage {
+pub trait RepairStorage<Impl = ()> {
     // Finding damage
 
     /// Reads and verifies all of the log's files in the background. Damage makes [`needs_repair`](Self::needs_repair)

@@ -70,7 +70,9 @@ impl Partition {
 
     /// As [`submit_records`](Partition::submit_records), but the batch is stored only if it begins at the `expected` offset.
     ///
-    /// Batches in flight count, so a writer can pipeline these calls. If one is rejected, its successors leave no gap.
+    /// Batches in flight count, so a partition's only writer can pipeline these calls. If one is rejected, its successors leave no
+    /// gap. Competing writers must wait for each [`Ack`]: only the offset is compared, so if a batch loses to another of the same
+    /// length, its successor is still stored.
     ///
     /// ```
     /// # use engine::{Engine, Error, NewRecord, Wait};

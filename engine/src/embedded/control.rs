@@ -91,7 +91,7 @@ impl Control {
 
         let is_new = stored.is_none();
         let catalog = stored.unwrap_or(Catalog::new(shards));
-        let scan = directory.scan(&catalog)?;
+        let (scan, strays) = directory.scan(&catalog)?;
         let mut control = Control { directory, catalog, topics: Vec::new(), shards: Vec::new(), rotation: 0, handle };
         let devices = Devices::new(shards, CommitPolicy::default());
         for index in 0..shards {
@@ -112,7 +112,8 @@ impl Control {
         if options.access == Access::ReadWrite {
             control.resume_deletions();
         }
-        let findings = control.open_logs(&Inventory::new(scan))?;
+        let mut findings = control.open_logs(&Inventory::new(scan))?;
+        findings.extend(strays);
         findings.iter().for_each(|finding| tracing::warn!("{finding}"));
         Ok((control, findings))
     }

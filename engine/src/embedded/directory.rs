@@ -3,7 +3,7 @@
 use super::catalog::{Catalog, TopicEntry};
 use super::limits::{PREDECESSOR_TIMEOUT, RESERVE_BYTES};
 use super::shard::Disk;
-use super::{Error, Result};
+use super::{Error, Finding, Result, strays};
 use crate::io::host::set_lock;
 use crate::io::overlay::{Overlay, OverlayDriver};
 use crate::io::posix::PosixDriver;
@@ -116,18 +116,15 @@ impl Directory {
         })
     }
 
-    /// Replays the journals and lists the logs.
-    pub(super) fn scan(&self, catalog: &Catalog) -> Result<DataDir> {
+    /// Replays the journals and lists the logs. The findings are the stray directories.
+    pub(super) fn scan(&self, catalog: &Catalog) -> Result<(DataDir, Vec<Finding>)> {
         // The scan removes every directory with this suffix, so they must all be ours.
         let is_ours = |path: &Path| catalog.deleted.iter().any(|topic| name_ends_with(path, &delete_suffix(topic)));
         if let Some(path) = self.entries_ending_with(DELETE_SUFFIX)?.into_iter().find(|path| !is_ours(path)) {
             return Err(Error::ForeignEntry { path });
         }
 
-        self.run_with_reserve(|io| {
-            let path = self.path.clone();
-            async move { log::scan_data_dir(&io, &path).await.map_err(Error::scan) }
-        })
+        self.run_with_reserve(|io| strays::scan(io, self.path.clone(), catalog.topics.clone()))
     }
 
     /// Checks that a new topic's partitions can have their directories.
@@ -152,7 +149,8 @@ impl Directory {
         }
         sync()?;
 
-        for path in self.entries_ending_with(&suffix)? {
+        let is_of_topic = |path: &PathBuf| name_ends_with(path, &suffix) || strays::partition_of(topic, path).is_some();
+        for path in list(&self.path)?.into_iter().filter(is_of_topic) {
             fs::remove_dir_all(&path).map_err(|error| Error::io(&path, error))?;
         }
         sync()

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::path::PathBuf;
 
 /// One entry of [`Engine::findings`](crate::Engine::findings).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +35,10 @@ pub enum FindingKind {
     Damaged { offsets: Range<u64> },
     /// The partition's files cannot be read. Its operations return [`Error::Unreadable`](crate::Error::Unreadable).
     Unreadable,
+    /// After a crash, the journal had records whose segment or partition directory was missing. They are kept as segment files in
+    /// the directory `path`, which is reported until it is removed. A read-only engine creates that directory in memory only.
+    #[non_exhaustive]
+    SetAside { path: PathBuf },
 }
 
 impl fmt::Display for Finding {
@@ -44,6 +49,7 @@ impl fmt::Display for Finding {
             FindingKind::OldestMissing { offsets } => write!(f, "the oldest offsets, {offsets:?}, are missing"),
             FindingKind::Damaged { offsets } => write!(f, "offsets {offsets:?} are damaged"),
             FindingKind::Unreadable => write!(f, "the partition is unreadable"),
+            FindingKind::SetAside { path } => write!(f, "records are set aside in {}", path.display()),
         }?;
         write!(f, ": {}", self.reason)
     }

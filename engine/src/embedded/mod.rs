@@ -32,6 +32,7 @@ mod shard;
 mod budget;
 mod limits;
 mod reply;
+mod strays;
 mod threads;
 
 pub use self::engine::Engine;

@@ -8,6 +8,7 @@ mod read_only;
 mod records;
 mod released;
 mod removal;
+mod strays;
 mod usage;
 
 use engine::{Engine, Partition, Wait};

@@ -19,7 +19,7 @@ use tracing_subscriber::fmt::format::Writer;
 /// Milliseconds between two looks at all replicas.
 const INSPECT_MS: u64 = 50;
 /// Turns of a node within a virtual second before it counts as spinning.
-const TURNS_MAX: u64 = 20_000;
+pub(crate) const TURNS_MAX: u64 = 20_000;
 
 /// The same for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may take a turn.
 const BUSY_TURNS_MAX: u64 = 1_000_000;

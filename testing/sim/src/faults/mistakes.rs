@@ -12,6 +12,7 @@ use crate::clients::consumer;
 use crate::clients::router::Router;
 use crate::cluster::process::{DATA, Phase, Process, Setup};
 use crate::node::Backup;
+use crate::run::TURNS_MAX;
 use crate::scene::Scene;
 use broker::PartitionKey;
 use engine::io::sim::{Rng, SimWorld};
@@ -265,9 +266,15 @@ async fn supervise(mut me: Actor, machine: &SimWorld, setup: &Setup, is_wanted: 
     while is_wanted.get() {
         let mut process = Process::start(machine, setup, Rng::new(me.rng.next_u64()));
         process.resolver = Some(Rc::clone(&me.scene.node(id).dns).resolver());
+        let mut turns = 0;
         while is_wanted.get() && process.lives(machine) && process.phase() != Phase::Ended {
+            turns += 1;
+            ensure!(turns < TURNS_MAX, "spinning: the duplicate of node {id}");
             if !process.step(machine) {
+                // A deadline that passes while this script sleeps would hold the clock to its smallest step.
+                machine.forget_deadlines();
                 me.sleep(2).await;
+                turns = 0;
             }
             let is_broker = setup.broker.cluster().is_broker && process.brokers().any(|it| it.is_ready());
             let leads = process.brokers().any(|it| it.controller_epoch().is_some());

@@ -1,18 +1,20 @@
-//! Holds a node's system clock against the controller's [verdicts](crate::controller::clocks). What follows from the result is in
-//! [`metadata::clock`](crate::metadata::clock).
+//! Compares a node's system clock with the controller's [verdicts](crate::controller::clocks) to detect skew. The
+//! consequences of skew are in [`metadata::clock`](crate::metadata::clock).
 
 use crate::controller::clocks::{Reading, Verdict};
 use crate::io::Now;
 use crate::limits::CLOCK_TOLERANCE_MS;
 use crate::metadata::clock::{ClockHealth, ClusterTime};
 
-/// Skew begins and ends only after so many milliseconds. When all clocks are set at once, they differ until each has been read again.
+/// The skew state changes only after this many milliseconds. When all clocks are set at once, they differ until each
+/// has been read again.
 const SETTLE_MS: u64 = 3_000;
-/// A verdict counts for so many milliseconds.
+/// How long a verdict is valid, in milliseconds.
 const VERDICT_MS: u64 = 10_000;
-/// A broker reports after so many milliseconds that it has no clock to compare with.
+/// After this many milliseconds, a broker reports that it has no clock to compare with.
 const UNCONFIRMED_MS: u64 = 30_000;
-/// The cluster's time is corrected in steps of at least so many milliseconds, because each goes to all shards.
+/// The cluster time is corrected in steps of at least this many milliseconds, because each correction goes to all
+/// shards.
 const STEP_MS: u64 = 5_000;
 
 /// Calling order: [`ClockWatch::handle_verdict`] for each verdict, and [`ClockWatch::review`] in each turn.
@@ -23,14 +25,14 @@ pub(crate) struct ClockWatch {
     verdict: Option<(Verdict, u64)>,
     /// When `is_skewed` changes, unless the clock is back where it was by then.
     change_ms: Option<u64>,
-    /// Since when nothing expires for want of a second clock.
+    /// Since when expiration has been suspended because there is no second clock to compare with.
     waiting_since_ms: Option<u64>,
 }
 
 impl ClockWatch {
-    /// Takes the verdict on a reading of `sent_ms`.
+    /// Handles the verdict on the clock reading that was sent at `sent_ms`.
     pub(crate) fn handle_verdict(&mut self, verdict: Verdict, sent_ms: u64, now_ms: u64) {
-        // This process has stood still, so the time in the verdict has passed.
+        // This process was paused, so the time in the verdict is stale.
         if now_ms.saturating_sub(sent_ms) > VERDICT_MS {
             return;
         }
@@ -61,7 +63,7 @@ impl ClockWatch {
         self.verdict.take_if(|(_, until_ms)| *until_ms <= system.mono_ms);
         let mut ahead_ms = self.ahead_ms(system).filter(|ms| ms.unsigned_abs() > CLOCK_TOLERANCE_MS);
         if ahead_ms.is_some() && self.verdict.is_none() {
-            // It may be the monotonic clock that has stood still, as on a suspended machine, and no peer can tell.
+            // The monotonic clock may have been paused, as on a suspended machine, and no peer can tell.
             (self.health.time, ahead_ms) = (ClusterTime::Unknown, None);
         }
 
@@ -88,7 +90,8 @@ impl ClockWatch {
         }
     }
 
-    /// What the next heartbeat says. Without a majority it is unknown whose clock is wrong, so no leadership moves.
+    /// The clock reading for the next heartbeat. Without a majority it is unknown whose clock is wrong, so no
+    /// leadership moves.
     pub(crate) fn reading(&self, system: Now) -> Reading {
         let is_outvoted = self.health.is_skewed
             && matches!(self.verdict, Some((Verdict::Agreed { .. }, _)))
@@ -138,7 +141,8 @@ mod tests {
     }
 
     impl Node {
-        /// Runs for so many seconds with its clock so far ahead. Returns whether it is skewed and outvoted then.
+        /// Runs for `seconds` with the clock `ahead_ms` ahead. Returns whether it is then skewed, and whether it is
+        /// outvoted.
         fn run(&mut self, seconds: u64, ahead_ms: i64, verdict: fn(i64) -> Verdict) -> (bool, bool) {
             let mut result = (false, false);
             for _ in 0..seconds {

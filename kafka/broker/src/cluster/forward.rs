@@ -1,8 +1,9 @@
-//! Administration goes to the active controller in an Envelope (KIP-590), from shard 0. As in Kafka, the node's own requests go
-//! without one, so that the controller authorizes them by the connection's principal.
+//! Forwards admin requests from shard 0 to the active controller in an Envelope (KIP-590). As in Kafka, the node's own
+//! requests are sent without one, so that the controller authorizes them by the connection's principal.
 //!
-//! Kafka answers as soon as the controller has, so that a client may not find the topic that it has just made. Here the controller is
-//! then asked where its log ends, and the answer waits until this node has applied that much.
+//! Kafka responds as soon as the controller has, so a client may not find the topic that it has just created. Ringlog
+//! instead requests the end of the controller's metadata log, and holds the response until this node has applied the
+//! log up to there.
 
 use super::NO_CONTROLLER;
 use crate::client::Identity;
@@ -28,15 +29,15 @@ use security::sasl::scram::Hash;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
-/// How this node adds the first users.
+/// The header of the request that adds the initial SCRAM users.
 pub(crate) const ADD_USERS: InFlight =
     InFlight { key: ApiKey::AlterUserScramCredentials, version: 0, correlation_id: 0 };
-/// Milliseconds between two attempts at that.
+/// Milliseconds between two attempts to add the initial users.
 const ADD_USERS_MS: u64 = 5_000;
-/// How this node asks for topics itself; every controller has the version.
+/// The header of this node's own CreateTopics requests. Every controller supports the version.
 pub(crate) const CREATE_TOPICS: InFlight = InFlight { key: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
 
-/// Of a principal.
+/// The version prefix of a serialized principal.
 pub(crate) const PRINCIPAL_VERSION: [u8; 2] = [0, 0];
 
 type Context<'a> = super::context::Context<'a, ForwardCall>;
@@ -47,14 +48,14 @@ pub(crate) type Ended<C> = (ForwardedFor<C>, Result<Vec<u8>, Rejection>);
 #[derive(Debug)]
 pub(crate) enum ForwardCall {
     Forward(u64),
-    /// How far the metadata goes behind that forwarded request.
+    /// Requests the end of the metadata log after the forwarded request with this id.
     MetadataEnd(u64),
 }
 
-/// Who waits for the controller.
+/// The originator of a forwarded request.
 #[derive(Debug)]
 pub(crate) enum ForwardedFor<C> {
-    /// A client, for the answer to its request.
+    /// A client, which waits for the response.
     Client(Request<C>),
     /// This node, for topics that it needs or that a waiting request needs.
     Topics(Option<Request<C>>),
@@ -70,23 +71,23 @@ enum Step {
         at_ms: u64,
     },
     Sent,
-    /// With the answer's header and body, and the version of the metadata that it waits for.
+    /// Holds the response's header and body until this metadata version has been applied.
     Answered(Vec<u8>, i64),
 }
 
 #[derive(Debug)]
 struct Forward<C> {
-    /// Header and body.
+    /// The request's header and body.
     request: C,
     asker: ForwardedFor<C>,
     step: Step,
-    /// When to ask the controller where its log ends, if that is due.
+    /// When to request the end of the controller's log, if that is needed.
     describe_at_ms: Option<u64>,
     /// When it stops waiting for a controller, or for the metadata.
     deadline_ms: u64,
 }
 
-/// The requests that are on their way, in order of arrival.
+/// The forwarded requests in progress, in order of arrival.
 #[derive(Debug)]
 pub(crate) struct Forwards<C> {
     by_id: BTreeMap<u64, Forward<C>>,
@@ -117,7 +118,8 @@ impl<C: Chunk> Forwards<C> {
         self.ended.push_back((asker, response));
     }
 
-    /// Has the controller create topics with the defaults for their names. The `waiting` request is returned when that has ended.
+    /// Requests that the controller create topics with the defaults for their names. The `waiting` request is returned
+    /// when that completes.
     pub(crate) fn request_topics(
         &mut self,
         cx: &mut Context<'_>,
@@ -131,7 +133,7 @@ impl<C: Chunk> Forwards<C> {
             if let Layout::Count { partitions: count, replication_factor } = auto_topic(cx.image, name).layout {
                 (partitions, factor) = (count, replication_factor);
             }
-            // What this broker's file leaves open, the controller's says.
+            // Settings that this broker's configuration omits take the controller's defaults.
             let is_set = |key| settings.statics.contains_key(key);
             let configs = internal_defaults(cx.image, name)
                 .into_iter()
@@ -157,7 +159,7 @@ impl<C: Chunk> Forwards<C> {
     }
 
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>, request: C, asker: ForwardedFor<C>) {
-        // Metadata of other topics is not held up for one that cannot be made.
+        // A Metadata response for other topics must not wait for a topic that cannot be created.
         let is_hopeless = matches!(asker, ForwardedFor::Topics(_)) && cx.image.controller_id().is_none();
         if is_hopeless || self.by_id.len() >= FORWARDED_MAX {
             return self.end(
@@ -187,7 +189,7 @@ impl<C: Chunk> Forwards<C> {
         }
     }
 
-    /// The node that was formatted need not become the controller, so it asks as a client would.
+    /// The formatted node need not become the controller, so it sends the users in a request, as a client would.
     pub(crate) fn send_first_users(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
         if !timer.is_due(self.first_users_ms) {
             return;
@@ -210,7 +212,7 @@ impl<C: Chunk> Forwards<C> {
         }
     }
 
-    /// Sends and ends what is due. `applied` is the metadata version that all shards act on.
+    /// Sends and completes the requests that are due. `applied` is the metadata version that all shards have applied.
     pub(crate) fn drive(&mut self, cx: &mut Context<'_>, applied: i64, timer: &mut Timer) {
         let ended = self.by_id.extract_if(.., |_, forward| match forward.step {
             Step::Sent => false,
@@ -317,7 +319,7 @@ pub(crate) fn refused_topics(response: &[u8]) -> impl Iterator<Item = (String, R
     })
 }
 
-/// A request that the controller authorizes as `client`.
+/// Wraps a request in an Envelope, so that the controller authorizes it as `client`.
 fn enveloped(request: &[u8], client: &Client) -> Call {
     let host = match client.peer.ip().to_canonical() {
         IpAddr::V4(ip) => ip.octets().to_vec(),
@@ -359,7 +361,7 @@ fn as_envelope<C: Chunk>(outcome: &Outcome<C>, request: InFlight) -> Result<Enve
     Ok(EnvelopeResponse { error_code, response_data: writer.into_bytes().ok().map(Into::into) })
 }
 
-/// Kafka's DefaultPrincipalData: its version, type, name, whether it came by a token, and no tags.
+/// Serializes Kafka's `DefaultPrincipalData`: version, type, name, whether a token authenticated it, and no tags.
 pub(crate) fn principal(identity: Option<&Identity>) -> Vec<u8> {
     let (kind, name) = identity.map_or(ANONYMOUS, |it| &it.principal).split_once(':').unwrap_or_default();
     let mut bytes = PRINCIPAL_VERSION.to_vec();

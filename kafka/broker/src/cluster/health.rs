@@ -50,7 +50,7 @@ pub enum Probed {
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     dirs: Vec<Watched>,
-    /// When a flush last completed that probes share a queue with.
+    /// When a flush last completed in a disk queue that the probes share.
     pub(crate) flushed_ms: u64,
 }
 
@@ -62,9 +62,9 @@ struct Watched {
     due_ms: u64,
     /// When the probe in flight began.
     began_ms: Option<u64>,
-    /// The recent peak of the probes' latency. Each quicker probe takes a quarter off.
+    /// The recent peak of the probes' latency. Each faster probe reduces it by a quarter.
     latency_ms: u64,
-    /// Slow probes in a row, and when the operator is warned of them again.
+    /// The number of consecutive slow probes, and when to log the next warning.
     slow_count: u32,
     warn_ms: u64,
     /// The free bytes at the last probe, and its time.
@@ -115,7 +115,7 @@ impl Watchdog {
                 return Some(DirId(id));
             }
 
-            // A long queue that moves is a saturated disk.
+            // Flushes still complete, so the disk is saturated rather than hanging.
             dir.due_ms = self.flushed_ms + HANGING_AFTER_MS;
             if !timer.is_due(dir.due_ms) {
                 continue;
@@ -209,7 +209,7 @@ mod tests {
         Probed::Written(Volume { total_bytes: 5_000, usable_bytes })
     }
 
-    /// Completes each probe after so many milliseconds with that result, and lists every change of state.
+    /// Completes each probe with the given latency and result, and lists every change of state.
     fn states(probes: &[(u64, Probed)]) -> Vec<DirHealth> {
         let mut watchdog = Watchdog::new(&[LogDir { path: "/data".into(), is_offline: false }], 0);
         let (mut probes, mut in_flight, mut seen) = (probes.iter(), None, Vec::new());

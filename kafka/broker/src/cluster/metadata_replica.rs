@@ -1,6 +1,6 @@
-//! A node's copy of the metadata log: the [`Quorum`], and the image that its committed records come to.
+//! A node's replica of the metadata log: the Raft [`Quorum`], and the metadata image built from its committed records.
 //!
-//! Records are kept from the moment they go to the disk until they are applied, so nothing is read back.
+//! Records stay in memory from their append until they are applied, so they are never read back from disk.
 
 use super::links::IN_PROCESS;
 use super::provenance::LogOrigin;
@@ -27,7 +27,8 @@ impl From<Now> for raft::Now {
     }
 }
 
-/// The quorum with what it has committed. After each call of the quorum, [`MetadataReplica::poll`] is asked until it is `None`.
+/// The quorum and its committed state. After each call into the quorum, call [`MetadataReplica::poll`] until it returns
+/// `None`.
 #[derive(Debug)]
 pub(crate) struct MetadataReplica {
     pub(crate) quorum: Quorum,
@@ -35,16 +36,16 @@ pub(crate) struct MetadataReplica {
     pub(crate) origin: LogOrigin,
     /// On a controller, the metadata at the end of the log that it started with, if that has an unfinished recovery.
     pub(crate) recovered: Option<MetadataImage>,
-    /// The batches of the log behind the image, each with its end offset.
+    /// The batches that are not applied to the image yet, each with its end offset.
     unapplied: VecDeque<(i64, Vec<u8>)>,
     /// What the controller has computed for those batches. It replaces their replay once they are committed.
     pub(crate) planned: Option<MetadataImage>,
-    /// The leader's snapshot, as far as it has come.
+    /// The part of the leader's snapshot that has been fetched so far.
     incoming: Vec<u8>,
     /// The newest snapshot here, with its size.
     snapshot: (OffsetAndEpoch, usize),
     bytes_since_snapshot: usize,
-    /// The deleted topics that it has.
+    /// The deleted topics that the newest snapshot lists.
     deleted: Arc<BTreeSet<Uuid>>,
     /// A snapshot is due at once, to replace the log before it.
     wants_replacement: bool,
@@ -53,7 +54,8 @@ pub(crate) struct MetadataReplica {
 }
 
 impl MetadataReplica {
-    /// Goes on from what is on disk. `restored` is its snapshot, if decoded. For `lost_end`, see [`Recovery::lost_until`].
+    /// Resumes from the recovered log. `restored` is its snapshot, if decoded. For `lost_end`, see
+    /// [`Recovery::lost_until`].
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
@@ -107,7 +109,7 @@ impl MetadataReplica {
         Ok(replica)
     }
 
-    /// What is committed.
+    /// The image of the committed metadata.
     pub(crate) fn image(&self) -> &MetadataImage {
         self.replay.image()
     }
@@ -126,7 +128,8 @@ impl MetadataReplica {
         Some((id, self.configured_address(id).or(self.quorum.leader_address())?.clone()))
     }
 
-    /// Where a request for `address` goes. `controller.quorum.voters` counts above the log, so that voters can all be moved at once.
+    /// Where a request for `address` goes. `controller.quorum.voters` overrides the log, so that all voters can be
+    /// moved at once.
     pub(crate) fn route<'a>(&'a self, address: &'a Address, listener: &str) -> &'a Address {
         let voter = self.quorum.voters().iter().find(|voter| voter.endpoints.address(listener) == Some(address));
         voter.and_then(|voter| self.configured_address(voter.key.id)).unwrap_or(address)
@@ -136,7 +139,7 @@ impl MetadataReplica {
         self.image().settings().cluster().voters.get(&id)
     }
 
-    /// The quorum's next effect, with what it says of records applied already.
+    /// The quorum's next effect. Any changes to the records that it reports have already been applied.
     pub(crate) fn poll(&mut self, now: Now) -> Result<Option<Effect>, ReplayError> {
         let Some(effect) = self.quorum.poll_effect() else { return Ok(None) };
         match &effect {
@@ -212,7 +215,7 @@ impl MetadataReplica {
         self.wants_replacement = true;
     }
 
-    /// A snapshot to be stored, if enough has changed since the last one.
+    /// Returns a snapshot to store, if enough has changed since the last one.
     pub(crate) fn take_snapshot(&mut self, bytes_between: Option<usize>) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let is_due = self.bytes_since_snapshot >= bytes_between.unwrap_or(self.snapshot.1.max(SNAPSHOT_EVERY_BYTES));
         if !(is_due || self.wants_replacement) || self.is_in_transaction() || !self.replay.is_understood() {
@@ -224,7 +227,8 @@ impl MetadataReplica {
         if std::mem::take(&mut self.wants_replacement) {
             self.replacement = Some(id);
         }
-        // A broker that is away or has a log directory offline needs the ids of deleted topics to remove their folders.
+        // A broker that is down or has an offline log directory needs the ids of deleted topics to remove their
+        // directories.
         if self.image().settings().log_dirs.iter().all(|dir| !dir.is_offline)
             && self.image().brokers().into_iter().all(|id| self.image().is_alive(id))
         {
@@ -234,7 +238,7 @@ impl MetadataReplica {
         Some((id, self.encode(self.image())))
     }
 
-    /// A snapshot that spares the next start the replay, unless the newest one does.
+    /// A snapshot that lets the next startup skip the replay, unless the newest one already does.
     pub(crate) fn last_snapshot(&self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let (id, _) = self.quorum.snapshot_header(self.image().version(), 0).filter(|_| !self.is_in_transaction())?;
         (id > self.snapshot.0 && self.replay.is_understood()).then(|| (id, self.encode(self.image())))
@@ -251,7 +255,8 @@ impl MetadataReplica {
         snapshot::encode_with_origin(image, self.origin.id)
     }
 
-    /// It is durable. The log is kept from the snapshot before it on, for followers that are a little behind.
+    /// Records that a snapshot is durable. The log is retained from the previous snapshot on, for followers that lag
+    /// slightly.
     pub(crate) fn snapshot_stored(&mut self, id: OffsetAndEpoch, size_bytes: u64) {
         self.quorum.handle_snapshot_written(id, size_bytes);
         if id > self.snapshot.0 {
@@ -263,9 +268,9 @@ impl MetadataReplica {
     }
 }
 
-/// What `log` makes of the `restored` snapshot, if that has an unfinished recovery.
+/// The image after replaying `log` on the `restored` snapshot, if it has an unfinished recovery.
 fn recovered_image(restored: &Replay, log: &[u8]) -> Option<MetadataImage> {
-    // Other starts are spared a second replay.
+    // Other startups skip this second replay.
     let key = crate::metadata::recovery::KEY.as_bytes();
     if !restored.image().is_recovering() && !log.windows(key.len()).any(|it| it[0] == key[0] && it == key) {
         return None;
@@ -288,7 +293,8 @@ fn config(settings: &BrokerSettings, cluster: &ClusterSettings) -> Result<raft::
     };
     let voters = cluster.voters.iter().map(voter).collect::<Result<Vec<_>, _>>()?;
     let mut timeouts = cluster.quorum_timeouts;
-    // Followers hear from their leader at the same moments. They must not give it up at the same moment, and split the vote.
+    // Followers receive their leader's responses at the same time. Stagger their timeouts, or they would split the
+    // vote.
     timeouts.fetch_ms += u64::from(settings.node_id.unsigned_abs() % 7) * timeouts.fetch_ms / 25;
     Ok(raft::Config {
         cluster_id: settings.cluster_id.clone().unwrap_or_default(),

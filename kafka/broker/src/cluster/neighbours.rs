@@ -1,4 +1,4 @@
-//! Finds out whether a broker that reaches the controller is cut off from the other brokers, in either direction.
+//! Detects whether a broker that reaches the controller is partitioned from the other brokers, in either direction.
 //!
 //! The unfenced brokers form a ring by id, and each probes its two neighbours. A response says whether the neighbour's own probes
 //! of this broker fail. One broken link does not show which end is at fault, so a broker is cut off only if both are broken.
@@ -9,7 +9,7 @@ use crate::io::Timer;
 /// sender cannot be reached.
 pub(crate) const CLIENT_SOFTWARE_NAME: &str = "ringlog-probe";
 
-/// From the end of a probe to the next.
+/// Milliseconds from the end of a probe to the next.
 const INTERVAL_MS: u64 = 1_000;
 /// A single failure may be this process's own stall.
 const FAILURES_MIN: u32 = 2;
@@ -84,7 +84,7 @@ impl Neighbours {
 mod tests {
     use super::*;
 
-    /// Whether broker 1 is cut off after so many seconds in which each peer responds like this.
+    /// Whether broker 1 is isolated after `seconds` in which each peer gives this `response`.
     fn is_cut_off(brokers: i32, seconds: u64, response: fn(i32) -> Option<bool>) -> bool {
         let mut neighbours = Neighbours::default();
         neighbours.follow(1, &Vec::from_iter((1..=brokers).map(|id| (id, 0))), 0);

@@ -18,11 +18,12 @@ use raft::OffsetAndEpoch;
 use raft::limits::SNAPSHOT_BYTES_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The search lasts at least so many milliseconds, for running nodes that the survivor does not know.
+/// The minimum duration of the search in milliseconds, so that running nodes that the survivor does not know can
+/// connect.
 const SEARCH_MS_MIN: u64 = 3_000;
-/// After so many milliseconds of silence, a node or its transfer counts as interrupted.
+/// After this many milliseconds of silence, a node or its transfer counts as interrupted.
 const SILENCE_MS: u64 = 5_000;
-/// A node that has been asked for so many milliseconds, and has sent nothing, runs Kafka or a release before 0.4.
+/// A node that has sent nothing this many milliseconds after the first request runs Kafka or a release before 0.4.
 const UNABLE_MS: u64 = 15_000;
 /// The fields of a FetchSnapshot request without topics, before its count of tagged fields.
 const FIXED_BYTES: usize = 9;
@@ -34,7 +35,7 @@ pub(crate) struct Search {
     pub(crate) recovery: Recovery,
     awaited: BTreeSet<i32>,
     heard: BTreeMap<i32, Heard>,
-    /// Their metadata cannot be had.
+    /// The nodes whose metadata cannot be obtained.
     passed_over: BTreeSet<i32>,
     incoming: Option<Incoming>,
     earliest_end_ms: u64,
@@ -66,7 +67,7 @@ pub(crate) struct Piece<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-/// What came of a piece.
+/// The result of handling a piece.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Received {
     Unwanted,

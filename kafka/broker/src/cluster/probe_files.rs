@@ -6,7 +6,7 @@ use crate::log_dirs::DirId;
 use protocol::btree::CollectBTree;
 use protocol::{Reader, Uuid};
 
-/// In a directory that has no generation.
+/// The value for a directory that has no generation.
 const NONE: Generation = Generation { broker_epoch: -1, count: 0 };
 
 /// The probe file of each log directory. Calling order for each probe: [`ProbeFiles::begin`], [`ProbeFiles::contents`], and
@@ -16,7 +16,7 @@ pub(crate) struct ProbeFiles(Vec<File>);
 
 #[derive(Debug)]
 struct File {
-    /// At startup.
+    /// The generation that was read at startup.
     found: Option<Generation>,
     /// What the latest probe writes.
     written: Option<Generation>,
@@ -31,7 +31,8 @@ impl ProbeFiles {
         ProbeFiles(found.map(|found| File { found, written: found, flushed: None }).collect())
     }
 
-    /// A generation stands still until the broker has registered. An old copy could otherwise catch up with its original.
+    /// A generation does not advance until the broker has registered. An old copy could otherwise catch up with its
+    /// original.
     pub(crate) fn begin(&mut self, dir: DirId, broker_epoch: Option<i64>) {
         if let (Some(file), Some(broker_epoch)) = (self.0.get_mut(usize::from(dir.0)), broker_epoch) {
             let count = file.flushed.map_or(0, |it| it.count.saturating_add(1));

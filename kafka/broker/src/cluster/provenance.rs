@@ -10,7 +10,8 @@ use protocol::batch::BatchView;
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, Uuid, Writer};
 use raft::{OffsetAndEpoch, Request};
 
-/// Processes that a request names. A refused duplicate is recorded again at each start that reaches the controller.
+/// The most processes that a request names. A refused duplicate is recorded again at each start that reaches the
+/// controller.
 pub(crate) const PROCESSES_MAX: usize = 8;
 
 /// The sender of a request.
@@ -33,7 +34,7 @@ pub(crate) struct Provenance {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogOrigin {
     pub(crate) id: Option<u64>,
-    /// Of the first batch, which may yet be truncated.
+    /// The checksum of the first batch, which may yet be truncated.
     first_crc: Option<u32>,
 }
 

@@ -177,7 +177,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             }
             is_ready
         });
-        // Called only to schedule a wake-up for the end of the first backoff.
+        // Wake up when the first backoff ends.
         self.timer.wake_at(backoffs.wake_ms);
         if is_first && !may_send {
             return;

@@ -318,7 +318,8 @@ def test_a_first_node_that_is_formatted_again_does_not_stay_a_second_cluster(tmp
         cluster.kill()
         shutil.rmtree(first.data)
         ours("kafka-storage", "format", "--standalone", "-t", "b3RoZXItY2x1c3Rlci0wMQ", "-c", first.file)
-        ours("topics", "create", "own", "-b", first.start().ready().address)
+        first.start().ready()
+        ours("topics", "create", "own", "-b", first.address)
         first.stop()
         for node in others:
             node.start()

@@ -170,7 +170,7 @@ impl Log {
         }
         self.set.pump(self.io.now(), self.io.wall());
         let mut said = false;
-        while self.set.poll_event().is_some() {
+        while self.set.poll_storage_event().is_some() {
             said = true;
         }
         if !said {

@@ -124,7 +124,7 @@ impl Log {
             self.set.handle(done);
         }
         self.set.pump(self.io.now(), self.io.wall());
-        while self.set.poll_event().is_some() {}
+        while self.set.poll_storage_event().is_some() {}
     }
 
     /// Appends `count` batches, a turn's worth, and turns until all are durable.

@@ -13,6 +13,7 @@ impl AppendError {
     pub const Full: AppendError = AppendError::Short(Shortage::Room);
 }
 
+mod log_event;
 mod log_set;
 
 impl UringDriver {
@@ -38,7 +39,10 @@ pub(crate) mod in_io {
 }
 
 pub(crate) mod in_log {
-    pub use crate::log::{CheckpointEntry as FloorEntry, CheckpointFile as FloorFile};
+    pub use super::log_event::*;
+    pub use crate::log::{
+        CheckpointEntry as FloorEntry, CheckpointFile as FloorFile, FollowerAppendError as VerbatimError,
+    };
 
     use crate::log;
     use crate::shard::Io;

@@ -1,7 +1,7 @@
 //! The released names of methods of [`LogSet`] and [`Shutdown`].
 
 use crate::internal::RetentionHold;
-use crate::log::{AppendError, AppendInfo, FutureLog, LogId, LogSet, Shutdown, VerbatimError};
+use crate::log::{AppendError, AppendInfo, FollowerAppendError, FutureLog, LogId, LogSet, Shutdown};
 use records::batch::BatchView;
 
 impl LogSet {
@@ -15,7 +15,7 @@ impl LogSet {
 
     #[doc(hidden)]
     #[deprecated(note = "use `append_as_follower`")]
-    pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {
+    pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, FollowerAppendError> {
         self.append_as_follower(id, batch)
     }
 

@@ -1,13 +1,11 @@
 //! The arguments, results and errors of a [`LogSet`](super::LogSet)'s appends and reads, and the events that it
 //! reports.
 
-use crate::log::config::LogId;
-use crate::log::damage::Damage;
 use crate::log::shortage::Shortage;
 use crate::mem::Lease;
 use std::path::PathBuf;
 
-pub use log_types::{Append, LogOffsets};
+pub use log_types::{Append, LogOffsets, StorageEvent};
 
 /// Like [`Append`], for a batch that was received directly into the log's write buffer, so that it need not be copied.
 #[derive(Debug)]
@@ -107,7 +105,7 @@ pub enum AppendError {
 
 /// Why a follower's append of a fetched batch was rejected. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum VerbatimError {
+pub enum FollowerAppendError {
     /// The log accepts no appends at present.
     #[error(transparent)]
     Refused(#[from] AppendError),
@@ -158,101 +156,4 @@ pub enum ReadError {
     /// Retention, truncation or deletion removed the segment during the read. Plan the read again.
     #[error("the segment is gone")]
     Gone,
-}
-
-/// The completion of an operation, or a change that the log set has made or detected by itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LogEvent {
-    /// Appended records have become durable, as the log's [`Durability`](super::Durability) defines it.
-    Durable {
-        /// The log.
-        id: LogId,
-        /// Every record below this offset is durable.
-        upto: i64,
-    },
-    /// A write ran out of a system resource, and the records that were not yet durable were dropped.
-    Rejected {
-        /// The log.
-        id: LogId,
-        /// The first dropped offset, which is the new log end offset.
-        from: i64,
-        /// The exhausted resource.
-        shortage: Shortage,
-    },
-    /// The shortage has ended, and the log accepts appends again.
-    Healed {
-        /// The log.
-        id: LogId,
-    },
-    /// The log accepts no more appends after an I/O error. Its durable records stay readable.
-    Fenced {
-        /// The log.
-        id: LogId,
-        /// The error, with the file's name.
-        error: String,
-    },
-    /// Retention or the owner has raised the log start offset.
-    StartMoved {
-        /// The log.
-        id: LogId,
-        /// The new log start offset.
-        start: i64,
-    },
-    /// A rolled segment is flushed and trimmed to its size. The owner may take a producer snapshot.
-    Sealed {
-        /// The log.
-        id: LogId,
-        /// The segment's base offset.
-        base: i64,
-        /// The segment's end offset, exclusive.
-        end: i64,
-    },
-    /// The log is due for compaction. The event is repeated until the owner calls [`compact`](super::LogSet::compact).
-    Uncompacted {
-        /// The log.
-        id: LogId,
-    },
-    /// A requested truncation is complete and durable. A log start offset above the new end was lowered to it.
-    Truncated {
-        /// The log.
-        id: LogId,
-        /// The new log end offset.
-        end: i64,
-    },
-    /// The scrubber has found corruption, and reads of the affected records fail from now on. If the damage covers no
-    /// offsets, it is in a derived file, such as an index.
-    Damaged {
-        /// The log.
-        id: LogId,
-        /// The file.
-        file: PathBuf,
-        /// The affected bytes and offsets.
-        damage: Damage,
-    },
-    /// A move to another log directory is complete.
-    Relocated {
-        /// The log.
-        id: LogId,
-        /// The previous log directory.
-        from: PathBuf,
-        /// The new log directory.
-        to: PathBuf,
-    },
-    /// A move was abandoned, and the log stays in its log directory.
-    NotRelocated {
-        /// The log.
-        id: LogId,
-        /// The error, with the file's name.
-        error: String,
-    },
-    /// The directory of a deleted or stray log is durably renamed, so a restart will not load it.
-    Left {
-        /// The log.
-        id: LogId,
-    },
-    /// The files of a deleted log have been removed.
-    Deleted {
-        /// The log.
-        id: LogId,
-    },
 }

@@ -8,7 +8,7 @@
 //! | Layer | Job |
 //! |---|---|
 //! | `offline` | Tools for logs that are not open: dump, verify, accept data loss, hand back to Kafka |
-//! | `set` | [`LogSet`]: takes the owner's commands, submits the I/O, and reports [`LogEvent`]s |
+//! | `set` | [`LogSet`]: takes the owner's commands, submits the I/O, and reports [`StorageEvent`]s |
 //! | `recovery` | Startup: replays the journal, scans segments, and truncates torn tails |
 //! | `maintenance` | Retention, compaction, scrubbing, repair, and moves between log directories |
 //! | `state` | One open log: its offsets, segments and status |
@@ -24,7 +24,7 @@
 //! Three paths cross these layers:
 //!
 //! * **Produce.** [`LogSet::append`] puts the batch into the tail cache. The commit policy sends it to the journal or
-//!   to the segment file, and [`LogEvent::Durable`] follows the flush.
+//!   to the segment file, and [`StorageEvent::Durable`] follows the flush.
 //! * **Fetch.** [`LogSet::read`] serves recent batches from the tail cache. For older ones it returns a [`ReadPlan`],
 //!   which [`LogSet::read_disk`] executes.
 //! * **Follower truncation.** [`LogSet::truncate_suffix`] waits for the writes in flight, invalidates the log's journal
@@ -82,7 +82,9 @@ pub use disk::file_ops::{read_through, read_whole, replace, unlink};
 #[cfg(feature = "embedded")]
 pub(crate) use disk::names;
 pub use disk::names::{CATALOG, COPY, is_partition_dir, parse_partition_dir, stray_dir};
-pub use event::{Append, AppendError, AppendInfo, LeasedAppend, LogEvent, LogOffsets, ReadError, VerbatimError};
+pub use event::{
+    Append, AppendError, AppendInfo, FollowerAppendError, LeasedAppend, LogOffsets, ReadError, StorageEvent,
+};
 pub use format::checkpoint::{CheckpointEntry, CheckpointFile};
 pub use format::envelope::{EnvelopeError, first_difference};
 pub use format::epochs::Epochs;

@@ -5,7 +5,7 @@ use crate::rig::{
     write_topic_id,
 };
 use engine::io::sim::SimWorld;
-use engine::log::{Durability, LogConfig, LogEvent, LogLimits, LogSet, Read, ShardDir};
+use engine::log::{Durability, LogConfig, LogLimits, LogSet, Read, ShardDir, StorageEvent};
 use std::path::Path;
 
 #[test]
@@ -161,7 +161,7 @@ fn delete_records_moves_the_start_and_frees_whole_segments() {
         rig.write_many(id, 200, 1, 2000);
         let before = rig.set().segments(id).len();
         rig.until("seals", |rig| {
-            rig.events.iter().filter(|e| matches!(e, LogEvent::Sealed { .. })).count() == before - 1
+            rig.events.iter().filter(|e| matches!(e, StorageEvent::SegmentSealed { .. })).count() == before - 1
         });
         rig.set().advance_start(id, 150);
         assert_eq!(rig.set().offsets(id).start, 150);
@@ -259,7 +259,7 @@ fn a_deleted_log_frees_its_directory_name_at_once() {
         rig.set().delete(old);
         let new = rig.create("t-0", small());
         rig.write(new, 1, 5000);
-        rig.until_event("removal", |event| *event == LogEvent::Deleted { id: old });
+        rig.until_event("removal", |event| *event == StorageEvent::Deleted { id: old });
         rig.check_whole(new);
         rig.shutdown();
         let (mut rig, id) = reboot().with_log("t-0");
@@ -421,6 +421,6 @@ fn a_segment_that_an_operator_restored_is_not_overwritten() {
     write_topic_id(&world, UID);
     world.write_file(&segment, yesterday).unwrap();
     rig.append(id, 1, 100).unwrap();
-    rig.until_event("fence", |event| matches!(event, LogEvent::Fenced { .. }));
+    rig.until_event("fence", |event| matches!(event, StorageEvent::Unwritable { .. }));
     assert_eq!(world.read_file(&segment).unwrap(), yesterday);
 }

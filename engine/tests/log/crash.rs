@@ -4,7 +4,7 @@
 
 use crate::rig::{DATA, Rig, block_on, has_journal, limits, new_log, recover_all, small, verify, world};
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{LogConfig, LogEvent, LogId, LogLimits, ReadError};
+use engine::log::{LogConfig, LogId, LogLimits, ReadError, StorageEvent};
 
 /// What the log must be, as the workload knows it.
 #[derive(Default)]
@@ -34,16 +34,16 @@ impl Model {
     }
 
     /// Applies those of `events` that concern `log`.
-    fn learn(&mut self, log: LogId, events: &[LogEvent]) {
+    fn learn(&mut self, log: LogId, events: &[StorageEvent]) {
         for event in events {
             match *event {
-                LogEvent::Durable { id, upto, .. } if id == log => self.durable = upto,
-                LogEvent::StartMoved { id, start, .. } if id == log => self.start = start,
-                LogEvent::Truncated { id, end, .. } if id == log => {
+                StorageEvent::Durable { id, upto, .. } if id == log => self.durable = upto,
+                StorageEvent::LogStartAdvanced { id, start, .. } if id == log => self.start = start,
+                StorageEvent::Truncated { id, end, .. } if id == log => {
                     self.truncating = None;
                     self.cut(end);
                 }
-                LogEvent::Rejected { id, from, .. } if id == log => self.cut(from),
+                StorageEvent::UnflushedDropped { id, from, .. } if id == log => self.cut(from),
                 _ => {}
             }
         }

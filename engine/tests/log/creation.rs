@@ -5,7 +5,7 @@ use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, block_on, has_journal, new_log, recover_all, small, world};
 use engine::internal::recover_each;
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, ShutdownError, scan_data_dir};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, ShutdownError, StorageEvent, scan_data_dir};
 use std::path::Path;
 
 const JOURNAL: &str = "/data/.ringlog/journal-0.rjnl";
@@ -149,7 +149,7 @@ fn a_log_that_cannot_write_its_identity_leaves_no_directory() {
     world.faults(|faults| (1..=2).for_each(|nth| faults.fail_nth(OpKind::WriteV, nth, libc::ENOSPC)));
     let id = rig.find_or_create(1, &small());
     rig.append(id, 1, 300).unwrap();
-    rig.until_event("the refusal", |event| matches!(event, LogEvent::Rejected { .. }));
+    rig.until_event("the refusal", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
     assert!(!world.fs_list().iter().any(|(path, _)| path.starts_with("/data/t-1")));
 }
 
@@ -204,7 +204,7 @@ fn a_deleted_log_does_not_come_back() {
         let id = rig.find_or_create(1, &small());
         rig.write(id, 1, 300);
         rig.set().delete(id);
-        rig.until_event("the rename", |event| matches!(event, LogEvent::Left { .. }));
+        rig.until_event("the rename", |event| matches!(event, StorageEvent::DirRenamed { .. }));
         assert!(!rig.restart_after(SimWorld::crash, &world).logs.contains_key("t-1"), "seed {seed}");
     }
 }
@@ -219,7 +219,9 @@ fn deleting_new_logs_waits_neither_for_their_creation_nor_for_journal_space() {
     rig.until("a full journal", |rig| rig.set().commit_stats().journaled >= 40);
 
     ids.iter().for_each(|id| rig.set().delete(*id));
-    rig.until("all have left", |rig| rig.events.iter().filter(|it| matches!(it, LogEvent::Left { .. })).count() == 100);
+    rig.until("all have left", |rig| {
+        rig.events.iter().filter(|it| matches!(it, StorageEvent::DirRenamed { .. })).count() == 100
+    });
     assert_eq!(Vec::from_iter(rig.restart_after(SimWorld::kill, &world).logs.keys()), ["t-0"]);
 }
 

@@ -4,7 +4,7 @@ use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, UID, block_on, has_journal, world};
 use engine::internal::{CommitPolicy, Devices, accept_journal_loss};
 use engine::io::sim::{Chance, OpKind, SimWorld};
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, LogName};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, LogName, StorageEvent};
 use engine::shard::Io;
 use std::path::Path;
 use std::time::Duration;
@@ -206,7 +206,7 @@ fn a_truncation_waits_for_the_removal_of_a_failed_journal() {
     let end = process.shard_of(0).set().offsets(id).end;
     process.shard_of(0).set().truncate_suffix(id, end - 1);
     process.until("the truncation", |process| {
-        process.shards[0].events.iter().any(|event| matches!(event, LogEvent::Truncated { .. }))
+        process.shards[0].events.iter().any(|event| matches!(event, StorageEvent::Truncated { .. }))
     });
     assert!(!has_journal(&process.world) && process.shard_of(0).set().offsets(id).end == end - 1);
 }
@@ -249,7 +249,8 @@ fn shards_with_fenced_logs_in_a_failed_journal_stop_waking_each_other() {
     let mut process = Process::warmed_up(2, 32);
     process.world.faults(|faults| faults.set_odds(Chance::WriteError, 1_000_000));
     (0..32).for_each(|partition| process.append(partition, 100));
-    let fenced = |rig: &mut Rig| rig.events.iter().filter(|it| matches!(it, LogEvent::Fenced { .. })).count() as u64;
+    let fenced =
+        |rig: &mut Rig| rig.events.iter().filter(|it| matches!(it, StorageEvent::Unwritable { .. })).count() as u64;
     process.until("all logs are fenced", |process| process.sum(fenced) >= 32);
     (0..100).for_each(|_| process.shards.iter_mut().for_each(Rig::turn));
 
@@ -291,7 +292,7 @@ fn every_shard_releases_its_preallocated_space_before_an_append_is_refused() {
     process.world.faults(|faults| faults.capacity = used);
 
     process.write(0, 500_000);
-    assert!(!process.shards[0].events.iter().any(|event| matches!(event, LogEvent::Rejected { .. })));
+    assert!(!process.shards[0].events.iter().any(|event| matches!(event, StorageEvent::UnflushedDropped { .. })));
     process.world.faults(|faults| faults.capacity = u64::MAX);
     process.check_after_crash();
 }

@@ -3,7 +3,7 @@
 
 use crate::rig::{Rig, limits, new_log, small, unscrubbed, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
-use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
+use engine::log::{AppendError, Durability, LogConfig, LogId, LogLimits, Shortage, StorageEvent};
 use libc::{EIO, ENOSPC};
 
 fn boot(world: &SimWorld) -> Rig {
@@ -32,7 +32,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             fill(&mut rig, bad, 150);
             rig.pass(100);
             let promised = rig.set().offsets(bad).durable;
-            let fenced = rig.events.iter().any(|event| matches!(event, LogEvent::Fenced { .. }));
+            let fenced = rig.events.iter().any(|event| matches!(event, StorageEvent::Unwritable { .. }));
             if fenced {
                 assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "{kind:?} {nth}");
             }
@@ -59,7 +59,7 @@ fn after_a_failed_flush_reads_stop_at_the_durable_offset() {
         let durable = rig.set().offsets(id).durable;
         world.faults(|faults| faults.fail_nth(kind, 1, EIO));
         rig.append(id, 1, 5000).unwrap();
-        rig.until_event("fence", |event| matches!(event, LogEvent::Fenced { .. }));
+        rig.until_event("fence", |event| matches!(event, StorageEvent::Unwritable { .. }));
         rig.pass(100);
         assert_eq!(rig.set().offsets(id).durable, durable);
         assert_eq!(rig.read_all(id).last(), Some(&(durable - 1, durable - 1)));
@@ -77,17 +77,21 @@ fn a_log_resumes_after_a_full_disk_without_a_restart() {
         world.faults(|faults| faults.capacity = (300 << 10) + seed * 4096);
         let refused = fill(&mut rig, a, 2000);
         assert_eq!(refused, Some(AppendError::Short(Shortage::Room)));
-        rig.until_event("rejection", |event| matches!(event, LogEvent::Rejected { .. }));
+        rig.until_event("rejection", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
         rig.until_durable(a);
         let offsets = rig.set().offsets(a);
-        assert!(rig.events.contains(&LogEvent::Rejected { id: a, from: offsets.end, shortage: Shortage::Room }));
+        assert!(rig.events.contains(&StorageEvent::UnflushedDropped {
+            id: a,
+            from: offsets.end,
+            shortage: Shortage::Room
+        }));
         rig.check_whole(a);
         // The other log can still use the space that it has preallocated.
         rig.write(b, 1, 100);
         rig.pass(3000);
         assert_eq!(rig.append(a, 1, 100), Err(AppendError::Short(Shortage::Room)), "still full");
         world.faults(|faults| faults.capacity = 64 << 20);
-        rig.until_event("healing", |event| *event == LogEvent::Healed { id: a });
+        rig.until_event("healing", |event| *event == StorageEvent::AppendsResumed { id: a });
         assert_eq!(fill(&mut rig, a, 100), None);
         rig.until_durable(a);
         rig.check_whole(a);
@@ -104,10 +108,10 @@ fn a_log_that_filled_the_disk_can_be_emptied() {
         let (world, mut rig, id) = new_log(seed, small(), unscrubbed());
         world.faults(|faults| faults.capacity = (2 << 20) + seed * 4096);
         assert_eq!(fill(&mut rig, id, 4000), Some(AppendError::Short(Shortage::Room)));
-        rig.until_event("rejection", |event| matches!(event, LogEvent::Rejected { .. }));
+        rig.until_event("rejection", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
 
         rig.set().truncate_fully_and_start_at(id, 9000).unwrap();
-        rig.until_event("the reset", |event| *event == LogEvent::Truncated { id, end: 9000 });
+        rig.until_event("the reset", |event| *event == StorageEvent::Truncated { id, end: 9000 });
         assert_eq!(fill(&mut rig, id, 100), None, "seed {seed}");
         rig.until_durable(id);
         rig.check_whole(id);
@@ -123,7 +127,7 @@ fn a_log_can_be_emptied_on_a_disk_that_others_have_filled() {
     world.faults(|faults| faults.capacity = used);
 
     rig.set().truncate_fully_and_start_at(id, 9000).unwrap();
-    rig.until_event("the reset", |event| *event == LogEvent::Truncated { id, end: 9000 });
+    rig.until_event("the reset", |event| *event == StorageEvent::Truncated { id, end: 9000 });
     assert_eq!(fill(&mut rig, id, 100), None);
     rig.until_durable(id);
     rig.check_whole(id);
@@ -150,7 +154,7 @@ fn a_write_that_finds_no_space_is_a_full_disk_too() {
     let durable = rig.set().offsets(id).durable;
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, ENOSPC));
     fill(&mut rig, id, 10);
-    rig.until_event("healing", |event| matches!(event, LogEvent::Healed { .. }));
+    rig.until_event("healing", |event| matches!(event, StorageEvent::AppendsResumed { .. }));
     assert!(rig.set().offsets(id).end >= durable);
     assert_eq!(fill(&mut rig, id, 30), None);
     rig.until_durable(id);
@@ -179,5 +183,5 @@ fn a_deleted_log_frees_its_name_after_a_transient_error() {
     rig.pass(5000);
     world.faults(|faults| faults.fail_nth(OpKind::Rename, 1, EIO));
     rig.set().delete(id);
-    rig.until_event("the rename", |event| *event == LogEvent::Left { id });
+    rig.until_event("the rename", |event| *event == StorageEvent::DirRenamed { id });
 }

@@ -4,7 +4,7 @@
 
 use crate::rig::{Rig, UID, limits, on_a_new_log, small, world, write_topic_id};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{AppendError, LogConfig, LogId, LogLimits, ReadError, VerbatimError};
+use engine::log::{AppendError, FollowerAppendError, LogConfig, LogId, LogLimits, ReadError};
 use records::batch::{BatchBuilder, BatchView};
 
 /// Offset and leader epoch of a batch of one record.
@@ -22,7 +22,7 @@ fn batch((offset, epoch): Place, len: usize) -> Vec<u8> {
     bytes
 }
 
-fn offer(rig: &mut Rig, id: LogId, bytes: &[u8]) -> Result<(), VerbatimError> {
+fn offer(rig: &mut Rig, id: LogId, bytes: &[u8]) -> Result<(), FollowerAppendError> {
     rig.set().append_as_follower(id, &BatchView::parse(bytes).unwrap().0).map(drop)
 }
 
@@ -147,9 +147,9 @@ fn invalid_batches_are_rejected_without_effect() {
     let mut spoilt = batch((30, 3), 200);
     spoilt[100] ^= 1;
     for (bytes, error) in [
-        (spoilt, VerbatimError::Checksum),
-        (batch((20, 3), 200), VerbatimError::BelowEnd { got: 20, end: 21 }),
-        (batch((30, 2), 200), VerbatimError::OlderEpoch { got: 2, last: 3 }),
+        (spoilt, FollowerAppendError::Checksum),
+        (batch((20, 3), 200), FollowerAppendError::BelowEnd { got: 20, end: 21 }),
+        (batch((30, 2), 200), FollowerAppendError::OlderEpoch { got: 2, last: 3 }),
     ] {
         assert_eq!(offer(&mut rig, id, &bytes), Err(error));
     }

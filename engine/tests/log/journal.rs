@@ -4,7 +4,7 @@
 use crate::crash::{hot, run};
 use crate::rig::{DATA, Rig, has_journal, limits, on_every_driver, small, world};
 use engine::io::sim::{Chance, OpKind, SimWorld};
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, StorageEvent};
 use std::path::Path;
 
 const LOGS: usize = 3;
@@ -186,7 +186,7 @@ fn a_log_can_be_truncated_after_its_journal_has_failed() {
     rig.pass(100);
     assert!(!has_journal(&world));
     rig.set().truncate_suffix(ids[1], 30);
-    rig.until_event("the cut", |event| matches!(event, LogEvent::Truncated { end: 30, .. }));
+    rig.until_event("the cut", |event| matches!(event, StorageEvent::Truncated { end: 30, .. }));
     world.crash();
     let mut rig = Rig::simulated(&world, &config, limits());
     let ends: Vec<i64> = logs(&mut rig, &config).into_iter().map(|id| rig.set().offsets(id).end).collect();

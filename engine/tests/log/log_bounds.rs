@@ -3,7 +3,7 @@
 
 use crate::rig::{Rig, limits, new_log, small, stored_batch, world};
 use engine::io::sim::SimWorld;
-use engine::log::{Durability, LogConfig, LogEvent, LogLimits, LogOffsets};
+use engine::log::{Durability, LogConfig, LogLimits, LogOffsets, StorageEvent};
 use std::path::Path;
 
 /// Deleted segments are recycled, and no periodic checkpoint interferes.
@@ -118,7 +118,7 @@ fn batches_written_before_a_full_disk_are_durable_only_once_flushed() {
         while rig.append(id, 1, 3000).is_ok() {
             rig.turn();
         }
-        rig.until_event("rejection", |event| matches!(event, LogEvent::Rejected { .. }));
+        rig.until_event("rejection", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
         let durable = rig.set().offsets(id).durable;
         world.crash();
         drop(rig);

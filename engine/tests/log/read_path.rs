@@ -4,7 +4,7 @@
 use crate::recorder::{Recorded, boot, quiet};
 use crate::rig::{Rig, verify};
 use engine::io::sim::SimWorld;
-use engine::log::{LogConfig, LogEvent, LogId, LogLimits, ReadError};
+use engine::log::{LogConfig, LogId, LogLimits, ReadError, StorageEvent};
 
 const BATCH: usize = 10_000;
 const FETCH: usize = 10 * BATCH;
@@ -100,7 +100,7 @@ fn truncated_records_are_not_served_from_the_cache() {
     // The second truncation empties the tail, so that the new records come from the disk.
     for to in [20, 40] {
         rig.set().truncate_suffix(id, to);
-        rig.until_event("the truncation", |event| matches!(event, LogEvent::Truncated { end, .. } if *end == to));
+        rig.until_event("the truncation", |event| matches!(event, StorageEvent::Truncated { end, .. } if *end == to));
         (0..30).for_each(|_| _ = rig.append_at(id, 1, BATCH, 2000).unwrap());
         rig.until_durable(id);
     }

@@ -3,7 +3,9 @@
 use crate::rig::{DATA, Rig, batch, limits, small, stored_batch, unscrubbed, world};
 use engine::internal::RetentionHold;
 use engine::io::sim::SimWorld;
-use engine::log::{KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy};
+use engine::log::{
+    KnownTransactions, LogConfig, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy, StorageEvent,
+};
 use records::batch::{BatchBuilder, Marker, iter_batches};
 use std::ops::Range;
 use std::path::Path;
@@ -508,7 +510,7 @@ fn a_truncation_can_keep_what_it_removes() {
     let (world, mut rig, id) = written(&small());
     rig.set().truncate_suffix(id, 100);
     let stray = rig.set().keep_truncated(id).unwrap();
-    rig.until_event("the truncation", |event| matches!(event, LogEvent::Truncated { end: 100, .. }));
+    rig.until_event("the truncation", |event| matches!(event, StorageEvent::Truncated { end: 100, .. }));
     drop(rig);
     world.crash();
 

@@ -8,8 +8,8 @@ use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::UringDriver;
 use engine::io::{Driver, OpCompletion, Owner};
 use engine::log::{
-    Append, AppendError, AppendInfo, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet, Read,
-    ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
+    Append, AppendError, AppendInfo, CompactionTerms, LogConfig, LogId, LogLimits, LogName, LogSet, Read, ReadError,
+    RecoveredLog, ShardDir, StorageEvent, recover, scan_data_dir,
 };
 use engine::mem::Slice;
 use engine::shard::Io;
@@ -32,7 +32,7 @@ pub(crate) type Recovered = (Option<(i64, Vec<u8>)>, Vec<i64>);
 pub(crate) struct Rig {
     pub(crate) io: Io,
     pub(crate) set: Option<LogSet>,
-    pub(crate) events: Vec<LogEvent>,
+    pub(crate) events: Vec<StorageEvent>,
     pub(crate) data: PathBuf,
     /// The logs that were recovered at startup, by directory name.
     pub(crate) logs: BTreeMap<String, LogId>,
@@ -226,10 +226,10 @@ impl Rig {
         }
         let (now, wall) = (self.io.now(), self.io.wall());
         self.set().pump(now, wall);
-        while let Some(event) = self.set().poll_event() {
-            let is_damage = matches!(event, LogEvent::Damaged { .. });
+        while let Some(event) = self.set().poll_storage_event() {
+            let is_damage = matches!(event, StorageEvent::CorruptionFound { .. });
             assert!(self.tolerates_damage || !is_damage, "nobody spoilt anything: {event:?}");
-            if let LogEvent::Uncompacted { id } = event {
+            if let StorageEvent::CompactionDue { id } = event {
                 let terms = CompactionTerms {
                     upto: i64::MAX,
                     last_batches: self.last_batches.clone(),
@@ -265,13 +265,13 @@ impl Rig {
         });
     }
 
-    pub(crate) fn until_event(&mut self, what: &str, wanted: impl Fn(&LogEvent) -> bool) {
+    pub(crate) fn until_event(&mut self, what: &str, wanted: impl Fn(&StorageEvent) -> bool) {
         self.until(what, |rig| rig.events.iter().any(&wanted));
     }
 
     /// Whether a truncation has completed.
     pub(crate) fn has_truncated(&self) -> bool {
-        self.events.iter().any(|event| matches!(event, LogEvent::Truncated { .. }))
+        self.events.iter().any(|event| matches!(event, StorageEvent::Truncated { .. }))
     }
 
     pub(crate) fn until_truncated(&mut self) {

@@ -4,7 +4,7 @@
 
 use crate::rig::{Rig, limits, new_log, small, verify};
 use engine::io::sim::SimWorld;
-use engine::log::{LogEvent, LogId, LogLimits, ReadError};
+use engine::log::{LogId, LogLimits, ReadError, StorageEvent};
 
 const SEALED: &str = "/data/t-0/00000000000000000000.log";
 const ACTIVE: &str = "/data/t-0/00000000000000000065.log";
@@ -22,7 +22,7 @@ fn written(limits: LogLimits) -> (SimWorld, Rig, LogId) {
 /// File, position, offsets and reason of everything that was found, in order.
 fn found(rig: &Rig) -> Vec<(String, u64, std::ops::Range<i64>, String)> {
     let damaged = rig.events.iter().filter_map(|event| match event {
-        LogEvent::Damaged { file, damage, .. } => Some((file, damage)),
+        StorageEvent::CorruptionFound { file, damage, .. } => Some((file, damage)),
         _ => None,
     });
     damaged

@@ -2,7 +2,7 @@
 
 use crate::rig::{Rig, limits, new_log, on_every_driver, small};
 use engine::io::Op;
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, StorageEvent};
 
 /// Bytes of each segment's file, oldest first.
 fn file_lengths(rig: &mut Rig, folder: &str) -> Vec<u64> {
@@ -71,7 +71,9 @@ fn preallocate_reserves_the_whole_segment_and_later_trims_it() {
             rig.write(id, 1, 1000);
             assert_eq!(file_lengths(&mut rig, folder), [256 << 10]);
             rig.append_many(id, 270, 1, 1000);
-            rig.until_event("the first segment to be closed", |event| matches!(event, LogEvent::Sealed { .. }));
+            rig.until_event("the first segment to be closed", |event| {
+                matches!(event, StorageEvent::SegmentSealed { .. })
+            });
             rig.until_durable(id);
             assert_eq!(file_lengths(&mut rig, folder), [262_000, 256 << 10], "{durability:?}");
             rig.shutdown();
@@ -95,5 +97,5 @@ fn preallocate_reserves_less_on_a_nearly_full_disk() {
     world.faults(|faults| faults.capacity = 8 << 20);
     rig.write_many(id, 100, 1, 1000);
     rig.check_whole(id);
-    assert!(!rig.events.iter().any(|event| matches!(event, LogEvent::Rejected { .. })));
+    assert!(!rig.events.iter().any(|event| matches!(event, StorageEvent::UnflushedDropped { .. })));
 }

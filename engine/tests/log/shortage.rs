@@ -4,7 +4,7 @@
 
 use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, verify, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
-use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Read, Shortage};
+use engine::log::{AppendError, Durability, LogConfig, LogId, LogLimits, Read, Shortage, StorageEvent};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
@@ -47,7 +47,7 @@ fn everything_works(rig: &mut Rig, ids: &[LogId], case: &str) {
         rig.until_durable(id);
         rig.check_whole(id);
     }
-    let fenced = rig.events.iter().find(|event| matches!(event, LogEvent::Fenced { .. }));
+    let fenced = rig.events.iter().find(|event| matches!(event, StorageEvent::Unwritable { .. }));
     assert_eq!(fenced, None, "{case}");
 }
 
@@ -141,7 +141,7 @@ fn a_failed_flush_is_not_transient() {
         let durable = rig.set().offsets(bad).durable;
         world.faults(|faults| faults.fail_nth(OpKind::SyncData, 1, code));
         rig.append(bad, 1, 5000).unwrap();
-        rig.until_event("fence", |event| matches!(event, LogEvent::Fenced { .. }));
+        rig.until_event("fence", |event| matches!(event, StorageEvent::Unwritable { .. }));
         rig.pass(60_000);
         assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "errno {code}: until a restart");
         assert_eq!(rig.set().offsets(bad).durable, durable);
@@ -266,7 +266,7 @@ fn retention_makes_room_on_a_full_disk() {
     rig.pass(2_000);
     assert_eq!(rig.append(new, 1, 100), Err(AppendError::Short(Shortage::Room)));
     rig.set().set_config(old, LogConfig { retention_bytes: 64 << 10, ..small() });
-    rig.until_event("healing", |event| *event == LogEvent::Healed { id: new });
+    rig.until_event("healing", |event| *event == StorageEvent::AppendsResumed { id: new });
     everything_works(&mut rig, &[new], "after retention");
     survives_a_crash(&world, rig, &["old-1", "new-2"], "full disk");
 }

@@ -76,6 +76,8 @@ pub struct Origin {
 }
 
 /// Why reading from disk failed.
+///
+/// It narrows the engine's `ReadError`: the broker knows no files or byte positions, and gets them only as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadFault {
     /// The bytes do not match their checksum. The text names the file, position and offsets.

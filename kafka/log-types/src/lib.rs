@@ -5,6 +5,8 @@
 mod batches;
 mod compaction;
 mod config;
+mod damage;
+mod event;
 mod ids;
 mod offsets;
 mod repair;
@@ -13,6 +15,8 @@ mod shortage;
 pub use batches::{Append, BatchMetadata, ReadRange};
 pub use compaction::CompactionTerms;
 pub use config::{Durability, LogConfig};
+pub use damage::Damage;
+pub use event::StorageEvent;
 pub use ids::{LeaderEpoch, LogId, Offset};
 pub use offsets::{LogBounds, LogOffsets};
 pub use repair::{KnownTransactions, RepairError, RepairEvent, RepairPolicy};

@@ -7,10 +7,10 @@ use broker::internal::{DirStorage, LogStorage, Native, RepairStorage, Storage};
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
-    Append, AppendRefused, BatchFacts, CompactionTerms, KnownTransactions, LogId, LogOffsets, LogPlace, LogSettings,
-    LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreRead, VerbatimRefused,
+    Append, AppendRefused, BatchFacts, CompactionTerms, FollowerAppendRefused, KnownTransactions, LogId, LogOffsets,
+    LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent, StoreRead,
 };
-use engine::log::{CheckpointedLog, LogConfig, Read, ReadError};
+use engine::log::{CheckpointedLog, LogConfig, LogEvent, Read, ReadError};
 use engine::mem::Slice;
 use protocol::batch::BatchView;
 use std::collections::BTreeMap;
@@ -46,6 +46,30 @@ pub fn fault(error: ReadError) -> ReadFault {
 #[deprecated(note = "use `LogConfig::from`")]
 pub fn config(settings: &LogSettings) -> LogConfig {
     settings.into()
+}
+
+#[doc(hidden)]
+#[deprecated(note = "the broker and the engine use the same `StorageEvent`")]
+pub fn store_event(event: &LogEvent) -> Option<StoreEvent> {
+    Some(match *event {
+        LogEvent::Durable { id, upto } => StoreEvent::Durable { log: id, upto },
+        LogEvent::Rejected { id, from, shortage } => StoreEvent::Rejected { log: id, from, why: shortage.into() },
+        LogEvent::Fenced { id, .. } => StoreEvent::Fenced { log: id },
+        LogEvent::StartMoved { id, start } => StoreEvent::StartMoved { log: id, start },
+        LogEvent::Sealed { id, .. } => StoreEvent::Sealed { log: id },
+        LogEvent::Left { id } => StoreEvent::Left { log: id },
+        LogEvent::Truncated { id, .. } => StoreEvent::Truncated { log: id },
+        LogEvent::Uncompacted { id } => StoreEvent::Uncompacted { log: id },
+        // Damage without offsets is in a derived file, such as an index.
+        LogEvent::Damaged { id, ref damage, .. } if damage.base_offset < damage.end_offset => {
+            StoreEvent::Damaged { log: id }
+        }
+        LogEvent::Damaged { .. }
+        | LogEvent::Healed { .. }
+        | LogEvent::Relocated { .. }
+        | LogEvent::NotRelocated { .. }
+        | LogEvent::Deleted { .. } => return None,
+    })
 }
 
 impl EngineStore {
@@ -124,7 +148,7 @@ impl Store for EngineStore {
         LogStorage::<Native>::append_chunk(self, log, records, facts.into())
     }
 
-    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
+    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused> {
         LogStorage::<Native>::append_as_follower(self, log, batch)
     }
 
@@ -336,7 +360,7 @@ mod tests {
     fn the_shared_types_keep_their_released_shapes(
         of_broker: (LogId, LogOffsets, ReadRange, CompactionTerms, KnownTransactions),
         enums_of_broker: (Durability, RepairPolicy, RepairEvent, RepairError),
-        of_engine: (log::Append<'_>, log::LogConfig, log::Shortage),
+        of_engine: (log::Append<'_>, log::LogConfig, log::Shortage, log::Damage),
     ) {
         let (
             log::LogId(_),
@@ -383,6 +407,7 @@ mod tests {
                 may_journal: _,
             },
             log::Shortage::Room | log::Shortage::Files | log::Shortage::Memory,
+            log::Damage { position: _, bytes: _, base_offset: _, end_offset: _, reason: _ },
         ) = of_engine;
     }
 }

@@ -7,11 +7,11 @@
 use super::Shard;
 use super::cluster::transport_of;
 use crate::reconfig::{self, MainThreadTask};
-use crate::store::{self, EngineChunk};
+use crate::store::EngineChunk;
 use broker::internal::ShardEffect;
 use broker::io::ReplyPart;
 use broker::{Effect, Input, Now, Responses};
-use engine::log::LogEvent;
+use engine::log::StorageEvent;
 use engine::mem::Slice;
 use engine::time::{Mono, Wall};
 use std::rc::Rc;
@@ -45,17 +45,17 @@ impl Shard {
         self.broker.store_mut().logs.pump(mono, wall);
 
         let mut has_events = false;
-        while let Some(event) = self.broker.store_mut().logs.poll_event() {
+        while let Some(event) = self.broker.store_mut().logs.poll_storage_event() {
             log_storage_event(&event);
             if !self.lifecycle.is_open() {
                 self.startup_failure = self.startup_failure.take().or_else(|| write_failure(&event));
             }
-            if let LogEvent::Relocated { from, to, .. } = &event {
+            if let StorageEvent::Relocated { from, to, .. } = &event {
                 self.broker.store_mut().count_moved_log(from, to);
             }
 
-            if let Some(event) = store::store_event(&event) {
-                self.broker.handle(Input::Store(event), now);
+            if event.affects_partition() {
+                self.broker.handle_storage_event(&event, now);
                 has_events = true;
             }
         }
@@ -160,48 +160,42 @@ impl Shard {
 }
 
 /// Why a log cannot be written, if `event` reports that.
-fn write_failure(event: &LogEvent) -> Option<String> {
+fn write_failure(event: &StorageEvent) -> Option<String> {
     match event {
-        LogEvent::Fenced { error, .. } => Some(error.clone()),
-        LogEvent::Rejected { shortage, .. } => Some(shortage.to_string()),
+        StorageEvent::Unwritable { error, .. } => Some(error.clone()),
+        StorageEvent::UnflushedDropped { shortage, .. } => Some(shortage.to_string()),
         _ => None,
     }
 }
 
 /// Logs a storage event for the operator. The broker sends clients the error codes.
-fn log_storage_event(event: &LogEvent) {
+fn log_storage_event(event: &StorageEvent) {
     match event {
-        LogEvent::Fenced { error, .. } => {
+        StorageEvent::Unwritable { error, .. } => {
             marks::reached!("node: a log was fenced");
             tracing::error!("a partition is offline until a restart has verified it: {error}");
         }
         // The engine has already logged the shortage once, for all logs that it affects.
-        LogEvent::Rejected { id, from, shortage } => {
+        StorageEvent::UnflushedDropped { id, from, shortage } => {
             tracing::debug!(log = id.0, "{shortage}: records from offset {from} on were not stored");
         }
-        LogEvent::Damaged { file, damage, .. } => {
+        StorageEvent::CorruptionFound { file, damage, .. } => {
             tracing::error!(
                 "{}: {damage}; these records are not served: restore the file, unless it is repaired from another replica",
                 file.display()
             );
         }
-        LogEvent::Healed { id } => {
+        StorageEvent::AppendsResumed { id } => {
             marks::reached!("node: a full log healed");
             tracing::debug!(log = id.0, "appends are accepted again");
         }
-        LogEvent::Relocated { id, from, to } => {
+        StorageEvent::Relocated { id, from, to } => {
             marks::reached!("node: a log was moved to another directory");
             tracing::info!(log = id.0, "moved from {} to {}", from.display(), to.display());
         }
-        LogEvent::NotRelocated { id, error } => {
+        StorageEvent::RelocationFailed { id, error } => {
             tracing::error!(log = id.0, "not moved to another log directory, it is served where it was: {error}");
         }
-        LogEvent::Durable { .. }
-        | LogEvent::StartMoved { .. }
-        | LogEvent::Sealed { .. }
-        | LogEvent::Uncompacted { .. }
-        | LogEvent::Truncated { .. }
-        | LogEvent::Left { .. }
-        | LogEvent::Deleted { .. } => {}
+        _ => {}
     }
 }

@@ -4,9 +4,9 @@ use super::convert::append_refused;
 use super::{EngineChunk, EngineStore, into_chunks};
 use broker::config::CleanerSettings;
 use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog};
-use broker::store::{AppendRefused, ReadRange, StoreRead, VerbatimRefused};
+use broker::store::{AppendRefused, FollowerAppendRefused, ReadRange, StoreRead};
 use engine::internal::RetentionHold;
-use engine::log::{Append, CompactionTerms, LeasedAppend, LogConfig, LogId, Read, VerbatimError};
+use engine::log::{Append, CompactionTerms, FollowerAppendError, LeasedAppend, LogConfig, LogId, Read};
 use engine::mem::{Buf, Slice};
 use protocol::batch::BatchView;
 
@@ -66,10 +66,10 @@ impl LogStorage<Native> for EngineStore {
         result
     }
 
-    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
+    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused> {
         self.logs.append_as_follower(log, batch).map(drop).map_err(|error| match error {
-            VerbatimError::Refused(error) => append_refused(error).into(),
-            invalid => VerbatimRefused::Batch(invalid.to_string()),
+            FollowerAppendError::Refused(error) => append_refused(error).into(),
+            invalid => FollowerAppendRefused::Batch(invalid.to_string()),
         })
     }
 

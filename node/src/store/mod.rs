@@ -17,7 +17,6 @@ mod repair;
 pub use chunk::EngineChunk;
 pub(crate) use chunk::into_chunks;
 pub(crate) use convert::read_fault;
-pub use convert::store_event;
 pub use dirs::StoreDir;
 
 #[doc(hidden)]

@@ -5,7 +5,8 @@ use crate::written::File;
 use engine::io::sim::SimWorld;
 use engine::io::{OpCompletion, Owner};
 use engine::log::{
-    Finding, LogConfig, LogEvent, LogId, LogLimits, LogSet, Read, ReadError, ShardDir, Verified, recover, scan_data_dir,
+    Finding, LogConfig, LogId, LogLimits, LogSet, Read, ReadError, ShardDir, StorageEvent, Verified, recover,
+    scan_data_dir,
 };
 use engine::mem::Slice;
 use engine::shard::Io;
@@ -133,8 +134,8 @@ impl Shard {
         }
         let (now, wall) = (self.io.now(), self.io.wall());
         self.set.pump(now, wall);
-        while let Some(event) = self.set.poll_event() {
-            if let LogEvent::Damaged { file, damage, .. } = event {
+        while let Some(event) = self.set.poll_storage_event() {
+            if let StorageEvent::CorruptionFound { file, damage, .. } = event {
                 self.damaged.push((file, damage.base_offset));
             }
         }

@@ -28,7 +28,7 @@ const REEXPORTED: &[(&str, &str)] = &[
     ),
     (
         "engine",
-        "Append CompactionTerms Durability KnownTransactions LogConfig LogId LogOffsets RepairError RepairEvent RepairPolicy Shortage",
+        "Append CompactionTerms Damage Durability KnownTransactions LogConfig LogId LogOffsets RepairError RepairEvent RepairPolicy Shortage",
     ),
 ];
 

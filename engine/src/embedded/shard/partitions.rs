@@ -11,7 +11,7 @@ use crate::embedded::recovery::{LogSpec, OpenedLog};
 use crate::embedded::reply::Reply;
 use crate::embedded::{Error, Finding, FindingKind, Result};
 use crate::io::OpCompletion;
-use crate::log::{Append, AppendError, LogEvent, LogId, LogSet, RecoveredLog, ShutdownError};
+use crate::log::{Append, AppendError, LogId, LogSet, RecoveredLog, ShutdownError, StorageEvent};
 use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
 use std::cell::RefCell;
@@ -103,20 +103,20 @@ impl Partitions {
         self.burst.end_turn();
         self.logs.pump(self.io.now(), self.io.wall());
         let (mut has_sealed, mut has_start_moved) = (false, false);
-        while let Some(event) = self.logs.poll_event() {
+        while let Some(event) = self.logs.poll_storage_event() {
             match event {
-                LogEvent::Durable { id, upto } => self.acknowledge(id, upto as u64),
-                LogEvent::Rejected { id, from, shortage } => {
+                StorageEvent::Durable { id, upto } => self.acknowledge(id, upto as u64),
+                StorageEvent::UnflushedDropped { id, from, shortage } => {
                     self.state(id).fail_appends(from as u64, AppendError::Short(shortage));
                 }
-                LogEvent::Fenced { id, error } if self.state(id).check_readable().is_ok() => {
+                StorageEvent::Unwritable { id, error } if self.state(id).check_readable().is_ok() => {
                     self.state(id).status = Status::ReadOnly { reason: error };
                     self.state(id).fail_appends(0, AppendError::Fenced);
                 }
-                LogEvent::Sealed { .. } => has_sealed = true,
-                LogEvent::StartMoved { .. } => has_start_moved = true,
-                LogEvent::Left { id } => self.handle_left(id),
-                LogEvent::Deleted { id } => self.handle_deleted(id),
+                StorageEvent::SegmentSealed { .. } => has_sealed = true,
+                StorageEvent::LogStartAdvanced { .. } => has_start_moved = true,
+                StorageEvent::DirRenamed { id } => self.handle_left(id),
+                StorageEvent::Deleted { id } => self.handle_deleted(id),
                 _ => {}
             }
         }

@@ -4,7 +4,7 @@ use super::compact::throttle::Throttle;
 use super::{compact, relocate, repair, scrub};
 use crate::log::config::LogId;
 use crate::log::disk::scheduler::DiskScheduler;
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::read::segment_caches::SegmentCaches;
 use crate::log::read::suspects::SuspectSegments;
 use crate::log::state::{Log, RunQueue};
@@ -23,7 +23,7 @@ pub(crate) struct Context<'a> {
     pub(crate) runtime: &'a Runtime,
     pub(crate) caches: &'a SegmentCaches,
     pub(crate) suspects: &'a SuspectSegments,
-    pub(crate) events: &'a mut VecDeque<LogEvent>,
+    pub(crate) events: &'a mut VecDeque<StorageEvent>,
     pub(crate) run_queue: &'a mut RunQueue,
 }
 

@@ -1,5 +1,5 @@
 //! Appends batches as the leader. An append only copies the batch into the log's tail cache and queues the log. The
-//! next pump commits it (`commit.rs`), and [`LogEvent::Durable`](crate::log::LogEvent::Durable) reports when it can be
+//! next pump commits it (`commit.rs`), and [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) reports when it can be
 //! acknowledged.
 
 use super::LogSet;
@@ -11,7 +11,7 @@ use records::batch::layout::HEADER_LEN;
 impl LogSet {
     /// Appends a copy of one validated batch, and writes the base offset and leader epoch into the copy.
     ///
-    /// It returns at once. [`LogEvent::Durable`](crate::log::LogEvent::Durable) or `Rejected` follows.
+    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) or `UnflushedDropped` follows.
     pub fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<AppendInfo, AppendError> {
         let summary = BatchSummary::from(&batch);
         self.check_append(id, &summary)?;

@@ -5,7 +5,7 @@
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::event::{AppendError, AppendInfo, BatchBytes, VerbatimError};
+use crate::log::event::{AppendError, AppendInfo, BatchBytes, FollowerAppendError};
 use crate::log::write::policy::Linger;
 use records::batch::BatchView;
 
@@ -13,8 +13,8 @@ impl LogSet {
     /// Appends a copy of a batch with its own base offset and leader epoch, at or above the log end offset. The batch's
     /// checksum is verified; its records are not.
     ///
-    /// It returns at once. [`LogEvent::Durable`](crate::log::LogEvent::Durable) or `Rejected` follows.
-    pub fn append_as_follower(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {
+    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) or `UnflushedDropped` follows.
+    pub fn append_as_follower(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, FollowerAppendError> {
         let log = self.logs.get_mut(id).ok_or(AppendError::Deleted)?;
         log.status.check_appendable()?;
         self.memory.check_capacity(batch.size_bytes(), &self.limits)?;

@@ -10,7 +10,7 @@ use crate::log::config::LogId;
 use crate::log::dirs::partition_dir;
 use crate::log::dirs::strays::{self, StrayLabel};
 use crate::log::disk::{file_ops, names};
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::limits::{RENAME_BACKOFF_MS, SHORTAGE_RETRY_MS};
 use crate::log::state::{DeletionStep, Disposal, Log, LogStatus};
 use crate::shard::Io;
@@ -60,7 +60,7 @@ impl Deletions {
 }
 
 impl LogSet {
-    /// Deletes the log. [`LogEvent::Deleted`] follows once its files are removed, after `file.delete.delay.ms`. A new
+    /// Deletes the log. [`StorageEvent::Deleted`] follows once its files are removed, after `file.delete.delay.ms`. A new
     /// log may take its name at once.
     pub fn delete(&mut self, id: LogId) {
         self.start_deletion(id, Disposal::Remove);
@@ -156,7 +156,7 @@ impl LogSet {
         }
         log.status = LogStatus::Deleting { disposal, step: DeletionStep::Removing };
         if is_renamed && confirmation == Confirmation::Done && !log.dir.may_have_duplicate {
-            self.events.push_back(LogEvent::Left { id: log.id });
+            self.events.push_back(StorageEvent::DirRenamed { id: log.id });
         }
         self.deletions.remove(log);
         dir.checkpoint.schedule_now(self.now);
@@ -186,7 +186,7 @@ impl LogSet {
     pub(super) fn handle_deleted(&mut self, id: LogId) {
         self.logs.remove(id);
         self.jobs.forget_log(id);
-        self.events.push_back(LogEvent::Deleted { id });
+        self.events.push_back(StorageEvent::Deleted { id });
     }
 }
 

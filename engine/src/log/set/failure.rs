@@ -12,7 +12,7 @@ use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::limits::{FULL_RESERVE_BYTES, OPEN_TIMEOUT_MS, SHORTAGE_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Log, LogStatus, ResourceNeed, TruncationCause};
@@ -163,7 +163,7 @@ impl LogSet {
         dir.account_write_back(log);
         self.memory.discard_unwritten(log);
         self.shortages.end(log.id);
-        self.events.push_back(LogEvent::Fenced { id: log.id, error });
+        self.events.push_back(StorageEvent::Unwritable { id: log.id, error });
     }
 
     /// The log has drained. Schedules the truncation of the batches that did not reach their files.
@@ -210,7 +210,7 @@ impl LogSet {
         // On a disk that was just full, the next write asks only for the space that it needs.
         log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = need.shortage == Shortage::Room);
         self.shortages.end(id);
-        self.events.push_back(LogEvent::Healed { id });
+        self.events.push_back(StorageEvent::AppendsResumed { id });
     }
 }
 

@@ -13,7 +13,7 @@ use std::path::Path;
 
 impl LogSet {
     /// Compacts the log in the background, as far as `terms` allow. This is the response to
-    /// [`LogEvent::Uncompacted`](crate::log::LogEvent::Uncompacted). It does nothing if nothing is left to clean.
+    /// [`StorageEvent::CompactionDue`](crate::log::StorageEvent::CompactionDue). It does nothing if nothing is left to clean.
     pub fn compact(&mut self, id: LogId, terms: CompactionTerms) {
         let (jobs, logs, cx) = self.split_for_jobs();
         if let Some(log) = logs.get_mut(id) {
@@ -63,7 +63,7 @@ impl LogSet {
         self.jobs.read_backs.is_finished(self.logs.get(id)?.id)
     }
 
-    /// Moves the log to another of the set's log directories, in the background. `Relocated` or `NotRelocated` follows.
+    /// Moves the log to another of the set's log directories, in the background. `Relocated` or `RelocationFailed` follows.
     ///
     /// It cancels a move to any other directory. If `to` is the log's current directory, it does only that.
     pub fn relocate(&mut self, id: LogId, to: &Path) -> Result<(), RelocateError> {

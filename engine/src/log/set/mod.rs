@@ -48,7 +48,7 @@ pub use shutdown::{Shutdown, ShutdownError};
 
 use crate::log::config::{LogConfig, LogId, LogLimits, LogName};
 use crate::log::device::Devices;
-use crate::log::event::{LogEvent, LogOffsets};
+use crate::log::event::{LogOffsets, StorageEvent};
 use crate::log::format::epochs::Epochs;
 use crate::log::format::filler::is_filler;
 use crate::log::maintenance::{Jobs, Runtime};
@@ -76,7 +76,7 @@ pub struct ShardDir {
 /// The partition logs of one shard.
 ///
 /// Calling order, in each turn of the shard's event loop: [`LogSet::handle`] for each completion of `Owner::Log`, any
-/// commands and getters, [`LogSet::pump`], then [`LogSet::poll_event`] until it returns `None`. Park no longer than
+/// commands and getters, [`LogSet::pump`], then [`LogSet::poll_storage_event`] until it returns `None`. Park no longer than
 /// [`LogSet::next_deadline`].
 pub struct LogSet {
     io: Io,
@@ -93,7 +93,7 @@ pub struct LogSet {
     dirs: Dirs,
     logs: Logs,
     run_queue: RunQueue,
-    events: VecDeque<LogEvent>,
+    events: VecDeque<StorageEvent>,
     ops: ops::PendingOps,
     tasks: tasks::Tasks,
     runtime: Runtime,
@@ -284,7 +284,7 @@ impl LogSet {
     }
 
     /// The oldest event that has not been returned yet.
-    pub fn poll_event(&mut self) -> Option<LogEvent> {
+    pub fn poll_storage_event(&mut self) -> Option<StorageEvent> {
         self.events.pop_front()
     }
 

@@ -9,7 +9,7 @@ use crate::log::config::LogId;
 use crate::log::damage::Damage;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::{file_ops, names};
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::format::index::SegmentIndex;
 use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
@@ -87,7 +87,7 @@ impl LogSet {
         }
 
         let end = segment.end;
-        self.events.push_back(LogEvent::Sealed { id, base, end });
+        self.events.push_back(StorageEvent::SegmentSealed { id, base, end });
         if end <= log.offsets.local_start() && log.status.is_stable() && !self.is_closing.get() {
             self.delete_segments_below_start(id);
         }
@@ -121,7 +121,7 @@ impl LogSet {
         let (file, reason) = (segment.path.clone(), lost_file::error().to_string());
         let damage = Damage { position: 0, bytes: segment.bytes, base_offset: base, end_offset: segment.end, reason };
         self.reads.suspects.add(id, base);
-        self.events.push_back(LogEvent::Damaged { id, file, damage });
+        self.events.push_back(StorageEvent::CorruptionFound { id, file, damage });
     }
 }
 

@@ -98,7 +98,7 @@ impl Shutdown {
         }
 
         self.set.pump(now, wall);
-        while self.set.poll_event().is_some() {}
+        while self.set.poll_storage_event().is_some() {}
         if self.is_finishing {
             return self.progress.result.take();
         }

@@ -3,7 +3,7 @@
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::state::{LogStatus, Logs};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,7 +107,7 @@ impl LogSet {
         let Some(log) = self.logs.get_any_mut(id) else { return };
         log.offsets.advance_start(start);
         log.epochs.truncate_prefix(start);
-        self.events.push_back(LogEvent::StartMoved { id, start });
+        self.events.push_back(StorageEvent::LogStartAdvanced { id, start });
     }
 
     /// The log start offset is about to advance.

@@ -6,7 +6,7 @@
 //! 3. The suffix is dropped in memory, and a scan finds the batch boundary at which the log will end.
 //! 4. A checkpoint lowers the recovery point, so that recovery does not take the truncation for data loss.
 //! 5. Later segments are deleted, and the last one is shortened.
-//! 6. [`LogEvent::Truncated`] reports the new log end offset.
+//! 6. [`StorageEvent::Truncated`] reports the new log end offset.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -17,7 +17,7 @@ use crate::log::dirs::{stray_segments, strays};
 use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::{file_ops, names};
-use crate::log::event::{AppendError, LogEvent};
+use crate::log::event::{AppendError, StorageEvent};
 use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::index::SegmentIndex;
 use crate::log::format::scan::{ScanLimits, Stop, scan_segment};
@@ -72,7 +72,7 @@ impl LogSet {
     /// The log is truncated to `leader_end`, or to the start of its own next epoch if that is lower. If the logs
     /// diverge below the log start offset, or its next epoch begins exactly there, it is
     /// [truncated fully](LogSet::truncate_fully_and_start_at).
-    /// [`LogEvent::Truncated`] follows, even if nothing is removed.
+    /// [`StorageEvent::Truncated`] follows, even if nothing is removed.
     ///
     /// A log that refuses appends returns that error, and is not changed.
     pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
@@ -98,7 +98,7 @@ impl LogSet {
     /// Durably removes every batch that contains `to_offset` or a later offset (Kafka's `truncateTo`), but nothing
     /// below the log start offset. Meanwhile, appends fail with [`AppendError::Busy`].
     ///
-    /// [`LogEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
+    /// [`StorageEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
     /// inside a batch or in a gap.
     pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
         let Some(log) = self.logs.get_mut(id) else { return };
@@ -109,7 +109,7 @@ impl LogSet {
         let (to, end) = (to_offset.max(log.offsets.local_start()), log.offsets.end());
         if to >= end {
             log.epochs.truncate_suffix(end);
-            self.events.push_back(LogEvent::Truncated { id, end });
+            self.events.push_back(StorageEvent::Truncated { id, end });
         } else if log.status.is_switching() {
             // The switch to another log directory cannot be interrupted, so the truncation follows it.
             log.truncation.deferred_to = Some(to);
@@ -270,17 +270,17 @@ impl LogSet {
             TruncationCause::Requested => {
                 (log.status, log.dir.open_failing_since) = (LogStatus::Online, None);
                 self.shortages.end(id);
-                self.events.push_back(LogEvent::Truncated { id, end });
+                self.events.push_back(StorageEvent::Truncated { id, end });
             }
             TruncationCause::Shortage(need) => {
                 let probe_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
                 log.status = LogStatus::Suspended { need, probe_at, is_probing: false };
                 self.run_queue.push_at(probe_at, id);
-                self.events.push_back(LogEvent::Rejected { id, from: end, shortage: need.shortage });
+                self.events.push_back(StorageEvent::UnflushedDropped { id, from: end, shortage: need.shortage });
 
                 // The shortage had interrupted a requested truncation, which this one has included.
                 if log.truncation.deferred_to.take().is_some() {
-                    self.events.push_back(LogEvent::Truncated { id, end });
+                    self.events.push_back(StorageEvent::Truncated { id, end });
                 }
             }
         }

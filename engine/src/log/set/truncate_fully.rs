@@ -15,7 +15,7 @@ use crate::log::config::LogId;
 use crate::log::dirs::{partition_dir, stray_segments};
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
-use crate::log::event::{AppendError, LogEvent};
+use crate::log::event::{AppendError, StorageEvent};
 use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
 use crate::log::format::epochs::Epochs;
 use crate::log::shortage::Shortage;
@@ -37,7 +37,7 @@ impl LogSet {
     /// Durably removes all batches, snapshots and leader epochs. The log then starts and ends at `offset`, which may be
     /// above or below its old offsets, but not negative.
     ///
-    /// Meanwhile, appends fail with [`AppendError::Busy`]. [`LogEvent::Truncated`] follows, and then `StartMoved` if
+    /// Meanwhile, appends fail with [`AppendError::Busy`]. [`StorageEvent::Truncated`] follows, and then `LogStartAdvanced` if
     /// the start offset has risen. An earlier crash leaves the same result, or a prefix of the old log; on a full disk,
     /// a suffix.
     ///
@@ -96,7 +96,9 @@ impl LogSet {
                 log.truncation.restart_at = None;
                 log.snapshots.discard_pending();
                 self.finish_truncation(id, cause, offset);
-                return self.events.extend((offset > old_start).then_some(LogEvent::StartMoved { id, start: offset }));
+                return self
+                    .events
+                    .extend((offset > old_start).then_some(StorageEvent::LogStartAdvanced { id, start: offset }));
             }
         };
 

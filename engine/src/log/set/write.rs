@@ -12,7 +12,7 @@ use crate::log::config::{Durability, LogId};
 use crate::log::disk::open_file::{OpenFile, write_mode};
 use crate::log::disk::scheduler::InFlight;
 use crate::log::disk::{file_ops, names};
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::format::gaps;
 use crate::log::limits::{BLOCK_BYTES, OPEN_RETRY_MS};
 use crate::log::shortage::Shortage;
@@ -222,7 +222,7 @@ impl LogSet {
 
         if upto > log.offsets.durable() {
             log.offsets.advance_durable(upto);
-            self.events.push_back(LogEvent::Durable { id: log.id, upto });
+            self.events.push_back(StorageEvent::Durable { id: log.id, upto });
             self.dirs[log.dir.log_dir].checkpoint.schedule(self.now.plus_millis(self.limits.checkpoint_ms));
         }
     }

@@ -2,7 +2,7 @@
 //! updates the index, the leader epoch cache and the log end offset. `LogSet` writes it to disk later.
 
 use super::{Log, Segment, SegmentIndexState};
-use crate::log::event::{AppendInfo, BatchBytes, BatchSummary, VerbatimError};
+use crate::log::event::{AppendInfo, BatchBytes, BatchSummary, FollowerAppendError};
 use crate::log::format::gaps;
 use crate::log::format::index::IndexedBatch;
 use crate::log::write::space::{RollParams, should_roll};
@@ -74,11 +74,11 @@ impl Log {
 
     /// Validates a batch that was fetched from the leader. Recovery would stop at a batch with a bad checksum or a
     /// lower offset, and an older leader epoch would corrupt the epoch cache.
-    pub(crate) fn validate_follower_batch(&self, batch: &BatchView<'_>) -> Result<BatchSummary, VerbatimError> {
-        batch.check_crc().map_err(|_| VerbatimError::Checksum)?;
+    pub(crate) fn validate_follower_batch(&self, batch: &BatchView<'_>) -> Result<BatchSummary, FollowerAppendError> {
+        batch.check_crc().map_err(|_| FollowerAppendError::Checksum)?;
         let (base_offset, end) = (batch.base_offset(), self.offsets.end());
         if base_offset < end {
-            return Err(VerbatimError::BelowEnd { got: base_offset, end });
+            return Err(FollowerAppendError::BelowEnd { got: base_offset, end });
         }
 
         // A batch that was converted from an old message format has the epoch -1, and is accepted.
@@ -86,7 +86,7 @@ impl Log {
         if let Some(&(last, _)) = self.epochs.entries().last()
             && (0..last).contains(&leader_epoch)
         {
-            return Err(VerbatimError::OlderEpoch { got: leader_epoch, last });
+            return Err(FollowerAppendError::OlderEpoch { got: leader_epoch, last });
         }
 
         let (len, max_timestamp) = (batch.size_bytes(), batch.largest_timestamp());

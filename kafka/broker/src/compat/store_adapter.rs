@@ -9,7 +9,7 @@ use crate::log_dirs::DirId;
 use crate::store::dirs::DirStorage;
 use crate::store::interface::Native;
 use crate::store::repair::RepairStorage;
-use crate::store::{AppendRefused, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead, VerbatimRefused};
+use crate::store::{AppendRefused, FollowerAppendRefused, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead};
 use log_types::{
     Append, BatchMetadata, CompactionTerms, KnownTransactions, LogBounds, LogConfig, LogId, ReadRange, RepairEvent,
     RepairPolicy,
@@ -82,7 +82,7 @@ impl<T: Store> LogStorage for T {
         Store::append_chunk(self, log, records, batch.into())
     }
 
-    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
+    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused> {
         forward!(self.native_storage_mut(), LogStorage::append_as_follower(log, batch));
         Store::append_verbatim(self, log, batch)
     }

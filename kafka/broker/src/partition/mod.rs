@@ -114,7 +114,7 @@ pub(crate) enum PartitionOutput<C> {
 /// 1. [`Partitions::add_recovered_log`] for each log that recovery found.
 /// 2. [`Partitions::open`], [`Partitions::apply_partition_state`] and [`Partitions::apply_removal`] as the metadata changes.
 /// 3. Inputs for open partitions: [`Partitions::handle_requests`], [`Partitions::append_internal`],
-///    [`Partitions::handle_fetch_response`] and [`Partitions::handle_store_event`].
+///    [`Partitions::handle_fetch_response`] and [`Partitions::handle_storage_event`].
 /// 4. After each input, [`Partitions::poll_acknowledged`] and [`Partitions::poll`] until they return `None`. Once per turn of the
 ///    event loop, [`Partitions::poll_internal_append`].
 /// 5. The next turn must come by [`Partitions::next_deadline`].

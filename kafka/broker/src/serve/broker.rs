@@ -39,7 +39,7 @@ use crate::share::Shares;
 use crate::share::message::ShareMessage;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::share_state::{Persister, StateResult};
-use crate::store::{LogId, Storage};
+use crate::store::{LogId, Storage, StorageEvent};
 use crate::txn::query::TxnResult;
 use crate::txn::service::Transactions;
 use rustc_hash::FxHashMap;
@@ -196,7 +196,7 @@ impl<S: Storage> Broker<S> {
             Input::Frame { conn, seq, frame } => self.receive_frame(conn, seq, frame),
             Input::SplitFrame { conn, seq, frame, records } => self.receive_split_frame(conn, seq, frame, records),
             Input::Peer { from, msg } => self.handle_released_message(from, msg),
-            Input::Store(event) => self.handle_store_event(event),
+            Input::Store(event) => self.handle_released_store_event(event),
             Input::ReadDone { ticket, result } => {
                 self.partitions.handle_disk_read(ticket, result);
                 self.drain_partitions();
@@ -248,6 +248,14 @@ impl<S: Storage> Broker<S> {
     pub fn handle_message(&mut self, from: ShardId, message: ShardMessage<S::Chunk>, now: Now) {
         self.begin_input(now);
         self.dispatch_message(from, message);
+        self.finish_input();
+    }
+
+    /// Handles an event of this shard's storage, such as a completed flush. Pass only those that
+    /// [affect a partition](StorageEvent::affects_partition).
+    pub fn handle_storage_event(&mut self, event: &StorageEvent, now: Now) {
+        self.begin_input(now);
+        self.dispatch_storage_event(event);
         self.finish_input();
     }
 

@@ -1,7 +1,7 @@
 //! The broker's interface to its host: the events that it handles, and the actions that it asks for.
 //!
 //! An effect that has a result carries a `ticket`: an id that the host passes back in the input with that result.
-#![allow(deprecated, reason = "`Input` and `Effect` are released types that name `Message`")]
+#![allow(deprecated, reason = "`Input` and `Effect` are released types that name `Message` and `StoreEvent`")]
 
 use crate::Message;
 use crate::cluster::{ClusterEffect, ClusterInput};
@@ -61,7 +61,7 @@ pub enum Input<C: Chunk> {
         /// The message.
         msg: Message<C>,
     },
-    /// An event from storage, for example that appended records are now durable.
+    /// An event from storage, in the released form. The node uses `Broker::handle_storage_event` instead.
     Store(StoreEvent),
     /// The result of [`Effect::ReadDisk`].
     ReadDone {

@@ -10,7 +10,7 @@ use crate::partition::replay::ReplayOf;
 use crate::partition::request::PartitionResponse;
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::ProduceStatus;
-use crate::store::{LogId, Storage, StoreEvent};
+use crate::store::{LogId, Storage, StorageEvent};
 use crate::{Broker, PartitionKey};
 use protocol::Uuid;
 use protocol::batch::iter_batches;
@@ -140,10 +140,10 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Passes a storage event, such as a completed flush, to its partition.
-    pub(super) fn handle_store_event(&mut self, event: StoreEvent) {
+    pub(crate) fn dispatch_storage_event(&mut self, event: &StorageEvent) {
         let Some(key) = self.partitions.key_of(event.log()) else { return };
 
-        self.partitions.handle_store_event(self.now, key, event);
+        self.partitions.handle_storage_event(self.now, key, event);
         self.drain_partitions();
 
         // The event may have freed memory.
@@ -151,7 +151,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Retries the appends that storage had no memory for, and the replays whose reads failed.
-    pub(super) fn retry_blocked(&mut self) {
+    pub(crate) fn retry_blocked(&mut self) {
         self.partitions.retry_replays(self.now);
         self.partitions.retry_blocked_appends(self.now);
         self.drain_partitions();

@@ -35,7 +35,7 @@ pub trait DirStorage<Impl = ()> {
     // Stray directories
 
     /// Closes the log and renames its directory to a stray directory, which an operator can inspect or delete.
-    /// [`StoreEvent::Left`](super::StoreEvent::Left) follows.
+    /// [`StorageEvent::DirRenamed`](super::StorageEvent::DirRenamed) follows.
     fn rename_to_stray(&mut self, log: LogId);
 
     /// Makes the truncation that was just requested move the removed records to a stray directory. Returns that

@@ -3,7 +3,7 @@
 use super::dirs::DirChoice;
 use super::interface::Chunk;
 use crate::config::CleanerSettings;
-use log_types::{Append, BatchMetadata, CompactionTerms, LogBounds, LogConfig, LogId, ReadRange};
+use log_types::{Append, BatchMetadata, CompactionTerms, LogBounds, LogConfig, LogId, ReadRange, Shortage};
 use protocol::batch::BatchView;
 
 /// The logs of one shard.
@@ -33,7 +33,7 @@ pub trait LogStorage<Impl = ()> {
     /// it.
     fn mark_replicated(&mut self, log: LogId);
 
-    /// Closes the log and deletes its files in the background. [`StoreEvent::Left`](super::StoreEvent::Left) follows.
+    /// Closes the log and deletes its files in the background. [`StorageEvent::DirRenamed`](super::StorageEvent::DirRenamed) follows.
     fn delete(&mut self, log: LogId);
 
     /// Whether the log is offline after an I/O error or corruption, and so rejects appends.
@@ -41,7 +41,7 @@ pub trait LogStorage<Impl = ()> {
 
     // Appends
 
-    /// Appends a batch in memory, as the leader. [`StoreEvent::Durable`](super::StoreEvent::Durable) follows.
+    /// Appends a batch in memory, as the leader. [`StorageEvent::Durable`](super::StorageEvent::Durable) follows.
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused>;
 
     /// Like [`append`](Self::append), for a batch that fills `records`.
@@ -57,7 +57,7 @@ pub trait LogStorage<Impl = ()> {
 
     /// Appends a fetched batch with the offsets and leader epoch that it has. It must start at or above the log end
     /// offset.
-    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused>;
+    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused>;
 
     /// Stores a producer state snapshot that covers the offsets below `upto`. Recovery returns the newest usable one.
     fn write_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>);
@@ -93,11 +93,11 @@ pub trait LogStorage<Impl = ()> {
     // Truncation
 
     /// Truncates the log to where it diverges from a leader on which `epoch` ends at `end`. Neither may be negative.
-    /// [`StoreEvent::Truncated`](super::StoreEvent::Truncated) follows.
+    /// [`StorageEvent::Truncated`](super::StorageEvent::Truncated) follows.
     fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused>;
 
     /// Removes all batches and restarts the log at `offset`, which may not be negative.
-    /// [`StoreEvent::Truncated`](super::StoreEvent::Truncated) follows.
+    /// [`StorageEvent::Truncated`](super::StorageEvent::Truncated) follows.
     fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused>;
 
     // Retention
@@ -117,7 +117,7 @@ pub trait LogStorage<Impl = ()> {
     // Compaction
 
     /// Starts a compaction pass in the background, in response to
-    /// [`StoreEvent::Uncompacted`](super::StoreEvent::Uncompacted).
+    /// [`StorageEvent::CompactionDue`](super::StorageEvent::CompactionDue).
     fn compact(&mut self, log: LogId, terms: CompactionTerms);
 
     /// The first offset that was never compacted. It rises once a pass is durable.
@@ -163,9 +163,12 @@ pub enum StoreRead<C> {
 }
 
 /// Why storage rejected an append or a truncation. The log is unchanged. Producers receive the message.
+///
+/// It narrows the engine's `AppendError`: to a client a deleted log is just offline, and the messages name the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefused {
-    /// The log is offline after a failed write or flush, until a restart has verified it.
+    /// The log is offline after a failed write or flush, until a restart has verified it. This is unrelated to fencing
+    /// by epoch.
     #[error("the replica is offline; the broker's log has the cause")]
     Fenced,
     /// The disk is full. Appends resume once there is space.
@@ -182,9 +185,22 @@ pub enum AppendRefused {
     Busy,
 }
 
+impl From<Shortage> for AppendRefused {
+    fn from(shortage: Shortage) -> AppendRefused {
+        match shortage {
+            Shortage::Room => AppendRefused::Full,
+            Shortage::Files => AppendRefused::NoFiles,
+            Shortage::Memory => AppendRefused::NoMemory,
+        }
+    }
+}
+
 /// Why a follower's append of a fetched batch was rejected.
+///
+/// It narrows the engine's `FollowerAppendError`: the broker treats all invalid batches alike, including those that it
+/// could not decode itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum VerbatimRefused {
+pub enum FollowerAppendRefused {
     /// The log accepts no appends at present.
     #[error(transparent)]
     Log(#[from] AppendRefused),

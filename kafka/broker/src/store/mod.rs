@@ -1,27 +1,25 @@
 //! The broker's interface to storage, and the types in it.
 //!
 //! The interface is synchronous and does no I/O: a call changes state in memory, and storage reports what has become
-//! durable later, as a [`StoreEvent`]. The `node` crate implements it with the engine's logs. It has three parts: `log`
+//! durable later, as a [`StorageEvent`]. The `node` crate implements it with the engine's logs. It has three parts: `log`
 //! (appends, reads, truncation, retention and compaction), `repair` and `dirs` (log directories). The types that the
 //! engine also uses come from `log_types`.
 
 pub(crate) mod dirs;
-mod event;
 pub(crate) mod interface;
 pub(crate) mod log;
 pub(crate) mod repair;
 
 pub use dirs::MoveRefused;
 pub(crate) use dirs::{DirChoice, LogLocation};
-pub use event::StoreEvent;
 pub use interface::Chunk;
 pub(crate) use interface::Storage;
-pub use log::{AppendRefused, StoreRead, VerbatimRefused};
+pub use log::{AppendRefused, FollowerAppendRefused, StoreRead};
 pub(crate) use log::{LogStorage, NewLog};
 pub(crate) use log_types::{BatchMetadata, LogConfig};
 pub use log_types::{
     CompactionTerms, Durability, KnownTransactions, LogId, LogOffsets, ReadRange, RepairError, RepairEvent,
-    RepairPolicy,
+    RepairPolicy, StorageEvent,
 };
 
 #[doc(hidden)]

@@ -1,5 +1,6 @@
 //! All shards of one broker, driven together: effects become inputs, in an order that the seed chooses. Between two shards messages
 //! keep their order, as in a mailbox; everything else may overtake everything.
+#![expect(deprecated, reason = "the test double reports the released `StoreEvent`")]
 
 use super::store::{Memory, MemoryChunk, Spoiled};
 use crate::cluster::health::Probed;

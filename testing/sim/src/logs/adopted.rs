@@ -13,7 +13,7 @@ use broker::partition::producers::Producers;
 use broker::partition::snapshot;
 use broker::partition::transactions::Transactions;
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{Append, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, ReadError, base64_url};
+use engine::log::{Append, CompactionTerms, LogConfig, LogId, LogLimits, ReadError, StorageEvent, base64_url};
 use engine::mem::Slice;
 use protocol::batch::message_set::{Down, DownRules, First, Magic, down};
 use protocol::batch::{BatchBuilder, BatchView, ControlRecord, Limits, iter_batches, patch};
@@ -354,16 +354,18 @@ fn fetch(
 /// One turn; whatever is due for compaction is compacted.
 fn turn(shard: &mut Shard, transactions: &mut Transactions, is_reading: bool) -> Result<(), Violation> {
     shard.turn();
-    while let Some(event) = shard.set().poll_event() {
+    while let Some(event) = shard.set().poll_storage_event() {
         match event {
-            LogEvent::Uncompacted { id } => {
+            StorageEvent::CompactionDue { id } => {
                 if !is_reading {
                     transactions.trim(0, shard.set().first_dirty(id));
                 }
                 let aborted = transactions.aborted().collect();
                 shard.set().compact(id, CompactionTerms { upto: i64::MAX, last_batches: Vec::new(), aborted });
             }
-            LogEvent::Fenced { .. } | LogEvent::Rejected { .. } | LogEvent::Damaged { .. } => {
+            StorageEvent::Unwritable { .. }
+            | StorageEvent::UnflushedDropped { .. }
+            | StorageEvent::CorruptionFound { .. } => {
                 return Err(Violation::OutOfService { log: NAME.to_owned(), reason: format!("{event:?}") });
             }
             _ => {}

@@ -13,7 +13,7 @@ use super::violation::Violation;
 use crate::cluster::process::{DATA, Slot};
 use engine::internal::CommitPolicy;
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
+use engine::log::{AppendError, LogConfig, LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -200,7 +200,7 @@ impl Run {
 
     /// Learns what happened, and holds where each log stands against it.
     fn listen(&mut self) -> Result<(), Violation> {
-        while let Some(event) = self.shard().set().poll_event() {
+        while let Some(event) = self.shard().set().poll_storage_event() {
             self.learn(event)?;
         }
         for (name, id) in self.ids.clone() {
@@ -221,51 +221,36 @@ impl Run {
         Err(Violation::Stuck(what.to_owned()))
     }
 
-    fn learn(&mut self, event: LogEvent) -> Result<(), Violation> {
-        let id = match &event {
-            LogEvent::Durable { id, .. }
-            | LogEvent::Rejected { id, .. }
-            | LogEvent::Healed { id }
-            | LogEvent::Fenced { id, .. }
-            | LogEvent::StartMoved { id, .. }
-            | LogEvent::Sealed { id, .. }
-            | LogEvent::Uncompacted { id }
-            | LogEvent::Damaged { id, .. }
-            | LogEvent::Truncated { id, .. }
-            | LogEvent::Relocated { id, .. }
-            | LogEvent::NotRelocated { id, .. }
-            | LogEvent::Left { id }
-            | LogEvent::Deleted { id } => *id,
-        };
+    fn learn(&mut self, event: StorageEvent) -> Result<(), Violation> {
+        let id = event.log();
         let Some(name) = self.ids.iter().find(|(_, known)| **known == id).map(|(name, _)| name.clone()) else {
             return Err(Violation::Stuck(format!("an owner of {event:?}")));
         };
         let Some(model) = self.logs.get_mut(&name) else { return Ok(()) };
         match event {
-            LogEvent::Durable { upto, .. } => model.became_durable(upto),
-            LogEvent::Truncated { end, .. } => model.was_cut(end),
-            LogEvent::StartMoved { start, .. } => {
+            StorageEvent::Durable { upto, .. } => model.became_durable(upto),
+            StorageEvent::Truncated { end, .. } => model.was_cut(end),
+            StorageEvent::LogStartAdvanced { start, .. } => {
                 model.start = model.start.max(start);
                 Ok(())
             }
-            LogEvent::Deleted { .. } => {
+            StorageEvent::Deleted { .. } => {
                 self.logs.remove(&name);
                 self.ids.remove(&name);
                 Ok(())
             }
             // No bit is flipped here: what the scrub calls damaged was only busy.
-            LogEvent::Rejected { .. }
-            | LogEvent::Fenced { .. }
-            | LogEvent::Damaged { .. }
-            | LogEvent::NotRelocated { .. } => Err(Violation::OutOfService { log: name, reason: format!("{event:?}") }),
-            LogEvent::Relocated { .. } => {
+            StorageEvent::UnflushedDropped { .. }
+            | StorageEvent::Unwritable { .. }
+            | StorageEvent::CorruptionFound { .. }
+            | StorageEvent::RelocationFailed { .. } => {
+                Err(Violation::OutOfService { log: name, reason: format!("{event:?}") })
+            }
+            StorageEvent::Relocated { .. } => {
                 self.summary.moves += 1;
                 Ok(())
             }
-            LogEvent::Sealed { .. }
-            | LogEvent::Healed { .. }
-            | LogEvent::Left { .. }
-            | LogEvent::Uncompacted { .. } => Ok(()),
+            _ => Ok(()),
         }
     }
 

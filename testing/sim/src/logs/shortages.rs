@@ -12,7 +12,7 @@ use crate::cluster::process::DATA;
 use crate::plan::pick;
 use engine::internal::CommitPolicy;
 use engine::io::sim::{OpKind, Rng, SimWorld};
-use engine::log::{AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
+use engine::log::{AppendError, LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -167,29 +167,31 @@ impl World {
                 *worst = flush.max(*worst);
             }
         }
-        while let Some(event) = self.shard.set().poll_event() {
+        while let Some(event) = self.shard.set().poll_storage_event() {
             self.learn(event)?;
         }
         Ok(())
     }
 
-    fn learn(&mut self, event: LogEvent) -> Result<(), Violation> {
+    fn learn(&mut self, event: StorageEvent) -> Result<(), Violation> {
         match event {
-            LogEvent::Durable { id, upto } => self.logs.get_mut(&id).map_or(Ok(()), |model| model.became_durable(upto)),
-            LogEvent::Rejected { id, from, .. } => {
+            StorageEvent::Durable { id, upto } => {
+                self.logs.get_mut(&id).map_or(Ok(()), |model| model.became_durable(upto))
+            }
+            StorageEvent::UnflushedDropped { id, from, .. } => {
                 self.logs.get_mut(&id).map_or(Ok(()), |model| model.was_rejected(from))
             }
-            LogEvent::StartMoved { id, start } => {
+            StorageEvent::LogStartAdvanced { id, start } => {
                 if let Some(model) = self.logs.get_mut(&id) {
                     model.start = model.start.max(start);
                 }
                 Ok(())
             }
-            LogEvent::Fenced { id, ref error } if !self.unflushed.contains_key(&id) => {
+            StorageEvent::Unwritable { id, ref error } if !self.unflushed.contains_key(&id) => {
                 let log = self.logs.get(&id).map_or_else(String::new, Model::to_string);
                 Err(Violation::OutOfService { log, reason: error.clone() })
             }
-            LogEvent::Damaged { id, .. } if !self.unflushed.contains_key(&id) => {
+            StorageEvent::CorruptionFound { id, .. } if !self.unflushed.contains_key(&id) => {
                 let log = self.logs.get(&id).map_or_else(String::new, Model::to_string);
                 Err(Violation::OutOfService { log, reason: format!("{event:?}") })
             }

@@ -19,7 +19,7 @@ use super::pass::{CleanError, CleanedGroup, Pass, PassStats, Source};
 use super::steps::{self, Step};
 use crate::log::config::{LogId, LogLimits};
 use crate::log::device::KeyMemory;
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::limits::CLEAN_RETRY_MS_MAX;
 use crate::log::maintenance::repair::repairer::Repairer;
 use crate::log::maintenance::{Context, JobOutcome};
@@ -132,7 +132,7 @@ impl Cleaner {
         self.backoffs.remove(&id);
     }
 
-    /// Once the backoff has expired, offers the dirtiest log to the caller with [`LogEvent::Uncompacted`].
+    /// Once the backoff has expired, offers the dirtiest log to the caller with [`StorageEvent::CompactionDue`].
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>, logs: &Logs, repairer: &Repairer) {
         let Some(backoff_ms) = self.backoff_ms else { return };
         if cx.is_closing() || self.deadline().is_none_or(|at| at > cx.now) {
@@ -148,7 +148,7 @@ impl Cleaner {
 
         let Some(id) = self.due.pop().filter(|id| logs.get(*id).is_some()) else { return };
         self.backoffs.entry(id).or_default().retry_at = next;
-        cx.events.push_back(LogEvent::Uncompacted { id });
+        cx.events.push_back(StorageEvent::CompactionDue { id });
     }
 
     /// The logs that are due, by ascending dirty ratio.

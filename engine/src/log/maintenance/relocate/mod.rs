@@ -17,7 +17,7 @@ use crate::log::config::LogId;
 use crate::log::device::{Pacer, PendingRename};
 use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::{file_ops, names};
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::state::{Log, Logs};
 use crate::shard::{Io, Semaphore};
 use files::SwitchError;
@@ -221,7 +221,7 @@ impl Relocator {
         let (to, next) = relocation.into_next();
         let old_dir = move_into(log, &to);
         end_switch(log);
-        cx.events.push_back(LogEvent::Relocated { id: log.id, from: names::parent(&old_dir).to_owned(), to });
+        cx.events.push_back(StorageEvent::Relocated { id: log.id, from: names::parent(&old_dir).to_owned(), to });
         if let Some(AfterCancel::MoveTo(next)) = next {
             let _ = self.request(cx, log, &next);
         }

@@ -13,7 +13,7 @@ use crate::log::device::PendingRename;
 use crate::log::disk::checkpoint_writer::CheckpointJob;
 use crate::log::disk::scheduler::Background;
 use crate::log::disk::{file_ops, names};
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::format::check::{ExpectedSegment, SegmentCheck};
 use crate::log::format::index::ScanStart;
 use crate::log::limits::{RELOCATE_BYTES, SHORTAGE_RETRY_MS};
@@ -154,7 +154,7 @@ impl Relocation {
         if self.cancelled.is_none() {
             self.cancelled = Some(AfterCancel::Stay);
             let error = format!("{}: {error}", self.future_dir.display());
-            cx.events.push_back(LogEvent::NotRelocated { id, error });
+            cx.events.push_back(StorageEvent::RelocationFailed { id, error });
         }
     }
 
@@ -334,7 +334,7 @@ impl Relocation {
     pub(super) fn begin_switch(&mut self, cx: &mut Context<'_>, log: &mut Log) {
         if let Some(segment) = log.segments.iter().find(|segment| !self.matches_index(segment)) {
             let error = format!("{}: corrupt data was read from it", segment.path.display());
-            cx.events.push_back(LogEvent::NotRelocated { id: log.id, error });
+            cx.events.push_back(StorageEvent::RelocationFailed { id: log.id, error });
             return self.discard(cx, log);
         }
 

@@ -7,7 +7,7 @@ use super::segment::{ScrubRate, ScrubReport, SegmentScrub};
 use crate::log::config::{LogId, LogLimits};
 use crate::log::damage::Damage;
 use crate::log::device::Pacer;
-use crate::log::event::LogEvent;
+use crate::log::event::StorageEvent;
 use crate::log::limits::SCRUB_FIRST_MS;
 use crate::log::maintenance::Context;
 use crate::log::state::Logs;
@@ -141,6 +141,6 @@ impl Scrubber {
 
     fn raise_event(&mut self, cx: &mut Context<'_>, id: LogId, file: PathBuf, damage: Damage) {
         self.pass.findings += 1;
-        cx.events.push_back(LogEvent::Damaged { id, file, damage });
+        cx.events.push_back(StorageEvent::CorruptionFound { id, file, damage });
     }
 }

@@ -3,21 +3,23 @@
 use crate::io::{Now, Offset};
 use crate::partition::replica::status::Health;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{CompactionTerms, Storage, StoreEvent};
+use crate::store::{CompactionTerms, Storage, StorageEvent};
 
 impl<S: Storage> Partitions<S> {
-    pub(crate) fn handle_store_event(&mut self, now: Now, key: PartitionKey, event: StoreEvent) {
-        match event {
-            StoreEvent::Durable { upto, .. } => self.handle_flushed(key, Offset(upto)),
-            StoreEvent::Fenced { .. } => self.handle_log_unwritable(now, key),
-            StoreEvent::Rejected { from, why, .. } => self.handle_unflushed_dropped(key, Offset(from), why),
-            StoreEvent::StartMoved { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
-            StoreEvent::Sealed { .. } => self.snapshot_producers(key),
-            StoreEvent::Uncompacted { .. } => self.handle_compaction_due(key),
-            StoreEvent::Truncated { .. } => self.handle_truncated(key),
-            StoreEvent::Damaged { .. } => self.handle_damage(key),
-            // A log that was deleted or set aside no longer belongs to a partition.
-            StoreEvent::Left { .. } => {}
+    pub(crate) fn handle_storage_event(&mut self, now: Now, key: PartitionKey, event: &StorageEvent) {
+        match *event {
+            StorageEvent::Durable { upto, .. } => self.handle_flushed(key, Offset(upto)),
+            StorageEvent::Unwritable { .. } => self.handle_log_unwritable(now, key),
+            StorageEvent::UnflushedDropped { from, shortage, .. } => {
+                self.handle_unflushed_dropped(key, Offset(from), shortage.into())
+            }
+            StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
+            StorageEvent::SegmentSealed { .. } => self.snapshot_producers(key),
+            StorageEvent::CompactionDue { .. } => self.handle_compaction_due(key),
+            StorageEvent::Truncated { .. } => self.handle_truncated(key),
+            StorageEvent::CorruptionFound { .. } => self.handle_damage(key),
+            // After `DirRenamed` the log no longer belongs to a partition. The other events concern only files.
+            _ => {}
         }
     }
 

@@ -79,12 +79,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Storage lacked a resource to write the records from `log_end` on, and has dropped them. None of them was acknowledged.
-    pub(in crate::partition) fn handle_unflushed_dropped(
-        &mut self,
-        key: PartitionKey,
-        log_end: Offset,
-        cause: AppendRefused,
-    ) {
+    pub(crate) fn handle_unflushed_dropped(&mut self, key: PartitionKey, log_end: Offset, cause: AppendRefused) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         partition.offsets.drop_unflushed(log_end);
         partition.truncate_derived_state(log_end);

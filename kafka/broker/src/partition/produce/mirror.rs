@@ -9,7 +9,7 @@ use crate::io::{Now, Offset};
 use crate::partition::replica::Partition;
 use crate::partition::request::{ProduceError, ProduceParams, ProduceResult, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{AppendRefused, Chunk, Storage, VerbatimRefused};
+use crate::store::{AppendRefused, Chunk, FollowerAppendRefused, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, NO_TIMESTAMP, ProducerBatch};
 
@@ -78,14 +78,14 @@ fn append_batches<S: Storage>(
 
         match store.append_as_follower(partition.log, &batch) {
             Ok(()) => partition.offsets.advance_log_end(Offset(batch.next_offset())),
-            Err(VerbatimRefused::Log(AppendRefused::Busy)) => {
+            Err(FollowerAppendRefused::Log(AppendRefused::Busy)) => {
                 let remaining = params.records.len() - rest.len()..params.records.len();
                 params.records = params.records.slice(remaining);
                 params.mirror_end_offset = Some(partition.offsets.log_end().0);
                 return Ok(Attempt::Blocked);
             }
-            Err(VerbatimRefused::Log(refused)) => return Err(storage_error(refused)),
-            Err(VerbatimRefused::Batch(reason)) => return reject(ErrorCode::CorruptMessage, &reason),
+            Err(FollowerAppendRefused::Log(refused)) => return Err(storage_error(refused)),
+            Err(FollowerAppendRefused::Batch(reason)) => return reject(ErrorCode::CorruptMessage, &reason),
         }
 
         if let Some(producer_batch) = ProducerBatch::of(&batch) {

@@ -7,7 +7,7 @@ use crate::logs::limits::READ_BYTES_MAX;
 use crate::logs::step::FollowerStep;
 use crate::logs::violation::Violation;
 use engine::io::sim::Rng;
-use engine::log::{AppendError, LogId, VerbatimError};
+use engine::log::{AppendError, FollowerAppendError, LogId};
 use protocol::batch::BatchView;
 
 impl Run {
@@ -70,7 +70,7 @@ impl Run {
         let (view, _) = BatchView::parse(&batch.bytes).map_err(|error| refused(name, &error))?;
         match self.shard().set().append_as_follower(id, &view) {
             Ok(_) => self.model(name).appended(batch),
-            Err(VerbatimError::Refused(AppendError::Busy)) => {}
+            Err(FollowerAppendError::Refused(AppendError::Busy)) => {}
             Err(error) => return Err(refused(name, &error)),
         }
         Ok(())

@@ -7,7 +7,7 @@ use crate::io::{LeaderEpoch, Now, Offset};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN};
 use crate::metadata::region::generation_of;
 use crate::partition::replica::Partition;
-use crate::store::{Storage, VerbatimRefused};
+use crate::store::{FollowerAppendRefused, Storage};
 use protocol::ErrorCode;
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
@@ -27,12 +27,12 @@ pub(super) fn append_records<S: Storage>(
 
     // A Kafka leader may still have legacy message sets in its log.
     let records = upgrade_fetched(response.records.bytes().unwrap_or_default(), partition.offsets.log_end().0)
-        .map_err(|error| VerbatimRefused::Batch(error.to_string()))?;
+        .map_err(|error| FollowerAppendRefused::Batch(error.to_string()))?;
     for batch in iter_batches(&records) {
         let batch = match batch {
             // Kafka's responses may end in the middle of a batch.
             Err(error) if error.is_partial() => break,
-            batch => batch.map_err(|error| VerbatimRefused::Batch(error.to_string()))?,
+            batch => batch.map_err(|error| FollowerAppendRefused::Batch(error.to_string()))?,
         };
         let producer_batch = ProducerBatch::of(&batch);
         let is_committed = batch.base_offset() < response.high_watermark;

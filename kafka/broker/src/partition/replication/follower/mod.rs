@@ -20,7 +20,7 @@ use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::report::Condition;
 use crate::replication::session::{fetch_point, has_error_or_divergence};
-use crate::store::{AppendRefused, Storage, VerbatimRefused};
+use crate::store::{AppendRefused, FollowerAppendRefused, Storage};
 use decide::ResponseKind;
 use protocol::ErrorCode;
 use protocol::messages::fetch::{FetchPartition, PartitionData};
@@ -38,7 +38,7 @@ enum FollowerError {
     #[error("its controller has not reached the other region yet")]
     UnknownGeneration,
     #[error(transparent)]
-    Storage(#[from] VerbatimRefused),
+    Storage(#[from] FollowerAppendRefused),
 }
 
 impl From<AppendRefused> for FollowerError {
@@ -179,12 +179,12 @@ impl<S: Storage> Partitions<S> {
                 self.degrade(key, Health::Outdated);
             }
             // Storage frees memory as it flushes, so this is no failure.
-            Err(FollowerError::Storage(VerbatimRefused::Log(AppendRefused::Busy))) => follower.pause(self.now_ms),
+            Err(FollowerError::Storage(FollowerAppendRefused::Log(AppendRefused::Busy))) => follower.pause(self.now_ms),
             Err(error) => {
                 if follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms) {
                     tracing::warn!("{}-{} cannot catch up with its leader: {error}", partition.name, key.index);
                 }
-                if let FollowerError::Storage(VerbatimRefused::Log(_)) = error {
+                if let FollowerError::Storage(FollowerAppendRefused::Log(_)) = error {
                     partition.disk.record_append_failure();
                     self.needs_review = true;
                 }

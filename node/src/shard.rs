@@ -54,7 +54,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
-use transport::{Event, Namespace, Transport, TransportSet};
+use transport::server::ServerTransport;
+use transport::{Event, Namespace, TransportSet};
 
 /// What the event loop does after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -243,7 +244,7 @@ impl Shard {
             return self.turn_closing(now);
         }
 
-        self.transports.iter_mut().for_each(|transport| transport.tick(now));
+        self.transports.values_mut().for_each(|transport| transport.tick(now));
         self.advance_shutdown(now);
         if matches!(self.phase, Phase::Closing(_)) {
             return Turn::Again;
@@ -251,8 +252,9 @@ impl Shard {
 
         // The broker measures request latency by this clock, and needs to know how far connections exceed their budget.
         self.broker.set_request_clock(now.0 / 1_000);
-        let overdrafts = self.transports.iter().map(|it| it.spent_bytes().saturating_sub(self.transport_budget_bytes));
-        self.broker.note_network_overdraft(|| overdrafts.sum());
+        let excess_bytes =
+            self.transports.values().map(|it| it.used_bytes().saturating_sub(self.transport_budget_bytes));
+        self.broker.record_network_overcommit(|| excess_bytes.sum());
         self.serve_probes();
 
         // All requests are handled before any write starts, so that their appends share writes and fsyncs.
@@ -284,7 +286,7 @@ impl Shard {
                 Owner::Log => self.complete_log_op(done),
                 Owner::Net => match Namespace::of_op(done.token) {
                     Namespace::DIALER => self.dialer.transport.handle(done, now),
-                    namespace => self.transports.owner(namespace).handle(done, now),
+                    namespace => self.transports.owner_mut(namespace).handle(done, now),
                 },
                 Owner::Node => self.complete_controller_op(done, now),
                 Owner::Task => unreachable!("Io delivers the completions of tasks"),
@@ -326,7 +328,7 @@ impl Shard {
         // Requests: first those to the controller, then those of clients and followers.
         self.poll_controller_events(mono, now);
         self.dialer.tick(mono);
-        while self.transports.iter_mut().any(|transport| transport.poll_events(&mut self.events)) {
+        while self.transports.values_mut().any(|transport| transport.poll_events(&mut self.events)) {
             while let Some(event) = self.events.pop_front() {
                 self.handle_transport_event(event, now);
             }
@@ -348,7 +350,7 @@ impl Shard {
 
     /// Submits the accepts, receives and sends of the broker's listeners.
     fn submit_client_ops(&mut self) {
-        for transport in self.transports.iter_mut() {
+        for transport in self.transports.values_mut() {
             zero_copy::lease_buffers(transport, &mut self.broker);
 
             // Requests cause the messages to other shards, so full mailboxes pause the reading of requests.
@@ -374,7 +376,7 @@ impl Shard {
         };
         let logs = self.broker.store().logs.next_deadline();
         let disk_reads = (self.read_demand_bytes > 0).then(|| now.plus_millis(MEMORY_POLL_MS));
-        let transports = self.transports.iter().filter_map(Transport::next_deadline).min();
+        let transports = self.transports.values().filter_map(ServerTransport::next_deadline).min();
         let until =
             [transports, self.cluster_deadline(), self.unidentified.deadline(), broker, logs, drain, disk_reads]
                 .into_iter()

@@ -9,16 +9,16 @@ use crate::store::{EngineChunk, EngineStore};
 use broker::{Broker, ConnId, Input};
 use engine::mem::{Buf, Lease, Slice};
 use protocol::large_produce::LargeProduce;
-use transport::Transport;
+use transport::server::ServerTransport;
 
 /// The smallest record set that is received in place, in bytes. Below it, a copy is cheaper.
 const RECORDS_BYTES_MIN: usize = 32 << 10;
 
 /// Leases log buffer space for the large frames that started to arrive in this turn. Call it after the turn's appends,
 /// because an append revokes its log's lease.
-pub fn lease_buffers(transport: &mut dyn Transport, broker: &mut Broker<EngineStore>) {
-    while let Some(conn) = transport.poll_large() {
-        let Some((head, frame_bytes)) = transport.large_front(conn) else { continue };
+pub fn lease_buffers(transport: &mut dyn ServerTransport, broker: &mut Broker<EngineStore>) {
+    while let Some(conn) = transport.poll_large_frame() {
+        let Some((head, frame_bytes)) = transport.peek_large_frame(conn) else { continue };
         let Some(produce) = LargeProduce::peek(head, frame_bytes) else { continue };
         let (records_start, records_bytes) = (produce.records.start, produce.records.len());
         if records_bytes < RECORDS_BYTES_MIN {
@@ -33,7 +33,7 @@ pub fn lease_buffers(transport: &mut dyn Transport, broker: &mut Broker<EngineSt
         // are appended.
         if let Some(lease) = broker.store_mut().logs.lease(log, frame_bytes - records_start) {
             marks::reached!("node: a large batch was received in place");
-            transport.place(conn, records_start, lease.into_buf());
+            transport.receive_into(conn, records_start, lease.into_buf());
         }
     }
 }

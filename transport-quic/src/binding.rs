@@ -48,7 +48,7 @@ impl Binding for QuicBinding {
         for (socket, address) in sockets {
             quic.listen(context.io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
         }
-        transports.insert(quic);
+        transports.add(quic);
         Ok(())
     }
 

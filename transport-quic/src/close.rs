@@ -1,4 +1,4 @@
-//! The error codes that tell the peer why a wire or connection was closed.
+//! The error codes that tell the peer why a channel or connection was closed.
 
 use quinn_proto::VarInt;
 use transport::CloseReason;
@@ -15,7 +15,7 @@ pub enum CloseCode {
     FrameCut = 2,
     /// An error for which a Kafka broker would close a TCP connection.
     RequestRefused = 3,
-    /// More wires than the server allows.
+    /// More channels than the server allows.
     TooManyWires = 4,
     /// The server is shutting down.
     GoingAway = 5,

@@ -1,10 +1,33 @@
-//! The type names of release 0.3 that have been replaced, and the frame codec of release 0.1 as a wrapper around
+//! The names of release 0.3 that have been replaced, and the frame codec of release 0.1 as a wrapper around
 //! [`transport::inbound`]. The binary uses none of them.
+
+use crate::{ForwardedDatagrams, QuicTransport};
+use engine::time::Mono;
 
 pub use crate::{DialEvent as Dialed, DialTarget as Callee, ForwardedDatagrams as Stray};
 
 #[deprecated(note = "use `ClientCrypto`")]
 pub type Greeting = crate::ClientCrypto;
+
+impl QuicTransport {
+    #[doc(hidden)]
+    #[deprecated(note = "use `used_bytes`")]
+    pub fn spent_bytes(&self) -> usize {
+        self.used_bytes()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `poll_misrouted`")]
+    pub fn poll_stray(&mut self) -> Option<(usize, ForwardedDatagrams)> {
+        self.poll_misrouted()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `receive_forwarded`")]
+    pub fn take_stray(&mut self, stray: ForwardedDatagrams, now: Mono) {
+        self.receive_forwarded(stray, now);
+    }
+}
 
 #[deprecated(note = "use `transport::inbound`")]
 pub mod frame {

@@ -1,14 +1,14 @@
-//! One accepted connection and its wires: admission, opening and closing streams, flow-control windows and timeouts.
+//! One accepted connection and its channels: admission, opening and closing streams, flow-control windows and timeouts.
 
+use crate::channel_id::{channel_id, index_from_id};
 use crate::close::CloseCode;
 use crate::limits::{
-    DRAINING_MS, HANDSHAKE_MS, IDLE_TIMEOUT_MS, SEND_WINDOW_MIN, SMALL_RESPONSE_BYTES, WINDOW_BYTES_PER_SECOND,
-    WINDOW_DEFAULT, WINDOW_MIN, WIRES_MAX,
+    CHANNELS_MAX, DRAINING_MS, HANDSHAKE_MS, IDLE_TIMEOUT_MS, SEND_WINDOW_MIN, SMALL_RESPONSE_BYTES,
+    WINDOW_BYTES_PER_SECOND, WINDOW_DEFAULT, WINDOW_MIN,
 };
 use crate::pins::Pins;
 use crate::shared::Shared;
 use crate::stream::{Phase, Stream};
-use crate::wire_id::{index_from_id, wire_id};
 use bytes::Bytes;
 use engine::time::Mono;
 use quinn_proto::{
@@ -24,7 +24,7 @@ use transport::{CloseReason, ConnId, Control, Event};
 enum State {
     /// Counts against the handshake limits.
     Handshaking { until: Mono },
-    /// Counts against the connection limits `admissions` times: once per wire, and at least once.
+    /// Counts against the connection limits `admissions` times: once per channel, and at least once.
     Admitted { admissions: usize },
     /// Closed. It still replies to late datagrams, and counts against the handshake limits.
     Draining { until: Mono },
@@ -50,8 +50,8 @@ pub(crate) struct Connection {
     /// The peer's current address.
     peer: SocketAddr,
     state: State,
-    pub(crate) wires: Vec<Option<Stream>>,
-    /// The wire that writes first, so that wires take turns when the send window is full.
+    pub(crate) channels: Vec<Option<Stream>>,
+    /// The channel that writes first, so that channels take turns when the send window is full.
     next_writer: usize,
     pins: Pins,
     /// The pinned bytes that were last charged to the budget.
@@ -64,10 +64,10 @@ pub(crate) struct Connection {
     excess_bytes: u64,
     /// It is counted in the transport's `sharing`.
     pub(crate) is_sharing: bool,
-    /// The earliest time at which it or one of its wires can time out.
+    /// The earliest time at which it or one of its channels can time out.
     pub(crate) check_at: Option<Mono>,
-    /// When it was admitted or last closed a wire, for the idle timeout.
-    without_wires_since: Mono,
+    /// When it was admitted or last closed a channel, for the idle timeout.
+    without_channels_since: Mono,
     /// It is in the transport's `touched` list.
     pub(crate) is_touched: bool,
     /// It is in the transport's `dirty` list.
@@ -96,7 +96,7 @@ impl Connection {
             local,
             peer,
             state: State::Handshaking { until },
-            wires: Vec::new(),
+            channels: Vec::new(),
             next_writer: 0,
             pins: Pins::default(),
             pinned_bytes: 0,
@@ -105,7 +105,7 @@ impl Connection {
             excess_bytes: 0,
             is_sharing: false,
             check_at: Some(until),
-            without_wires_since: shared.now,
+            without_channels_since: shared.now,
             is_touched: false,
             is_dirty: false,
             is_paused: false,
@@ -113,7 +113,7 @@ impl Connection {
         }
     }
 
-    /// Handles quinn's pending events, and reads the wires.
+    /// Handles quinn's pending events, and reads the channels.
     pub(crate) fn process_events(&mut self, endpoint: &mut Endpoint, shared: &mut Shared, now: Instant) {
         // Closes are applied last, so that requests which arrived with them are still dispatched.
         let (mut stopped, mut lost) = (Vec::new(), None);
@@ -131,8 +131,8 @@ impl Connection {
 
         self.follow_migration(shared, now);
         let received_bytes = shared.counters.received_bytes;
-        for index in 0..self.wires.len() {
-            let Some(stream) = &mut self.wires[index] else { continue };
+        for index in 0..self.channels.len() {
+            let Some(stream) = &mut self.channels[index] else { continue };
             match stream.read(&mut self.quic, shared) {
                 Ok(()) if stopped.contains(&stream.stream_id) => self.fail(index, CloseReason::PeerClosed, shared),
                 Ok(()) => self.schedule_check(index, shared),
@@ -172,7 +172,7 @@ impl Connection {
 
         shared.handshakes.end(self.peer.ip());
         self.state = State::Admitted { admissions: 1 };
-        self.without_wires_since = shared.now;
+        self.without_channels_since = shared.now;
         self.check_at = shared.limits.idle_ms.map(|ms| shared.now.plus_millis(ms));
     }
 
@@ -183,14 +183,14 @@ impl Connection {
             let reason = CloseReason::Io(std::io::Error::other(message));
             shared.events.push_back(Event::Refused { peer: self.peer, reason });
         }
-        for index in 0..self.wires.len() {
-            let Some(stream) = &self.wires[index] else { continue };
+        for index in 0..self.channels.len() {
+            let Some(stream) = &self.channels[index] else { continue };
             let reason = match error {
                 ConnectionError::TimedOut => CloseReason::Idle { ms: IDLE_TIMEOUT_MS.into() },
                 ConnectionError::ApplicationClosed(_)
                 | ConnectionError::ConnectionClosed(_)
                 | ConnectionError::Reset
-                | ConnectionError::LocallyClosed => stream.wire.inbound.eof_reason(),
+                | ConnectionError::LocallyClosed => stream.channel.inbound.eof_reason(),
                 ConnectionError::VersionMismatch
                 | ConnectionError::TransportError(_)
                 | ConnectionError::CidsExhausted => CloseReason::Io(std::io::Error::other(error.clone())),
@@ -242,7 +242,7 @@ impl Connection {
                 }
             }
             StreamEvent::Readable { id } => {
-                if let Some(stream) = self.wires.iter_mut().flatten().find(|stream| stream.stream_id == *id) {
+                if let Some(stream) = self.channels.iter_mut().flatten().find(|stream| stream.stream_id == *id) {
                     stream.arrived();
                 }
             }
@@ -256,18 +256,18 @@ impl Connection {
 
     /// Admits or refuses a stream that the peer has opened.
     fn open(&mut self, stream_id: StreamId, shared: &mut Shared) {
-        let index = self.wires.iter().position(Option::is_none).unwrap_or(self.wires.len());
+        let index = self.channels.iter().position(Option::is_none).unwrap_or(self.channels.len());
         let refusal = match self.state {
             _ if shared.is_stopping => Some(CloseReason::Stopping),
-            State::Admitted { admissions } if self.wire_count() < admissions => None,
-            State::Admitted { admissions } if index < WIRES_MAX => match shared.enter(self.peer.ip(), self.local) {
+            State::Admitted { admissions } if self.channel_count() < admissions => None,
+            State::Admitted { admissions } if index < CHANNELS_MAX => match shared.enter(self.peer.ip(), self.local) {
                 Ok(()) => {
                     self.state = State::Admitted { admissions: admissions + 1 };
                     None
                 }
                 Err(reason) => Some(reason),
             },
-            _ => Some(CloseReason::TooMany { max: WIRES_MAX }),
+            _ => Some(CloseReason::TooMany { max: CHANNELS_MAX }),
         };
 
         if let Some(reason) = refusal {
@@ -275,58 +275,58 @@ impl Connection {
             return shared.events.push_back(Event::Refused { peer: self.peer, reason });
         }
 
-        let conn = wire_id(shared.opened, self.handle.0, index);
+        let conn = channel_id(shared.opened, self.handle.0, index);
         shared.opened += 1;
-        if index == self.wires.len() {
-            self.wires.push(None);
+        if index == self.channels.len() {
+            self.channels.push(None);
         }
-        self.wires[index] = Some(Stream::new(conn, stream_id, shared));
+        self.channels[index] = Some(Stream::new(conn, stream_id, shared));
         let subject = crate::tls::subject(self.quic.crypto_session());
         shared.events.push_back(Event::Opened { conn, peer: self.peer, local: self.local, subject });
     }
 
-    fn wire_count(&self) -> usize {
-        self.wires.iter().flatten().count()
+    fn channel_count(&self) -> usize {
+        self.channels.iter().flatten().count()
     }
 
-    /// The wire with this id, unless it has closed.
-    pub(crate) fn wire(&mut self, id: ConnId) -> Option<&mut Stream> {
-        self.wires.get_mut(index_from_id(id))?.as_mut().filter(|stream| stream.id == id)
+    /// The channel with this id, unless it has closed.
+    pub(crate) fn channel(&mut self, id: ConnId) -> Option<&mut Stream> {
+        self.channels.get_mut(index_from_id(id))?.as_mut().filter(|stream| stream.id == id)
     }
 
-    /// Completes request `seq` of a wire.
-    pub(crate) fn answer(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome, shared: &mut Shared) {
-        let Some(stream) = self.wire(id).filter(|stream| stream.is_open()) else { return };
-        if let Some(reason) = stream.answer(seq, outcome, shared) {
+    /// Completes request `seq` of a channel.
+    pub(crate) fn complete_request(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome, shared: &mut Shared) {
+        let Some(stream) = self.channel(id).filter(|stream| stream.is_open()) else { return };
+        if let Some(reason) = stream.complete_request(seq, outcome, shared) {
             self.close_after_responses(id, reason, shared);
         }
     }
 
-    /// Applies a command to a wire.
+    /// Applies a command to a channel.
     pub(crate) fn control(&mut self, id: ConnId, control: Control, shared: &mut Shared) {
-        let Some(stream) = self.wire(id).filter(|stream| stream.is_open()) else { return };
-        match stream.wire.control(control, &shared.limits) {
+        let Some(stream) = self.channel(id).filter(|stream| stream.is_open()) else { return };
+        match stream.channel.control(control, &shared.limits) {
             Ok(()) => stream.dispatch_requests(shared),
             Err(reason) => self.close_after_responses(id, reason, shared),
         }
     }
 
-    /// Reports a wire as closed. Its stream is finished once the ready responses are written.
+    /// Reports a channel as closed. Its stream is finished once the ready responses are written.
     fn close_after_responses(&mut self, id: ConnId, reason: CloseReason, shared: &mut Shared) {
-        let Some(stream) = self.wire(id) else { return };
+        let Some(stream) = self.channel(id) else { return };
         stream.phase = Phase::Flushing(CloseCode::of(&reason));
-        shared.budget.on_completed(stream.wire.dispatched_count());
+        shared.budget.on_completed(stream.channel.dispatched_count());
         shared.events.push_back(Event::Closed { conn: id, peer: self.peer, reason });
     }
 
-    /// Resets a wire at once, dropping unsent responses.
+    /// Resets a channel at once, dropping unsent responses.
     pub(crate) fn fail(&mut self, index: usize, reason: CloseReason, shared: &mut Shared) {
         let code = CloseCode::of(&reason);
-        self.close_wire(index, Some(reason), code, StreamEnd::Reset, shared);
+        self.close_channel(index, Some(reason), code, StreamEnd::Reset, shared);
     }
 
-    /// Closes a wire. `reason` is reported unless the close was reported already.
-    fn close_wire(
+    /// Closes a channel. `reason` is reported unless the close was reported already.
+    fn close_channel(
         &mut self,
         index: usize,
         reason: Option<CloseReason>,
@@ -334,24 +334,24 @@ impl Connection {
         how: StreamEnd,
         shared: &mut Shared,
     ) {
-        let Some(mut stream) = self.wires[index].take() else { return };
+        let Some(mut stream) = self.channels[index].take() else { return };
         if let Some(reason) = reason.filter(|_| stream.is_open()) {
-            shared.budget.on_completed(stream.wire.dispatched_count());
+            shared.budget.on_completed(stream.channel.dispatched_count());
             shared.events.push_back(Event::Closed { conn: stream.id, peer: self.peer, reason });
         }
 
         stream.release(shared);
         self.close_stream(stream.stream_id, code, how);
 
-        // The connection keeps one admission, even without wires.
-        let left = self.wire_count().max(1);
+        // The connection keeps one admission, even without channels.
+        let left = self.channel_count().max(1);
         if let State::Admitted { admissions } = &mut self.state
             && *admissions > left
         {
             *admissions -= 1;
             shared.leave(self.peer.ip(), self.local);
         }
-        self.without_wires_since = shared.now;
+        self.without_channels_since = shared.now;
     }
 
     fn close_stream(&mut self, stream_id: StreamId, code: CloseCode, how: StreamEnd) {
@@ -364,9 +364,9 @@ impl Connection {
         };
     }
 
-    /// Closes all wires and the connection at once.
+    /// Closes all channels and the connection at once.
     pub(crate) fn abort_all(&mut self, reason: &CloseReason, shared: &mut Shared, now: Instant) {
-        for index in 0..self.wires.len() {
+        for index in 0..self.channels.len() {
             let reason = match reason {
                 CloseReason::Stopping => CloseReason::Stopping,
                 CloseReason::PeerClosed => CloseReason::PeerClosed,
@@ -382,22 +382,22 @@ impl Connection {
         self.quic.close(now, VarInt::from(code), Bytes::new());
     }
 
-    /// Writes each wire's responses to its stream, and closes the wires that are finished. Returns whether a paused
-    /// wire can read again.
+    /// Writes each channel's responses to its stream, and closes the channels that are finished. Returns whether a
+    /// paused channel can read again.
     pub(crate) fn advance(&mut self, shared: &mut Shared, now: Instant) -> bool {
         let mut can_read_more = false;
-        let is_awaited = self.wires.iter().flatten().any(Stream::awaits_rest);
-        let in_turn = (self.next_writer..self.wires.len()).chain(0..self.next_writer);
+        let is_awaited = self.channels.iter().flatten().any(Stream::awaits_rest);
+        let in_turn = (self.next_writer..self.channels.len()).chain(0..self.next_writer);
         // Small responses go first, so that heartbeats and Produce responses do not queue behind fetches.
         let is_small = |index: &usize| {
-            self.wires[*index].as_ref().is_none_or(|stream| stream.wire.unsent_bytes() <= SMALL_RESPONSE_BYTES)
+            self.channels[*index].as_ref().is_none_or(|stream| stream.channel.unsent_bytes() <= SMALL_RESPONSE_BYTES)
         };
         let (small, large): (Vec<usize>, Vec<usize>) = in_turn.partition(is_small);
 
         for index in small.into_iter().chain(large) {
-            let Some(stream) = &mut self.wires[index] else { continue };
+            let Some(stream) = &mut self.channels[index] else { continue };
             stream.end_offer();
-            stream.blocks_another_wire = is_awaited && !stream.awaits_rest();
+            stream.blocks_another_channel = is_awaited && !stream.awaits_rest();
 
             let sent_bytes = shared.counters.sent_bytes;
             if let Err(reason) = stream.write(&mut self.quic, &self.pins, shared) {
@@ -413,26 +413,26 @@ impl Connection {
             let (going_away, finished) = (CloseCode::GoingAway, StreamEnd::Finished);
             match stream.phase {
                 Phase::Open if shared.is_stopping && stream.is_drained() => {
-                    self.close_wire(index, Some(CloseReason::Stopping), going_away, finished, shared);
+                    self.close_channel(index, Some(CloseReason::Stopping), going_away, finished, shared);
                 }
                 Phase::HalfClosed if stream.is_drained() => {
-                    self.close_wire(index, Some(CloseReason::PeerClosed), CloseCode::NoError, finished, shared);
+                    self.close_channel(index, Some(CloseReason::PeerClosed), CloseCode::NoError, finished, shared);
                 }
-                Phase::Flushing(code) if stream.is_flushed() => self.close_wire(index, None, code, finished, shared),
+                Phase::Flushing(code) if stream.is_flushed() => self.close_channel(index, None, code, finished, shared),
                 Phase::Open => can_read_more |= stream.may_read(shared),
                 Phase::HalfClosed | Phase::Flushing(_) => {}
             }
         }
-        // On shutdown, close once no wire is left and the peer has acknowledged all data.
-        if shared.is_stopping && self.wire_count() == 0 && self.quic.streams().send_streams() == 0 {
+        // On shutdown, close once no channel is left and the peer has acknowledged all data.
+        if shared.is_stopping && self.channel_count() == 0 && self.quic.streams().send_streams() == 0 {
             self.close(CloseCode::GoingAway, now);
         }
         can_read_more
     }
 
-    /// Whether a wire is paused only for the budget.
+    /// Whether a channel is paused only for the budget.
     pub(crate) fn waits_for_budget(&self, shared: &Shared) -> bool {
-        self.wires.iter().flatten().any(|stream| stream.wants_to_read(shared))
+        self.channels.iter().flatten().any(|stream| stream.wants_to_read(shared))
     }
 
     /// Called when quinn has nothing more to transmit.
@@ -444,9 +444,9 @@ impl Connection {
     }
 
     /// Charges the budget for unacknowledged response bytes. Bytes not yet written to a stream are charged by their
-    /// wire.
+    /// channel.
     pub(crate) fn account(&mut self, shared: &mut Shared) {
-        let unwritten: usize = self.wires.iter().flatten().map(Stream::unwritten_bytes).sum();
+        let unwritten: usize = self.channels.iter().flatten().map(Stream::unwritten_bytes).sum();
         let now_bytes = self.pins.kept_bytes().saturating_sub(unwritten);
         shared.budget.account(self.pinned_bytes, now_bytes);
         self.pinned_bytes = now_bytes;
@@ -457,9 +457,9 @@ impl Connection {
         self.pins.stalled_bytes(&mut self.last_progress, now)
     }
 
-    /// Whether wire `index` has responses that flow control holds back.
+    /// Whether channel `index` has responses that flow control holds back.
     pub(crate) fn has_unwritten_responses(&self, index: usize) -> bool {
-        self.wires[index].as_ref().is_some_and(|stream| !stream.is_flushed())
+        self.channels[index].as_ref().is_some_and(|stream| !stream.is_flushed())
     }
 
     /// Whether it has finished draining, and can be dropped.
@@ -479,7 +479,7 @@ impl Connection {
     }
 
     /// Sizes the flow-control windows to the bandwidth-delay product. They are capped at an equal share, among
-    /// `sharing` connections, of half the shard's budget, because unread stream data is memory that no wire accounts
+    /// `sharing` connections, of half the shard's budget, because unread stream data is memory that no channel accounts
     /// for.
     pub(crate) fn resize_windows(&mut self, shared: &Shared, sharing: usize) {
         let bdp_bytes = (self.quic.rtt().as_secs_f64() * WINDOW_BYTES_PER_SECOND as f64) as u64;
@@ -498,9 +498,9 @@ impl Connection {
         }
     }
 
-    /// Brings `check_at` forward to the next timeout of wire `index`.
+    /// Brings `check_at` forward to the next timeout of channel `index`.
     fn schedule_check(&mut self, index: usize, shared: &Shared) {
-        let Some(stream) = &self.wires[index] else { return };
+        let Some(stream) = &self.channels[index] else { return };
         // A timeout that has already expired is handled by the next check.
         let at = stream.check(shared).unwrap_or(Some(shared.now));
         self.check_at = [self.check_at, at].into_iter().flatten().min();
@@ -518,16 +518,16 @@ impl Connection {
             State::Admitted { .. } => {}
         }
 
-        for index in 0..self.wires.len() {
-            let Some(stream) = &self.wires[index] else { continue };
+        for index in 0..self.channels.len() {
+            let Some(stream) = &self.channels[index] else { continue };
             match stream.check(shared) {
                 Ok(_) => self.schedule_check(index, shared),
                 Err(reason) => self.fail(index, reason, shared),
             }
         }
 
-        if let Some(ms) = shared.limits.idle_ms.filter(|_| self.wire_count() == 0) {
-            let at = self.without_wires_since.plus_millis(ms);
+        if let Some(ms) = shared.limits.idle_ms.filter(|_| self.channel_count() == 0) {
+            let at = self.without_channels_since.plus_millis(ms);
             if at <= shared.now {
                 return self.close(CloseCode::NoError, now);
             }

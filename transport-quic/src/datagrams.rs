@@ -4,7 +4,7 @@ use crate::NAMESPACE;
 use crate::connection::Connection;
 use crate::endpoint::QuicTransport;
 use crate::handshakes::HandshakeDecision;
-use crate::limits::{SHARED_BYTES, SLOT_BITS, STRAYS_MAX};
+use crate::limits::{MISROUTED_MAX, SHARED_BYTES, SLOT_BITS};
 use crate::sockets::{self, Batch, Outcome};
 use crate::steering::Steering;
 use bytes::BytesMut;
@@ -19,15 +19,15 @@ impl QuicTransport {
     pub(crate) fn handle_completion(&mut self, done: OpCompletion, now: Mono) {
         self.shared.now = now;
         let mut batches = Vec::new();
-        let (steering, strays, shared) = (self.steering, &mut self.strays, &mut self.shared);
+        let (steering, misrouted, shared) = (self.steering, &mut self.misrouted, &mut self.shared);
         let mut has_room = false;
         self.sockets.handle(done, now, |outcome| match outcome {
             Outcome::Arrived { socket, datagrams, bytes } => {
                 for batch in batch_by_shard(steering, socket, &datagrams, bytes) {
                     match batch {
                         (owner, batch) if owner == steering.own_shard => batches.push(batch),
-                        stray if strays.len() < STRAYS_MAX => {
-                            strays.push_back((stray.0, ForwardedDatagrams::new(NAMESPACE, stray.1)))
+                        foreign if misrouted.len() < MISROUTED_MAX => {
+                            misrouted.push_back((foreign.0, ForwardedDatagrams::new(NAMESPACE, foreign.1)))
                         }
                         _ => {}
                     }
@@ -46,14 +46,14 @@ impl QuicTransport {
     }
 
     /// The next datagrams to forward, and their destination shard.
-    pub fn poll_stray(&mut self) -> Option<(usize, ForwardedDatagrams)> {
-        self.strays.pop_front()
+    pub fn poll_misrouted(&mut self) -> Option<(usize, ForwardedDatagrams)> {
+        self.misrouted.pop_front()
     }
 
     /// Takes datagrams that another shard received for this one.
-    pub fn take_stray(&mut self, stray: ForwardedDatagrams, now: Mono) {
+    pub fn receive_forwarded(&mut self, datagrams: ForwardedDatagrams, now: Mono) {
         self.shared.now = now;
-        self.handle_batch(stray.open());
+        self.handle_batch(datagrams.open());
     }
 
     /// Passes a batch of datagrams to the endpoint.

@@ -1,5 +1,5 @@
-//! The client side of QUIC, for links between nodes: connections, with one stream per wire. The caller assigns the ids
-//! of both, and decides when to give up on a connection.
+//! The client side of QUIC, for links between nodes: connections, with one stream per channel. The caller assigns the
+//! ids of both, and decides when to give up on a connection.
 
 use crate::clock::Clock;
 use crate::close::CloseCode;
@@ -43,17 +43,17 @@ pub struct DialTarget {
 /// An event of a [`QuicDialer`].
 #[derive(Debug)]
 pub enum DialEvent {
-    /// This connection is established, and can carry wires.
+    /// This connection is established, and can carry channels.
     Connected(u64),
-    /// This connection has closed, with all its wires.
+    /// This connection has closed, with all its channels.
     Lost(u64, io::Error),
-    /// A response on this wire, without its length prefix.
+    /// A response on this channel, without its length prefix.
     Frame(u64, Slice),
-    /// This wire has closed.
+    /// This channel has closed.
     Ended(u64, io::Error),
 }
 
-struct Wire {
+struct Channel {
     /// `None` until the first write, and while the peer's stream limit is reached.
     stream: Option<StreamId>,
     unsent: VecDeque<Bytes>,
@@ -64,7 +64,7 @@ struct ClientConnection {
     handle: ConnectionHandle,
     quic: quinn_proto::Connection,
     socket: usize,
-    wires: BTreeMap<u64, Wire>,
+    channels: BTreeMap<u64, Channel>,
     /// When its last datagram arrived.
     last_received_at: Mono,
     due: Option<Mono>,
@@ -75,7 +75,7 @@ struct ClientConnection {
 }
 
 /// The outgoing connections of one shard: a sans-I/O state machine with the calling order of a
-/// [`Transport`](transport::Transport).
+/// [`ServerTransport`](transport::server::ServerTransport).
 pub struct QuicDialer {
     endpoint: Endpoint,
     sockets: Sockets,
@@ -131,14 +131,14 @@ impl QuicDialer {
         config.initial_dst_cid_provider(Arc::clone(&self.initial_ids));
         let started = self.endpoint.connect(self.clock.instant(self.now), config, target.address, &target.host);
         let (handle, quic) = started.map_err(io::Error::other)?;
-        let (wires, last_received_at) = (BTreeMap::new(), self.now);
+        let (channels, last_received_at) = (BTreeMap::new(), self.now);
         self.connections.insert(
             connection,
             ClientConnection {
                 handle,
                 quic,
                 socket,
-                wires,
+                channels,
                 last_received_at,
                 due: None,
                 is_touched: false,
@@ -148,7 +148,7 @@ impl QuicDialer {
         Ok(())
     }
 
-    /// Closes a connection and its wires. CONNECTION_CLOSE is sent once; if it is lost, the peer times out.
+    /// Closes a connection and its channels. CONNECTION_CLOSE is sent once; if it is lost, the peer times out.
     pub fn hang_up(&mut self, connection: u64) {
         let Some(mut connection) = self.connections.remove(&connection) else { return };
         let now = self.clock.instant(self.now);
@@ -162,23 +162,23 @@ impl QuicDialer {
         self.connections.get(&connection).map(|connection| connection.last_received_at)
     }
 
-    /// Opens a wire on an established connection.
-    pub fn open(&mut self, connection: u64, wire: u64) {
-        let new = Wire { stream: None, unsent: VecDeque::new(), inbound: Inbound::new(self.frame_bytes_max) };
-        self.connections.get_mut(&connection).map(|connection| connection.wires.insert(wire, new));
+    /// Opens a channel on an established connection.
+    pub fn open(&mut self, connection: u64, channel: u64) {
+        let new = Channel { stream: None, unsent: VecDeque::new(), inbound: Inbound::new(self.frame_bytes_max) };
+        self.connections.get_mut(&connection).map(|connection| connection.channels.insert(channel, new));
     }
 
     /// Queues a frame, with its length prefix.
-    pub fn send(&mut self, connection: u64, wire: u64, frame: Vec<u8>) {
+    pub fn send(&mut self, connection: u64, channel: u64, frame: Vec<u8>) {
         let Some(connection) = self.connections.get_mut(&connection) else { return };
-        let Some(wire) = connection.wires.get_mut(&wire) else { return };
-        wire.unsent.push_back(frame.into());
+        let Some(channel) = connection.channels.get_mut(&channel) else { return };
+        channel.unsent.push_back(frame.into());
         connection.is_dirty = true;
     }
 
-    /// Resets a wire.
-    pub fn close(&mut self, connection: u64, wire: u64) {
-        self.connections.get_mut(&connection).into_iter().for_each(|connection| connection.end(wire));
+    /// Resets a channel.
+    pub fn close(&mut self, connection: u64, channel: u64) {
+        self.connections.get_mut(&connection).into_iter().for_each(|connection| connection.end(channel));
     }
 
     /// Fails the connections to `peer`, whose host has reported the port unreachable.
@@ -291,14 +291,16 @@ impl ClientConnection {
                 Some(Event::Connected) => events.push_back(DialEvent::Connected(connection_id)),
                 Some(Event::ConnectionLost { reason }) => return Err(reason),
                 Some(Event::Stream(StreamEvent::Readable { id })) => {
-                    let Some((&wire_id, wire)) = self.wires.iter_mut().find(|(_, wire)| wire.stream == Some(id)) else {
+                    let Some((&channel_id, channel)) =
+                        self.channels.iter_mut().find(|(_, channel)| channel.stream == Some(id))
+                    else {
                         continue;
                     };
                     if let Err(error) =
-                        wire.read(&mut self.quic, id, |frame| events.push_back(DialEvent::Frame(wire_id, frame)))
+                        channel.read(&mut self.quic, id, |frame| events.push_back(DialEvent::Frame(channel_id, frame)))
                     {
-                        self.end(wire_id);
-                        events.push_back(DialEvent::Ended(wire_id, error));
+                        self.end(channel_id);
+                        events.push_back(DialEvent::Ended(channel_id, error));
                     }
                 }
                 // A peer that sends STOP_SENDING also closes its own direction, which is reported above.
@@ -307,22 +309,22 @@ impl ClientConnection {
         }
     }
 
-    fn end(&mut self, wire: u64) {
-        let Some(stream) = self.wires.remove(&wire).and_then(|wire| wire.stream) else { return };
+    fn end(&mut self, channel: u64) {
+        let Some(stream) = self.channels.remove(&channel).and_then(|channel| channel.stream) else { return };
         // Either call fails if the peer has already closed that direction.
         let _ = self.quic.recv_stream(stream).stop(CloseCode::NoError.into());
         let _ = self.quic.send_stream(stream).reset(CloseCode::NoError.into());
         self.is_dirty = true;
     }
 
-    /// Writes each wire's queued requests to its stream, as far as flow control allows.
+    /// Writes each channel's queued requests to its stream, as far as flow control allows.
     fn write(&mut self) {
-        for wire in self.wires.values_mut().filter(|wire| !wire.unsent.is_empty()) {
-            wire.stream = wire.stream.or_else(|| self.quic.streams().open(Dir::Bi));
-            if let Some(stream) = wire.stream
-                && let Ok(written) = self.quic.send_stream(stream).write_chunks(wire.unsent.make_contiguous())
+        for channel in self.channels.values_mut().filter(|channel| !channel.unsent.is_empty()) {
+            channel.stream = channel.stream.or_else(|| self.quic.streams().open(Dir::Bi));
+            if let Some(stream) = channel.stream
+                && let Ok(written) = self.quic.send_stream(stream).write_chunks(channel.unsent.make_contiguous())
             {
-                wire.unsent.drain(..written.chunks);
+                channel.unsent.drain(..written.chunks);
             }
         }
     }
@@ -338,8 +340,8 @@ impl ClientConnection {
     }
 }
 
-impl Wire {
-    /// Decodes the received stream data into frames. An error closes the wire.
+impl Channel {
+    /// Decodes the received stream data into frames. An error closes the channel.
     fn read(
         &mut self,
         quic: &mut quinn_proto::Connection,

@@ -1,6 +1,7 @@
 //! The QUIC transport of one shard: an endpoint, its connections, and the lists of those that have work.
 
 use crate::NAMESPACE;
+use crate::channel_id::slot_from_id;
 use crate::clock::Clock;
 use crate::connection::Connection;
 use crate::limits::{DATAGRAM_BYTES, SEND_DATAGRAMS};
@@ -9,7 +10,6 @@ use crate::server::Server;
 use crate::shared::Shared;
 use crate::sockets::{self, Sockets};
 use crate::steering::Steering;
-use crate::wire_id::slot_from_id;
 use engine::io::{Op, OpCompletion, Token, UdpId};
 use engine::mem::Buf;
 use engine::time::Mono;
@@ -18,16 +18,18 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
-use transport::limits::PLACED_MAX;
+use transport::limits::ZERO_COPY_FRAMES_MAX;
 use transport::replies::RequestOutcome;
+use transport::server::ServerTransport;
 use transport::{
-    Admission, CloseReason, ConnId, Control, Event, ForwardedDatagrams, Limits, Namespace, Transport, TransportCounters,
+    Admission, CloseReason, ConnId, Control, Event, ForwardedDatagrams, Limits, Namespace, TransportCounters,
 };
 
 /// The QUIC transport of one shard. Its user sees each stream as a connection.
 ///
-/// [`Transport`] has the calling order. In addition, pass forwarded datagrams to [`take_stray`](Self::take_stray)
-/// before polling events, and forward those from [`poll_stray`](Self::poll_stray) at the end of the turn.
+/// [`ServerTransport`] has the calling order. In addition, pass forwarded datagrams to
+/// [`receive_forwarded`](Self::receive_forwarded) before polling events, and forward those from
+/// [`poll_misrouted`](Self::poll_misrouted) at the end of the turn.
 pub struct QuicTransport {
     pub(crate) shared: Shared,
     pub(crate) connections: Vec<Option<Box<Connection>>>,
@@ -37,20 +39,20 @@ pub struct QuicTransport {
     pub(crate) server: Server,
     pub(crate) sockets: Sockets,
     refusals: Option<Refusals>,
-    /// The number of admitted connections. Each gets an equal share of the memory for windows, however many wires it
+    /// The number of admitted connections. Each gets an equal share of the memory for windows, however many channels it
     /// has.
     sharing: usize,
     /// Slots of connections with events to process.
     touched: VecDeque<usize>,
     /// Slots of connections that may have something to send.
     dirty: VecDeque<usize>,
-    /// Slots of connections with wires that wait for the budget.
+    /// Slots of connections with channels that wait for the budget.
     paused: Vec<usize>,
     /// Slots of connections that wait for a backed-up socket.
     pub(crate) blocked: Vec<usize>,
     timers: BTreeSet<(Mono, usize)>,
     /// Datagrams to forward, each with its destination shard.
-    pub(crate) strays: VecDeque<(usize, ForwardedDatagrams)>,
+    pub(crate) misrouted: VecDeque<(usize, ForwardedDatagrams)>,
     /// Scratch space for outgoing packets.
     pub(crate) packets: Vec<u8>,
 }
@@ -81,7 +83,7 @@ impl QuicTransport {
             paused: Vec::new(),
             blocked: Vec::new(),
             timers: BTreeSet::new(),
-            strays: VecDeque::new(),
+            misrouted: VecDeque::new(),
             packets: Vec::new(),
         }
     }
@@ -97,14 +99,14 @@ impl QuicTransport {
         sockets::is_quic_op(token)
     }
 
-    /// Whether `conn` is a QUIC wire.
+    /// Whether `conn` is a QUIC channel.
     pub fn has(conn: ConnId) -> bool {
-        Namespace::of_wire(conn) == NAMESPACE
+        Namespace::of_channel(conn) == NAMESPACE
     }
 
-    /// The memory of all wires, in bytes: pending requests and unacknowledged responses.
-    pub fn spent_bytes(&self) -> usize {
-        self.shared.budget.spent_bytes()
+    /// The memory of all channels, in bytes: pending requests and unacknowledged responses.
+    pub fn used_bytes(&self) -> usize {
+        self.shared.budget.used_bytes()
     }
 
     /// Ends a connection as soon as ICMP reports its peer's port as closed. `refusals` watches this transport's
@@ -129,7 +131,7 @@ impl QuicTransport {
     }
 }
 
-impl Transport for QuicTransport {
+impl ServerTransport for QuicTransport {
     fn namespace(&self) -> Namespace {
         NAMESPACE
     }
@@ -196,10 +198,10 @@ impl Transport for QuicTransport {
         !batch.is_empty()
     }
 
-    fn answer(&mut self, conn: ConnId, seq: u64, outcome: RequestOutcome) {
+    fn complete_request(&mut self, conn: ConnId, seq: u64, outcome: RequestOutcome) {
         let slot = slot_from_id(conn);
         if let Some(Some(connection)) = self.connections.get_mut(slot) {
-            connection.answer(conn, seq, outcome, &mut self.shared);
+            connection.complete_request(conn, seq, outcome, &mut self.shared);
             self.mark_dirty(slot);
         }
     }
@@ -212,25 +214,29 @@ impl Transport for QuicTransport {
         }
     }
 
-    fn poll_large(&mut self) -> Option<ConnId> {
+    fn poll_large_frame(&mut self) -> Option<ConnId> {
         self.shared.large.pop_front()
     }
 
-    fn large_front(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
-        let (placed, budget) = (self.shared.placed, &self.shared.budget);
-        let stream = self.connections.get_mut(slot_from_id(conn))?.as_mut()?.wire(conn)?;
-        let (front, len) = stream.wire.inbound.front().filter(|_| stream.is_open() && placed < PLACED_MAX)?;
+    fn peek_large_frame(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
+        let (zero_copy_count, budget) = (self.shared.zero_copy_count, &self.shared.budget);
+        let stream = self.connections.get_mut(slot_from_id(conn))?.as_mut()?.channel(conn)?;
+        let (front, len) = stream
+            .channel
+            .inbound
+            .peek_large_frame()
+            .filter(|_| stream.is_open() && zero_copy_count < ZERO_COPY_FRAMES_MAX)?;
         budget.has_room(len).then_some((front, len))
     }
 
-    fn place(&mut self, conn: ConnId, at: usize, buffer: Buf) {
-        assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
+    fn receive_into(&mut self, conn: ConnId, at: usize, buffer: Buf) {
+        assert!(self.peek_large_frame(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
         let Some(connection) = self.connections[slot_from_id(conn)].as_mut() else { return };
-        let Some(stream) = connection.wire(conn) else { return };
-        let moved_bytes = stream.wire.inbound.moved_bytes();
-        stream.wire.inbound.place(at, buffer);
-        self.shared.counters.moved_bytes += stream.wire.inbound.moved_bytes() - moved_bytes;
-        self.shared.placed += 1;
+        let Some(stream) = connection.channel(conn) else { return };
+        let moved_bytes = stream.channel.inbound.moved_bytes();
+        stream.channel.inbound.receive_into(at, buffer);
+        self.shared.counters.moved_bytes += stream.channel.inbound.moved_bytes() - moved_bytes;
+        self.shared.zero_copy_count += 1;
         stream.account(&mut self.shared);
     }
 
@@ -258,7 +264,7 @@ impl Transport for QuicTransport {
         self.shared.budget.is_pressed = on;
     }
 
-    fn set_wanted(&mut self, bytes: usize) {
+    fn set_memory_demand(&mut self, bytes: usize) {
         self.shared.budget.wanted_bytes = bytes;
     }
 
@@ -275,21 +281,21 @@ impl Transport for QuicTransport {
         self.shared.admitted
     }
 
-    fn tally(&self) -> TransportCounters {
+    fn counters(&self) -> TransportCounters {
         self.shared.counters
     }
 
-    fn spent_bytes(&self) -> usize {
-        QuicTransport::spent_bytes(self)
+    fn used_bytes(&self) -> usize {
+        QuicTransport::used_bytes(self)
     }
 
-    fn poll_stray(&mut self) -> Option<(usize, ForwardedDatagrams)> {
-        QuicTransport::poll_stray(self)
+    fn poll_misrouted(&mut self) -> Option<(usize, ForwardedDatagrams)> {
+        QuicTransport::poll_misrouted(self)
     }
 
-    fn take_stray(&mut self, stray: ForwardedDatagrams, now: Mono) {
+    fn receive_forwarded(&mut self, datagrams: ForwardedDatagrams, now: Mono) {
         marks::reached!("quic: datagrams came by way of another shard");
-        QuicTransport::take_stray(self, stray, now);
+        QuicTransport::receive_forwarded(self, datagrams, now);
     }
 }
 

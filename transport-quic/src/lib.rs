@@ -1,13 +1,13 @@
-//! Kafka over QUIC: each stream that a client opens is one wire, and carries the same frames as a TCP connection.
+//! Kafka over QUIC: each stream that a client opens is one channel, and carries the same frames as a TCP connection.
 //!
 //! [`QuicTransport`] is a sans-I/O state machine: it returns the engine's ops from `poll_op`, and takes their
 //! completions in `handle`. Frame decoding, response order and memory accounting are in the `transport` crate.
 //! `WIRE.md` specifies the protocol for client authors.
 //!
 //! Reading order: `limits` holds the bounds, [`tls`] and `server` configure a server, and `steering` assigns
-//! connections to shards. `stream` is one wire, `connection` all wires of a client, and `endpoint` all clients of a
-//! shard. `dialer` is the client side, on which `links` builds the links between nodes. `binding` opens both sides on a
-//! shard.
+//! connections to shards. `stream` is one channel, `connection` all channels of a client, and `endpoint` all clients of
+//! a shard. `dialer` is the client side, on which `links` builds the links between nodes. `binding` opens both sides on
+//! a shard.
 
 pub mod buffers;
 pub mod congestion;
@@ -17,6 +17,7 @@ pub mod tls;
 pub mod tuning;
 
 mod binding;
+mod channel_id;
 mod clock;
 mod close;
 mod connection;
@@ -33,7 +34,6 @@ mod sockets;
 mod stalled;
 mod steering;
 mod stream;
-mod wire_id;
 
 pub use binding::{Linking, QuicBinding, bind};
 pub use close::CloseCode;
@@ -52,7 +52,7 @@ pub use compat::*;
 
 const NAMESPACE: transport::Namespace = transport::Namespace::new(4);
 
-/// ALPN name of a client's connection: each stream is one Kafka wire.
+/// ALPN name of a client's connection: each stream is one Kafka channel.
 pub const ALPN_CLIENT: &[u8] = b"kafka/1";
 
 /// ALPN name of a connection between two brokers.

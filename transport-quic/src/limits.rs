@@ -1,14 +1,14 @@
-//! The limits of QUIC connections, and how they relate. Per-wire limits are in `transport::limits`.
+//! The limits of QUIC connections, and how they relate. Per-channel limits are in `transport::limits`.
 
 use engine::io::DATAGRAM_ROOM;
 
-/// The most concurrent wires of a connection. More would not reduce head-of-line blocking further.
-pub(crate) const WIRES_MAX: usize = 1 << WIRE_BITS;
+/// The most concurrent channels of a connection. More would not reduce head-of-line blocking further.
+pub(crate) const CHANNELS_MAX: usize = 1 << CHANNEL_BITS;
 
-/// The bits of a wire id that hold its index within its connection.
-pub(crate) const WIRE_BITS: u32 = 6;
+/// The bits of a channel id that hold its index within its connection.
+pub(crate) const CHANNEL_BITS: u32 = 6;
 
-/// The bits of a wire id that hold its connection's slot.
+/// The bits of a channel id that hold its connection's slot.
 pub(crate) const SLOT_BITS: u32 = 18;
 
 /// The length of the connection ids that this side issues.
@@ -35,8 +35,8 @@ pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 /// The longest draining period, in milliseconds. QUIC's own depends on values that the peer controls.
 pub(crate) const DRAINING_MS: u64 = 1_000;
 
-/// How long a half-closed wire waits for its next response, in milliseconds. A gateway cannot tell whether its client
-/// is still there, and a fetch may wait for days.
+/// How long a half-closed channel waits for its next response, in milliseconds. A gateway cannot tell whether its
+/// client is still there, and a fetch may wait for days.
 pub(crate) const HALF_CLOSED_TIMEOUT_MS: u64 = 10_000;
 
 /// The server's QUIC idle timeout, in milliseconds. A client that waits longer sends pings.
@@ -73,10 +73,10 @@ pub(crate) const INITIAL_WINDOW_PACKETS: u64 = 32;
 
 /// The stream receive window, in bytes. Nothing after a lost packet can be read, and a packet lost three times blocks
 /// four round trips: 7 MB at 100 Mbit/s and 100 ms, with queueing.
-pub(crate) const WIRE_WINDOW: u32 = 8 << 20;
+pub(crate) const CHANNEL_WINDOW: u32 = 8 << 20;
 
-/// A client's connection receive window, in bytes. It covers all wires, so that unread ones cannot block the others.
-pub(crate) const CLIENT_WINDOW: u32 = WIRES_MAX as u32 * WIRE_WINDOW;
+/// A client's connection receive window, in bytes. It covers all channels, so that unread ones cannot block the others.
+pub(crate) const CLIENT_WINDOW: u32 = CHANNELS_MAX as u32 * CHANNEL_WINDOW;
 
 /// The most unacknowledged request bytes of a client.
 pub(crate) const CLIENT_SEND_WINDOW: u64 = 16 << 20;
@@ -96,13 +96,13 @@ pub(crate) const SEND_WINDOW_MIN: u64 = 8 << 20;
 /// Responses are written in chunks of this many bytes, so that their memory is released as it is acknowledged.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
-/// A wire with at most this many unsent bytes writes before the others.
+/// A channel with at most this many unsent bytes writes before the others.
 pub(crate) const SMALL_RESPONSE_BYTES: usize = 4 << 10;
 
-/// The most response buffers that a wire stages for its stream at a time.
+/// The most response buffers that a channel stages for its stream at a time.
 pub(crate) const PIECES_MAX: usize = 64;
 
-/// A wire stages no further buffer after this many bytes.
+/// A channel stages no further buffer after this many bytes.
 pub(crate) const SEND_BYTES_SOFT: usize = 1 << 20;
 
 /// The most stream bytes that are decoded between two checks of the limits.
@@ -133,17 +133,19 @@ pub(crate) const DATAGRAM_BYTES_REMOTE: u16 = 1232;
 pub(crate) const DATAGRAM_BYTES_MIN: usize = 1200;
 
 /// The most batches that wait to be forwarded to other shards. Further ones are dropped.
-pub(crate) const STRAYS_MAX: usize = 1024;
+pub(crate) const MISROUTED_MAX: usize = 1024;
 
 /// The backoff after a failed receive, in milliseconds.
 pub(crate) const RECEIVE_RETRY_MS: u64 = 100;
 
 const _: () = assert!(KEEP_ALIVE_MS * 3 < CLIENT_IDLE_TIMEOUT_MS, "two lost pings do not end a connection");
 const _: () = assert!(ACK_THRESHOLD as u64 + 2 < WINDOW_PACKETS_MIN, "a full window is acknowledged at once");
-const _: () = assert!(2 * WIRE_WINDOW as u64 <= WINDOW_DEFAULT, "a wire that is not read leaves room for the others");
+const _: () =
+    assert!(2 * CHANNEL_WINDOW as u64 <= WINDOW_DEFAULT, "a channel that is not read leaves room for the others");
 const _: () = assert!(SEND_DATAGRAMS * DATAGRAM_BYTES as usize <= DATAGRAM_ROOM, "a send is one call");
 const _: () = assert!(RETRY_THRESHOLD < HANDSHAKES_MAX, "a Retry comes before silence");
 const _: () = assert!(RETRY_THRESHOLD_PER_IP < HANDSHAKES_PER_IP_MAX, "also for one address");
 const _: () =
     assert!((HANDSHAKE_MS as u32) < IDLE_TIMEOUT_MS, "a handshake ends before the silence of its client counts");
-const _: () = assert!(WIRE_BITS + SLOT_BITS <= 24, "36 bits count wires: at 5,000 per second they wrap after 159 days");
+const _: () =
+    assert!(CHANNEL_BITS + SLOT_BITS <= 24, "36 bits count channels: at 5,000 per second they wrap after 159 days");

@@ -23,12 +23,12 @@ pub(crate) struct Shared {
     pub(crate) now: Mono,
     /// A graceful shutdown has started.
     pub(crate) is_stopping: bool,
-    /// The number of wires so far, which makes ids unique.
+    /// The number of channels so far, which makes ids unique.
     pub(crate) opened: u64,
-    /// Wires with a large frame to offer for placement in this turn.
+    /// Channels with a large frame to offer for a zero-copy receive in this turn.
     pub(crate) large: VecDeque<ConnId>,
-    /// The number of placed frames that are not dispatched yet.
-    pub(crate) placed: usize,
+    /// The number of zero-copy frames that are not dispatched yet.
+    pub(crate) zero_copy_count: usize,
     /// Scratch space for decoding.
     pub(crate) frames: Vec<ReceivedFrame>,
 }
@@ -38,7 +38,7 @@ impl Shared {
         Shared { budget: Budget::new(limits.budget_bytes), limits, admission, ..Shared::default() }
     }
 
-    /// Counts one more wire from `ip` on the listener at `local`, or returns the limit that it exceeds.
+    /// Counts one more channel from `ip` on the listener at `local`, or returns the limit that it exceeds.
     pub(crate) fn enter(&mut self, ip: IpAddr, local: SocketAddr) -> Result<(), CloseReason> {
         self.admission.enter_at(ip, Some(local))?;
         self.admitted += 1;

@@ -8,8 +8,8 @@ use transport::limits::STALLED_MS;
 /// What is stalled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stalled {
-    /// One wire, by its index in the connection.
-    Wire(usize),
+    /// One channel, by its index in the connection.
+    Channel(usize),
     /// The whole connection, which acknowledges nothing.
     Connection,
 }
@@ -20,8 +20,8 @@ impl QuicTransport {
         for (slot, connection) in self.connections.iter_mut().enumerate() {
             let Some(connection) = connection else { continue };
             stalled.push((connection.unacknowledged_bytes(now), (slot, Stalled::Connection)));
-            for (index, stream) in connection.wires.iter_mut().enumerate() {
-                stalled.extend(stream.as_mut().map(|it| (it.stalled_bytes(now), (slot, Stalled::Wire(index)))));
+            for (index, stream) in connection.channels.iter_mut().enumerate() {
+                stalled.extend(stream.as_mut().map(|it| (it.stalled_bytes(now), (slot, Stalled::Channel(index)))));
             }
         }
         for (bytes, (slot, stalled_part)) in self.shared.budget.to_evict(stalled.into_iter()) {
@@ -39,10 +39,10 @@ impl QuicTransport {
                 let reason = CloseReason::Requested(message("acknowledged none of"));
                 connection.abort_all(&reason, &mut self.shared, now);
             }
-            Stalled::Wire(index) if connection.has_unwritten_responses(index) => {
+            Stalled::Channel(index) if connection.has_unwritten_responses(index) => {
                 connection.fail(index, CloseReason::Requested(message("read none of")), &mut self.shared);
             }
-            Stalled::Wire(index) => {
+            Stalled::Channel(index) => {
                 let message = format!("memory is short, and a frame that holds {bytes} bytes has stalled");
                 connection.fail(index, CloseReason::Requested(message), &mut self.shared);
             }

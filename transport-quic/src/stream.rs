@@ -1,5 +1,5 @@
-//! One wire on one QUIC stream: reads requests within the limits, and writes responses within flow control. Closing is
-//! in `crate::connection`.
+//! One channel on one QUIC stream: reads requests within the limits, and writes responses within flow control. Closing
+//! is in `crate::connection`.
 
 use crate::close::CloseCode;
 use crate::limits::{HALF_CLOSED_TIMEOUT_MS, PIECES_MAX, READ_BYTES_MAX, SEND_BYTES_SOFT};
@@ -8,14 +8,14 @@ use crate::shared::Shared;
 use bytes::Bytes;
 use engine::time::Mono;
 use quinn_proto::{Connection, ReadError, StreamId, WriteError};
+use transport::channel::Channel;
 use transport::inbound::{Inbound, ReceivedFrame};
-use transport::limits::SPARSE_MAX;
+use transport::limits::SMALL_RECEIVE_BYTES_MAX;
 use transport::pace::FrameTimeout;
 use transport::replies::RequestOutcome;
-use transport::wire::Wire;
 use transport::{CloseReason, ConnId, Event};
 
-/// A wire's lifecycle.
+/// A channel's lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Reads requests and writes responses.
@@ -29,21 +29,21 @@ pub(crate) enum Phase {
 /// Whether the stream has unread data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unread {
-    /// All received data has been read, so the wire waits for the peer.
+    /// All received data has been read, so the channel waits for the peer.
     Nothing,
     /// There may be data to read.
     Something,
 }
 
-/// One wire. Methods that use the stream take its connection.
+/// One channel. Methods that use the stream take its connection.
 pub(crate) struct Stream {
     pub(crate) id: ConnId,
     pub(crate) stream_id: StreamId,
     pub(crate) phase: Phase,
-    pub(crate) wire: Wire,
+    pub(crate) channel: Channel,
     unread: Unread,
-    /// Another wire waits for the rest of a frame, and this one's unread data occupies their shared receive window.
-    pub(crate) blocks_another_wire: bool,
+    /// Another channel waits for the rest of a frame, and this one's unread data occupies their shared receive window.
+    pub(crate) blocks_another_channel: bool,
     /// Reading waits for this turn's decision on placing a large frame.
     is_offering: bool,
     /// Response chunks that the stream has not accepted yet.
@@ -60,9 +60,9 @@ impl Stream {
             id,
             stream_id,
             phase: Phase::Open,
-            wire: Wire::new(Inbound::new(shared.limits.frame_bytes_max), FrameTimeout::default()),
+            channel: Channel::new(Inbound::new(shared.limits.frame_bytes_max), FrameTimeout::default()),
             unread: Unread::Something,
-            blocks_another_wire: false,
+            blocks_another_channel: false,
             is_offering: false,
             pieces: Vec::new(),
             cost_bytes: 0,
@@ -77,12 +77,12 @@ impl Stream {
 
     /// Whether the stream has accepted all responses that are ready.
     pub(crate) fn is_flushed(&self) -> bool {
-        self.wire.is_flushed() && self.pieces.is_empty()
+        self.channel.is_flushed() && self.pieces.is_empty()
     }
 
     /// Whether it has no pending request and no unwritten response.
     pub(crate) fn is_drained(&self) -> bool {
-        self.wire.is_answered() && self.is_flushed()
+        self.channel.all_completed() && self.is_flushed()
     }
 
     /// The bytes of staged chunks that the stream has not accepted.
@@ -95,7 +95,7 @@ impl Stream {
         self.unread = Unread::Something;
     }
 
-    /// Resumes reading after a large frame was offered, whether or not it was placed.
+    /// Resumes reading after a large frame was offered, whether or not it is received zero-copy.
     pub(crate) fn end_offer(&mut self) {
         self.is_offering = false;
     }
@@ -104,46 +104,46 @@ impl Stream {
     pub(crate) fn may_read(&self, shared: &mut Shared) -> bool {
         self.wants_to_read(shared)
             && !self.is_offering
-            && (shared.budget.may_receive(self.id, &self.wire.inbound)
-                || (self.blocks_another_wire && shared.budget.may_overdraw(&self.wire.inbound)))
+            && (shared.budget.may_receive(self.id, &self.channel.inbound)
+                || (self.blocks_another_channel && shared.budget.may_overcommit(&self.channel.inbound)))
     }
 
     /// Whether it waits for the peer to send the rest of a frame.
     pub(crate) fn awaits_rest(&self) -> bool {
-        self.phase == Phase::Open && self.unread == Unread::Nothing && self.wire.inbound.is_in_body()
+        self.phase == Phase::Open && self.unread == Unread::Nothing && self.channel.inbound.is_in_body()
     }
 
     /// Whether it would read if the budget allowed.
     pub(crate) fn wants_to_read(&self, shared: &Shared) -> bool {
         let may_come = self.phase == Phase::Open && !shared.is_stopping;
-        may_come && self.unread == Unread::Something && self.wire.is_within(&shared.limits)
+        may_come && self.unread == Unread::Something && self.channel.is_within(&shared.limits)
     }
 
-    /// Reads and dispatches requests as far as the limits allow. An error closes the wire; valid frames before it are
-    /// still dispatched.
+    /// Reads and dispatches requests as far as the limits allow. An error closes the channel; valid frames before it
+    /// are still dispatched.
     pub(crate) fn read(&mut self, quic: &mut Connection, shared: &mut Shared) -> Result<(), CloseReason> {
         if self.phase != Phase::Open || self.unread == Unread::Nothing {
             return Ok(());
         }
 
         let mut stream = quic.recv_stream(self.stream_id);
-        let Ok(mut chunks) = stream.read(true) else { return Err(self.wire.inbound.eof_reason()) };
+        let Ok(mut chunks) = stream.read(true) else { return Err(self.channel.inbound.eof_reason()) };
         while self.may_read(shared) {
             match chunks.next(READ_BYTES_MAX) {
                 Ok(Some(chunk)) => self.decode(&chunk.bytes, shared)?,
-                Ok(None) if self.wire.inbound.has_partial_frame() => return Err(self.wire.inbound.eof_reason()),
+                Ok(None) if self.channel.inbound.has_partial_frame() => return Err(self.channel.inbound.eof_reason()),
                 Ok(None) => (self.phase, self.last_active_at) = (Phase::HalfClosed, shared.now),
-                Err(ReadError::Reset(_)) => return Err(self.wire.inbound.eof_reason()),
+                Err(ReadError::Reset(_)) => return Err(self.channel.inbound.eof_reason()),
                 Err(ReadError::Blocked) => {
                     self.unread = Unread::Nothing;
-                    self.wire.pace.on_receive_started(0, shared.now);
+                    self.channel.pace.on_receive_started(0, shared.now);
                     return Ok(());
                 }
             }
         }
 
         // Reading stopped at a limit, which must not count against the peer.
-        self.wire.pace.pause();
+        self.channel.pace.pause();
         Ok(())
     }
 
@@ -155,19 +155,22 @@ impl Stream {
         shared.counters.moved_bytes += bytes.len() as u64;
 
         let decode_chunk = |inbound: &mut Inbound, frames: &mut Vec<ReceivedFrame>| inbound.push(bytes, frames);
-        let (frames, counters, is_sparse) = (&mut shared.frames, &mut shared.counters, bytes.len() <= SPARSE_MAX);
-        let (count, outcome) = self.wire.receive(decode_chunk, frames, is_sparse, &shared.limits, counters, shared.now);
+        let (frames, counters, is_small_receive) =
+            (&mut shared.frames, &mut shared.counters, bytes.len() <= SMALL_RECEIVE_BYTES_MAX);
+        let (count, outcome) =
+            self.channel.receive(decode_chunk, frames, is_small_receive, &shared.limits, counters, shared.now);
 
-        if self.wire.inbound.poll_placeable() {
+        if self.channel.inbound.poll_large_frame() {
             self.is_offering = true;
             shared.large.push_back(self.id);
         }
-        if count > 0 || !self.wire.inbound.is_in_body() {
-            shared.budget.release_overdraft(self.id);
+        if count > 0 || !self.channel.inbound.is_in_body() {
+            shared.budget.release_overcommit(self.id);
         }
 
         self.dispatch_requests(shared);
-        shared.counters.kept_bytes += self.wire.detach_queued(count) as u64;
+        // `kept_bytes` counts the bytes that are copied out of the receive buffer.
+        shared.counters.kept_bytes += self.channel.detach_queued(count) as u64;
         self.account(shared);
         outcome
     }
@@ -179,24 +182,30 @@ impl Stream {
         }
 
         let conn = self.id;
-        while let Some((seq, complete)) = self.wire.next_frame(&shared.limits) {
+        while let Some((seq, complete)) = self.channel.next_frame(&shared.limits) {
             marks::reached!("quic: a request came");
             shared.budget.on_dispatched();
             shared.events.push_back(match complete {
                 ReceivedFrame::Frame(frame) => Event::Frame { conn, seq, frame },
+                // A zero-copy receive: `rest` is the caller's buffer.
                 ReceivedFrame::Placed { head, rest } => {
                     marks::reached!("quic: a large batch was received in place");
-                    shared.placed -= 1;
+                    shared.zero_copy_count -= 1;
                     Event::Placed { conn, seq, head, rest }
                 }
             });
         }
     }
 
-    /// Completes request `seq`. Returns a reason if the wire must close after it.
-    pub(crate) fn answer(&mut self, seq: u64, outcome: RequestOutcome, shared: &mut Shared) -> Option<CloseReason> {
+    /// Completes request `seq`. Returns a reason if the channel must close after it.
+    pub(crate) fn complete_request(
+        &mut self,
+        seq: u64,
+        outcome: RequestOutcome,
+        shared: &mut Shared,
+    ) -> Option<CloseReason> {
         shared.counters.answers += u64::from(matches!(outcome, RequestOutcome::Send(_)));
-        let close = self.wire.answer(seq, outcome);
+        let close = self.channel.complete_request(seq, outcome);
         shared.budget.on_completed(1);
         self.account(shared);
         close.map(CloseReason::Requested)
@@ -206,7 +215,7 @@ impl Stream {
     pub(crate) fn write(&mut self, quic: &mut Connection, pins: &Pins, shared: &mut Shared) -> Result<(), CloseReason> {
         loop {
             if self.pieces.is_empty() {
-                let parts = self.wire.next_send(PIECES_MAX, SEND_BYTES_SOFT);
+                let parts = self.channel.next_send(PIECES_MAX, SEND_BYTES_SOFT);
                 if parts.is_empty() {
                     break;
                 }
@@ -216,7 +225,7 @@ impl Stream {
             match quic.send_stream(self.stream_id).write_chunks(&mut self.pieces) {
                 Ok(written) => {
                     self.pieces.drain(..written.chunks);
-                    self.wire.sent(written.bytes);
+                    self.channel.sent(written.bytes);
                     self.last_active_at = shared.now;
                     shared.counters.sent_bytes += written.bytes as u64;
                 }
@@ -232,16 +241,16 @@ impl Stream {
 
     /// Updates its charge to the budget.
     pub(crate) fn account(&mut self, shared: &mut Shared) {
-        let now_bytes = self.wire.cost_bytes();
+        let now_bytes = self.channel.cost_bytes();
         shared.budget.account(self.cost_bytes, now_bytes);
         self.cost_bytes = now_bytes;
     }
 
     /// Releases its memory from the budget. Chunks that quinn owns stay charged to the connection.
     pub(crate) fn release(&mut self, shared: &mut Shared) {
-        shared.placed -= self.wire.placed();
+        shared.zero_copy_count -= self.channel.zero_copy_count();
         shared.budget.account(self.cost_bytes, 0);
-        shared.budget.release_overdraft(self.id);
+        shared.budget.release_overcommit(self.id);
         self.cost_bytes = 0;
     }
 
@@ -249,14 +258,14 @@ impl Stream {
     pub(crate) fn check(&self, shared: &Shared) -> Result<Option<Mono>, CloseReason> {
         let now = shared.now;
         let pace = if self.phase == Phase::Open {
-            self.wire.check_frame_timeout(self.unread == Unread::Nothing, now)?
+            self.channel.check_frame_timeout(self.unread == Unread::Nothing, now)?
         } else {
             None
         };
 
         let idle = shared.limits.idle_ms.map(|ms| {
             // A peer that is waiting for a response is not idle.
-            let waits_for_us = self.is_open() && self.wire.pending_count() > 0 && self.is_flushed();
+            let waits_for_us = self.is_open() && self.channel.pending_count() > 0 && self.is_flushed();
             (ms, if waits_for_us { now } else { self.last_active_at }.plus_millis(ms))
         });
         let half_closed_deadline = (self.phase == Phase::HalfClosed)
@@ -268,8 +277,8 @@ impl Stream {
         }
     }
 
-    /// See [`Wire::blocking_bytes`].
+    /// See [`Channel::blocking_bytes`].
     pub(crate) fn stalled_bytes(&mut self, now: Mono) -> usize {
-        self.wire.blocking_bytes(self.unread == Unread::Nothing, now)
+        self.channel.blocking_bytes(self.unread == Unread::Nothing, now)
     }
 }

@@ -2,8 +2,9 @@
 
 use crate::congestion::Congestion;
 use crate::limits::{
-    ACK_THRESHOLD, CLIENT_IDLE_TIMEOUT_MS, CLIENT_SEND_WINDOW, CLIENT_WINDOW, DATAGRAM_BYTES, IDLE_TIMEOUT_MS,
-    KEEP_ALIVE_MS, LINK_INITIAL_RTT_MS, REORDERING_PACKETS, SEND_WINDOW_MIN, WINDOW_MIN, WIRE_WINDOW, WIRES_MAX,
+    ACK_THRESHOLD, CHANNEL_WINDOW, CHANNELS_MAX, CLIENT_IDLE_TIMEOUT_MS, CLIENT_SEND_WINDOW, CLIENT_WINDOW,
+    DATAGRAM_BYTES, IDLE_TIMEOUT_MS, KEEP_ALIVE_MS, LINK_INITIAL_RTT_MS, REORDERING_PACKETS, SEND_WINDOW_MIN,
+    WINDOW_MIN,
 };
 use crate::mtu;
 use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig, VarInt};
@@ -44,7 +45,7 @@ pub(crate) fn server(peer: IpAddr, congestion: Congestion) -> TransportConfig {
     let mut config = common(congestion);
     config
         .mtu_discovery_config(Some(mtu::discovery(peer)))
-        .max_concurrent_bidi_streams(VarInt::from_u32(WIRES_MAX as u32))
+        .max_concurrent_bidi_streams(VarInt::from_u32(CHANNELS_MAX as u32))
         .max_idle_timeout(Some(VarInt::from_u32(IDLE_TIMEOUT_MS).into()))
         .receive_window(VarInt::from_u32(WINDOW_MIN as u32))
         .send_window(SEND_WINDOW_MIN);
@@ -59,7 +60,7 @@ fn common(congestion: Congestion) -> TransportConfig {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .stream_receive_window(VarInt::from_u32(WIRE_WINDOW))
+        .stream_receive_window(VarInt::from_u32(CHANNEL_WINDOW))
         .datagram_receive_buffer_size(None)
         .mtu_discovery_config(Some(search))
         .packet_threshold(REORDERING_PACKETS)

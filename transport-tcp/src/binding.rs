@@ -32,7 +32,7 @@ impl Binding for TcpBinding {
     fn listen(&mut self, context: &ListenContext, transports: &mut TransportSet) -> io::Result<()> {
         // A shard may have the transport already, to adopt connections from shards that listen sooner.
         if transports.find::<TcpTransport>().is_none() {
-            transports.insert(TcpTransport::new(context.limits.clone(), Arc::clone(&context.admission)));
+            transports.add(TcpTransport::new(context.limits.clone(), Arc::clone(&context.admission)));
         }
         let Some(tcp) = transports.find::<TcpTransport>() else { unreachable!("it was just inserted") };
 

@@ -1,9 +1,11 @@
 //! The paths and methods of earlier releases that were renamed, or moved to the `transport` crate.
 //! The binary uses none of them.
 
+#![expect(deprecated, reason = "it refers to the released `Transport` trait")]
+
 use crate::TcpTransport;
 use std::ops::{Deref, DerefMut};
-use transport::Transport;
+use transport::{Migration, MigrationState, Transport};
 
 pub(crate) mod in_root {
     pub use transport::{Migration as Leaving, MigrationState as Moving, TransportCounters as Tally};
@@ -32,6 +34,30 @@ impl DerefMut for TcpTransport {
 }
 
 impl TcpTransport {
+    #[doc(hidden)]
+    #[deprecated(note = "use `used_bytes`")]
+    pub fn spent_bytes(&self) -> usize {
+        self.used_bytes()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `enable_migration`")]
+    pub fn share(&mut self, me: usize) {
+        self.enable_migration(me);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `poll_migration`")]
+    pub fn poll_leaving(&mut self) -> Option<Migration> {
+        self.poll_migration()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `abort_migration`")]
+    pub fn lose(&mut self, moving: &MigrationState) {
+        self.abort_migration(moving);
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `timer_count`")]
     pub fn time_count(&self) -> usize {

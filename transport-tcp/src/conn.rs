@@ -1,4 +1,4 @@
-//! The state of one connection: its requests and responses (a [`Wire`]), and the ops in flight on its socket.
+//! The state of one connection: its requests and responses (a [`Channel`]), and the ops in flight on its socket.
 
 use crate::moving::Detached;
 use engine::io::ConnId as Socket;
@@ -6,7 +6,7 @@ use engine::time::Mono;
 use security::tls::session::ServerSession;
 use std::net::SocketAddr;
 use transport::ConnId;
-use transport::wire::Wire;
+use transport::channel::Channel;
 
 /// A connection's lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) struct Conn {
     pub(crate) peer: SocketAddr,
     pub(crate) local: SocketAddr,
     pub(crate) phase: Phase,
-    pub(crate) wire: Wire,
+    pub(crate) channel: Channel,
     pub(crate) tls: Option<Box<Tls>>,
     /// The alert that [`Phase::Alert`] has yet to send.
     pub(crate) alert: Vec<u8>,
@@ -78,7 +78,7 @@ impl Conn {
             peer,
             local,
             phase: Phase::Open,
-            wire: Wire::new(inbound, pace),
+            channel: Channel::new(inbound, pace),
             tls,
             alert: Vec::new(),
             sending_bytes: 0,
@@ -103,7 +103,7 @@ impl Conn {
 
     /// Whether all responses that are ready have been sent.
     pub(crate) fn is_flushed(&self) -> bool {
-        self.wire.is_flushed() && !self.send_pending
+        self.channel.is_flushed() && !self.send_pending
     }
 
     /// Whether no op is pending on its socket.
@@ -113,6 +113,6 @@ impl Conn {
 
     /// Whether it has no pending request and no unsent response.
     pub(crate) fn is_drained(&self) -> bool {
-        self.wire.is_answered() && self.is_flushed()
+        self.channel.all_completed() && self.is_flushed()
     }
 }

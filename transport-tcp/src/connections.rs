@@ -21,12 +21,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
+use transport::channel::Channel;
 use transport::inbound::ReceivedFrame;
-use transport::limits::PLACED_MAX;
+use transport::limits::ZERO_COPY_FRAMES_MAX;
 use transport::replies::RequestOutcome;
-use transport::wire::Wire;
+use transport::server::ServerTransport;
 use transport::{
-    Admission, Budget, CloseReason, ConnId, Control, Event, Limits, Migration, MigrationState, Namespace, Transport,
+    Admission, Budget, CloseReason, ConnId, Control, Event, Limits, Migration, MigrationState, Namespace,
     TransportCounters,
 };
 
@@ -66,7 +67,7 @@ struct Listener {
     retry_at: Option<Mono>,
 }
 
-/// The connections of one shard. [`Transport`] has the calling order.
+/// The connections of one shard. [`ServerTransport`] has the calling order.
 #[derive(Debug, Default)]
 pub struct TcpTransport {
     limits: Limits,
@@ -81,7 +82,7 @@ pub struct TcpTransport {
     budget: Budget,
     /// A graceful shutdown has started.
     is_stopping: bool,
-    /// Slots that [`Transport::poll_op`] has to advance.
+    /// Slots that [`ServerTransport::poll_op`] has to advance.
     dirty: Vec<usize>,
     /// Slots that wait for the budget.
     paused: VecDeque<usize>,
@@ -95,10 +96,10 @@ pub struct TcpTransport {
     ops: VecDeque<(Token, Op)>,
     /// Scratch space for decoding.
     frames: Vec<ReceivedFrame>,
-    /// Connections with a large frame to offer for placement in this turn.
+    /// Connections with a large frame to offer for a zero-copy receive in this turn.
     large_frames: VecDeque<ConnId>,
-    /// The number of placed frames that are not dispatched yet.
-    placed_count: usize,
+    /// The number of zero-copy frames that are not dispatched yet.
+    zero_copy_count: usize,
     /// The number of pending receives for the head of a large frame.
     head_receives: usize,
     counters: TransportCounters,
@@ -138,12 +139,12 @@ impl TcpTransport {
     }
 
     /// The memory of all connections, in bytes: pending requests and unsent responses.
-    pub fn spent_bytes(&self) -> usize {
-        self.budget.spent_bytes()
+    pub fn used_bytes(&self) -> usize {
+        self.budget.used_bytes()
     }
 }
 
-impl Transport for TcpTransport {
+impl ServerTransport for TcpTransport {
     fn namespace(&self) -> Namespace {
         NAMESPACE
     }
@@ -216,58 +217,59 @@ impl Transport for TcpTransport {
         !batch.is_empty()
     }
 
-    fn answer(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
-        self.complete(id, 1, |wire, counters| {
+    fn complete_request(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
+        self.complete(id, 1, |channel, counters| {
             counters.answers += u64::from(matches!(outcome, RequestOutcome::Send(_)));
-            wire.answer(seq, outcome)
+            channel.complete_request(seq, outcome)
         });
     }
 
     fn reply_copied(&mut self, id: ConnId, seqs: Range<u64>, frames: &[u8]) {
         let count = seqs.end - seqs.start;
-        self.complete(id, count as usize, |wire, counters| {
+        self.complete(id, count as usize, |channel, counters| {
             counters.answers += count;
-            wire.reply_copied(seqs, frames)
+            channel.reply_copied(seqs, frames)
         });
     }
 
     fn control(&mut self, id: ConnId, control: Control) {
         let Some(slot) = self.slot_of(id) else { return };
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
-        match conn.wire.control(control, &self.limits) {
+        match conn.channel.control(control, &self.limits) {
             Ok(()) => self.dispatch_requests(slot),
             Err(reason) => self.report_closed(slot, reason, Phase::Flushing),
         }
         self.mark_dirty(slot);
     }
 
-    fn poll_large(&mut self) -> Option<ConnId> {
+    fn poll_large_frame(&mut self) -> Option<ConnId> {
         self.large_frames.pop_front()
     }
 
-    fn large_front(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
-        let slot = self.slot_of(conn).filter(|_| self.placed_count < PLACED_MAX)?;
+    fn peek_large_frame(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
+        let slot = self.slot_of(conn).filter(|_| self.zero_copy_count < ZERO_COPY_FRAMES_MAX)?;
         let conn = self.conn(slot);
-        let (front, len) = conn.wire.inbound.front().filter(|_| conn.phase == Phase::Open && !conn.recv_pending)?;
+        let (front, len) =
+            conn.channel.inbound.peek_large_frame().filter(|_| conn.phase == Phase::Open && !conn.recv_pending)?;
         self.budget.has_room(len).then_some((front, len))
     }
 
-    fn place(&mut self, conn: ConnId, at: usize, buffer: Buf) {
-        assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
+    fn receive_into(&mut self, conn: ConnId, at: usize, buffer: Buf) {
+        assert!(self.peek_large_frame(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
         let Some(slot) = self.slot_of(conn) else { return };
         let Some(conn) = self.conns[slot].as_mut() else { return };
 
-        let before = conn.wire.inbound.held_bytes();
-        let moved_bytes = conn.wire.inbound.moved_bytes();
-        conn.wire.inbound.place(at, buffer);
-        self.counters.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
-        self.budget.account(before, conn.wire.inbound.held_bytes());
-        self.placed_count += 1;
+        let before = conn.channel.inbound.held_bytes();
+        let moved_bytes = conn.channel.inbound.moved_bytes();
+        conn.channel.inbound.receive_into(at, buffer);
+        self.counters.moved_bytes += conn.channel.inbound.moved_bytes() - moved_bytes;
+        self.budget.account(before, conn.channel.inbound.held_bytes());
+        self.zero_copy_count += 1;
     }
 
     fn poll_op(&mut self) -> Option<(Token, Op)> {
         if self.ops.is_empty() {
-            // The turn is over: frames that were not placed continue in their own buffers.
+            // The turn is over: frames without a zero-copy receive continue in their own buffers.
             self.large_frames.clear();
             self.resume();
             while let Some(slot) = self.dirty.pop() {
@@ -289,7 +291,7 @@ impl Transport for TcpTransport {
         self.mark_dirty(slot);
     }
 
-    fn set_wanted(&mut self, bytes: usize) {
+    fn set_memory_demand(&mut self, bytes: usize) {
         self.budget.wanted_bytes = bytes;
     }
 
@@ -312,32 +314,32 @@ impl Transport for TcpTransport {
         self.conns.len() - self.free_slots.len()
     }
 
-    fn tally(&self) -> TransportCounters {
+    fn counters(&self) -> TransportCounters {
         self.counters
     }
 
-    fn spent_bytes(&self) -> usize {
-        TcpTransport::spent_bytes(self)
+    fn used_bytes(&self) -> usize {
+        TcpTransport::used_bytes(self)
     }
 
-    fn share(&mut self, own_shard: usize) {
-        TcpTransport::share(self, own_shard);
+    fn enable_migration(&mut self, own_shard: usize) {
+        TcpTransport::enable_migration(self, own_shard);
     }
 
     fn move_to(&mut self, conn: ConnId, to: usize) {
         TcpTransport::move_to(self, conn, to);
     }
 
-    fn poll_leaving(&mut self) -> Option<Migration> {
-        TcpTransport::poll_leaving(self)
+    fn poll_migration(&mut self) -> Option<Migration> {
+        TcpTransport::poll_migration(self)
     }
 
     fn adopt(&mut self, socket: Socket, moving: MigrationState, now: Mono) -> Option<ConnId> {
         TcpTransport::adopt(self, socket, moving, now)
     }
 
-    fn lose(&mut self, moving: &MigrationState) {
-        TcpTransport::lose(self, moving);
+    fn abort_migration(&mut self, moving: &MigrationState) {
+        TcpTransport::abort_migration(self, moving);
     }
 }
 
@@ -348,15 +350,15 @@ impl TcpTransport {
         &mut self,
         id: ConnId,
         count: usize,
-        respond: impl FnOnce(&mut Wire, &mut TransportCounters) -> Option<String>,
+        respond: impl FnOnce(&mut Channel, &mut TransportCounters) -> Option<String>,
     ) {
         let Some(slot) = self.slot_of(id) else { return };
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
 
-        let before = conn.wire.cost_bytes();
-        let close = respond(&mut conn.wire, &mut self.counters);
+        let before = conn.channel.cost_bytes();
+        let close = respond(&mut conn.channel, &mut self.counters);
         self.budget.on_completed(count);
-        self.budget.account(before, conn.wire.cost_bytes());
+        self.budget.account(before, conn.channel.cost_bytes());
 
         if let Some(reason) = close {
             self.report_closed(slot, CloseReason::Requested(reason), Phase::Flushing);
@@ -443,8 +445,8 @@ impl TcpTransport {
         self.opened_count += 1;
 
         let mut conn = Conn::new(id, socket, detached);
-        self.budget.account(0, conn.wire.cost_bytes());
-        let due = conn.handshake_deadline().or(conn.wire.pace.begun_at().map(|_| conn.wire.pace.deadline()));
+        self.budget.account(0, conn.channel.cost_bytes());
+        let due = conn.handshake_deadline().or(conn.channel.pace.begun_at().map(|_| conn.channel.pace.deadline()));
         conn.has_frame_timer = due.is_some();
         self.frame_timers.extend(due.map(|at| Reverse((at, id))));
         self.conns[slot] = Some(conn);
@@ -469,7 +471,7 @@ impl TcpTransport {
 
         let bytes = std::mem::take(&mut conn.sending_bytes);
         if matches!(conn.phase, Phase::Open | Phase::Flushing) {
-            conn.wire.sent(bytes);
+            conn.channel.sent(bytes);
             conn.last_active_at = now;
             self.budget.account(bytes, 0);
         }
@@ -496,7 +498,7 @@ impl TcpTransport {
                     }
                 }
                 Phase::Open | Phase::Flushing => {
-                    let bufs = conn.wire.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
+                    let bufs = conn.channel.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
                     conn.sending_bytes = bufs.iter().map(|part| part.len()).sum();
                     bufs
                 }

@@ -11,9 +11,9 @@ use crate::limits::HANDSHAKE_MS;
 use engine::time::Mono;
 use security::tls::config::Acceptor;
 use std::net::SocketAddr;
+use transport::channel::Channel;
 use transport::inbound::Inbound;
 use transport::pace::FrameTimeout;
-use transport::wire::Wire;
 use transport::{Limits, MigrationState, Parcel};
 
 /// A connection without its socket, and without requests in flight.
@@ -61,7 +61,7 @@ impl Detached {
     /// The state of a connection that has no pending request and no unsent response.
     pub(crate) fn of(conn: Conn) -> Detached {
         debug_assert!(conn.is_drained(), "only a drained connection migrates");
-        let Conn { peer, local, wire: Wire { inbound, pace, .. }, tls, last_active_at, .. } = conn;
+        let Conn { peer, local, channel: Channel { inbound, pace, .. }, tls, last_active_at, .. } = conn;
         Detached { peer, local, inbound, pace, tls, last_active_at }
     }
 }

@@ -1,4 +1,4 @@
-//! The memory budget that all wires of a shard share, and the backpressure that enforces it.
+//! The memory budget that all channels of a shard share, and the backpressure that enforces it.
 
 use crate::event::ConnId;
 use crate::inbound::Inbound;
@@ -6,10 +6,10 @@ use crate::limits::{Limits, STALLED_CHECK_MS};
 use engine::time::Mono;
 use std::collections::BinaryHeap;
 
-/// Accounts for the memory of a shard's wires: partial frames, pending requests and unsent responses.
+/// Accounts for the memory of a shard's channels: partial frames, pending requests and unsent responses.
 ///
 /// New frames are read only while the budget lasts. Once it is exhausted, partial frames fill the buffers that they
-/// have, and only one wire may grow its buffer.
+/// have, and only one channel may grow its buffer.
 #[derive(Debug)]
 pub struct Budget {
     /// Backpressure from outside the transport: no new frame is read.
@@ -19,12 +19,12 @@ pub struct Budget {
     /// When to check for stalled peers. Set only under memory pressure.
     pub stalled_check_at: Option<Mono>,
     max_bytes: usize,
-    spent_bytes: usize,
+    used_bytes: usize,
     /// Dispatched requests without a response. Each will release memory eventually.
     dispatched_count: usize,
-    /// The one wire that may grow its frame beyond the budget. Without it, partial frames could exhaust the budget and
-    /// deadlock.
-    overdraft_holder: Option<ConnId>,
+    /// The one channel that may grow its frame beyond the budget. Without it, partial frames could exhaust the budget
+    /// and deadlock.
+    overcommit_holder: Option<ConnId>,
 }
 
 impl Default for Budget {
@@ -41,21 +41,21 @@ impl Budget {
             wanted_bytes: 0,
             stalled_check_at: None,
             max_bytes,
-            spent_bytes: 0,
+            used_bytes: 0,
             dispatched_count: 0,
-            overdraft_holder: None,
+            overcommit_holder: None,
         }
     }
 
-    /// Bytes that all wires hold.
-    pub fn spent_bytes(&self) -> usize {
-        self.spent_bytes
+    /// Bytes that all channels hold.
+    pub fn used_bytes(&self) -> usize {
+        self.used_bytes
     }
 
-    /// Records that a wire's memory changed from `before_bytes` to `now_bytes`.
+    /// Records that a channel's memory changed from `before_bytes` to `now_bytes`.
     pub fn account(&mut self, before_bytes: usize, now_bytes: usize) {
-        debug_assert!(before_bytes <= self.spent_bytes, "a wire releases only what it was charged");
-        self.spent_bytes = self.spent_bytes - before_bytes + now_bytes;
+        debug_assert!(before_bytes <= self.used_bytes, "a channel releases only what it was charged");
+        self.used_bytes = self.used_bytes - before_bytes + now_bytes;
     }
 
     /// Records that a request was dispatched.
@@ -70,19 +70,19 @@ impl Budget {
 
     /// Whether new frames must wait for memory.
     pub fn is_exhausted(&self) -> bool {
-        self.is_pressed || self.spent_bytes >= self.max_bytes
+        self.is_pressed || self.used_bytes >= self.max_bytes
     }
 
     /// Whether `bytes` more fit within the budget.
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.spent_bytes + bytes <= self.max_bytes
+        self.used_bytes + bytes <= self.max_bytes
     }
 
-    /// Whether `wire` may start another receive.
+    /// Whether `channel` may start another receive.
     ///
-    /// A partial frame grows only within the budget. One wire may overdraw it if no response is pending, or if the
+    /// A partial frame grows only within the budget. One channel may overcommit it if no response is pending, or if the
     /// budget is not exhausted yet: with long polls, a response can be pending forever.
-    pub fn may_receive(&mut self, wire: ConnId, inbound: &Inbound) -> bool {
+    pub fn may_receive(&mut self, channel: ConnId, inbound: &Inbound) -> bool {
         if !inbound.is_in_body() {
             return !self.is_exhausted();
         }
@@ -92,34 +92,36 @@ impl Budget {
             return true;
         }
 
-        if self.overdraft_holder.is_none() && self.can_resume() {
-            self.overdraft_holder = Some(wire);
+        if self.overcommit_holder.is_none() && self.can_resume() {
+            self.overcommit_holder = Some(channel);
         }
-        self.overdraft_holder == Some(wire)
+        self.overcommit_holder == Some(channel)
     }
 
-    /// Whether a wire may exceed the budget, by at most half, because its unread bytes block another wire's frame (QUIC
-    /// streams share a flow-control window).
-    pub fn may_overdraw(&self, inbound: &Inbound) -> bool {
+    /// Whether a channel may exceed the budget, by at most half, because its unread bytes block another channel's frame
+    /// (QUIC streams share a flow-control window).
+    pub fn may_overcommit(&self, inbound: &Inbound) -> bool {
         !self.is_pressed
-            && self.spent_bytes + inbound.growth_bytes(true) < self.max_bytes.saturating_add(self.max_bytes / 2)
+            && self.used_bytes + inbound.growth_bytes(true) < self.max_bytes.saturating_add(self.max_bytes / 2)
     }
 
-    /// Releases the overdraft if `wire` holds it. Call it when the wire's frame is complete or abandoned.
-    pub fn release_overdraft(&mut self, wire: ConnId) {
-        self.overdraft_holder = self.overdraft_holder.filter(|overdraft_holder| *overdraft_holder != wire);
+    /// Releases the right to overcommit if `channel` holds it. Call it when the channel's frame is complete or
+    /// abandoned.
+    pub fn release_overcommit(&mut self, channel: ConnId) {
+        self.overcommit_holder = self.overcommit_holder.filter(|overcommit_holder| *overcommit_holder != channel);
     }
 
-    /// Whether paused wires may be able to read again.
+    /// Whether paused channels may be able to read again.
     pub fn can_resume(&self) -> bool {
-        self.spent_bytes < self.max_bytes || self.dispatched_count == 0
+        self.used_bytes < self.max_bytes || self.dispatched_count == 0
     }
 
-    /// The bytes that must be released before all wires can read again.
+    /// The bytes that must be released before all channels can read again.
     pub fn excess_bytes(&self) -> usize {
-        // While the overdraft is taken, other frames wait for room even though the budget may be just short of spent.
-        let headroom_bytes = if self.overdraft_holder.is_some() { self.max_bytes / 32 } else { 0 };
-        (self.spent_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.wanted_bytes)
+        // While a channel overcommits, other frames wait for room even though the budget may be just short of
+        // exhausted.
+        let headroom_bytes = if self.overcommit_holder.is_some() { self.max_bytes / 32 } else { 0 };
+        (self.used_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.wanted_bytes)
     }
 
     /// Schedules a check for stalled peers if memory is short. Call it last in every turn: responses may spend the
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn one_partial_frame_may_overdraw_an_exhausted_budget() {
+    fn one_partial_frame_may_overcommit_an_exhausted_budget() {
         let (partials, [one, other]) = ([partial_frame(), partial_frame()], [ConnId(1), ConnId(2)]);
         let mut budget = Budget::new(2 * HELD);
         assert!(budget.may_receive(one, &Inbound::new(100)), "a frame may start");
@@ -187,9 +189,9 @@ mod tests {
         budget.on_completed(1);
         assert!(budget.can_resume());
         assert_eq!([budget.may_receive(one, &partials[0]), budget.may_receive(other, &partials[1])], [true, false]);
-        budget.release_overdraft(other);
+        budget.release_overcommit(other);
         assert!(!budget.may_receive(other, &partials[1]));
-        budget.release_overdraft(one);
+        budget.release_overcommit(one);
         assert!(budget.may_receive(other, &partials[1]));
         budget.account(1, 0);
         assert_eq!(budget.excess_bytes(), 2 * HELD / 32, "stalled peers are evicted while frames wait");
@@ -201,7 +203,7 @@ mod tests {
         budget.account(0, 99);
         assert_eq!((budget.excess_bytes(), budget.is_exhausted()), (0, false));
         budget.account(9, 20);
-        assert_eq!((budget.excess_bytes(), budget.is_exhausted(), budget.spent_bytes()), (11, true, 110));
+        assert_eq!((budget.excess_bytes(), budget.is_exhausted(), budget.used_bytes()), (11, true, 110));
         budget.wanted_bytes = 50;
         assert_eq!(budget.excess_bytes(), 50);
     }

@@ -17,7 +17,7 @@ pub struct TransportCounters {
     pub moved_away: u64,
     /// Responses queued for sending.
     pub answers: u64,
-    /// Sends. Each batches the responses that are ready on its wire.
+    /// Sends. Each batches the responses that are ready on its channel.
     pub sends: u64,
     /// Bytes sent.
     pub sent_bytes: u64,

@@ -1,4 +1,4 @@
-//! The dialing side of a transport: links, which are wires to other nodes. Request timeouts and reconnects are the
+//! The dialing side of a transport: links, which are channels to other nodes. Request timeouts and reconnects are the
 //! broker's.
 
 use crate::resolver::Resolver;

@@ -5,16 +5,16 @@ use engine::mem::{Buf, Slice};
 use std::io;
 use std::net::SocketAddr;
 
-/// Identifies a wire: a TCP connection or a QUIC stream. Never reused within a process.
+/// Identifies a channel: a TCP connection or a QUIC stream. Never reused within a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConnId(pub u64);
 
-/// An event on a listener or a wire.
+/// An event on a listener or a channel.
 #[derive(Debug)]
 pub enum Event {
     /// A connection was accepted and has completed its handshake.
     Opened {
-        /// The new wire.
+        /// The new channel.
         conn: ConnId,
         /// The remote address.
         peer: SocketAddr,
@@ -25,18 +25,19 @@ pub enum Event {
     },
     /// A complete request frame. It needs exactly one call of `reply`, `no_reply` or `close`.
     Frame {
-        /// The wire that it arrived on.
+        /// The channel that it arrived on.
         conn: ConnId,
-        /// Its sequence number on the wire: from 0, without gaps.
+        /// Its sequence number on the channel: from 0, without gaps.
         seq: u64,
         /// Its bytes, without the length prefix.
         frame: Slice,
     },
-    /// As `Frame`, for a frame that was received in place: see [`Transport::place`](crate::Transport::place).
+    /// As `Frame`, for a zero-copy receive, which placed the frame directly in the caller's buffer: see
+    /// [`ServerTransport::receive_into`](crate::server::ServerTransport::receive_into).
     Placed {
-        /// The wire that it arrived on.
+        /// The channel that it arrived on.
         conn: ConnId,
-        /// Its sequence number on the wire: from 0, without gaps.
+        /// Its sequence number on the channel: from 0, without gaps.
         seq: u64,
         /// The start of the frame, without the length prefix.
         head: Slice,
@@ -45,7 +46,7 @@ pub enum Event {
     },
     /// A connection has closed. Further responses to it are dropped.
     Closed {
-        /// The closed wire.
+        /// The closed channel.
         conn: ConnId,
         /// The remote address.
         peer: SocketAddr,

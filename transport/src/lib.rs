@@ -1,16 +1,17 @@
 //! The interface that transports implement, and the parts that they share. Sockets are in the `transport-*` crates;
 //! `README.md` explains how to write one.
 //!
-//! A **wire** is an ordered sequence of Kafka's length-prefixed frames in each direction: a TCP connection, or a QUIC
-//! stream.
+//! A **channel** is an ordered sequence of Kafka's length-prefixed frames in each direction: a TCP connection, or a
+//! QUIC stream. It corresponds to a `KafkaChannel`.
 //!
-//! The interface: a [`Plugin`] binds sockets, and gives each shard a [`Binding`]. That opens a [`Transport`], which
-//! serves accepted wires, and a [`Dialer`], which opens wires to other nodes.
+//! The interface: a [`Plugin`] binds sockets, and gives each shard a [`Binding`]. That opens a
+//! [`server::ServerTransport`], which serves accepted channels, and a [`Dialer`], which opens channels to other nodes.
 //!
 //! The shared parts: [`limits`] holds the bounds, [`inbound`] decodes frames, [`pace`] times out slow frames, and
-//! [`replies`] keeps responses in request order. [`wire`] combines them, and [`Budget`] bounds the memory of all wires
-//! of a shard.
+//! [`replies`] keeps responses in request order. [`channel`] combines them, and [`Budget`] bounds the memory of all
+//! channels of a shard.
 
+pub mod channel;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 pub mod inbound;
@@ -18,7 +19,7 @@ pub mod limits;
 pub mod pace;
 pub mod replies;
 pub mod resolver;
-pub mod wire;
+pub mod server;
 
 mod admission;
 mod budget;
@@ -31,7 +32,6 @@ mod namespace;
 mod plugin;
 mod set;
 mod sniff;
-mod transport;
 
 pub use admission::{Admission, ListenerLimits, Reserve};
 pub use budget::Budget;
@@ -44,6 +44,6 @@ pub use handoff::{ForwardedDatagrams, Migration, MigrationState, Parcel};
 pub use limits::Limits;
 pub use namespace::Namespace;
 pub use plugin::{Binding, ListenContext, Listener, Plugin, Role};
+pub use server::Control;
 pub use set::TransportSet;
 pub use sniff::Sniffed;
-pub use transport::{Control, Transport};

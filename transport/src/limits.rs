@@ -17,7 +17,7 @@ pub const LARGE_FRAME_BYTES_MIN: usize = 32 << 10;
 /// is copied. Beyond that, the capacity doubles.
 pub const LARGE_BUFFER_BYTES: usize = 2 << 20;
 
-/// The longest head that is received first, to identify a large frame before its remainder is placed, in bytes. Request
+/// The longest head that is received first, to identify a large frame for a zero-copy receive, in bytes. Request
 /// headers are shorter unless names are very long.
 pub const HEAD_MAX: usize = 512;
 
@@ -27,10 +27,10 @@ pub const FILL_MAX: usize = 4 << 20;
 
 /// If a receive brings at most this many bytes, long-lived frames are copied out. Otherwise they would pin a much
 /// larger buffer.
-pub const SPARSE_MAX: usize = 4 << 10;
+pub const SMALL_RECEIVE_BYTES_MAX: usize = 4 << 10;
 
-/// The most frames that a shard receives in place at a time. They pin memory that the budget cannot count.
-pub const PLACED_MAX: usize = 16;
+/// The most zero-copy receives of a shard at a time. They pin memory that the budget cannot count.
+pub const ZERO_COPY_FRAMES_MAX: usize = 16;
 
 /// Small responses are coalesced into pieces of up to this many bytes, so that a slow peer's backlog is not one huge
 /// send.
@@ -73,20 +73,20 @@ const _: () = assert!(
 pub struct Limits {
     /// Largest request frame in bytes (`socket.request.max.bytes`).
     pub frame_bytes_max: usize,
-    /// The most requests in flight per wire. Reading pauses at the limit.
+    /// The most requests in flight per channel. Reading pauses at the limit.
     pub requests_in_flight_max: usize,
-    /// The most bytes of pending requests per wire. Reading pauses at the limit.
+    /// The most bytes of pending requests per channel. Reading pauses at the limit.
     pub unanswered_bytes_max: usize,
-    /// The most bytes of unsent responses per wire. Reading pauses at the limit.
+    /// The most bytes of unsent responses per channel. Reading pauses at the limit.
     pub unsent_bytes_max: usize,
-    /// The memory budget of all wires of the shard, for requests and responses, in bytes.
+    /// The memory budget of all channels of the shard, for requests and responses, in bytes.
     pub budget_bytes: usize,
-    /// Whether a request may have a large response, as a Fetch does. A wire has one such request in flight: the next,
-    /// and all requests behind it, wait until the socket has accepted the response. Kafka does that for every request.
-    /// Such a request must get a response, or its wire must be closed.
+    /// Whether a request may have a large response, as a Fetch does. A channel has one such request in flight: the
+    /// next, and all requests behind it, wait until the socket has accepted the response. Kafka does that for every
+    /// request. Such a request must get a response, or its channel must be closed.
     pub is_large_ask: fn(&[u8]) -> bool,
-    /// Whether the newest request of a wire may be dispatched ahead of those that wait for a large response. Responses
-    /// stay in request order.
+    /// Whether the newest request of a channel may be dispatched ahead of those that wait for a large response.
+    /// Responses stay in request order.
     pub may_overtake: fn(&[u8]) -> bool,
     /// Whether a request is finished with in the turn that dispatches it, so that it can stay in the receive buffer.
     /// Other small requests are copied out.

@@ -7,7 +7,7 @@ pub use crate::compat::in_pace::*;
 use crate::limits::{FRAME_BYTES_PER_MS_MIN, FRAME_GRACE_MS, STALLED_BYTES_PER_MS, STALLED_MS};
 use engine::time::Mono;
 
-/// Tracks the progress of a wire's partial frame.
+/// Tracks the progress of a channel's partial frame.
 ///
 /// ```text
 ///  first byte     the deadline moves by 1 ms per FRAME_BYTES_PER_MS_MIN bytes received,

@@ -14,8 +14,13 @@ pub enum RequestOutcome {
     Send(Vec<Slice>),
     /// Send nothing, as for a Produce with `acks=0`.
     Silence,
-    /// Close the wire after the earlier responses, with this reason.
+    /// Close the channel after the earlier responses, with this reason.
     Close(String),
+}
+
+impl RequestOutcome {
+    /// The request is complete, and gets no response.
+    pub const NO_RESPONSE: RequestOutcome = RequestOutcome::Silence;
 }
 
 #[derive(Debug)]
@@ -26,7 +31,7 @@ enum Slot {
     Copied(Vec<u8>),
 }
 
-/// The in-flight requests of one wire, by sequence number.
+/// The in-flight requests of one channel, by sequence number.
 ///
 /// ```text
 ///  first = 7:   7 pending | 8 complete | 9 pending        the next request gets 10
@@ -53,7 +58,7 @@ impl Replies {
     }
 
     /// Completes request `seq`, and returns its size. Panics unless it is pending.
-    pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> usize {
+    pub fn complete_request(&mut self, seq: u64, outcome: RequestOutcome) -> usize {
         self.complete(seq, Slot::Complete(outcome))
     }
 
@@ -158,13 +163,13 @@ mod tests {
     fn responses_wait_for_earlier_ones() {
         let mut replies = Replies::default();
         assert_eq!([10, 20, 30, 40].map(|bytes| replies.register(bytes)), [0, 1, 2, 3]);
-        assert_eq!(replies.answer(1, send("one")), 20);
+        assert_eq!(replies.complete_request(1, send("one")), 20);
         assert_eq!(popped(&mut replies), "wait");
         assert_eq!((replies.waiting(), replies.len(), replies.waiting_bytes()), (3, 4, 80));
-        replies.answer(2, RequestOutcome::Silence);
-        replies.answer(0, send("zero"));
+        replies.complete_request(2, RequestOutcome::Silence);
+        replies.complete_request(0, send("zero"));
         assert_eq!([(); 4].map(|()| popped(&mut replies)), ["zero", "one", "silence", "wait"]);
-        replies.answer(3, RequestOutcome::Close("enough".into()));
+        replies.complete_request(3, RequestOutcome::Close("enough".into()));
         assert_eq!([(); 2].map(|()| popped(&mut replies)), ["close: enough", "wait"]);
         assert_eq!(replies.register(1), 4);
     }
@@ -174,7 +179,7 @@ mod tests {
     fn completing_a_request_twice_panics() {
         let mut replies = Replies::default();
         replies.register(1);
-        replies.answer(0, RequestOutcome::Silence);
-        replies.answer(0, RequestOutcome::Silence);
+        replies.complete_request(0, RequestOutcome::Silence);
+        replies.complete_request(0, RequestOutcome::Silence);
     }
 }

@@ -7,7 +7,8 @@ use engine::shard::Io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
-use transport::{Admission, Event, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Event, Limits};
 use transport_quic::congestion::Congestion;
 use transport_quic::{DialEvent, DialTarget, QuicDialer, QuicTransport, Server};
 
@@ -31,9 +32,9 @@ pub(super) fn serve(setup: &Setup, mut bound: SharedDatagrams, driver: &str) -> 
                 quic.reply(conn, seq, vec![response.clone()]);
             }
         }
-        while let Some(conn) = quic.poll_large() {
-            if quic.large_front(conn).is_some() {
-                quic.place(conn, 0, Buf::with_capacity(FRAME));
+        while let Some(conn) = quic.poll_large_frame() {
+            if quic.peek_large_frame(conn).is_some() {
+                quic.receive_into(conn, 0, Buf::with_capacity(FRAME));
             }
         }
         while let Some((token, op)) = quic.poll_op() {

@@ -103,7 +103,7 @@ impl Shard {
             self.unidentified.deadlines.push_back((self.io.now().plus_millis(FIRST_REQUEST_MS), conn));
         }
         self.unidentified.connections.insert(conn, (exceeded, is_new));
-        self.transports.owner(Namespace::of_wire(conn)).reserve_memory(conn, FIRST_REQUEST_BYTES);
+        self.transports.owner_mut(Namespace::of_channel(conn)).reserve_memory(conn, FIRST_REQUEST_BYTES);
     }
 
     /// Takes a connection's first `request`, and returns whether the connection stays open.
@@ -113,7 +113,7 @@ impl Shard {
         let is_broker = is_from_broker(request);
         let others = || self.broker.image().brokers().len().saturating_sub(1).max(1);
         let granted = is_broker.then(others).and_then(|others| self.unidentified.grants.grant(conn, others));
-        let transport = self.transports.owner(Namespace::of_wire(conn));
+        let transport = self.transports.owner_mut(Namespace::of_channel(conn));
         transport.reserve_memory(conn, granted.unwrap_or(0));
 
         let Some(limit) = exceeded.filter(|_| granted.is_none() && (is_new || is_broker)) else { return true };

@@ -17,9 +17,8 @@ use std::collections::HashMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use transport::{
-    Admission, Binding, ConnId, Dialer, Event, Limits, ListenContext, Namespace, Role, Transport, TransportSet,
-};
+use transport::server::ServerTransport;
+use transport::{Admission, Binding, ConnId, Dialer, Event, Limits, ListenContext, Namespace, Role, TransportSet};
 
 /// Marks the ids of the connections to the controller listener.
 const CONTROLLER_BIT: u64 = Namespace::NODE_BIT;
@@ -97,9 +96,9 @@ impl Shard {
 
     /// Passes the controller listener's requests and connection events to the broker.
     pub(super) fn poll_controller_events(&mut self, mono: Mono, now: Now) {
-        self.controller.iter_mut().for_each(|transport| transport.tick(mono));
+        self.controller.values_mut().for_each(|transport| transport.tick(mono));
         loop {
-            let Some(mut event) = self.controller.iter_mut().find_map(Transport::poll_event) else { break };
+            let Some(mut event) = self.controller.values_mut().find_map(ServerTransport::poll_event) else { break };
             if let Event::Opened { conn, .. } | Event::Frame { conn, .. } | Event::Closed { conn, .. } = &mut event {
                 conn.0 |= CONTROLLER_BIT;
             }
@@ -118,8 +117,8 @@ impl Shard {
     pub(super) fn submit_cluster_ops(&mut self) {
         self.dialer.transport.submit_ops();
         let as_node_token = |token: Token| Token::new(Owner::Node, token.payload());
-        for transport in self.controller.iter_mut() {
-            while transport.poll_large().is_some() {}
+        for transport in self.controller.values_mut() {
+            while transport.poll_large_frame().is_some() {}
             while let Some((token, op)) = transport.poll_op() {
                 self.io.submit(
                     as_node_token(token),
@@ -132,12 +131,16 @@ impl Shard {
     /// Restores the token that `submit_cluster_ops` has replaced, and passes the completion to its transport.
     pub(super) fn complete_controller_op(&mut self, done: OpCompletion, now: Mono) {
         let token = Token::new(Owner::Net, done.token.payload());
-        self.controller.owner(Namespace::of_op(token)).handle(OpCompletion { token, ..done }, now);
+        self.controller.owner_mut(Namespace::of_op(token)).handle(OpCompletion { token, ..done }, now);
     }
 
     /// The earliest deadline of the controller listener and the links.
     pub(super) fn cluster_deadline(&self) -> Option<Mono> {
-        self.controller.iter().filter_map(Transport::next_deadline).chain(self.dialer.transport.next_deadline()).min()
+        self.controller
+            .values()
+            .filter_map(ServerTransport::next_deadline)
+            .chain(self.dialer.transport.next_deadline())
+            .min()
     }
 }
 
@@ -146,8 +149,8 @@ pub(super) fn transport_of<'a>(
     clients: &'a mut TransportSet,
     controller: &'a mut TransportSet,
     conn: broker::ConnId,
-) -> (&'a mut dyn Transport, ConnId) {
+) -> (&'a mut dyn ServerTransport, ConnId) {
     let transports = if conn.0 & CONTROLLER_BIT == 0 { clients } else { controller };
     let conn = ConnId(conn.0 & !CONTROLLER_BIT);
-    (transports.owner(Namespace::of_wire(conn)), conn)
+    (transports.owner_mut(Namespace::of_channel(conn)), conn)
 }

@@ -9,7 +9,8 @@ use broker::{Broker, Client, Input, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
-use transport::{CloseReason, Event, ForwardedDatagrams, Migration, Transport};
+use transport::server::ServerTransport;
+use transport::{CloseReason, Event, ForwardedDatagrams, Migration};
 
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::shard::peers";
@@ -46,7 +47,7 @@ impl Shard {
                     broker.handle_frame(conn, seq, EngineChunk::Slice(frame), now)
                 });
             }
-            // A large Produce request, whose records were received in place, into a buffer that their log has leased.
+            // A large Produce request, whose records a zero-copy receive placed in a buffer that their log has leased.
             // The broker gets the frame and the records separately.
             Event::Placed { conn, seq, head, rest } => {
                 if seq == 0 {
@@ -89,7 +90,7 @@ impl Shard {
 
     /// Forwards the QUIC datagrams that the kernel delivered here to the shards of their connections.
     pub(super) fn forward_datagrams(&mut self) {
-        while let Some((to, datagrams)) = self.transports.iter_mut().find_map(Transport::poll_stray) {
+        while let Some((to, datagrams)) = self.transports.values_mut().find_map(ServerTransport::poll_misrouted) {
             self.mailboxes.forward_datagrams(shard_id(to), datagrams);
         }
     }
@@ -97,15 +98,15 @@ impl Shard {
     /// Takes datagrams that another shard has forwarded. Until this shard listens they are dropped, and the client
     /// retransmits them.
     pub(super) fn receive_datagrams(&mut self, datagrams: ForwardedDatagrams, now: Mono) {
-        if let Some(transport) = self.transports.get(datagrams.namespace) {
-            transport.take_stray(datagrams, now);
+        if let Some(transport) = self.transports.get_mut(datagrams.namespace) {
+            transport.receive_forwarded(datagrams, now);
         }
     }
 
     /// Sends the connections that are ready to migrate to their new shards.
     pub(super) fn send_connections(&mut self) {
         loop {
-            let leaving = self.transports.iter_mut().find_map(Transport::poll_leaving);
+            let leaving = self.transports.values_mut().find_map(ServerTransport::poll_migration);
             let Some(Migration { to, conn, socket, moving }) = leaving else { break };
             conn.into_iter().for_each(|conn| self.unidentified.forget(conn));
             let state = conn.and_then(|conn| self.broker.detach_connection(broker::ConnId(conn.0)));
@@ -126,7 +127,7 @@ impl Shard {
 
     /// Takes over a connection from another shard.
     pub(super) fn adopt_connection(&mut self, migrated: MigratedConnection, mono: Mono, now: Now) {
-        let Some(transport) = self.transports.get(migrated.moving.state.namespace) else {
+        let Some(transport) = self.transports.get_mut(migrated.moving.state.namespace) else {
             return self.pending_connections.push(migrated);
         };
 
@@ -135,7 +136,7 @@ impl Shard {
         let socket = match self.io.with_driver(|driver| driver.adopt_conn(socket)) {
             Ok(socket) => socket,
             Err(error) => {
-                transport.lose(&moving);
+                transport.abort_migration(&moving);
                 return tracing::error!(target: LOGGER, %peer, "a connection was lost between two shards: {error}");
             }
         };
@@ -145,6 +146,7 @@ impl Shard {
             self.await_identity(conn, peer, local, state.is_none());
             let conn = broker::ConnId(conn.0);
             let input = match state {
+                // The connection has migrated from another shard, with its broker state.
                 Some(state) => Input::Arrived { conn, state },
                 None => Input::Opened { conn, client: Client::new(peer, local) },
             };

@@ -83,16 +83,18 @@ impl Shard {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
                 self.respond(conn, seq, RequestOutcome::Send(parts));
             }
-            Effect::NoReply { conn, seq } => self.respond(conn, seq, RequestOutcome::Silence),
+            Effect::NoReply { conn, seq } => self.respond(conn, seq, RequestOutcome::NO_RESPONSE),
             Effect::Close { conn, seq, reason } => self.respond(conn, seq, RequestOutcome::Close(reason)),
             Effect::Control { conn, control } => self.control_connection(conn, control),
             Effect::Move { conn, to } => self.move_connection(conn, to),
             Effect::Send { to, msg } => self.mailboxes.send_bundled(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => self.queue_read(ticket, log, range, may_be_empty),
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
+            // TLS keystores and truststores, not log storage.
             Effect::TryStores { ticket, values, named } => self.validate_keystores(ticket, values, named),
             Effect::FindTime { ticket, log, timestamp } => self.look_up_timestamp(ticket, log, timestamp),
             Effect::Reconfigured => (self.to_main_thread)(MainThreadTask::Configs(Arc::clone(self.broker.image()))),
+            // A new metadata image was published.
             Effect::Published => self.apply_metadata(),
             Effect::Telemetry(pushed) => drop(self.pushes.as_ref().map(|pushes| pushes.try_send(pushed))),
             Effect::Cluster(effect) => self.apply_cluster_effect(effect),
@@ -114,7 +116,7 @@ impl Shard {
     /// Completes request `seq` of a connection, on a broker or a controller listener.
     fn respond(&mut self, conn: broker::ConnId, seq: u64, outcome: RequestOutcome) {
         let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
-        transport.answer(conn, seq, outcome);
+        transport.complete_request(conn, seq, outcome);
     }
 
     /// Mutes, limits or closes a connection, on a broker or a controller listener.

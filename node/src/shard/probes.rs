@@ -7,7 +7,7 @@ use broker::api::telemetry::Pushed;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
-use transport::Transport;
+use transport::server::ServerTransport;
 
 /// How many replicas one probe reads, which takes some tens of microseconds.
 const REPLICAS_PER_PROBE: usize = 200;
@@ -44,7 +44,7 @@ impl Shard {
     pub fn counters(&self) -> ShardCounters {
         let store = self.broker.store();
         ShardCounters {
-            net: self.transports.iter().map(Transport::tally).sum(),
+            net: self.transports.values().map(ServerTransport::counters).sum(),
             connections: self.transports.connection_count(),
             driver_bytes: self.io.with_driver(|driver| driver.copied_bytes()),
             produced_bytes: store.produced_bytes(),
@@ -88,7 +88,7 @@ impl Shard {
 
     fn reading(&self) -> ShardReading {
         let (counters, store) = (self.counters(), self.broker.store());
-        let network_bytes = self.transports.iter().map(|transport| transport.spent_bytes()).max().unwrap_or(0);
+        let network_bytes = self.transports.values().map(|transport| transport.used_bytes()).max().unwrap_or(0);
         let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID);
         ShardReading {
             image: Arc::clone(self.broker.image()),

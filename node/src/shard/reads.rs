@@ -48,7 +48,9 @@ impl Shard {
         let read_demand_bytes = self.disk_reads.borrow().waiting_bytes();
         self.lifecycle.update_read_demand(self.read_demand_bytes, read_demand_bytes);
         self.read_demand_bytes = read_demand_bytes;
-        self.transports.iter_mut().for_each(|transport| transport.set_wanted(self.lifecycle.read_demand_bytes()));
+        self.transports
+            .values_mut()
+            .for_each(|transport| transport.set_memory_demand(self.lifecycle.read_demand_bytes()));
     }
 
     /// Runs an admitted read. The log may have changed while the read waited, so it is planned only now.

@@ -7,7 +7,7 @@ use broker::Input;
 use broker::cluster::ClusterInput;
 use engine::log::{Shutdown, ShutdownError};
 use engine::time::Mono;
-use transport::Transport;
+use transport::server::ServerTransport;
 
 /// The logger name that `RUST_LOG` and `BROKER_LOGGER` settings refer to.
 const LOGGER: &str = "node::shard::stop";
@@ -117,7 +117,7 @@ impl Shard {
 
         // The broker may stop once the controller has moved its leaderships. It then completes its delayed requests.
         if matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop() {
-            self.transports.iter_mut().for_each(Transport::stop);
+            self.transports.values_mut().for_each(ServerTransport::stop);
             self.broker.handle(Input::Stopping, self.clock(now));
             self.process_effects(now);
             self.phase = Phase::Draining { until: Some(now.plus_millis(DRAIN_TIMEOUT_MS)) };
@@ -125,7 +125,7 @@ impl Shard {
 
         if let Phase::Draining { until } = &mut self.phase {
             if until.take_if(|until| *until <= now).is_some() {
-                self.transports.iter_mut().for_each(Transport::close_all);
+                self.transports.values_mut().for_each(ServerTransport::close_all);
             }
             if self.transports.connection_count() == 0 {
                 self.phase = Phase::Drained;

@@ -14,7 +14,9 @@ impl Shard {
     /// it.
     pub fn enable_connection_migration(&mut self) {
         if self.io.with_driver(|driver| driver.hands_over()) {
-            self.transports.iter_mut().for_each(|transport| transport.share(usize::from(self.mailboxes.shard_id().0)));
+            self.transports
+                .values_mut()
+                .for_each(|transport| transport.enable_migration(usize::from(self.mailboxes.shard_id().0)));
         }
     }
 

@@ -39,7 +39,7 @@ impl Shard {
         disk_reads: DiskReadQueue,
     ) -> Shard {
         let mut transports = TransportSet::default();
-        transports.insert(tcp);
+        transports.add(tcp);
         Shard::with_transports(io, transports, broker, mailboxes, lifecycle, disk_reads)
     }
 
@@ -57,7 +57,7 @@ impl Shard {
     /// Adds a QUIC transport that has all its sockets, unless the shard is shutting down.
     pub fn listen_quic(&mut self, quic: QuicTransport) {
         if self.is_serving() {
-            self.transports.insert(quic);
+            self.transports.add(quic);
         }
     }
 
@@ -66,13 +66,13 @@ impl Shard {
         let ListenContext { limits, admission, .. } = self.controller_context();
         let mut tcp = TcpTransport::new(limits.clone(), Arc::clone(&admission));
         tcp.listen_with(listener, tls);
-        self.controller.insert(tcp);
+        self.controller.add(tcp);
 
         if let Some(ControllerQuic { server, socket: (socket, address), refusals, seed }) = quic {
             let mut quic = QuicTransport::new(limits, admission, &server, 0, seed);
             quic.listen(socket, address);
             quic.watch(refusals);
-            self.controller.insert(quic);
+            self.controller.add(quic);
         }
     }
 

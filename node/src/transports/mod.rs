@@ -94,7 +94,7 @@ pub(crate) fn count(config: &Config) -> usize {
 /// connections that other shards accept sooner.
 pub(crate) fn initial(context: &ListenContext) -> TransportSet {
     let mut transports = TransportSet::default();
-    transports.insert(TcpTransport::new(context.limits.clone(), Arc::clone(&context.admission)));
+    transports.add(TcpTransport::new(context.limits.clone(), Arc::clone(&context.admission)));
     transports
 }
 

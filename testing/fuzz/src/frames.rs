@@ -6,7 +6,8 @@ use engine::time::Mono;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use transport::inbound::{Inbound, ReceivedFrame};
-use transport::{Admission, CloseReason, Event, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, CloseReason, Event, Limits};
 use transport_tcp::TcpTransport;
 
 /// Largest frame that is allowed here.

@@ -6,7 +6,7 @@ use crate::link::{Link, Shape, Tally};
 use crate::server::Server;
 use engine::time::Mono;
 use std::time::{Duration, Instant};
-use transport::Transport;
+use transport::server::ServerTransport;
 use transport_quic::congestion::Congestion;
 use transport_quic::tls::Identity;
 
@@ -100,7 +100,7 @@ impl Net {
     }
 
     fn read_bytes(&self) -> impl Iterator<Item = u64> {
-        self.flows.iter().map(|(client, server)| client.read_bytes + server.transport.tally().received_bytes)
+        self.flows.iter().map(|(client, server)| client.read_bytes + server.transport.counters().received_bytes)
     }
 
     fn instant(&self) -> Instant {

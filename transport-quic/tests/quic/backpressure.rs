@@ -8,7 +8,8 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use transport::limits::STALLED_MS;
-use transport::{Admission, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Limits};
 
 #[test]
 fn a_client_that_does_not_read_holds_bounded_memory() {
@@ -108,7 +109,7 @@ fn large_frames_are_received_in_place() {
     assert_eq!((&**head, rest.as_slice(), *seq), (&body[..100], &body[100..], 0));
     let conn = *conn;
     world.shards[0].transport.no_reply(conn, 0);
-    assert_eq!(world.shards[0].transport.spent_bytes(), 0);
+    assert_eq!(world.shards[0].transport.used_bytes(), 0);
 }
 
 /// Datagrams and bytes to each address that the server sends to.

@@ -5,7 +5,8 @@ use crate::world::client::{self, StreamState};
 use crate::world::{World, framed};
 use quinn_proto::{StreamId, VarInt};
 use transport::limits::FRAME_GRACE_MS;
-use transport::{Admission, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Limits};
 use transport_quic::CloseCode;
 
 fn connected(limits: Limits) -> (World, usize, StreamId) {
@@ -101,7 +102,7 @@ fn stop_sending_closes_the_wire() {
     world.clients[client].connection.recv_stream(wire).stop(VarInt::from_u32(0)).expect("it is open");
     world.run_ms(100);
     assert_eq!(last(&world), "closed 40000: the peer closed the connection");
-    assert_eq!(world.shards[0].transport.spent_bytes(), 0);
+    assert_eq!(world.shards[0].transport.used_bytes(), 0);
 }
 
 #[test]
@@ -130,7 +131,7 @@ fn a_vanished_client_times_out() {
     assert_eq!(world.log().len(), 1);
     world.run_ms(10_000);
     assert_eq!(last(&world), "closed 40000: idle for 30000 ms");
-    assert_eq!((world.shards[0].transport.connection_count(), world.shards[0].transport.spent_bytes()), (0, 0));
+    assert_eq!((world.shards[0].transport.connection_count(), world.shards[0].transport.used_bytes()), (0, 0));
 }
 
 #[test]
@@ -201,7 +202,7 @@ fn close_all_closes_connections_at_once() {
     world.shards[0].transport.close_all();
     world.run_ms(100);
     assert!(world.clients[client].lost.as_ref().is_some_and(|why| why.contains("error_code: 5")));
-    assert_eq!((world.shards[0].transport.connection_count(), world.shards[0].transport.spent_bytes()), (0, 0));
+    assert_eq!((world.shards[0].transport.connection_count(), world.shards[0].transport.used_bytes()), (0, 0));
 }
 
 #[test]

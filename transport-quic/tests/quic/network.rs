@@ -6,7 +6,8 @@ use engine::io::sim::Rng;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use transport::{Admission, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Limits};
 
 #[test]
 fn a_client_may_migrate_in_the_middle_of_a_request() {
@@ -148,6 +149,6 @@ fn corrupt_initial_packets_leave_no_state() {
     }
     world.run_ms(60_000);
     let transport = &world.shards[0].transport;
-    assert_eq!((transport.next_deadline(), transport.connection_count(), transport.spent_bytes()), (None, 0, 0));
+    assert_eq!((transport.next_deadline(), transport.connection_count(), transport.used_bytes()), (None, 0, 0));
     assert!(world.log().is_empty(), "{:?}", world.log());
 }

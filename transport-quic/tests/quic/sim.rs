@@ -10,7 +10,8 @@ use engine::time::Mono;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use transport::{Admission, Event, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Event, Limits};
 use transport_quic::{ALPN_CLIENT, QuicTransport};
 
 fn bind(driver: &mut SimDriver, address: SocketAddr) -> (UdpId, SocketAddr) {

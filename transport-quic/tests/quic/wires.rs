@@ -32,7 +32,7 @@ fn each_wire_has_its_own_order() {
         let expected: Vec<u8> = (0..5).flat_map(|round| framed(format!("{at}/{round}").as_bytes())).collect();
         assert_eq!(world.clients[client].stream_state(*wire).bytes, expected);
     }
-    assert_eq!(world.shards[0].transport.spent_bytes(), 0, "nothing is held once the client has it all");
+    assert_eq!(world.shards[0].transport.used_bytes(), 0, "nothing is held once the client has it all");
 }
 
 #[test]

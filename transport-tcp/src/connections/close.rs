@@ -7,14 +7,15 @@ use engine::io::Op;
 use engine::time::Mono;
 use std::cmp::Reverse;
 use transport::limits::STALLED_MS;
-use transport::{CloseReason, ConnId, Event, Transport};
+use transport::server::ServerTransport;
+use transport::{CloseReason, ConnId, Event};
 
 impl TcpTransport {
     pub(super) fn check_idle(&mut self, id: ConnId, now: Mono) {
         let (Some(slot), Some(ms)) = (self.slot_of(id), self.limits.idle_ms) else { return };
         let conn = self.conn(slot);
         // A peer that is waiting for a response is not idle.
-        let active_at = if conn.phase == Phase::Open && conn.wire.pending_count() > 0 && conn.is_flushed() {
+        let active_at = if conn.phase == Phase::Open && conn.channel.pending_count() > 0 && conn.is_flushed() {
             now
         } else {
             conn.last_active_at
@@ -38,7 +39,7 @@ impl TcpTransport {
             return self.abort(slot, CloseReason::Tls(format!("its TLS handshake timed out after {HANDSHAKE_MS} ms")));
         }
 
-        match conn.wire.check_frame_timeout(conn.recv_pending, now) {
+        match conn.channel.check_frame_timeout(conn.recv_pending, now) {
             Ok(None) => conn.has_frame_timer = false,
             Ok(Some(at)) => self.frame_timers.push(Reverse((at, id))),
             Err(reason) => self.abort(slot, reason),
@@ -48,7 +49,7 @@ impl TcpTransport {
     /// Under memory pressure, closes peers that do not read their responses or finish their frames, the largest first.
     pub(super) fn evict_stalled(&mut self, now: Mono) {
         let stalled = self.conns.iter_mut().enumerate().filter_map(|(slot, conn)| {
-            conn.as_mut().map(|conn| (conn.wire.blocking_bytes(conn.recv_pending, now), slot))
+            conn.as_mut().map(|conn| (conn.channel.blocking_bytes(conn.recv_pending, now), slot))
         });
         // The buffer of a pending receive is released only when that completes, shortly after the close.
         for (bytes, slot) in self.budget.to_evict(stalled) {
@@ -76,7 +77,7 @@ impl TcpTransport {
         let Some(conn) = self.conns[slot].as_mut() else { return };
         debug_assert_eq!(conn.phase, Phase::Open, "a connection is reported as closed once");
         conn.phase = phase;
-        self.budget.on_completed(conn.wire.dispatched_count());
+        self.budget.on_completed(conn.channel.dispatched_count());
         self.events.push_back(match conn.handshake_deadline() {
             Some(_) => Event::Refused { peer: conn.peer, reason },
             None => Event::Closed { conn: conn.id, peer: conn.peer, reason },
@@ -87,16 +88,16 @@ impl TcpTransport {
     pub(super) fn shut_down(&mut self, slot: usize) {
         let Some(conn) = self.conns[slot].as_mut() else { return };
 
-        // A partial placed frame stays counted until the slot is freed, because a receive may own its buffer.
-        let before = conn.wire.cost_bytes();
-        self.placed_count -= conn.wire.placed();
-        conn.wire.discard_pending();
-        self.placed_count += conn.wire.placed();
-        self.budget.account(before, conn.wire.cost_bytes());
+        // A partial zero-copy frame stays counted until the slot is freed, because a receive may own its buffer.
+        let before = conn.channel.cost_bytes();
+        self.zero_copy_count -= conn.channel.zero_copy_count();
+        conn.channel.discard_pending();
+        self.zero_copy_count += conn.channel.zero_copy_count();
+        self.budget.account(before, conn.channel.cost_bytes());
 
         conn.phase = Phase::ShuttingDown;
         conn.shutdown_pending = true;
-        self.budget.release_overdraft(conn.id);
+        self.budget.release_overcommit(conn.id);
         self.ops.push_back((token(OpKind::Shutdown, slot), Op::Shutdown { conn: conn.socket }));
         self.mark_dirty(slot);
     }
@@ -110,8 +111,8 @@ impl TcpTransport {
 
     pub(super) fn on_close_done(&mut self, slot: usize) {
         let Some(conn) = self.conns[slot].take() else { return };
-        self.budget.account(conn.wire.cost_bytes(), 0);
-        self.placed_count -= conn.wire.placed();
+        self.budget.account(conn.channel.cost_bytes(), 0);
+        self.zero_copy_count -= conn.channel.zero_copy_count();
         self.admission.leave_at(conn.peer.ip(), Some(conn.local), self.own_shard);
         self.free_slots.push(slot);
         self.prune_timers();

@@ -11,7 +11,7 @@ use transport::{ConnId, Migration, MigrationState};
 impl TcpTransport {
     /// Enables balancing and migration among the shards that call this with the same
     /// [`Admission`](transport::Admission). `own_shard` is this shard's number.
-    pub fn share(&mut self, own_shard: usize) {
+    pub fn enable_migration(&mut self, own_shard: usize) {
         self.admission.add_shard(own_shard);
         self.own_shard = Some(own_shard);
     }
@@ -30,7 +30,7 @@ impl TcpTransport {
     }
 
     /// The next connection that migrates to another shard. This transport has forgotten it.
-    pub fn poll_leaving(&mut self) -> Option<Migration> {
+    pub fn poll_migration(&mut self) -> Option<Migration> {
         self.leaving.pop_front()
     }
 
@@ -45,14 +45,14 @@ impl TcpTransport {
     }
 
     /// Releases the connection count of a migrating connection whose socket was lost.
-    pub fn lose(&mut self, moving: &MigrationState) {
+    pub fn abort_migration(&mut self, moving: &MigrationState) {
         self.admission.leave_at(moving.peer.ip(), Some(moving.local), self.own_shard);
     }
 
     /// Takes the next step of a connection's migration.
     pub(super) fn advance_migration(&mut self, slot: usize, to: usize) {
         let Some(conn) = self.conns[slot].as_mut() else { return };
-        if conn.wire.inbound.is_placed() {
+        if conn.channel.inbound.is_zero_copy() {
             // The frame's buffer belongs to this shard, so finish receiving it first.
             if !conn.recv_pending {
                 self.start_receive(slot);
@@ -73,8 +73,8 @@ impl TcpTransport {
         let Some(conn) = self.conns[slot].take() else { return };
         self.admission.record_migration(own_shard, to);
         self.counters.moved_away += 1;
-        self.budget.account(conn.wire.cost_bytes(), 0);
-        self.budget.release_overdraft(conn.id);
+        self.budget.account(conn.channel.cost_bytes(), 0);
+        self.budget.release_overcommit(conn.id);
         self.free_slots.push(slot);
         self.prune_timers();
         let (id, socket) = (conn.id, conn.socket);

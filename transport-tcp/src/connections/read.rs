@@ -1,4 +1,5 @@
-//! The receive path: decodes and dispatches requests, and stops reading at the per-wire limits or the shard's budget.
+//! The receive path: decodes and dispatches requests, and stops reading at the per-channel limits or the shard's
+//! budget.
 
 use super::{OpKind, TcpTransport, token};
 use crate::conn::{Phase, Tls};
@@ -9,7 +10,7 @@ use engine::time::Mono;
 use std::cmp::Reverse;
 use std::io;
 use transport::inbound::{Inbound, ReceivedFrame};
-use transport::limits::SPARSE_MAX;
+use transport::limits::SMALL_RECEIVE_BYTES_MAX;
 use transport::{CloseReason, Event};
 
 impl TcpTransport {
@@ -24,11 +25,11 @@ impl TcpTransport {
         self.mark_dirty(slot);
 
         let outcome = match (result, into) {
-            (Ok(0), _) => Err(self.conn(slot).wire.inbound.eof_reason()),
+            (Ok(0), _) => Err(self.conn(slot).channel.inbound.eof_reason()),
             (Ok(_), RecvInto::Buf(buf) | RecvInto::Fill(buf)) => self.decode_buffer(slot, buf, now),
             (Ok(_), RecvInto::Any) => unreachable!("the driver replaces Any by the buffer it picked"),
             (Err(error), _) if error.kind() == io::ErrorKind::ConnectionReset => {
-                Err(self.conn(slot).wire.inbound.eof_reason())
+                Err(self.conn(slot).channel.inbound.eof_reason())
             }
             (Err(error), into) if is_cancelled && error.kind() == io::ErrorKind::Interrupted => match into {
                 RecvInto::Buf(buf) | RecvInto::Fill(buf) => self.decode_buffer(slot, buf, now),
@@ -54,28 +55,30 @@ impl TcpTransport {
             }
             Some(_) => self.decrypt(slot, buf.as_mut_slice(), now),
             None => {
-                let is_sparse = buf.len() <= SPARSE_MAX && buf.capacity() > SPARSE_MAX;
-                self.decode_and_dispatch(slot, is_sparse, now, |_, inbound, frames| inbound.received(buf, frames))
+                let is_small_receive = buf.len() <= SMALL_RECEIVE_BYTES_MAX && buf.capacity() > SMALL_RECEIVE_BYTES_MAX;
+                self.decode_and_dispatch(slot, is_small_receive, now, |_, inbound, frames| {
+                    inbound.received(buf, frames)
+                })
             }
         }
     }
 
-    /// Queues the frames that `decode` decodes, and dispatches them. `is_sparse` says that they fill only a small part
-    /// of their buffer.
+    /// Queues the frames that `decode` decodes, and dispatches them. `is_small_receive` says that they fill only a
+    /// small part of their buffer.
     pub(super) fn decode_and_dispatch(
         &mut self,
         slot: usize,
-        is_sparse: bool,
+        is_small_receive: bool,
         now: Mono,
         decode: impl FnOnce(Option<&mut Tls>, &mut Inbound, &mut Vec<ReceivedFrame>) -> Result<(), CloseReason>,
     ) -> Result<(), CloseReason> {
         let Some(conn) = self.conns[slot].as_mut() else { return Ok(()) };
-        let before = conn.wire.cost_bytes();
+        let before = conn.channel.cost_bytes();
         conn.last_active_at = now;
         let decode =
             |inbound: &mut Inbound, frames: &mut Vec<ReceivedFrame>| decode(conn.tls.as_deref_mut(), inbound, frames);
         let (frames, counters) = (&mut self.frames, &mut self.counters);
-        let (count, outcome) = conn.wire.receive(decode, frames, is_sparse, &self.limits, counters, now);
+        let (count, outcome) = conn.channel.receive(decode, frames, is_small_receive, &self.limits, counters, now);
 
         // These bytes may have completed the TLS handshake. `Opened` must precede the first frame.
         if let Some(tls) =
@@ -86,22 +89,22 @@ impl TcpTransport {
             self.events.push_back(Event::Opened { conn: conn.id, peer, local, subject });
         }
 
-        if conn.wire.inbound.has_partial_frame() && !std::mem::replace(&mut conn.has_frame_timer, true) {
-            self.frame_timers.push(Reverse((conn.wire.pace.deadline(), conn.id)));
+        if conn.channel.inbound.has_partial_frame() && !std::mem::replace(&mut conn.has_frame_timer, true) {
+            self.frame_timers.push(Reverse((conn.channel.pace.deadline(), conn.id)));
         }
-        if conn.wire.inbound.poll_placeable() {
+        if conn.channel.inbound.poll_large_frame() {
             self.large_frames.push_back(conn.id);
         }
 
-        self.budget.account(before, conn.wire.cost_bytes());
-        if count > 0 || !conn.wire.inbound.is_in_body() {
-            self.budget.release_overdraft(conn.id);
+        self.budget.account(before, conn.channel.cost_bytes());
+        if count > 0 || !conn.channel.inbound.is_in_body() {
+            self.budget.release_overcommit(conn.id);
         }
         self.dispatch_requests(slot);
 
-        // Requests that cannot be dispatched yet must not pin the receive buffer.
+        // Requests that cannot be dispatched yet must not pin the receive buffer. `kept_bytes` counts the copies.
         if let Some(conn) = self.conns[slot].as_mut() {
-            self.counters.kept_bytes += conn.wire.detach_queued(count) as u64;
+            self.counters.kept_bytes += conn.channel.detach_queued(count) as u64;
         }
         outcome
     }
@@ -109,12 +112,13 @@ impl TcpTransport {
     /// Reports the requests that can be dispatched now.
     pub(super) fn dispatch_requests(&mut self, slot: usize) {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
-        while let Some((seq, complete)) = conn.wire.next_frame(&self.limits) {
+        while let Some((seq, complete)) = conn.channel.next_frame(&self.limits) {
             self.budget.on_dispatched();
             self.events.push_back(match complete {
                 ReceivedFrame::Frame(frame) => Event::Frame { conn: conn.id, seq, frame },
+                // A zero-copy receive: `rest` is the caller's buffer.
                 ReceivedFrame::Placed { head, rest } => {
-                    self.placed_count -= 1;
+                    self.zero_copy_count -= 1;
                     Event::Placed { conn: conn.id, seq, head, rest }
                 }
             });
@@ -131,35 +135,37 @@ impl TcpTransport {
         let is_memory_short = self.budget.is_exhausted();
 
         // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
-        if !conn.wire.is_within(&self.limits) {
-            return conn.wire.pace.pause();
+        if !conn.channel.is_within(&self.limits) {
+            return conn.channel.pace.pause();
         }
-        let is_reserved = conn.reserved_bytes > 0 && conn.wire.cost_bytes() < conn.reserved_bytes;
-        if !is_reserved && !self.budget.may_receive(conn.id, &conn.wire.inbound) {
-            conn.wire.pace.pause();
+        let is_reserved = conn.reserved_bytes > 0 && conn.channel.cost_bytes() < conn.reserved_bytes;
+        if !is_reserved && !self.budget.may_receive(conn.id, &conn.channel.inbound) {
+            conn.channel.pace.pause();
             if !std::mem::replace(&mut conn.is_paused, true) {
                 self.paused.push_back(slot);
             }
             return;
         }
 
-        let before = conn.wire.inbound.held_bytes();
-        let moved_bytes = conn.wire.inbound.moved_bytes();
+        let before = conn.channel.inbound.held_bytes();
+        let moved_bytes = conn.channel.inbound.moved_bytes();
         conn.is_receiving_head =
-            conn.tls.is_none() && conn.wire.inbound.expects_large() && self.head_receives < HEAD_RECEIVES_MAX;
+            conn.tls.is_none() && conn.channel.inbound.expects_large() && self.head_receives < HEAD_RECEIVES_MAX;
         self.head_receives += usize::from(conn.is_receiving_head);
         let into = match conn.tls {
-            Some(_) if !is_memory_short && conn.wire.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
+            Some(_) if !is_memory_short && conn.channel.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
                 RecvInto::Buf(Buf::with_capacity(TLS_RECEIVE_BYTES))
             }
             Some(_) => RecvInto::Any,
-            None if conn.is_receiving_head => conn.wire.inbound.target_head(),
-            None => conn.wire.inbound.target(is_memory_short),
+            None if conn.is_receiving_head => conn.channel.inbound.target_head(),
+            None => conn.channel.inbound.target(is_memory_short),
         };
 
-        self.counters.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
-        conn.wire.pace.on_receive_started(if let RecvInto::Fill(buf) = &into { buf.spare_len() } else { 0 }, self.now);
-        self.budget.account(before, conn.wire.inbound.held_bytes());
+        self.counters.moved_bytes += conn.channel.inbound.moved_bytes() - moved_bytes;
+        conn.channel
+            .pace
+            .on_receive_started(if let RecvInto::Fill(buf) = &into { buf.spare_len() } else { 0 }, self.now);
+        self.budget.account(before, conn.channel.inbound.held_bytes());
         conn.recv_pending = true;
         self.ops.push_back((token(OpKind::Recv, slot), Op::Recv { conn: conn.socket, into }));
     }

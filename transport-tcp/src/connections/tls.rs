@@ -1,4 +1,4 @@
-//! TLS between a socket and its wire.
+//! TLS between a socket and its channel.
 //!
 //! A handshake costs as much CPU as hundreds of requests. Each turn therefore processes one handshake step, followed by
 //! a pause while requests are arriving, so that a connection storm does not starve established clients.
@@ -9,7 +9,7 @@ use crate::limits::{HANDSHAKE_PAUSE_US, SEND_PIECES_MAX, SPARE_BYTES_MAX, TLS_SE
 use engine::mem::Slice;
 use engine::time::Mono;
 use security::tls::session::SessionError;
-use transport::limits::SPARSE_MAX;
+use transport::limits::SMALL_RECEIVE_BYTES_MAX;
 use transport::{CloseReason, Sniffed};
 
 /// The fatal alert `protocol_version`. It makes a TLS client on a plaintext port report an error instead of retrying
@@ -46,7 +46,7 @@ impl TcpTransport {
 
     /// Decrypts `records`, and decodes the plaintext into frames.
     pub(super) fn decrypt(&mut self, slot: usize, records: &mut [u8], now: Mono) -> Result<(), CloseReason> {
-        self.decode_and_dispatch(slot, records.len() <= SPARSE_MAX, now, |tls, inbound, frames| {
+        self.decode_and_dispatch(slot, records.len() <= SMALL_RECEIVE_BYTES_MAX, now, |tls, inbound, frames| {
             let (Some(tls), mut decoded) = (tls, Ok(())) else { return Ok(()) };
             let on_plaintext = |plain: &[u8]| {
                 if decoded.is_ok() {
@@ -66,7 +66,7 @@ impl TcpTransport {
 
         conn.alert = match (&reason, &mut conn.tls) {
             (CloseReason::Tls(_), Some(tls)) => tls.session.last_words(),
-            (CloseReason::FrameLength { guess: Sniffed::Tls, .. }, None) if conn.wire.is_answered() => {
+            (CloseReason::FrameLength { guess: Sniffed::Tls, .. }, None) if conn.channel.all_completed() => {
                 PROTOCOL_VERSION_ALERT.to_vec()
             }
             _ => Vec::new(),
@@ -83,7 +83,7 @@ impl TcpTransport {
 /// Encrypts the next send; empty if nothing is ready. It reuses the `spare_ciphertext` buffer unless that is far too
 /// large.
 pub(super) fn seal(conn: &mut Conn, spare_ciphertext: &mut Vec<u8>) -> Result<Vec<Slice>, CloseReason> {
-    let parts = conn.wire.next_send(SEND_PIECES_MAX, TLS_SEND_BYTES_SOFT);
+    let parts = conn.channel.next_send(SEND_PIECES_MAX, TLS_SEND_BYTES_SOFT);
     let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.has_words()) else {
         return Ok(Vec::new());
     };

@@ -2,7 +2,8 @@
 
 use crate::world::{ANY_BYTES, World, framed};
 use engine::mem::{pooled_bytes, trim};
-use transport::{Limits, Transport};
+use transport::Limits;
+use transport::server::ServerTransport;
 
 #[test]
 fn a_connection_with_enough_requests_in_flight_is_not_read() {
@@ -125,7 +126,7 @@ fn a_stalled_peer_is_evicted_even_if_no_completion_follows_its_response() {
     world.reply(stalled, 0, &[7; 12_000]);
     world.run();
     (0..21).for_each(|_| world.advance_ms(500));
-    assert_eq!(world.transport.spent_bytes(), 0, "{:?}", world.log);
+    assert_eq!(world.transport.used_bytes(), 0, "{:?}", world.log);
 }
 
 #[test]
@@ -146,11 +147,11 @@ fn partial_frames_cannot_deadlock_the_budget() {
         drop(frame);
         world.run();
     }
-    assert_eq!(world.transport.spent_bytes(), 0);
+    assert_eq!(world.transport.used_bytes(), 0);
 }
 
 #[test]
-fn a_connection_that_is_not_read_leaves_the_overdraft_to_others() {
+fn a_connection_that_is_not_read_leaves_the_overcommit_to_others() {
     let mut world = World::new(Limits { budget_bytes: 1 << 20, ..Limits::default() });
     let (held, other, large) = (world.connect(), world.connect(), framed(&vec![5; 2 << 20]));
     world.send(held, &[&framed(b"poll")[..], &large[..ANY_BYTES]].concat());
@@ -181,16 +182,12 @@ fn memory_follows_received_bytes_not_the_declared_length() {
     world.send(a, &(100i32 << 20).to_be_bytes());
     for _ in 0..1000 {
         world.send(a, b"x");
-        assert!(
-            world.transport.spent_bytes() <= 2000,
-            "a crawling client holds {} bytes",
-            world.transport.spent_bytes()
-        );
+        assert!(world.transport.used_bytes() <= 2000, "a crawling client holds {} bytes", world.transport.used_bytes());
     }
     assert_eq!(world.recv_capacity_max, ANY_BYTES, "the driver's own buffer, for as long as it has bytes");
     world.hang_up(a);
     assert_eq!(world.log[1], "closed 0: the peer closed the connection after 1000 bytes of a frame of 104857600 bytes");
-    assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+    assert_eq!((world.transport.connection_count(), world.transport.used_bytes()), (0, 0));
 }
 
 /// 2,000 connections each declare 100 MB and send 100 bytes. With buffers sized by the declared length, 16 would
@@ -205,7 +202,7 @@ fn many_large_declared_lengths_do_not_exhaust_the_budget() {
     }
     world.run();
     assert_eq!(world.transport.connection_count(), 2_000);
-    assert!(world.transport.spent_bytes() <= 400_000, "{} bytes", world.transport.spent_bytes());
+    assert!(world.transport.used_bytes() <= 400_000, "{} bytes", world.transport.used_bytes());
     let healthy = world.connect();
     world.send(healthy, &framed(b"served"));
     assert_eq!(world.frames.len(), 1);
@@ -258,7 +255,7 @@ fn stalled_peers_are_evicted_when_another_component_wants_memory() {
         world.reply(peer, 0, &[7; 1000]);
         world.run();
     }
-    world.transport.set_wanted(1);
+    world.transport.set_memory_demand(1);
     world.run();
     (0..20).for_each(|_| world.advance_ms(500));
     assert_eq!(world.log[2..], [""; 0], "a moment more");

@@ -3,7 +3,8 @@
 
 use crate::world::{World, framed};
 use std::collections::HashMap;
-use transport::{Admission, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Limits};
 
 #[test]
 fn other_protocols_are_named_in_the_close_reason() {
@@ -58,7 +59,7 @@ fn a_peer_that_does_not_read_is_idle() {
     world.advance_ms(1000);
     assert_eq!(world.log[1..], ["closed 0: idle for 1000 ms"]);
     assert!(world.peer(a).was_closed);
-    assert_eq!(world.transport.spent_bytes(), 0);
+    assert_eq!(world.transport.used_bytes(), 0);
 }
 
 /// One byte per second defeats the idle timeout, but not the partial-frame timeout.
@@ -97,7 +98,7 @@ fn an_unfinished_large_frame_times_out() {
         "{:?}",
         world.log
     );
-    assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+    assert_eq!((world.transport.connection_count(), world.transport.used_bytes()), (0, 0));
 }
 
 #[test]

@@ -5,7 +5,8 @@
 
 use crate::world::{World, framed};
 use std::sync::Arc;
-use transport::{Admission, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Limits};
 use transport_tcp::{Migration, TcpTransport};
 
 /// A world around the transport of shard 0, and the transport of shard 1.
@@ -14,8 +15,8 @@ fn shards() -> (World, TcpTransport, Arc<Admission>) {
     let admission = Arc::new(Admission::unlimited());
     let mut world = World::admitting(limits.clone(), Arc::clone(&admission));
     let mut other = TcpTransport::new(limits, Arc::clone(&admission));
-    world.transport.share(0);
-    other.share(1);
+    world.transport.enable_migration(0);
+    other.enable_migration(1);
     (world, other, admission)
 }
 
@@ -26,9 +27,9 @@ fn start_migration(world: &mut World, socket: u32) {
 
 /// Delivers the migrating connection to shard 1, whose transport the world drives from then on.
 fn finish_migration(world: &mut World, other: TcpTransport, socket: u32) {
-    let Migration { to, conn, socket: released, moving } = world.transport.poll_leaving().expect("it leaves");
+    let Migration { to, conn, socket: released, moving } = world.transport.poll_migration().expect("it leaves");
     assert_eq!((to, conn, released.0), (1, Some(world.conn(socket)), socket));
-    assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+    assert_eq!((world.transport.connection_count(), world.transport.used_bytes()), (0, 0));
     world.transport = other;
     let conn = world.transport.adopt(released, moving, world.now).expect("it does not stop");
     world.conns.insert(socket, conn);
@@ -50,7 +51,7 @@ fn a_partial_frame_survives_migration_at_any_split() {
         let got: Vec<_> = world.frames.iter().map(|(_, seq, frame)| (*seq, frame.to_vec())).collect();
         assert!(got == [(0, body.clone()), (1, b"next".to_vec())], "cut at {cut}");
         world.hang_up(a);
-        assert_eq!((admission.open(), world.transport.spent_bytes()), (0, 0), "cut at {cut}");
+        assert_eq!((admission.open(), world.transport.used_bytes()), (0, 0), "cut at {cut}");
     }
 }
 
@@ -64,11 +65,11 @@ fn migration_waits_for_pending_responses() {
     world.send(a, &framed(b"r2"));
     world.reply(a, 1, b"a1");
     world.run();
-    assert!(world.transport.poll_leaving().is_none() && world.frames.len() == 2);
+    assert!(world.transport.poll_migration().is_none() && world.frames.len() == 2);
     world.peer(a).is_stalled = true;
     world.reply(a, 0, b"a0");
     world.run();
-    assert!(world.transport.poll_leaving().is_none(), "the answers are not taken yet");
+    assert!(world.transport.poll_migration().is_none(), "the answers are not taken yet");
     world.peer(a).is_stalled = false;
     world.run();
     finish_migration(&mut world, other, a);
@@ -88,7 +89,7 @@ fn migration_waits_for_a_placed_frame() {
     let frame = framed(&vec![7; 100_000]);
     world.send(a, &frame[..60_000]);
     start_migration(&mut world, a);
-    assert!(world.transport.poll_leaving().is_none());
+    assert!(world.transport.poll_migration().is_none());
     world.send(a, &frame[60_000..]);
     assert_eq!(world.placed.len(), 1);
     world.reply(a, 0, b"done");
@@ -102,13 +103,13 @@ fn a_stopping_transport_neither_migrates_nor_adopts() {
     let [a, b] = [(); 2].map(|()| world.queue_connect());
     world.run();
     // The second was assigned to the other shard.
-    let Migration { to, conn, socket, moving } = world.transport.poll_leaving().expect("dealt out");
+    let Migration { to, conn, socket, moving } = world.transport.poll_migration().expect("dealt out");
     assert_eq!((to, conn, socket.0), (1, None, b));
     other.stop();
     assert!(other.adopt(socket, moving, world.now).is_none());
     world.transport.stop();
     start_migration(&mut world, a);
-    assert!(world.transport.poll_leaving().is_none());
+    assert!(world.transport.poll_migration().is_none());
     assert_eq!((admission.open(), world.log.last().map(String::as_str)), (0, Some("closed 0: the server is stopping")));
 }
 

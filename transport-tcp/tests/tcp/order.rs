@@ -3,7 +3,8 @@
 
 use crate::world::{World, framed};
 use engine::mem::Slice;
-use transport::{Limits, Transport};
+use transport::Limits;
+use transport::server::ServerTransport;
 
 #[test]
 fn responses_are_sent_in_request_order() {
@@ -37,7 +38,7 @@ fn a_close_follows_the_earlier_responses() {
     assert!(world.peer(a).was_closed);
     assert_eq!(world.log, ["opened 0", "closed 0: unknown API key 9999"]);
     world.reply(a, 2, b"too late");
-    assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+    assert_eq!((world.transport.connection_count(), world.transport.used_bytes()), (0, 0));
 }
 
 #[test]
@@ -70,7 +71,7 @@ fn copied_responses_keep_their_place_among_the_others() {
         world.run();
 
         assert_eq!(world.peer(a).incoming, responses.concat(), "{order:?}");
-        assert_eq!(world.transport.tally().answers, 5);
-        assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+        assert_eq!(world.transport.counters().answers, 5);
+        assert_eq!((world.transport.connection_count(), world.transport.used_bytes()), (0, 0));
     }
 }

@@ -2,7 +2,8 @@
 //! placement slots.
 
 use crate::world::{World, framed};
-use transport::{Limits, Transport};
+use transport::Limits;
+use transport::server::ServerTransport;
 
 fn body(len: usize) -> Vec<u8> {
     (0..len).map(|i| (i % 251) as u8).collect()
@@ -72,7 +73,7 @@ fn a_disconnect_or_timeout_releases_a_placed_frame() {
             world.advance_ms(1000);
             assert_eq!(world.log[1], "closed 0: idle for 1000 ms");
         }
-        assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+        assert_eq!((world.transport.connection_count(), world.transport.used_bytes()), (0, 0));
         assert!(world.placed.is_empty() && world.frames.is_empty());
     }
 }
@@ -113,7 +114,7 @@ fn a_placed_frame_waits_behind_a_large_response() {
         assert_eq!((world.frames.len(), world.placed.len()), (1, 0));
         if dies {
             world.hang_up(a);
-            assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+            assert_eq!((world.transport.connection_count(), world.transport.used_bytes()), (0, 0));
         } else {
             world.reply(a, 0, b"records");
             world.run();
@@ -131,9 +132,9 @@ fn after_a_large_frame_only_the_next_head_is_received_first() {
     let (mut world, a) = placing(Limits::default());
     let frame = framed(&body(100_000));
     (0..9).for_each(|_| world.send(a, &frame));
-    let before = world.transport.tally();
+    let before = world.transport.counters();
     (0..9).for_each(|_| world.send(a, &frame));
-    let after = world.transport.tally();
+    let after = world.transport.counters();
     assert_eq!(world.placed.len(), 18);
     assert_eq!(after.moved_bytes - before.moved_bytes, 0, "heads are as long as those before them");
     assert_eq!(after.receives - before.receives, 18, "a head and the rest of each");
@@ -162,9 +163,9 @@ fn a_small_frame_ends_head_only_receives() {
     let (mut world, a) = placing(Limits::default());
     world.send(a, &framed(&body(50_000)));
     world.send(a, &framed(b"small"));
-    let before = world.transport.tally();
+    let before = world.transport.counters();
     let many: Vec<u8> = (0..100).flat_map(|_| framed(b"small")).collect();
     world.send(a, &many);
-    assert_eq!(world.transport.tally().receives - before.receives, 1, "all come in one buffer again");
+    assert_eq!(world.transport.counters().receives - before.receives, 1, "all come in one buffer again");
     assert_eq!(world.frames.len(), 102);
 }

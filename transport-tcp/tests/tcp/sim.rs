@@ -6,7 +6,8 @@ use engine::mem::{Buf, Slice};
 use engine::shard::Io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use transport::{Admission, Event, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Event, Limits};
 use transport_tcp::TcpTransport;
 
 struct Echo {
@@ -40,10 +41,10 @@ impl Echo {
                 other @ (Event::Refused { .. } | Event::AcceptFailed(_)) => panic!("{other:?}"),
             }
         }
-        while let Some(conn) = self.transport.poll_large() {
-            if let Some((front, len)) = self.transport.large_front(conn) {
+        while let Some(conn) = self.transport.poll_large_frame() {
+            if let Some((front, len)) = self.transport.peek_large_frame(conn) {
                 let at = front.len() / 3;
-                self.transport.place(conn, at, Buf::with_capacity(len - at));
+                self.transport.receive_into(conn, at, Buf::with_capacity(len - at));
             }
         }
         while let Some((token, op)) = self.transport.poll_op() {
@@ -88,7 +89,7 @@ fn echoes_whatever_the_network_does() {
         assert_eq!((echo.open, echo.transport.connection_count()), (2, 2), "seed {seed}");
         echo.transport.stop();
         (0..1000).for_each(|_| echo.turn());
-        assert_eq!((echo.transport.connection_count(), echo.transport.spent_bytes()), (0, 0), "seed {seed}");
+        assert_eq!((echo.transport.connection_count(), echo.transport.used_bytes()), (0, 0), "seed {seed}");
         assert!(peers.iter().all(SimPeer::is_closed), "seed {seed}");
     }
 }

@@ -13,128 +13,128 @@ fn pattern(len: usize) -> Vec<u8> {
 
 pub fn responses_keep_request_order(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    (0..6).for_each(|byte| pair.send(wire, &[byte]));
-    let seqs = Vec::from_iter((0..6).map(|byte| pair.expect_request(wire, &[byte])));
+    let channel = pair.open();
+    (0..6).for_each(|byte| pair.send(channel, &[byte]));
+    let seqs = Vec::from_iter((0..6).map(|byte| pair.expect_request(channel, &[byte])));
 
-    pair.reply(wire, seqs[5], &[5]);
-    pair.transport().reply_copied(wire.conn, seqs[3]..seqs[5], &[framed(&[3]), framed(&[4])].concat());
-    pair.transport().no_reply(wire.conn, seqs[1]);
-    pair.reply(wire, seqs[2], &[2]);
+    pair.reply(channel, seqs[5], &[5]);
+    pair.transport().reply_copied(channel.conn, seqs[3]..seqs[5], &[framed(&[3]), framed(&[4])].concat());
+    pair.transport().no_reply(channel.conn, seqs[1]);
+    pair.reply(channel, seqs[2], &[2]);
     pair.exercise_another_wire();
-    pair.reply(wire, seqs[0], &[0]);
+    pair.reply(channel, seqs[0], &[0]);
     for byte in [0, 2, 3, 4, 5] {
-        pair.expect_response(wire, &[byte]);
+        pair.expect_response(channel, &[byte]);
     }
 }
 
 pub fn tiny_and_large_frames_arrive_intact(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
+    let channel = pair.open();
     let bodies = [1, 2, 4_092, 16_385, 1, 65_537, (2 << 20) + 1, 3].map(pattern);
-    bodies.iter().for_each(|body| pair.send(wire, body));
-    bodies.iter().for_each(|body| pair.echo(wire, body));
+    bodies.iter().for_each(|body| pair.send(channel, body));
+    bodies.iter().for_each(|body| pair.echo(channel, body));
 }
 
 pub fn a_placed_frame_arrives_intact(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
+    let channel = pair.open();
     pair.places = true;
     let bodies = [(1 << 20) + 1, 1].map(pattern);
-    bodies.iter().for_each(|body| pair.send(wire, body));
-    bodies.iter().for_each(|body| pair.echo(wire, body));
+    bodies.iter().for_each(|body| pair.send(channel, body));
+    bodies.iter().for_each(|body| pair.echo(channel, body));
 }
 
 pub fn many_wires_are_independent(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wires = Vec::from_iter((0..50).map(|byte| (pair.open(), [byte])));
-    wires.iter().for_each(|(wire, body)| pair.send(*wire, body));
-    wires.iter().rev().for_each(|(wire, body)| pair.echo(*wire, body));
+    let channels = Vec::from_iter((0..50).map(|byte| (pair.open(), [byte])));
+    channels.iter().for_each(|(channel, body)| pair.send(*channel, body));
+    channels.iter().rev().for_each(|(channel, body)| pair.echo(*channel, body));
 }
 
 pub fn pending_requests_pause_only_their_wire(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits { requests_in_flight_max: 2, ..Limits::default() });
-    let wire = pair.open();
+    let channel = pair.open();
     let body = pattern(64 << 10);
-    (0..32).for_each(|_| pair.send(wire, &body));
-    pair.wait("two requests", |pair| (pair.accepted[&wire.conn].unread.len() >= 2).then_some(()));
+    (0..32).for_each(|_| pair.send(channel, &body));
+    pair.wait("two requests", |pair| (pair.accepted[&channel.conn].unread.len() >= 2).then_some(()));
     pair.exercise_another_wire();
 
     // The receive that reaches the limit may bring several frames.
-    let count = pair.accepted[&wire.conn].unread.len();
+    let count = pair.accepted[&channel.conn].unread.len();
     assert!(count <= 16, "{count} requests were read with a limit of 2");
-    (0..32).for_each(|_| pair.echo(wire, &body));
+    (0..32).for_each(|_| pair.echo(channel, &body));
 }
 
 pub fn a_spent_budget_delays_frames_but_loses_none(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits { budget_bytes: 64 << 10, ..Limits::default() });
-    let wire = pair.open();
+    let channel = pair.open();
     let body = pattern(100_000);
-    (0..8).for_each(|_| pair.send(wire, &body));
-    (0..8).for_each(|_| pair.echo(wire, &body));
+    (0..8).for_each(|_| pair.send(channel, &body));
+    (0..8).for_each(|_| pair.echo(channel, &body));
 }
 
 pub fn a_long_poll_does_not_starve_a_large_frame(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits { budget_bytes: 256 << 10, ..Limits::default() });
-    let (polling, wire, body) = (pair.open(), pair.open(), pattern(1_000_000));
+    let (polling, channel, body) = (pair.open(), pair.open(), pattern(1_000_000));
     pair.send(polling, b"poll");
     pair.expect_request(polling, b"poll");
-    pair.send(wire, &body);
-    pair.echo(wire, &body);
+    pair.send(channel, &body);
+    pair.echo(channel, &body);
 }
 
 pub fn large_responses_are_served_one_at_a_time(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits { is_large_ask: |frame| frame == b"fetch", ..Limits::default() });
-    let wire = pair.open();
-    (0..2).for_each(|_| pair.send(wire, b"fetch"));
-    let seq = pair.expect_request(wire, b"fetch");
+    let channel = pair.open();
+    (0..2).for_each(|_| pair.send(channel, b"fetch"));
+    let seq = pair.expect_request(channel, b"fetch");
     pair.exercise_another_wire();
-    assert!(pair.accepted[&wire.conn].unread.is_empty());
+    assert!(pair.accepted[&channel.conn].unread.is_empty());
 
-    pair.reply(wire, seq, b"records");
-    pair.expect_response(wire, b"records");
-    pair.echo(wire, b"fetch");
+    pair.reply(channel, seq, b"records");
+    pair.expect_response(channel, b"records");
+    pair.echo(channel, b"fetch");
 }
 
 pub fn a_muted_wire_delivers_nothing(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    pair.transport().control(wire.conn, Control::Mute(true));
-    pair.send(wire, b"throttled");
+    let channel = pair.open();
+    pair.transport().control(channel.conn, Control::Mute(true));
+    pair.send(channel, b"throttled");
     pair.exercise_another_wire();
-    assert!(pair.accepted[&wire.conn].unread.is_empty());
+    assert!(pair.accepted[&channel.conn].unread.is_empty());
 
-    pair.transport().control(wire.conn, Control::Mute(false));
-    pair.echo(wire, b"throttled");
+    pair.transport().control(channel.conn, Control::Mute(false));
+    pair.echo(channel, b"throttled");
 }
 
 pub fn the_listener_closes_after_earlier_responses(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    (0..2).for_each(|_| pair.send(wire, b"?"));
-    let [first, second] = [(); 2].map(|()| pair.expect_request(wire, b"?"));
-    pair.transport().close(wire.conn, second, "enough".to_owned());
-    pair.reply(wire, first, &pattern(500_000));
+    let channel = pair.open();
+    (0..2).for_each(|_| pair.send(channel, b"?"));
+    let [first, second] = [(); 2].map(|()| pair.expect_request(channel, b"?"));
+    pair.transport().close(channel.conn, second, "enough".to_owned());
+    pair.reply(channel, first, &pattern(500_000));
 
-    pair.expect_response(wire, &pattern(500_000));
-    assert!(pair.receive(wire.link).is_err());
-    assert!(matches!(pair.expect_closed(wire), CloseReason::Requested(reason) if reason == "enough"));
-    pair.send(wire, b"dropped");
+    pair.expect_response(channel, &pattern(500_000));
+    assert!(pair.receive(channel.link).is_err());
+    assert!(matches!(pair.expect_closed(channel), CloseReason::Requested(reason) if reason == "enough"));
+    pair.send(channel, b"dropped");
     pair.exercise_another_wire();
 }
 
 pub fn the_dialer_closes_with_a_request_pending(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    pair.send(wire, b"?");
-    let seq = pair.expect_request(wire, b"?");
-    pair.dialer.close(wire.link);
-    pair.expect_closed(wire);
+    let channel = pair.open();
+    pair.send(channel, b"?");
+    let seq = pair.expect_request(channel, b"?");
+    pair.dialer.close(channel.link);
+    pair.expect_closed(channel);
     pair.expect_drained();
 
-    // The late response must not reach a wire that took the old one's place.
+    // The late response must not reach a channel that took the old one's place.
     let next = pair.open();
-    pair.reply(wire, seq, b"late");
+    pair.reply(channel, seq, b"late");
     pair.send(next, b"next");
     pair.echo(next, b"next");
 }
@@ -157,11 +157,11 @@ pub fn the_connection_limit_refuses_a_dial(fixture: Fixture) {
 
 pub fn an_oversized_request_closes_only_its_wire(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits { frame_bytes_max: 100, ..Limits::default() });
-    let wire = pair.open();
+    let channel = pair.open();
     let other = pair.open();
-    pair.send(wire, &pattern(101));
-    assert!(matches!(pair.expect_closed(wire), CloseReason::FrameLength { len: 101, max: 100, .. }));
-    assert!(pair.receive(wire.link).is_err());
+    pair.send(channel, &pattern(101));
+    assert!(matches!(pair.expect_closed(channel), CloseReason::FrameLength { len: 101, max: 100, .. }));
+    assert!(pair.receive(channel.link).is_err());
 
     pair.send(other, &pattern(100));
     pair.echo(other, &pattern(100));
@@ -169,44 +169,44 @@ pub fn an_oversized_request_closes_only_its_wire(fixture: Fixture) {
 
 pub fn a_wire_can_get_a_lower_frame_limit(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    pair.transport().control(wire.conn, Control::FrameBytesMax(Some(10)));
-    pair.send(wire, &pattern(11));
-    assert!(matches!(pair.expect_closed(wire), CloseReason::FrameLength { max: 10, .. }));
+    let channel = pair.open();
+    pair.transport().control(channel.conn, Control::FrameBytesMax(Some(10)));
+    pair.send(channel, &pattern(11));
+    assert!(matches!(pair.expect_closed(channel), CloseReason::FrameLength { max: 10, .. }));
 }
 
 pub fn an_oversized_response_fails_its_link(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    pair.send(wire, b"?");
-    let seq = pair.expect_request(wire, b"?");
-    pair.transport().reply(wire.conn, seq, vec![b"HTTP/1.1 400".to_vec().into()]);
-    assert!(pair.receive(wire.link).is_err());
+    let channel = pair.open();
+    pair.send(channel, b"?");
+    let seq = pair.expect_request(channel, b"?");
+    pair.transport().reply(channel.conn, seq, vec![b"HTTP/1.1 400".to_vec().into()]);
+    assert!(pair.receive(channel.link).is_err());
 }
 
 pub fn stop_completes_pending_requests(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    pair.send(wire, b"last");
-    let seq = pair.expect_request(wire, b"last");
+    let channel = pair.open();
+    pair.send(channel, b"last");
+    let seq = pair.expect_request(channel, b"last");
     let idle = pair.open();
     pair.transport().stop();
     assert!(matches!(pair.expect_closed(idle), CloseReason::Stopping));
 
-    pair.reply(wire, seq, b"last");
-    pair.expect_response(wire, b"last");
-    assert!(matches!(pair.expect_closed(wire), CloseReason::Stopping));
-    assert!(pair.receive(wire.link).is_err());
+    pair.reply(channel, seq, b"last");
+    pair.expect_response(channel, b"last");
+    assert!(matches!(pair.expect_closed(channel), CloseReason::Stopping));
+    assert!(pair.receive(channel.link).is_err());
     pair.expect_drained();
 }
 
 pub fn close_all_abandons_pending_requests(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
-    let wire = pair.open();
-    pair.send(wire, b"?");
-    pair.expect_request(wire, b"?");
+    let channel = pair.open();
+    pair.send(channel, b"?");
+    pair.expect_request(channel, b"?");
     pair.transport().close_all();
-    assert!(matches!(pair.expect_closed(wire), CloseReason::Stopping));
-    assert!(pair.receive(wire.link).is_err());
+    assert!(matches!(pair.expect_closed(channel), CloseReason::Stopping));
+    assert!(pair.receive(channel.link).is_err());
     pair.expect_drained();
 }

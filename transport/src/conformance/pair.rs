@@ -2,9 +2,10 @@
 
 use super::Fixture;
 use crate::resolver::Resolver;
+use crate::server::ServerTransport;
 use crate::{
     Admission, CloseReason, ConnId, Destination, Dial, Dialer, Event, Limits, LinkId, ListenContext, Namespace, Role,
-    Transport, TransportSet,
+    TransportSet,
 };
 use engine::io::posix::PosixDriver;
 use engine::mem::{Buf, Slice};
@@ -18,14 +19,14 @@ use std::sync::Arc;
 /// A wait that takes this long has hung.
 const HANG_MS: u64 = 60_000;
 
-/// Both ends of a wire.
+/// Both ends of a channel.
 #[derive(Clone, Copy)]
 pub(super) struct Ends {
     pub(super) link: LinkId,
     pub(super) conn: ConnId,
 }
 
-/// What the transport has reported of a wire.
+/// What the transport has reported of a channel.
 #[derive(Default)]
 pub(super) struct Accepted {
     pub(super) unread: VecDeque<(u64, Vec<u8>)>,
@@ -66,11 +67,11 @@ impl Pair {
         Pair { fixture, context, dialer, accepted, refusals, places: false, transports, opened, received }
     }
 
-    pub(super) fn transport(&mut self) -> &mut dyn Transport {
-        self.transports.iter_mut().next().expect("the binding adds a transport")
+    pub(super) fn transport(&mut self) -> &mut dyn ServerTransport {
+        self.transports.values_mut().next().expect("the binding adds a transport")
     }
 
-    /// Opens a link and sends a request: a transport need not report a wire before its first byte.
+    /// Opens a link and sends a request: a transport need not report a channel before its first byte.
     pub(super) fn dial(&mut self, to: Destination) -> LinkId {
         let (link, received) = (LinkId(self.received.len() as u64), Received::default());
         self.received.push(Rc::clone(&received));
@@ -80,10 +81,10 @@ impl Pair {
         link
     }
 
-    /// A wire that has completed one round trip.
+    /// A channel that has completed one round trip.
     pub(super) fn open(&mut self) -> Ends {
         let link = self.dial(self.fixture.listening.clone());
-        let conn = self.wait("the wire to open", |pair| {
+        let conn = self.wait("the channel to open", |pair| {
             let early = pair.received[link.0 as usize].take();
             assert!(early.is_empty(), "the dial ended with {early:?}");
             pair.opened.pop_front()
@@ -92,39 +93,39 @@ impl Pair {
         Ends { link, conn }
     }
 
-    pub(super) fn send(&mut self, wire: Ends, body: &[u8]) {
-        self.dialer.send(wire.link, framed(body));
+    pub(super) fn send(&mut self, channel: Ends, body: &[u8]) {
+        self.dialer.send(channel.link, framed(body));
     }
 
-    pub(super) fn reply(&mut self, wire: Ends, seq: u64, body: &[u8]) {
-        self.transport().reply(wire.conn, seq, vec![framed(body).into()]);
+    pub(super) fn reply(&mut self, channel: Ends, seq: u64, body: &[u8]) {
+        self.transport().reply(channel.conn, seq, vec![framed(body).into()]);
     }
 
     /// Returns its sequence number.
-    pub(super) fn expect_request(&mut self, wire: Ends, body: &[u8]) -> u64 {
-        let (seq, got) = self.wait("a request", |pair| pair.accepted.get_mut(&wire.conn)?.unread.pop_front());
+    pub(super) fn expect_request(&mut self, channel: Ends, body: &[u8]) -> u64 {
+        let (seq, got) = self.wait("a request", |pair| pair.accepted.get_mut(&channel.conn)?.unread.pop_front());
         assert!(got == body, "request {seq} differs: {} bytes for {}", got.len(), body.len());
         seq
     }
 
-    pub(super) fn expect_response(&mut self, wire: Ends, body: &[u8]) {
-        let got = self.receive(wire.link).expect("a response");
+    pub(super) fn expect_response(&mut self, channel: Ends, body: &[u8]) {
+        let got = self.receive(channel.link).expect("a response");
         assert!(*got == *body, "the response differs: {} bytes for {}", got.len(), body.len());
     }
 
     /// Expects a request, and sends it back to the dialer.
-    pub(super) fn echo(&mut self, wire: Ends, body: &[u8]) {
-        let seq = self.expect_request(wire, body);
-        self.reply(wire, seq, body);
-        self.expect_response(wire, body);
+    pub(super) fn echo(&mut self, channel: Ends, body: &[u8]) {
+        let seq = self.expect_request(channel, body);
+        self.reply(channel, seq, body);
+        self.expect_response(channel, body);
     }
 
-    /// Completes many round trips on a new wire. Whatever could move on the others has moved by then.
+    /// Completes many round trips on a new channel. Whatever could move on the others has moved by then.
     pub(super) fn exercise_another_wire(&mut self) {
-        let wire = self.open();
+        let channel = self.open();
         for _ in 0..100 {
-            self.send(wire, b"ping");
-            self.echo(wire, b"ping");
+            self.send(channel, b"ping");
+            self.echo(channel, b"ping");
         }
     }
 
@@ -132,15 +133,15 @@ impl Pair {
         self.wait("a response or the link's end", |pair| pair.received[link.0 as usize].borrow_mut().pop_front())
     }
 
-    pub(super) fn expect_closed(&mut self, wire: Ends) -> CloseReason {
-        self.wait("the wire to close", |pair| pair.accepted.get_mut(&wire.conn)?.reason.take())
+    pub(super) fn expect_closed(&mut self, channel: Ends) -> CloseReason {
+        self.wait("the channel to close", |pair| pair.accepted.get_mut(&channel.conn)?.reason.take())
     }
 
     /// Waits until the transport holds nothing. A node's shutdown does the same.
     pub(super) fn expect_drained(&mut self) {
         self.wait("connections, admissions and memory to be released", |pair| {
             let held =
-                [pair.transport().connection_count(), pair.transport().spent_bytes(), pair.context.admission.open()];
+                [pair.transport().connection_count(), pair.transport().used_bytes(), pair.context.admission.open()];
             (held == [0; 3]).then_some(())
         });
     }
@@ -173,7 +174,7 @@ impl Pair {
         for done in dones {
             match Namespace::of_op(done.token) {
                 Namespace::DIALER => self.dialer.handle(done, now),
-                namespace => self.transports.owner(namespace).handle(done, now),
+                namespace => self.transports.owner_mut(namespace).handle(done, now),
             }
         }
 
@@ -186,9 +187,9 @@ impl Pair {
 
     fn end_turn(&mut self, io: &Io) {
         let (places, transport) = (self.places, self.transport());
-        while let Some(conn) = transport.poll_large() {
-            if places && let Some((_, len)) = transport.large_front(conn) {
-                transport.place(conn, 1, Buf::with_capacity(len - 1));
+        while let Some(conn) = transport.poll_large_frame() {
+            if places && let Some((_, len)) = transport.peek_large_frame(conn) {
+                transport.receive_into(conn, 1, Buf::with_capacity(len - 1));
             }
         }
         while let Some((token, op)) = transport.poll_op() {
@@ -201,14 +202,14 @@ impl Pair {
     fn record(&mut self, event: Event) {
         let (conn, seq, body) = match event {
             Event::Opened { conn, local, .. } => {
-                assert_eq!(conn, self.transport().namespace().conn_id(conn.0), "a wire id is in the namespace");
+                assert_eq!(conn, self.transport().namespace().conn_id(conn.0), "a channel id is in the namespace");
                 assert_eq!(local.port(), self.fixture.listening.port, "`local` identifies the listener");
                 assert!(self.accepted.insert(conn, Accepted::default()).is_none(), "{conn:?} is reused");
                 return self.opened.push_back(conn);
             }
             Event::Closed { conn, reason, .. } => {
-                let wire = self.open_wire(conn);
-                return (wire.is_closed, wire.reason) = (true, Some(reason));
+                let channel = self.open_channel(conn);
+                return (channel.is_closed, channel.reason) = (true, Some(reason));
             }
             Event::Refused { reason, .. } => return self.refusals.push(reason),
             Event::AcceptFailed(error) => panic!("accept failed: {error}"),
@@ -216,14 +217,17 @@ impl Pair {
             Event::Placed { conn, seq, head, rest } => (conn, seq, [&head, rest.as_slice()].concat()),
         };
 
-        let wire = self.open_wire(conn);
-        assert_eq!(seq, wire.request_count, "sequence numbers have no gaps");
-        wire.request_count += 1;
-        wire.unread.push_back((seq, body));
+        let channel = self.open_channel(conn);
+        assert_eq!(seq, channel.request_count, "sequence numbers have no gaps");
+        channel.request_count += 1;
+        channel.unread.push_back((seq, body));
     }
 
-    fn open_wire(&mut self, conn: ConnId) -> &mut Accepted {
-        self.accepted.get_mut(&conn).filter(|wire| !wire.is_closed).expect("events come between Opened and Closed")
+    fn open_channel(&mut self, conn: ConnId) -> &mut Accepted {
+        self.accepted
+            .get_mut(&conn)
+            .filter(|channel| !channel.is_closed)
+            .expect("events come between Opened and Closed")
     }
 }
 

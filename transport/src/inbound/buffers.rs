@@ -46,8 +46,9 @@ impl Inbound {
         self.state = State::Receiving { len, arrived: buf.len(), capacity: buf.capacity() };
 
         // Once the buffer is justified, one receive fills it, which saves a completion per chunk.
-        let should_fill =
-            self.is_placed() || buf.len() >= LARGE_FRAME_BYTES_MIN || self.is_trusted_len(len) && buf.capacity() == len;
+        let should_fill = self.is_zero_copy()
+            || buf.len() >= LARGE_FRAME_BYTES_MIN
+            || self.is_trusted_len(len) && buf.capacity() == len;
         if should_fill && buf.spare_len() <= FILL_MAX { RecvInto::Fill(buf) } else { RecvInto::Buf(buf) }
     }
 

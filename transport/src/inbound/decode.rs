@@ -18,7 +18,8 @@ impl Inbound {
                     None => ReceivedFrame::Frame(buf.freeze()),
                 };
 
-                // A large frame was not placed, perhaps because too little of its head was received. Try a longer one.
+                // A large frame got no zero-copy receive, perhaps because too little of its head was received. Try a
+                // longer one.
                 if matches!(complete, ReceivedFrame::Frame(_)) && len >= LARGE_FRAME_BYTES_MIN {
                     self.head_len = (2 * self.head_len).min(HEAD_MAX);
                 }

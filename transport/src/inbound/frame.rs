@@ -7,7 +7,7 @@ use engine::mem::{Buf, Slice};
 pub enum ReceivedFrame {
     /// A contiguous frame, in its own buffer or in a slice of the receive buffer.
     Frame(Slice),
-    /// A frame that was received in place.
+    /// A zero-copy frame: its remainder was placed directly in the caller's buffer.
     Placed {
         /// The bytes before the caller's buffer.
         head: Slice,

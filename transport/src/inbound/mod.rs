@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Once a large frame qualifies for a full-size buffer, the caller may supply that buffer, such as a log's tail. The
-//! remainder is then *placed*: received directly into it.
+//! remainder is then received directly into it: a zero-copy receive.
 //!
 //! After a complete large frame, the next one's declared length is trusted up to the same size. A connection with a
 //! stream of large frames therefore receives only each frame's head first, and copies nothing else.
@@ -38,20 +38,20 @@ use engine::mem::{Buf, Slice};
 /// The size of a frame's length prefix.
 const PREFIX_BYTES: usize = 4;
 
-/// The frame decoder of one wire.
+/// The frame decoder of one channel.
 ///
 /// Calling order: [`target`](Inbound::target) for the next receive, then [`received`](Inbound::received) with its
 /// buffer. Bytes that are already in memory go to [`push`](Inbound::push) instead.
 #[derive(Debug)]
 pub struct Inbound {
     state: State,
-    /// Set while the current frame is placed: its bytes before the caller's buffer.
+    /// Set during a zero-copy receive: the frame's bytes before the caller's buffer.
     head: Option<Slice>,
-    /// The current large frame has been offered for placement.
+    /// The current large frame has been offered for a zero-copy receive.
     was_offered: bool,
     /// The declared length that is trusted without data: the previous frame's length if that was large, otherwise 0.
     trusted_len: usize,
-    /// How many bytes of a large frame to receive first. It follows where earlier frames were placed.
+    /// How many bytes of a large frame to receive first. It follows the head lengths of earlier frames.
     head_len: usize,
     /// The total of bytes copied out of receive buffers.
     moved_bytes: u64,
@@ -64,7 +64,7 @@ enum State {
     Prefix { bytes: [u8; PREFIX_BYTES], prefix_len: usize },
     /// Fewer than `STAGED_BYTES_MAX` of the frame's `len` bytes have arrived. They are kept in a small vector.
     Staged { len: usize, data: Vec<u8> },
-    /// The start of a large frame is still in the receive buffer. It is not copied yet, because it may be placed.
+    /// The start of a large frame is still in the receive buffer. It is not copied yet, in case of a zero-copy receive.
     Shared { len: usize, data: Slice },
     /// The frame has its own buffer, for the `len` bytes that follow `head`.
     Buffered { len: usize, buf: Buf },

@@ -1,4 +1,4 @@
-//! Receives a large frame in place: its remainder goes directly into a buffer that the caller supplies.
+//! Zero-copy receive of a large frame: its remainder goes directly into a buffer that the caller supplies.
 
 use super::{IDLE, Inbound, PREFIX_BYTES, State};
 use crate::limits::{HEAD_MAX, LARGE_BUFFER_BYTES, LARGE_FRAME_BYTES_MIN};
@@ -12,22 +12,22 @@ impl Inbound {
     }
 
     /// As [`Inbound::target`] when a large frame is expected: a buffer for its head only. It costs a page while the
-    /// wire is idle.
+    /// channel is idle.
     pub fn target_head(&mut self) -> RecvInto {
         assert!(self.expects_large(), "a head comes between two frames");
         RecvInto::Buf(Buf::with_capacity(PREFIX_BYTES + self.head_len))
     }
 
-    /// Returns true once per large frame, when it can be [placed](Inbound::place).
-    pub fn poll_placeable(&mut self) -> bool {
+    /// Returns true once per large frame, when [`Inbound::receive_into`] can be called.
+    pub fn poll_large_frame(&mut self) -> bool {
         !self.was_offered && {
-            self.was_offered = self.front().is_some();
+            self.was_offered = self.peek_large_frame().is_some();
             self.was_offered
         }
     }
 
-    /// The received start and the length of the current frame, if it can be placed.
-    pub fn front(&self) -> Option<(&[u8], usize)> {
+    /// The received start and the length of the current frame, if a zero-copy receive is possible.
+    pub fn peek_large_frame(&self) -> Option<(&[u8], usize)> {
         let (front, len): (&[u8], usize) = match &self.state {
             State::Shared { len, data } => (data, *len),
             State::Buffered { len, buf } if self.head.is_none() => (buf.as_slice(), *len),
@@ -39,7 +39,7 @@ impl Inbound {
     }
 
     /// Receives the frame from byte `at` on into `destination`, whose capacity must be exactly the remainder.
-    pub fn place(&mut self, at: usize, mut destination: Buf) {
+    pub fn receive_into(&mut self, at: usize, mut destination: Buf) {
         let (data, len) = match std::mem::replace(&mut self.state, IDLE) {
             State::Shared { len, data } => (data, len),
             State::Buffered { len, buf } => (buf.freeze(), len),
@@ -66,7 +66,7 @@ impl Inbound {
     }
 
     /// Whether the current frame is being received into the caller's buffer.
-    pub fn is_placed(&self) -> bool {
+    pub fn is_zero_copy(&self) -> bool {
         self.head.is_some()
     }
 }

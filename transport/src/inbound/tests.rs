@@ -44,11 +44,11 @@ fn feed_with(
         buf.extend_from_slice(&rest[..take]);
         rest = &rest[take..];
         inbound.received(buf, &mut frames).expect("lengths are good");
-        if inbound.poll_placeable() {
-            let (front, len) = inbound.front().expect("it was just offered");
+        if inbound.poll_large_frame() {
+            let (front, len) = inbound.peek_large_frame().expect("it was just offered");
             assert!(front.len() >= LARGE_FRAME_BYTES_MIN && front.len() < len, "the front is what arrived");
             if let Some(at) = at(len) {
-                inbound.place(at, Buf::with_capacity(len - at));
+                inbound.receive_into(at, Buf::with_capacity(len - at));
             }
         }
     }

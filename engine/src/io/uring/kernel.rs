@@ -14,6 +14,11 @@ pub enum Kernel {
     Today,
 }
 
+impl Kernel {
+    /// The running kernel: the driver uses every feature that it supports.
+    pub const RUNNING: Kernel = Kernel::Today;
+}
+
 /// The supported opcodes.
 pub(super) struct Ops {
     probe: Probe,
@@ -28,6 +33,6 @@ impl Ops {
     pub(super) fn is_supported(&self, code: u8) -> bool {
         // Zero-copy sendmsg was added in Linux 6.1.
         let is_new = code == opcode::SendMsgZc::CODE;
-        self.probe.is_supported(code) && (!is_new || self.kernel == Kernel::Today)
+        self.probe.is_supported(code) && (!is_new || self.kernel == Kernel::RUNNING)
     }
 }

@@ -77,7 +77,7 @@ pub struct UringDriver {
 impl UringDriver {
     /// Creates a driver for the calling thread.
     pub fn new() -> Result<UringDriver, UringRefused> {
-        UringDriver::for_kernel(Kernel::Today)
+        UringDriver::for_kernel(Kernel::RUNNING)
     }
 
     /// As [`UringDriver::new`], without the features that are newer than `kernel`.
@@ -88,7 +88,7 @@ impl UringDriver {
 
     /// Creates a driver for the calling thread over a reserved ring.
     pub fn from_ring(ring: Ring) -> Result<UringDriver, UringRefused> {
-        UringDriver::build(ring, Kernel::Today)
+        UringDriver::build(ring, Kernel::RUNNING)
     }
 
     fn build(ring: Ring, kernel: Kernel) -> Result<UringDriver, UringRefused> {
@@ -97,7 +97,7 @@ impl UringDriver {
 
         let registered = match kernel {
             Kernel::V5_11 => Err(io::Error::from_raw_os_error(libc::EINVAL)),
-            Kernel::V5_19 | Kernel::Today => BufRing::register(&ring),
+            Kernel::V5_19 | Kernel::RUNNING => BufRing::register(&ring),
         };
         let bufring = match registered {
             Ok(bufring) => Some(bufring),

@@ -23,7 +23,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(ring: IoUring, kernel: Kernel) -> Queue {
-        let has_no_iowait = kernel == Kernel::Today && ring.params().is_feature_no_iowait();
+        let has_no_iowait = kernel == Kernel::RUNNING && ring.params().is_feature_no_iowait();
         Queue { ring, backlog: VecDeque::new(), has_no_iowait }
     }
 

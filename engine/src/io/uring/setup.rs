@@ -50,7 +50,7 @@ impl std::fmt::Debug for Ring {
 impl Ring {
     /// Creates `count` rings, smaller than usual if the locked-memory limit requires it.
     pub fn reserve(count: usize) -> Result<Vec<Ring>, UringRefused> {
-        Ring::reserve_for_kernel(Kernel::Today, count)
+        Ring::reserve_for_kernel(Kernel::RUNNING, count)
     }
 
     pub(super) fn reserve_for_kernel(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
@@ -92,7 +92,7 @@ impl TaskWorkMode {
 
     fn since(self) -> Kernel {
         match self {
-            TaskWorkMode::Deferred => Kernel::Today,
+            TaskWorkMode::Deferred => Kernel::RUNNING,
             TaskWorkMode::Cooperative => Kernel::V5_19,
             TaskWorkMode::Plain => Kernel::V5_11,
         }

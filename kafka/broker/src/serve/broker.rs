@@ -189,6 +189,7 @@ impl<S: Storage> Broker<S> {
                 let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);
                 self.connections.open(connection_context!(self), conn, client, quorum_epoch);
             }
+            // A connection has migrated here from another shard.
             Input::Arrived { conn, state } => {
                 self.connections.attach(connection_context!(self), &mut self.fetch_sessions, conn, state)
             }

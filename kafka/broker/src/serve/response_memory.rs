@@ -12,17 +12,17 @@ use crate::{Broker, Storage};
 pub(crate) struct ResponseMemory {
     /// The bytes of the large responses that the event loop has not polled yet.
     queued_bytes: usize,
-    /// The bytes of those that it has polled since [`Broker::note_network_overdraft`].
+    /// The bytes of those that it has polled since [`Broker::record_network_overcommit`].
     taken_bytes: usize,
     /// The bytes of those that it polled earlier, capped at the amount by which the transports exceed their budgets.
-    overdrawn_bytes: usize,
+    overcommitted_bytes: usize,
     /// The memory of large delayed fetches. Responses have a separate limit of the same size.
     pub(super) waiting: Pool,
 }
 
 impl ResponseMemory {
     pub(super) fn new(bytes_max: usize) -> Self {
-        ResponseMemory { queued_bytes: 0, taken_bytes: 0, overdrawn_bytes: 0, waiting: Pool::new(bytes_max) }
+        ResponseMemory { queued_bytes: 0, taken_bytes: 0, overcommitted_bytes: 0, waiting: Pool::new(bytes_max) }
     }
 
     /// The event loop has polled all responses.
@@ -56,11 +56,11 @@ impl<S: Storage> Broker<S> {
     /// only the responses that are queued here count against `responses.bytes.max`.
     #[inline]
     #[doc(hidden)]
-    pub fn note_network_overdraft(&mut self, overdraft_bytes: impl FnOnce() -> usize) {
+    pub fn record_network_overcommit(&mut self, overcommit_bytes: impl FnOnce() -> usize) {
         let memory = &mut self.response_memory;
-        let bytes = memory.overdrawn_bytes.saturating_add(std::mem::take(&mut memory.taken_bytes));
+        let bytes = memory.overcommitted_bytes.saturating_add(std::mem::take(&mut memory.taken_bytes));
         if bytes > 0 {
-            memory.overdrawn_bytes = bytes.min(overdraft_bytes());
+            memory.overcommitted_bytes = bytes.min(overcommit_bytes());
         }
     }
 
@@ -77,7 +77,7 @@ impl<S: Storage> Broker<S> {
         let is_for_node =
             origin.shard == self.shard && conn.is_none_or(|it| it.is_follower || it.client.is_at_controller);
         let memory = &mut self.response_memory;
-        let has_room = is_for_node || memory.queued_bytes + memory.overdrawn_bytes < memory.bytes_max();
+        let has_room = is_for_node || memory.queued_bytes + memory.overcommitted_bytes < memory.bytes_max();
         if has_room {
             memory.queued_bytes += bytes;
         }

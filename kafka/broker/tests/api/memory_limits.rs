@@ -314,8 +314,8 @@ fn large_fetches_do_not_wait_beyond_the_limit() {
 fn large_responses_that_the_network_cannot_send_count_against_the_limit() {
     let mut node = Node::with(MemoryLimit::Responses);
     (0..100).for_each(|partition| assert_eq!(node.commit("g", partition, 4_096), ErrorCode::None));
-    let mut is_closed = |overdraft_bytes: usize| {
-        node.world.brokers[0].note_network_overdraft(|| overdraft_bytes);
+    let mut is_closed = |overcommit_bytes: usize| {
+        node.world.brokers[0].record_network_overcommit(|| overcommit_bytes);
         let request = OffsetFetchRequest { group_id: "g".into(), topics: None, ..Default::default() };
         let conn = node.world.connect(0);
         matches!(node.world.ask(conn, encoded(7, &request)), Outcome::Close(_))

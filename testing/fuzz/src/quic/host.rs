@@ -8,7 +8,8 @@ use sim::quic::plain::Plain;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use transport::{Admission, Event, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, Event, Limits};
 use transport_quic::congestion::Congestion;
 use transport_quic::{QuicTransport, Server};
 
@@ -86,8 +87,8 @@ impl Host {
         let datagrams = Datagrams { peer, local: Some(ADDRESS.ip()), ecn: Ecn::NotCapable, each: datagram.len() };
         let op = Op::UdpRecv { socket, buf, datagrams: Some(Box::new(datagrams)) };
         shard.transport.handle(OpCompletion { token, result: Ok(datagram.len() as u32), op }, now);
-        while let Some((owner, stray)) = self.shards[at].transport.poll_stray() {
-            self.shards[owner].transport.take_stray(stray, now);
+        while let Some((owner, stray)) = self.shards[at].transport.poll_misrouted() {
+            self.shards[owner].transport.receive_forwarded(stray, now);
         }
     }
 
@@ -105,7 +106,7 @@ impl Host {
             shard.turn(now, &mut self.sent);
             assert_eq!((shard.wires.len(), shard.transport.connection_count()), (0, 0), "wires and places");
             shard.turn(now.plus_millis(DRAIN_MS), &mut self.sent);
-            assert_eq!(shard.transport.spent_bytes(), 0, "bytes are counted without a connection");
+            assert_eq!(shard.transport.used_bytes(), 0, "bytes are counted without a connection");
         }
         assert_eq!(self.admission.open(), 0, "places are taken without a connection");
     }

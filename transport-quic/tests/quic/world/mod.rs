@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use transport::{Admission, ConnId, Event, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, ConnId, Event, Limits};
 use transport_quic::tls::{self, ClientAuth, Identity};
 use transport_quic::{ALPN_CLIENT, QuicTransport, Server};
 
@@ -244,20 +245,20 @@ impl World {
         while let Some(event) = shard.transport.poll_event() {
             shard.note(event, echoes);
         }
-        while let Some(conn) = shard.transport.poll_large() {
-            let front = shard.transport.large_front(conn).map(|(_, len)| len);
+        while let Some(conn) = shard.transport.poll_large_frame() {
+            let front = shard.transport.peek_large_frame(conn).map(|(_, len)| len);
             if let (Some(at), Some(len)) = (self.place_at, front) {
-                shard.transport.place(conn, at, Buf::with_capacity(len - at));
+                shard.transport.receive_into(conn, at, Buf::with_capacity(len - at));
             }
         }
         shard.submit();
         let sent = std::mem::take(&mut shard.sends);
-        shard.spent_max = shard.spent_max.max(shard.transport.spent_bytes());
-        let strays: Vec<_> = std::iter::from_fn(|| shard.transport.poll_stray()).collect();
+        shard.spent_max = shard.spent_max.max(shard.transport.used_bytes());
+        let strays: Vec<_> = std::iter::from_fn(|| shard.transport.poll_misrouted()).collect();
         for (owner, stray) in strays {
             assert_ne!(owner, number, "it is not ours");
             self.shards[owner].strays += 1;
-            self.shards[owner].transport.take_stray(stray, now);
+            self.shards[owner].transport.receive_forwarded(stray, now);
         }
         for (token, op) in sent {
             let Op::UdpSend { datagrams, bufs, .. } = &op else { unreachable!("only sends are there") };

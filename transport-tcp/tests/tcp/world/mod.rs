@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use transport::{Admission, ConnId, Event, Limits, Transport};
+use transport::server::ServerTransport;
+use transport::{Admission, ConnId, Event, Limits};
 use transport_tcp::TcpTransport;
 
 /// Size of the buffers that the world's driver picks for `RecvInto::Any`.
@@ -158,9 +159,9 @@ impl World {
     }
 
     fn place_large(&mut self) {
-        while let Some(conn) = self.transport.poll_large() {
-            if let (Some(at), Some((_, len))) = (self.place_at, self.transport.large_front(conn)) {
-                self.transport.place(conn, at, Buf::with_capacity(len - at));
+        while let Some(conn) = self.transport.poll_large_frame() {
+            if let (Some(at), Some((_, len))) = (self.place_at, self.transport.peek_large_frame(conn)) {
+                self.transport.receive_into(conn, at, Buf::with_capacity(len - at));
             }
         }
     }

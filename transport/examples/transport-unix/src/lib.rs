@@ -50,7 +50,7 @@ impl Binding for UnixBinding {
             let id = context.io.with_driver(|driver| driver.adopt_listener(socket.try_clone()?.into()))?;
             listeners.push((id, listener.address));
         }
-        transports.insert(listener::UnixTransport::new(context, listeners));
+        transports.add(listener::UnixTransport::new(context, listeners));
         Ok(())
     }
 

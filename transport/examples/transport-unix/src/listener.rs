@@ -1,5 +1,5 @@
-//! The listening side: a state machine around [`Wire`], which does the framing, the response order and the per-wire
-//! limits.
+//! The listening side: a state machine around [`Channel`], which does the framing, the response order and the
+//! per-channel limits.
 //!
 //! To stay short, it visits every connection in each turn, has no idle timeout, and checks its budget only between
 //! frames.
@@ -9,13 +9,12 @@ use engine::time::Mono;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use transport::channel::Channel;
 use transport::inbound::{Inbound, ReceivedFrame};
 use transport::pace::FrameTimeout;
 use transport::replies::RequestOutcome;
-use transport::wire::Wire;
-use transport::{
-    Admission, CloseReason, ConnId, Control, Event, Limits, ListenContext, Namespace, Transport, TransportCounters,
-};
+use transport::server::ServerTransport;
+use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, ListenContext, Namespace, TransportCounters};
 
 const NAMESPACE: Namespace = Namespace::new(1);
 /// ACLs and connection limits see every peer as the local host.
@@ -54,7 +53,7 @@ struct Conn {
     number: u64,
     socket: Socket,
     local: SocketAddr,
-    wire: Wire,
+    channel: Channel,
     phase: Phase,
     is_receiving: bool,
     is_sending: bool,
@@ -109,26 +108,27 @@ impl UnixTransport {
             return self.ops.push_back((token(number, OpKind::Close), Op::CloseConn { conn: socket }));
         }
 
-        let (wire, phase) =
-            (Wire::new(Inbound::new(self.limits.frame_bytes_max), FrameTimeout::default()), Phase::Open);
-        self.conns.insert(conn, Conn { number, socket, local, wire, phase, is_receiving: false, is_sending: false });
+        let (channel, phase) =
+            (Channel::new(Inbound::new(self.limits.frame_bytes_max), FrameTimeout::default()), Phase::Open);
+        self.conns.insert(conn, Conn { number, socket, local, channel, phase, is_receiving: false, is_sending: false });
         self.events.push_back(Event::Opened { conn, peer: PEER, local, subject: None });
     }
 
     /// Queues the ops that each connection is ready for, and forgets the connections that have ended.
     fn advance(&mut self) {
-        let has_room = !self.is_under_pressure && self.spent_bytes() < self.limits.budget_bytes;
+        let has_room = !self.is_under_pressure && self.used_bytes() < self.limits.budget_bytes;
         self.conns.retain(|_, conn| {
             let mut submit = |kind, op| self.ops.push_back((token(conn.number, kind), op));
-            if conn.phase <= Phase::Flushing && !conn.is_sending && !conn.wire.is_flushed() {
+            if conn.phase <= Phase::Flushing && !conn.is_sending && !conn.channel.is_flushed() {
                 conn.is_sending = true;
-                let bufs = conn.wire.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
+                let bufs = conn.channel.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
                 submit(OpKind::Send, Op::Send { conn: conn.socket, bufs });
             }
 
-            let may_receive = conn.wire.is_within(&self.limits) && (has_room || conn.wire.inbound.has_partial_frame());
+            let may_receive =
+                conn.channel.is_within(&self.limits) && (has_room || conn.channel.inbound.has_partial_frame());
             match conn.phase {
-                Phase::Open if self.is_stopping && conn.wire.is_answered() => {
+                Phase::Open if self.is_stopping && conn.channel.all_completed() => {
                     conn.end(Phase::Flushing, CloseReason::Stopping, &mut self.events)
                 }
                 Phase::Open if may_receive && !conn.is_receiving && !self.is_stopping => {
@@ -163,15 +163,15 @@ impl UnixTransport {
             (_, Err(error)) => Err(CloseReason::Io(error)),
             (Op::Send { .. }, Ok(bytes)) => {
                 self.counters.sent_bytes += u64::from(bytes);
-                conn.wire.sent(bytes as usize);
+                conn.channel.sent(bytes as usize);
                 Ok(())
             }
             (Op::Recv { into: RecvInto::Buf(buf), .. }, Ok(bytes @ 1..)) => {
                 self.counters.received_bytes += u64::from(bytes);
                 let decode = |inbound: &mut Inbound, frames: &mut _| inbound.push(buf.as_slice(), frames);
-                conn.wire.receive(decode, &mut Vec::new(), false, &self.limits, &mut self.counters, now).1
+                conn.channel.receive(decode, &mut Vec::new(), false, &self.limits, &mut self.counters, now).1
             }
-            _ => Err(conn.wire.inbound.eof_reason()),
+            _ => Err(conn.channel.inbound.eof_reason()),
         };
         conn.deliver(&self.limits, &mut self.events);
         if let Err(reason) = outcome {
@@ -183,7 +183,7 @@ impl UnixTransport {
 impl Conn {
     fn deliver(&mut self, limits: &Limits, events: &mut VecDeque<Event>) {
         while self.phase == Phase::Open
-            && let Some((seq, complete)) = self.wire.next_frame(limits)
+            && let Some((seq, complete)) = self.channel.next_frame(limits)
         {
             let ReceivedFrame::Frame(frame) = complete else { unreachable!("no frame is placed") };
             events.push_back(Event::Frame { conn: NAMESPACE.conn_id(self.number), seq, frame });
@@ -198,7 +198,7 @@ impl Conn {
     }
 }
 
-impl Transport for UnixTransport {
+impl ServerTransport for UnixTransport {
     fn namespace(&self) -> Namespace {
         NAMESPACE
     }
@@ -231,16 +231,16 @@ impl Transport for UnixTransport {
         self.events.pop_front()
     }
 
-    fn answer(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
+    fn complete_request(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
         let Some(conn) = self.conns.get_mut(&id).filter(|conn| conn.phase == Phase::Open) else { return };
-        if let Some(reason) = conn.wire.answer(seq, outcome) {
+        if let Some(reason) = conn.channel.complete_request(seq, outcome) {
             conn.end(Phase::Flushing, CloseReason::Requested(reason), &mut self.events);
         }
     }
 
     fn control(&mut self, id: ConnId, control: Control) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        match conn.wire.control(control, &self.limits) {
+        match conn.channel.control(control, &self.limits) {
             Ok(()) => conn.deliver(&self.limits, &mut self.events),
             Err(reason) => conn.end(Phase::Flushing, reason, &mut self.events),
         }
@@ -269,11 +269,11 @@ impl Transport for UnixTransport {
         self.conns.len()
     }
 
-    fn tally(&self) -> TransportCounters {
+    fn counters(&self) -> TransportCounters {
         self.counters
     }
 
-    fn spent_bytes(&self) -> usize {
-        self.conns.values().map(|conn| conn.wire.cost_bytes()).sum()
+    fn used_bytes(&self) -> usize {
+        self.conns.values().map(|conn| conn.channel.cost_bytes()).sum()
     }
 }

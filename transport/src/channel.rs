@@ -1,8 +1,8 @@
-//! The protocol-independent state of one wire (a TCP connection or a QUIC stream): request queue, response order and
+//! The protocol-independent state of one channel (a TCP connection or a QUIC stream): request queue, response order and
 //! memory accounting.
 //!
 //! ```text
-//!  Inbound → enqueue → next_frame → (the broker) → answer → Replies → next_send → sent
+//!  Inbound → enqueue → next_frame → (the broker) → complete_request → Replies → next_send → sent
 //! ```
 //! It performs no I/O; the transport that owns it does.
 
@@ -12,13 +12,13 @@ use crate::inbound::{Inbound, ReceivedFrame};
 use crate::limits::{COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, STALLED_MS};
 use crate::pace::FrameTimeout;
 use crate::replies::{Replies, RequestOutcome};
-use crate::transport::Control;
+use crate::server::Control;
 use engine::mem::Slice;
 use engine::time::Mono;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// The state of a wire's one large request: see [`Limits::is_large_ask`].
+/// The state of a channel's one large request: see [`Limits::is_large_ask`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LargeRequest {
     /// None is in flight.
@@ -31,10 +31,10 @@ enum LargeRequest {
 
 /// An ordered sequence of frames in each direction.
 #[derive(Debug)]
-pub struct Wire {
+pub struct Channel {
     /// The frame decoder.
     pub inbound: Inbound,
-    /// The timeout for partial frames.
+    /// The timeout for partial frames, which enforces a minimum transfer rate.
     pub pace: FrameTimeout,
     replies: Replies,
     /// Requests that are not dispatched yet, with their sequence numbers.
@@ -53,10 +53,10 @@ pub struct Wire {
     is_muted: bool,
 }
 
-impl Wire {
-    /// Creates a wire without requests. After a migration, `inbound` may hold a partial frame.
-    pub fn new(inbound: Inbound, pace: FrameTimeout) -> Wire {
-        Wire {
+impl Channel {
+    /// Creates a channel without requests. After a migration, `inbound` may hold a partial frame.
+    pub fn new(inbound: Inbound, pace: FrameTimeout) -> Channel {
+        Channel {
             inbound,
             pace,
             replies: Replies::default(),
@@ -71,7 +71,7 @@ impl Wire {
         }
     }
 
-    /// Applies `control`. On an error, the caller closes the wire after the responses that are ready.
+    /// Applies `control`. On an error, the caller closes the channel after the responses that are ready.
     pub fn control(&mut self, control: Control, limits: &Limits) -> Result<(), CloseReason> {
         match control {
             Control::Mute(on) => self.is_muted = on,
@@ -87,7 +87,7 @@ impl Wire {
         self.inbound.held_bytes() + self.replies.waiting_bytes() + self.out_of_order_bytes + self.unsent_bytes
     }
 
-    /// Whether the per-wire limits allow reading another request.
+    /// Whether the per-channel limits allow reading another request.
     pub fn is_within(&self, limits: &Limits) -> bool {
         !self.is_muted
             && self.replies.len() < limits.requests_in_flight_max
@@ -95,16 +95,16 @@ impl Wire {
             && self.out_of_order_bytes + self.unsent_bytes < limits.unsent_bytes_max
     }
 
-    /// Queues the frames that `decode` decodes from a receive. Returns their number, and an error if the wire must
+    /// Queues the frames that `decode` decodes from a receive. Returns their number, and an error if the channel must
     /// close.
     ///
-    /// `frames` is empty scratch space. `is_sparse` says that the frames fill only a small part of their receive
+    /// `frames` is empty scratch space. `is_small_receive` says that the frames fill only a small part of their receive
     /// buffer.
     pub fn receive(
         &mut self,
         decode: impl FnOnce(&mut Inbound, &mut Vec<ReceivedFrame>) -> Result<(), CloseReason>,
         frames: &mut Vec<ReceivedFrame>,
-        is_sparse: bool,
+        is_small_receive: bool,
         limits: &Limits,
         counters: &mut TransportCounters,
         now: Mono,
@@ -119,7 +119,8 @@ impl Wire {
         let count = frames.len();
         counters.frames += count as u64;
         for mut frame in frames.drain(..) {
-            if is_sparse {
+            if is_small_receive {
+                // A long-lived frame is copied, so that it does not pin the buffer. `kept_bytes` counts such copies.
                 counters.kept_bytes += frame.detach(limits.is_brief) as u64;
             }
             self.enqueue(frame);
@@ -130,7 +131,7 @@ impl Wire {
         (count, outcome)
     }
 
-    /// Queues a request for [`Wire::next_frame`].
+    /// Queues a request for [`Channel::next_frame`].
     #[inline]
     pub fn enqueue(&mut self, frame: ReceivedFrame) {
         let seq = self.replies.register(frame.len());
@@ -184,25 +185,26 @@ impl Wire {
         self.replies.waiting() - self.queued.len()
     }
 
-    /// The number of placed frames that it holds, partial or queued.
-    pub fn placed(&self) -> usize {
+    /// The number of zero-copy frames that it holds, partial or queued.
+    pub fn zero_copy_count(&self) -> usize {
         let waiting = self.queued.iter().filter(|(_, frame)| matches!(frame, ReceivedFrame::Placed { .. })).count();
-        waiting + usize::from(self.inbound.is_placed())
+        waiting + usize::from(self.inbound.is_zero_copy())
     }
 
-    /// Completes request `seq`, and releases the responses that are now in order to [`Wire::next_send`]. Returns a
-    /// reason if the wire must close after them.
-    pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> Option<String> {
+    /// Completes request `seq`, and releases the responses that are now in order to [`Channel::next_send`]. Returns a
+    /// reason if the channel must close after them.
+    pub fn complete_request(&mut self, seq: u64, outcome: RequestOutcome) -> Option<String> {
         if self.large == LargeRequest::Dispatched(seq) {
             self.large = LargeRequest::Responded(seq);
         }
 
         self.out_of_order_bytes += bytes_of(&outcome);
-        self.replies.answer(seq, outcome);
+        self.replies.complete_request(seq, outcome);
         self.release_in_order()
     }
 
-    /// As [`Wire::answer`], for [`Transport::reply_copied`](crate::Transport::reply_copied).
+    /// As [`Channel::complete_request`], for
+    /// [`ServerTransport::reply_copied`](crate::server::ServerTransport::reply_copied).
     pub fn reply_copied(&mut self, seqs: Range<u64>, frames: &[u8]) -> Option<String> {
         assert!(!seqs.is_empty(), "a response needs a request");
         if let LargeRequest::Dispatched(seq) = self.large
@@ -237,6 +239,7 @@ impl Wire {
                     self.unsent_bytes += bytes;
                     self.outbox.extend(parts.into_iter().filter(|part| !part.is_empty()));
                 }
+                // No response, as for `acks=0`.
                 RequestOutcome::Silence => {}
                 RequestOutcome::Close(reason) => return Some(reason),
             }
@@ -317,16 +320,16 @@ impl Wire {
     }
 
     /// Whether every request is complete, and its response released for sending.
-    pub fn is_answered(&self) -> bool {
+    pub fn all_completed(&self) -> bool {
         self.replies.is_empty()
     }
 
-    /// Whether [`Wire::next_send`] would return nothing.
+    /// Whether [`Channel::next_send`] would return nothing.
     pub fn is_flushed(&self) -> bool {
         self.outbox.is_empty() && self.coalesced.is_empty()
     }
 
-    /// Discards all requests and unsent responses, when the wire closes.
+    /// Discards all requests and unsent responses, when the channel closes.
     pub fn discard_pending(&mut self) {
         self.outbox.clear();
         self.coalesced = Vec::new();
@@ -353,72 +356,79 @@ mod tests {
     }
 
     /// The sequence numbers of the requests that can be dispatched now.
-    fn dispatched(wire: &mut Wire, limits: &Limits) -> Vec<u64> {
-        std::iter::from_fn(|| wire.next_frame(limits)).map(|(seq, _)| seq).collect()
+    fn dispatched(channel: &mut Channel, limits: &Limits) -> Vec<u64> {
+        std::iter::from_fn(|| channel.next_frame(limits)).map(|(seq, _)| seq).collect()
     }
 
     #[test]
     fn a_large_request_waits_until_the_previous_response_is_sent() {
         let limits = Limits { is_large_ask: |frame| frame.starts_with(b"large"), ..Limits::default() };
-        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
+        let mut channel = Channel::new(Inbound::new(100), FrameTimeout::default());
         for frame in ["large", "small", "large", "small"] {
-            wire.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
+            channel.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
         }
-        assert_eq!((dispatched(&mut wire, &limits), wire.dispatched_count(), wire.cost_bytes()), (vec![0, 1], 2, 20));
-        wire.answer(1, send("one"));
-        assert!(wire.next_send(9, 100).is_empty(), "it is not its turn");
-        wire.answer(0, send("zero"));
-        let sent: Vec<u8> = wire.next_send(9, 100).iter().flat_map(|part| part.to_vec()).collect();
-        assert_eq!((&sent[..], dispatched(&mut wire, &limits)), (&b"zeroone"[..], vec![]));
-        wire.sent(4);
-        assert!(dispatched(&mut wire, &limits).is_empty(), "the peer has not taken all");
-        wire.sent(3);
-        assert_eq!(dispatched(&mut wire, &limits), [2, 3]);
-        assert!(!wire.is_answered());
-        wire.answer(2, RequestOutcome::Silence);
-        assert_eq!(wire.answer(3, RequestOutcome::Close("enough".into())), Some("enough".into()));
-        assert!(wire.is_answered() && wire.is_flushed() && wire.cost_bytes() == 0);
+        assert_eq!(
+            (dispatched(&mut channel, &limits), channel.dispatched_count(), channel.cost_bytes()),
+            (vec![0, 1], 2, 20)
+        );
+        channel.complete_request(1, send("one"));
+        assert!(channel.next_send(9, 100).is_empty(), "it is not its turn");
+        channel.complete_request(0, send("zero"));
+        let sent: Vec<u8> = channel.next_send(9, 100).iter().flat_map(|part| part.to_vec()).collect();
+        assert_eq!((&sent[..], dispatched(&mut channel, &limits)), (&b"zeroone"[..], vec![]));
+        channel.sent(4);
+        assert!(dispatched(&mut channel, &limits).is_empty(), "the peer has not taken all");
+        channel.sent(3);
+        assert_eq!(dispatched(&mut channel, &limits), [2, 3]);
+        assert!(!channel.all_completed());
+        channel.complete_request(2, RequestOutcome::NO_RESPONSE);
+        assert_eq!(channel.complete_request(3, RequestOutcome::Close("enough".into())), Some("enough".into()));
+        assert!(channel.all_completed() && channel.is_flushed() && channel.cost_bytes() == 0);
     }
 
     #[test]
     fn a_request_overtakes_large_ones_and_its_response_stays_in_order() {
         let limits =
             Limits { is_large_ask: |it| it == b"large", may_overtake: |it| it == b"hurry", ..Limits::default() };
-        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
+        let mut channel = Channel::new(Inbound::new(100), FrameTimeout::default());
         for frame in ["large", "large", "hurry"] {
-            wire.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
+            channel.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
         }
-        assert_eq!(dispatched(&mut wire, &limits), [0, 2]);
-        wire.answer(2, send("2"));
-        wire.answer(0, send("0"));
-        assert_eq!(wire.next_send(9, 100).len(), 1);
-        wire.sent(1);
-        assert_eq!(dispatched(&mut wire, &limits), [1]);
-        wire.answer(1, send("1"));
-        assert_eq!(wire.next_send(9, 100).iter().flat_map(|part| part.to_vec()).collect::<Vec<_>>(), b"12");
+        assert_eq!(dispatched(&mut channel, &limits), [0, 2]);
+        channel.complete_request(2, send("2"));
+        channel.complete_request(0, send("0"));
+        assert_eq!(channel.next_send(9, 100).len(), 1);
+        channel.sent(1);
+        assert_eq!(dispatched(&mut channel, &limits), [1]);
+        channel.complete_request(1, send("1"));
+        assert_eq!(channel.next_send(9, 100).iter().flat_map(|part| part.to_vec()).collect::<Vec<_>>(), b"12");
     }
 
     #[test]
     fn a_send_respects_the_buffer_and_byte_limits() {
-        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
-        wire.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
-        wire.answer(
+        let mut channel = Channel::new(Inbound::new(100), FrameTimeout::default());
+        channel.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
+        channel.complete_request(
             0,
             RequestOutcome::Send(["a", "", "bc", "def", "g"].map(|part| Slice::from_static(part.as_bytes())).into()),
         );
-        let mut lens = |pieces, bytes| wire.next_send(pieces, bytes).iter().map(|part| part.len()).collect::<Vec<_>>();
+        let mut lens =
+            |pieces, bytes| channel.next_send(pieces, bytes).iter().map(|part| part.len()).collect::<Vec<_>>();
         assert_eq!([lens(1, 100), lens(9, 3), lens(9, 3)], [vec![1], vec![2, 3], vec![1]]);
     }
 
     #[test]
     fn unread_responses_count_as_stalled_after_the_timeout() {
-        let mut wire = Wire::new(Inbound::new(100), FrameTimeout::default());
-        wire.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
+        let mut channel = Channel::new(Inbound::new(100), FrameTimeout::default());
+        channel.enqueue(ReceivedFrame::Frame(Slice::from_static(b"?")));
         let at = |ms| Mono(0).plus_millis(ms);
-        assert_eq!(wire.stalled_bytes(at(0)), None);
-        wire.answer(0, send("answer"));
-        assert_eq!([5, 5 + STALLED_MS - 1, 5 + STALLED_MS].map(|ms| wire.stalled_bytes(at(ms))), [0, 0, 6].map(Some));
-        wire.sent(1);
-        assert_eq!(wire.stalled_bytes(at(6 + STALLED_MS)), Some(0));
+        assert_eq!(channel.stalled_bytes(at(0)), None);
+        channel.complete_request(0, send("answer"));
+        assert_eq!(
+            [5, 5 + STALLED_MS - 1, 5 + STALLED_MS].map(|ms| channel.stalled_bytes(at(ms))),
+            [0, 0, 6].map(Some)
+        );
+        channel.sent(1);
+        assert_eq!(channel.stalled_bytes(at(6 + STALLED_MS)), Some(0));
     }
 }

@@ -1,16 +1,28 @@
 //! The names of release 0.3 that have been replaced. The binary uses none of them.
 
+pub(crate) mod released_transport;
+
+use crate::channel::Channel;
 use crate::inbound::{Inbound, ReceivedFrame};
 use crate::pace::FrameTimeout;
-use crate::replies::Replies;
-use crate::wire::Wire;
-use crate::{Admission, Budget, CloseReason, ConnId, Limits, TransportCounters};
+use crate::replies::{Replies, RequestOutcome};
+use crate::{Admission, Budget, CloseReason, ConnId, Limits, Namespace, TransportCounters};
+use engine::mem::Buf;
 use engine::time::Mono;
 
+#[expect(deprecated, reason = "it exports the released trait")]
 pub(crate) mod in_root {
+    pub use super::released_transport::Transport;
     pub use crate::{
         ForwardedDatagrams as Stray, Migration as Leaving, MigrationState as Moving, TransportCounters as Tally,
     };
+
+    #[doc(hidden)]
+    pub mod wire {
+        //! The path of [`crate::channel`] in release 0.3.
+
+        pub use crate::channel::Channel as Wire;
+    }
 }
 
 pub(crate) mod in_pace {
@@ -26,6 +38,14 @@ pub(crate) mod in_inbound {
 }
 
 pub(crate) mod in_limits {
+    #[doc(hidden)]
+    #[deprecated(note = "use `SMALL_RECEIVE_BYTES_MAX`")]
+    pub const SPARSE_MAX: usize = crate::limits::SMALL_RECEIVE_BYTES_MAX;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `ZERO_COPY_FRAMES_MAX`")]
+    pub const PLACED_MAX: usize = crate::limits::ZERO_COPY_FRAMES_MAX;
+
     #[doc(hidden)]
     #[deprecated(note = "use `STAGED_BYTES_MAX`")]
     pub const EARLY_MAX: usize = crate::limits::STAGED_BYTES_MAX;
@@ -65,6 +85,18 @@ impl Admission {
 
 impl Budget {
     #[doc(hidden)]
+    #[deprecated(note = "use `used_bytes`")]
+    pub fn spent_bytes(&self) -> usize {
+        self.used_bytes()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `may_overcommit`")]
+    pub fn may_overdraw(&self, inbound: &Inbound) -> bool {
+        self.may_overcommit(inbound)
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `on_dispatched`")]
     pub fn asked(&mut self) {
         self.on_dispatched();
@@ -83,9 +115,9 @@ impl Budget {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `release_overdraft`")]
+    #[deprecated(note = "use `release_overcommit`")]
     pub fn forget(&mut self, wire: ConnId) {
-        self.release_overdraft(wire);
+        self.release_overcommit(wire);
     }
 
     #[doc(hidden)]
@@ -107,6 +139,14 @@ impl Budget {
     }
 }
 
+impl Namespace {
+    #[doc(hidden)]
+    #[deprecated(note = "use `of_channel`")]
+    pub fn of_wire(conn: ConnId) -> Namespace {
+        Namespace::of_channel(conn)
+    }
+}
+
 impl ReceivedFrame {
     #[doc(hidden)]
     #[deprecated(note = "use `detach`")]
@@ -117,15 +157,33 @@ impl ReceivedFrame {
 
 impl Inbound {
     #[doc(hidden)]
+    #[deprecated(note = "use `peek_large_frame`")]
+    pub fn front(&self) -> Option<(&[u8], usize)> {
+        self.peek_large_frame()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `receive_into`")]
+    pub fn place(&mut self, at: usize, room: Buf) {
+        self.receive_into(at, room);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_zero_copy`")]
+    pub fn is_placed(&self) -> bool {
+        self.is_zero_copy()
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `has_partial_frame`")]
     pub fn is_begun(&self) -> bool {
         self.has_partial_frame()
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `poll_placeable`")]
+    #[deprecated(note = "use `poll_large_frame`")]
     pub fn take_offer(&mut self) -> bool {
-        self.poll_placeable()
+        self.poll_large_frame()
     }
 
     #[doc(hidden)]
@@ -151,13 +209,37 @@ impl FrameTimeout {
 
 impl Replies {
     #[doc(hidden)]
+    #[deprecated(note = "use `complete_request`")]
+    pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> usize {
+        self.complete_request(seq, outcome)
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `register`")]
     pub fn expect(&mut self, bytes: usize) -> u64 {
         self.register(bytes)
     }
 }
 
-impl Wire {
+impl Channel {
+    #[doc(hidden)]
+    #[deprecated(note = "use `complete_request`")]
+    pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> Option<String> {
+        self.complete_request(seq, outcome)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `all_completed`")]
+    pub fn is_answered(&self) -> bool {
+        self.all_completed()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `zero_copy_count`")]
+    pub fn placed(&self) -> usize {
+        self.zero_copy_count()
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `check_frame_timeout`")]
     pub fn check_pace(&self, is_reading: bool, now: Mono) -> Result<Option<Mono>, CloseReason> {

@@ -102,6 +102,46 @@ impl PlannedSegment {
     }
 }
 
+/// The batches that a read has collected from one segment.
+#[derive(Default)]
+struct FoundBatches {
+    /// One run of consecutive batches for each block.
+    slices: Vec<Slice>,
+    bytes: usize,
+    /// The next batch would exceed the plan's offset limit or size limit.
+    is_full: bool,
+    /// The segment has a batch at or after the fetch offset, even if it did not fit.
+    has_reached_offset: bool,
+}
+
+impl FoundBatches {
+    /// Takes the block's batches from the fetch offset on, until a limit is reached. The batches before an invalid one
+    /// are kept.
+    fn take_block(&mut self, plan: &ReadPlan, cursor: &mut Cursor<'_>, block: &Slice) -> Result<(), ReadError> {
+        let mut run: Option<Range<usize>> = None;
+        let result = cursor.visit_batches(block, plan.from, |view, range| {
+            let is_admitted = self.admit(plan, view.last_offset(), range.len());
+            if is_admitted {
+                run.get_or_insert(range.clone()).end = range.end;
+            }
+            is_admitted
+        });
+        self.slices.extend(run.map(|run| block.slice(run)));
+        result
+    }
+
+    /// Counts a batch if it is within the plan's limits, and returns whether it is.
+    fn admit(&mut self, plan: &ReadPlan, last_offset: i64, batch_bytes: usize) -> bool {
+        self.has_reached_offset = true;
+        let may_exceed = self.bytes == 0 && plan.at_least_one;
+        self.is_full = last_offset >= plan.upto || (!may_exceed && self.bytes + batch_bytes > plan.max_bytes);
+        if !self.is_full {
+            self.bytes += batch_bytes;
+        }
+        !self.is_full
+    }
+}
+
 /// The caches and limits that the disk reads of a shard share. It holds no log state.
 #[derive(Clone)]
 pub(crate) struct DiskReader {
@@ -168,61 +208,55 @@ impl DiskReader {
         let mut cursor = Cursor::new(segment, start);
         cursor.skip_holes(plan.from)?;
 
-        let mut found: Vec<Slice> = Vec::new();
-        let mut found_bytes = 0;
-        let mut is_full = false;
-        let mut has_reached_offset = false;
-        let mut skip_bytes = 2 * BLOCK_BYTES as usize;
-        while !is_full {
-            let bytes_left = plan.max_bytes.saturating_sub(found_bytes);
-            if found_bytes > 0 && cursor.bytes_needed > bytes_left {
+        // After an error, return the valid batches. The next fetch, which starts at the bad one, gets the error.
+        let mut found = FoundBatches::default();
+        if let Err(error) = self.collect_batches(plan, &mut cursor, &mut found).await
+            && found.slices.is_empty()
+        {
+            return Err(error);
+        }
+
+        // Reading one fetch ahead is a guess. A cache hit confirms that the consumer is sequential.
+        if found.bytes > 0 && cursor.position < segment.written_bytes {
+            let fetches = if cursor.has_hit_cache { READ_AHEAD_FETCHES } else { 1 };
+            self.read_ahead(plan.id, segment, cursor.position, cursor.bytes_needed, found.bytes * fetches);
+        }
+
+        let has_reached_offset = found.has_reached_offset
+            && !(found.slices.is_empty() && marks::planted!("engine: pass over a batch that does not fit"));
+        Ok(has_reached_offset.then_some(found.slices))
+    }
+
+    /// Loads one block after another into `found`, until the segment ends or a limit of the plan is reached.
+    async fn collect_batches(
+        &self,
+        plan: &ReadPlan,
+        cursor: &mut Cursor<'_>,
+        found: &mut FoundBatches,
+    ) -> Result<(), ReadError> {
+        const MARGIN_BYTES: usize = 2 * BLOCK_BYTES as usize;
+
+        let mut skip_bytes = MARGIN_BYTES;
+        while !found.is_full {
+            // Do not load a batch that is already known not to fit.
+            let bytes_left = plan.max_bytes.saturating_sub(found.bytes);
+            if found.bytes > 0 && cursor.bytes_needed > bytes_left {
                 break;
             }
 
             // Read what may still be returned, and a margin for alignment or for the batches before the fetch offset.
-            let wanted =
-                bytes_left.saturating_add(if has_reached_offset { 2 * BLOCK_BYTES as usize } else { skip_bytes });
+            let wanted = bytes_left.saturating_add(if found.has_reached_offset { MARGIN_BYTES } else { skip_bytes });
             // A sparse index may point far before the requested batch, so each further read skips more.
             skip_bytes = skip_bytes.saturating_mul(16);
-            let block = match self.next_block(plan.id, &mut cursor, wanted).await {
-                Ok(Some(block)) => block,
-                Ok(None) => break,
-                // Return the valid batches. The next fetch, which starts at the bad one, gets the error.
-                Err(_) if !found.is_empty() => break,
-                Err(error) => return Err(error),
-            };
+            let Some(block) = self.next_block(plan.id, cursor, wanted).await? else { break };
 
-            // Take the block's batches from the fetch offset on, until a limit is reached.
-            let first_batch = Location { log: plan.id, segment: segment.base, position: cursor.position };
-            let mut batches: Option<Range<usize>> = None;
-            let end = cursor.visit_batches(&block, plan.from, |view, range| {
-                has_reached_offset = true;
-                let first = found_bytes == 0 && plan.at_least_one;
-                is_full = view.last_offset() >= plan.upto || (!first && found_bytes + range.len() > plan.max_bytes);
-                if !is_full {
-                    found_bytes += range.len();
-                    batches = Some(batches.take().map_or(range.clone(), |batches| batches.start..range.end));
-                }
-                !is_full
-            });
+            // The cache must learn how far the block was consumed, even if it ends in an invalid batch.
+            let first_batch = Location { log: plan.id, segment: cursor.segment.base, position: cursor.position };
+            let result = found.take_block(plan, cursor, &block);
             self.cache.borrow_mut().note_fetched(first_batch, cursor.position);
-            found.extend(batches.map(|batches| block.slice(batches)));
-            match end {
-                Ok(()) => {}
-                Err(_) if !found.is_empty() => break,
-                Err(error) => return Err(error),
-            }
+            result?;
         }
-
-        // Reading one fetch ahead is a guess. A cache hit confirms that the consumer is sequential.
-        if found_bytes > 0 && cursor.position < segment.written_bytes {
-            let fetches = if cursor.has_hit_cache { READ_AHEAD_FETCHES } else { 1 };
-            self.read_ahead(plan.id, segment, cursor.position, cursor.bytes_needed, found_bytes * fetches);
-        }
-
-        let has_reached_offset =
-            has_reached_offset && !(found.is_empty() && marks::planted!("engine: pass over a batch that does not fit"));
-        Ok(has_reached_offset.then_some(found))
+        Ok(())
     }
 
     /// Finds the first batch that ends at or after `from` and has a record of `timestamp` or later, for ListOffsets.

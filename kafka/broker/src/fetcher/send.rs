@@ -165,9 +165,36 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
     }
 
     /// Updates the fetch positions, and sends as many fetches as the plan allows.
-    fn send_fetches(&mut self, key @ (_, channel): FetcherKey, fetcher: &mut Fetcher, plan: &FetchPlan) {
-        let (now_ms, is_first, has_full_disk) =
-            (self.timer.now_ms, !fetcher.session.has_fetch_in_flight(), self.has_full_disk);
+    fn send_fetches(&mut self, key: FetcherKey, fetcher: &mut Fetcher, plan: &FetchPlan) {
+        let now_ms = self.timer.now_ms;
+        let is_first = !fetcher.session.has_fetch_in_flight();
+        let (may_send, backoff_end_ms) = self.refresh_positions(fetcher, plan);
+        if is_first && !may_send {
+            return;
+        }
+
+        // Two consecutive fetches are never abandoned, or frequent changes could keep any from being answered.
+        let may_abandon = plan.source == Source::Kafka && fetcher.pipeline != Pipeline::Interrupted;
+        fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_LONG_POLL_AFTER_MS);
+        fetcher.unanswered_since_ms.get_or_insert(now_ms);
+
+        // If a position has changed, the fetches in flight are outdated, and delay the new ones.
+        let is_current = is_first || fetcher.session.expects_desired_positions();
+        fetcher.pipeline = if is_current { Pipeline::Current } else { Pipeline::Outdated };
+
+        // The fetch must return by the time that a partition which is backing off can be fetched again.
+        let max_wait_ms = plan.wait_ms_max.min(backoff_end_ms - now_ms) as i32;
+        while !fetcher.session.has_fetch_in_flight() || fetcher.can_pipeline(plan.in_flight_max) {
+            self.send_fetch(key, fetcher, plan, max_wait_ms);
+        }
+    }
+
+    /// Updates the fetch positions in the fetcher's session. Returns whether they are all ready to be sent, and when the first
+    /// backoff of a partition ends, or `u64::MAX`. A wake-up is scheduled for that time.
+    fn refresh_positions(&mut self, fetcher: &mut Fetcher, plan: &FetchPlan) -> (bool, u64) {
+        let has_full_disk = self.has_full_disk;
+
+        // The round's timer also has other deadlines, so a separate one finds the earliest backoff.
         let mut backoffs = Timer::new(self.cx.now);
         let may_send = fetcher.refresh_positions(self.partitions, &mut backoffs, |partitions, partition, position| {
             let is_ready = plan.adapt(position);
@@ -177,44 +204,36 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             }
             is_ready
         });
-        // Wake up when the first backoff ends.
+
         self.timer.wake_at(backoffs.wake_ms);
-        if is_first && !may_send {
-            return;
-        }
+        (may_send, backoffs.wake_ms)
+    }
 
-        // Two consecutive fetches are never abandoned, or frequent changes could keep any from being answered.
-        let may_abandon = plan.source == Source::Kafka && fetcher.pipeline != Pipeline::Interrupted;
-        fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_LONG_POLL_AFTER_MS);
-        fetcher.unanswered_since_ms.get_or_insert(now_ms);
-        let is_current = is_first || fetcher.session.expects_desired_positions();
-        fetcher.pipeline = if is_current { Pipeline::Current } else { Pipeline::Outdated };
-
+    /// Sends the next request of the fetcher's session.
+    fn send_fetch(
+        &mut self,
+        key @ (_, channel): FetcherKey,
+        fetcher: &mut Fetcher,
+        plan: &FetchPlan,
+        max_wait_ms: i32,
+    ) {
         let replica_state = match plan.source {
             Source::Kafka | Source::Ringlog => self.this_replica.clone(),
             Source::Region(_) => ReplicaState { replica_id: OBSERVER, replica_epoch: -1 },
         };
-        // The fetch must return by the time that a partition which is backing off can be fetched again.
-        let max_wait_ms = plan.wait_ms_max.min(backoffs.wake_ms - now_ms) as i32;
-        while !fetcher.session.has_fetch_in_flight() || fetcher.can_pipeline(plan.in_flight_max) {
-            let request = fetcher.session.build_request();
-            let request = FetchRequest {
-                replica_state: replica_state.clone(),
-                max_wait_ms,
-                min_bytes: 1,
-                max_bytes: plan.response_bytes_max(request.session_epoch),
-                rack_id: plan.rack_id().into(),
-                ..request
-            };
-            let purpose = FetchCall::Fetch { fetcher: key, sent_ms: now_ms };
-            self.cx.links.call(
-                &fetcher.leader_address,
-                channel,
-                fetch_call(request),
-                purpose,
-                now_ms + plan.timeout_ms,
-            );
-        }
+        let request = fetcher.session.build_request();
+        let request = FetchRequest {
+            replica_state,
+            max_wait_ms,
+            min_bytes: 1,
+            max_bytes: plan.response_bytes_max(request.session_epoch),
+            rack_id: plan.rack_id().into(),
+            ..request
+        };
+
+        let sent_ms = self.timer.now_ms;
+        let purpose = FetchCall::Fetch { fetcher: key, sent_ms };
+        self.cx.links.call(&fetcher.leader_address, channel, fetch_call(request), purpose, sent_ms + plan.timeout_ms);
     }
 
     /// Makes a Ringlog leader complete the fetches in flight if they are outdated. Any other request on their connection has that effect

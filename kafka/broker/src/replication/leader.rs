@@ -98,6 +98,40 @@ impl FollowerProgress {
             && (self.flushed_offset() >= required || marks::planted!("leader: propose a follower that is behind"))
     }
 
+    /// Raises the offsets in `fetch` to those in `last`, so that an overtaken fetch does not set the follower's progress back.
+    /// Outside the ISR, though, the follower may really have restarted its log.
+    fn keep_progress(&self, fetch: &mut ReplicaFetch, last: &ReplicaFetch, fetch_offset: Offset) {
+        let is_same_log = fetch_offset.0 >= last.flushed && fetch.partition_epoch == last.partition_epoch;
+        if self.is_in_isr || is_same_log {
+            fetch.flushed = fetch.flushed.max(last.flushed);
+            fetch.log_start = fetch.log_start.max(last.log_start);
+        }
+    }
+
+    /// Records when the follower was last caught up, judging by its last fetch. Under constant load a follower is never at the log
+    /// end, so reaching an earlier log end counts as well.
+    fn update_caught_up_time(&mut self, log_end: Offset, now_ms: u64) {
+        let flushed = self.flushed_offset();
+        let reached = self.catch_up_target.take_if(|target| target.log_end <= flushed);
+        let caught_up_ms = if flushed >= log_end { Some(now_ms) } else { reached.map(|target| target.at_ms) };
+        if let Some(caught_up_ms) = caught_up_ms {
+            self.last_caught_up_ms = caught_up_ms;
+            self.joining_until_ms = caught_up_ms + ISR_JOIN_WINDOW_MS;
+        }
+
+        self.catch_up_target.get_or_insert(CatchUpTarget { log_end, at_ms: now_ms });
+    }
+
+    /// Extends the time in which the follower can be proposed for the ISR. If the metadata does not let it join, that time ends, and
+    /// the high watermark stops waiting for it.
+    fn update_join_window(&mut self, fetch: &ReplicaFetch, now_ms: u64) {
+        if fetch.may_join {
+            self.proposable_until_ms = now_ms + ISR_JOIN_WINDOW_MS;
+        } else {
+            (self.joining_until_ms, self.proposable_until_ms) = (0, 0);
+        }
+    }
+
     fn is_lagging(&self, lag_ms_max: u64, now_ms: u64) -> bool {
         now_ms > self.last_caught_up_ms.saturating_add(lag_ms_max)
     }
@@ -203,6 +237,8 @@ impl Leader {
     ) -> Result<(), ErrorCode> {
         let follower = self.followers.iter_mut().find(|it| it.id == fetch.id).ok_or(ErrorCode::UnknownLeaderEpoch)?;
         follower.last_fetch_ms = now_ms;
+
+        // Only flushed records count as acknowledged, and only as far as the logs are known to match.
         fetch.flushed = if marks::planted!("leader: take what is fetched for flushed") {
             fetch_offset.0
         } else {
@@ -214,36 +250,19 @@ impl Leader {
             Some(last) if fetch.broker_epoch != -1 && fetch.broker_epoch < last.broker_epoch => {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
-            // A follower has several connections, so its fetches can arrive out of order, and an older one must not set its progress
-            // back. Outside the ISR, though, it may really have restarted its log.
+            // A follower has several connections, so its fetches can arrive out of order.
             Some(last) if fetch.broker_epoch == last.broker_epoch => {
                 if (0..last.partition_epoch).contains(&fetch.partition_epoch) {
                     return Ok(());
                 }
-                let is_same_log = fetch_offset.0 >= last.flushed && fetch.partition_epoch == last.partition_epoch;
-                if follower.is_in_isr || is_same_log {
-                    fetch.flushed = fetch.flushed.max(last.flushed);
-                    fetch.log_start = fetch.log_start.max(last.log_start);
-                }
+                follower.keep_progress(&mut fetch, &last, fetch_offset);
             }
             _ => {}
         }
+
         follower.last_fetch = Some(fetch);
-
-        // Under constant load a follower is never at the log end, so reaching an earlier log end counts as well.
-        let flushed = Offset(fetch.flushed);
-        let reached = follower.catch_up_target.take_if(|target| target.log_end <= flushed);
-        let caught_up_ms = if flushed >= log_end { Some(now_ms) } else { reached.map(|target| target.at_ms) };
-        if let Some(caught_up_ms) = caught_up_ms {
-            follower.last_caught_up_ms = caught_up_ms;
-            follower.joining_until_ms = caught_up_ms + ISR_JOIN_WINDOW_MS;
-        }
-        follower.catch_up_target.get_or_insert(CatchUpTarget { log_end, at_ms: now_ms });
-
-        follower.proposable_until_ms = now_ms + ISR_JOIN_WINDOW_MS;
-        if !fetch.may_join {
-            (follower.joining_until_ms, follower.proposable_until_ms) = (0, 0);
-        }
+        follower.update_caught_up_time(log_end, now_ms);
+        follower.update_join_window(&fetch, now_ms);
         Ok(())
     }
 

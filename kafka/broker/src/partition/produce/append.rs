@@ -1,12 +1,12 @@
 //! Appends a producer's batch to the leader's log: the counterpart of Kafka's `Partition.appendRecordsToLeader`.
 
 use super::validate::{ValidatedBatch, Validation, sequence_error, validate};
-use super::{Attempt, compressed, overtaking_error, storage_error};
+use super::{AppendQueues, Attempt, compressed, overtaking_error, storage_error};
 use crate::counters::Appended;
 use crate::io::{Now, Offset};
 use crate::limits::PENDING_APPENDS_MAX;
 use crate::partition::legacy::convert::{UpConverted, up_convert};
-use crate::partition::producers::{BatchSequence, SequenceError};
+use crate::partition::producers::{BatchSequence, RetainedBatch, SequenceError};
 use crate::partition::replica::Partition;
 use crate::partition::request::{Acks, ProduceError, ProduceParams, ProduceResult, ReplyTo, TxnVerification};
 use crate::partition::{PartitionKey, Partitions};
@@ -62,6 +62,7 @@ impl<S: Storage> Partitions<S> {
             return self.try_append_mirrored(now, reply_to, key, params);
         }
 
+        // An old client may have sent a legacy message set. It is converted only once, even if the append is blocked.
         if params.may_be_message_set {
             match up_convert(&mut self.store, &self.settings, &params.records, &partition.rules)? {
                 // If the batch is zstd now, the topic's `compression.type` has chosen that, not the client.
@@ -72,62 +73,59 @@ impl<S: Storage> Partitions<S> {
             params.may_be_message_set = false;
         }
 
-        if let Some(bytes_max) = partition.compressed.record_bytes_max() {
-            compressed::check_record_sizes(&params.records, bytes_max, &partition.rules)
-                .map_err(|error| partition.reject_invalid(&params.records, error))?;
-        }
-        // `depth` says whether validation decompresses the records, or checks only the batch.
-        let (now_ms, depth) = (now.wall_ms, partition.compressed.depth(&params.records, &partition.rules));
-        let validation =
-            validate(&params.records, depth, params.zstd_allowed, &partition.rules, &partition.producers, now_ms);
-
-        // `end` is the offset that must become durable or committed before the response is sent.
-        let (end, result) = match validation {
-            Err(error) => return Err(partition.reject_invalid(&params.records, error)),
-            // A duplicate gets the result of the original, which may not be committed yet either.
-            Ok(Validation::Duplicate(original)) => {
-                marks::reached!("broker: a batch was sent again and was there");
-                let result = ProduceResult {
-                    base_offset: original.base_offset,
-                    append_time_ms: if partition.rules.log_append_time { original.timestamp } else { NO_TIMESTAMP },
-                    log_start: partition.offsets.log_start().0,
-                };
-                (Offset(original.last_offset + 1), result)
-            }
-            Ok(Validation::Append(batch)) => {
-                let info = AppendInfo::from(batch);
-                partition.check_transaction(&info, params.txn_verification.as_ref())?;
-                if info.sequence.is_some_and(|batch| partition.producers.overtakes_first_batch(&batch)) {
-                    return Err(overtaking_error());
-                }
-                if partition.metadata.is_replicated() {
-                    self.followers_to_wake.insert(key);
-                }
-
-                let total = &mut self.counters.appended;
-                match append_as_leader(&mut self.store, partition, &mut params.records, &info, total, now_ms) {
-                    Ok(result) => (partition.offsets.log_end(), result),
-                    Err(AppendRefused::Busy) => {
-                        marks::reached!("broker: an append waited for memory");
-                        return Ok(Attempt::Blocked);
-                    }
-                    Err(refused) => {
-                        // The next ISR review takes a replica that cannot write out of the ISR, so that another leads.
-                        if partition.metadata.is_replicated() && partition.disk.record_append_failure() {
-                            self.needs_review = true;
-                        }
-                        if let Some(batch) = &info.sequence {
-                            partition.producers.note_refusal(batch, now_ms);
-                        }
-                        return Err(storage_error(refused));
-                    }
-                }
+        let info = match partition.validate_records(&params.records, params.zstd_allowed, now.wall_ms)? {
+            Validation::Append(batch) => AppendInfo::from(batch),
+            Validation::Duplicate(original) => {
+                acknowledge_duplicate(&mut self.appends, partition, reply_to, params.acks, &original);
+                return Ok(Attempt::Done);
             }
         };
+        partition.check_transaction(&info, params.txn_verification.as_ref())?;
+        if info.sequence.is_some_and(|batch| partition.producers.overtakes_first_batch(&batch)) {
+            return Err(overtaking_error());
+        }
 
-        self.appends.acknowledge_or_delay(partition, reply_to, params.acks, end, result);
-        Ok(Attempt::Done)
+        // The followers' delayed fetches get the batch without waiting for the leader's flush.
+        if partition.metadata.is_replicated() {
+            self.followers_to_wake.insert(key);
+        }
+
+        let total = &mut self.counters.appended;
+        match append_as_leader(&mut self.store, partition, &mut params.records, &info, total, now.wall_ms) {
+            Ok(result) => {
+                let end = partition.offsets.log_end();
+                self.appends.acknowledge_or_delay(partition, reply_to, params.acks, end, result);
+                Ok(Attempt::Done)
+            }
+            Err(AppendRefused::Busy) => {
+                marks::reached!("broker: an append waited for memory");
+                Ok(Attempt::Blocked)
+            }
+            Err(refused) => {
+                self.needs_review |= partition.record_refused_append(&info, now.wall_ms);
+                Err(storage_error(refused))
+            }
+        }
     }
+}
+
+/// Gives a retried batch the result of the original. The response still waits for `acks`, because the original may not be
+/// durable or committed yet.
+#[cold]
+fn acknowledge_duplicate<C>(
+    appends: &mut AppendQueues,
+    partition: &mut Partition<C>,
+    reply_to: ReplyTo,
+    acks: Acks,
+    original: &RetainedBatch,
+) {
+    marks::reached!("broker: a batch was sent again and was there");
+    let result = ProduceResult {
+        base_offset: original.base_offset,
+        append_time_ms: if partition.rules.log_append_time { original.timestamp } else { NO_TIMESTAMP },
+        log_start: partition.offsets.log_start().0,
+    };
+    appends.acknowledge_or_delay(partition, reply_to, acks, Offset(original.last_offset + 1), result);
 }
 
 /// Assigns the batch its offsets and leader epoch, hands it to storage, and updates the producer state. The batch is not durable yet.
@@ -191,7 +189,9 @@ impl<C> Partition<C> {
         }
 
         if let Err(error) = self.check_can_append(acks) {
-            BatchSequence::peek(records).iter().for_each(|batch| self.producers.expect_retry(batch.producer_id));
+            if let Some(batch) = BatchSequence::peek(records) {
+                self.producers.expect_retry(batch.producer_id);
+            }
             return Err(error);
         }
 
@@ -200,11 +200,43 @@ impl<C> Partition<C> {
             let batch = BatchSequence::peek(records);
             let is_duplicate = batch.is_some_and(|batch| matches!(self.producers.check(&batch), Ok(Some(_))));
             if !is_duplicate {
-                batch.iter().for_each(|batch| self.producers.note_refusal(batch, now.wall_ms));
+                if let Some(batch) = &batch {
+                    self.producers.note_refusal(batch, now.wall_ms);
+                }
                 return Err(storage_error(AppendRefused::Full));
             }
         }
         Ok(())
+    }
+
+    /// Validates a record set against the topic's configuration and its producer's sequence numbers.
+    #[inline(always)]
+    fn validate_records<'a>(
+        &mut self,
+        records: &'a [u8],
+        zstd_allowed: bool,
+        now_ms: i64,
+    ) -> Result<Validation<'a>, ProduceError> {
+        if let Some(bytes_max) = self.compressed.record_bytes_max() {
+            compressed::check_record_sizes(records, bytes_max, &self.rules)
+                .map_err(|error| self.reject_invalid(records, error))?;
+        }
+
+        // `depth` says whether validation decompresses the records, or checks only the batch.
+        let depth = self.compressed.depth(records, &self.rules);
+        validate(records, depth, zstd_allowed, &self.rules, &self.producers, now_ms)
+            .map_err(|error| self.reject_invalid(records, error))
+    }
+
+    /// Records that storage has refused a batch. Returns whether the review should run now: it takes a replica that cannot
+    /// write out of the ISR, so that another leads.
+    #[cold]
+    fn record_refused_append(&mut self, info: &AppendInfo, now_ms: i64) -> bool {
+        let needs_review = self.metadata.is_replicated() && self.disk.record_append_failure();
+        if let Some(batch) = &info.sequence {
+            self.producers.note_refusal(batch, now_ms);
+        }
+        needs_review
     }
 
     /// Records that a batch has failed validation, and returns the error to send.

@@ -14,6 +14,18 @@ use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use protocol::messages::fetch::PartitionData;
 use protocol::strays::{Cause, Label};
 
+/// A batch of a fetch response, with what the follower needs to know both before and after its append.
+struct FetchedBatch<'a> {
+    view: BatchView<'a>,
+    /// `None` for a batch without a producer id.
+    producer_batch: Option<ProducerBatch>,
+    /// The batch starts below the leader's high watermark.
+    is_committed: bool,
+    /// The result of [`is_fresh_copy`] before the append. Such a log has no old records that a missed tombstone or a revocation
+    /// could concern.
+    is_log_fresh: bool,
+}
+
 /// Handles a response without error or divergence. `last_epoch` is the leader epoch of the log's last batch.
 pub(super) fn append_records<S: Storage>(
     store: &mut S,
@@ -29,55 +41,83 @@ pub(super) fn append_records<S: Storage>(
     let records = upgrade_fetched(response.records.bytes().unwrap_or_default(), partition.offsets.log_end().0)
         .map_err(|error| FollowerAppendRefused::Batch(error.to_string()))?;
     for batch in iter_batches(&records) {
-        let batch = match batch {
+        let view = match batch {
             // Kafka's responses may end in the middle of a batch.
             Err(error) if error.is_partial() => break,
             batch => batch.map_err(|error| FollowerAppendRefused::Batch(error.to_string()))?,
         };
-        let producer_batch = ProducerBatch::of(&batch);
-        let is_committed = batch.base_offset() < response.high_watermark;
-        // A fresh copy has no old records that a missed tombstone or a revocation could concern.
-        let is_fresh = is_fresh_copy(partition, now);
-        // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike.
-        let is_live_mirror = partition.rules.is_mirrored && partition.offsets.log_end().0 >= response.high_watermark;
-
-        let incoming = IncomingBatch {
-            source: match partition.region.observer() {
-                Some(_) => Source::Region { generation_start: partition.metadata.generation_start() },
-                None => Source::Leader(partition.metadata.leader_epoch()),
-            },
-            leader_epoch: LeaderEpoch(batch.leader_epoch()),
-            offsets: Offset(batch.base_offset())..Offset(batch.next_offset()),
-            log_end: partition.offsets.log_end(),
-            is_log_empty: partition.offsets.is_empty(),
-            is_last_spare_copy: partition.metadata.is_last_spare_copy(),
-            // The log may be deleted only for a batch that was committed without this replica.
-            revokes_committed: !is_fresh
-                && is_committed
-                && producer_batch.as_ref().is_some_and(|it| partition.is_committed_here_but_revoked(store, it)),
-            gap: if is_fresh || is_live_mirror { None } else { find_gap(store, partition, last_epoch, &batch, now) },
+        let batch = FetchedBatch {
+            producer_batch: ProducerBatch::of(&view),
+            is_committed: view.base_offset() < response.high_watermark,
+            is_log_fresh: is_fresh_copy(partition, now),
+            view,
         };
+
+        let incoming = compare_with_log(store, partition, response, &batch, last_epoch, now);
         match decide_batch(&incoming) {
-            BatchAction::Append => store.append_as_follower(partition.log, &batch)?,
+            BatchAction::Append => store.append_as_follower(partition.log, &batch.view)?,
             action => return stop_appending(store, partition, response, &incoming, action),
         }
-
-        partition.offsets.advance_log_end(incoming.offsets.end);
-        match partition.follower_mut() {
-            Some(follower) if is_fresh => follower.continue_fresh_copy(now.mono_ms),
-            Some(follower) => follower.end_fresh_copy(),
-            None => {}
-        }
-        if let Some(producer_batch) = producer_batch
-            && !marks::planted!("follower: learn no producers")
-        {
-            if is_committed {
-                partition.producers.record_history_end(batch.next_offset());
-            }
-            partition.apply_producer_batch(&producer_batch, batch.size_bytes(), now.wall_ms);
-        }
+        record_append(partition, &batch, now);
     }
     Ok(())
+}
+
+/// Collects the facts from which [`decide_batch`] decides whether the batch may continue the log.
+fn compare_with_log<S: Storage>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    response: &PartitionData<'_>,
+    batch: &FetchedBatch<'_>,
+    last_epoch: LeaderEpoch,
+    now: Now,
+) -> IncomingBatch {
+    let source = match partition.region.observer() {
+        Some(_) => Source::Region { generation_start: partition.metadata.generation_start() },
+        None => Source::Leader(partition.metadata.leader_epoch()),
+    };
+
+    // The log may be deleted only for a batch that was committed without this replica.
+    let revokes_committed = !batch.is_log_fresh
+        && batch.is_committed
+        && batch.producer_batch.as_ref().is_some_and(|it| partition.is_committed_here_but_revoked(store, it));
+
+    // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike.
+    let is_live_mirror = partition.rules.is_mirrored && partition.offsets.log_end().0 >= response.high_watermark;
+    let is_gap_harmless = batch.is_log_fresh || is_live_mirror;
+    let gap = if is_gap_harmless { None } else { find_gap(store, partition, last_epoch, &batch.view, now) };
+
+    IncomingBatch {
+        source,
+        leader_epoch: LeaderEpoch(batch.view.leader_epoch()),
+        offsets: Offset(batch.view.base_offset())..Offset(batch.view.next_offset()),
+        log_end: partition.offsets.log_end(),
+        is_log_empty: partition.offsets.is_empty(),
+        is_last_spare_copy: partition.metadata.is_last_spare_copy(),
+        revokes_committed,
+        gap,
+    }
+}
+
+/// Updates the log end offset and the producer state for a batch that storage has accepted.
+fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now: Now) {
+    let next_offset = batch.view.next_offset();
+    partition.offsets.advance_log_end(Offset(next_offset));
+    match partition.follower_mut() {
+        Some(follower) if batch.is_log_fresh => follower.continue_fresh_copy(now.mono_ms),
+        Some(follower) => follower.end_fresh_copy(),
+        None => {}
+    }
+
+    // The follower needs the producer state to detect duplicates once it leads.
+    if let Some(producer_batch) = &batch.producer_batch
+        && !marks::planted!("follower: learn no producers")
+    {
+        if batch.is_committed {
+            partition.producers.record_history_end(next_offset);
+        }
+        partition.apply_producer_batch(producer_batch, batch.view.size_bytes(), now.wall_ms);
+    }
 }
 
 /// Carries out any action other than an append. The rest of the response is discarded.

@@ -168,8 +168,8 @@ pub const DIR_WISHES_MAX: usize = 10_000;
 /// Otherwise it could never rejoin the ISR under constant load.
 pub const ISR_JOIN_WINDOW_MS: u64 = 500;
 
-/// The interval of `cluster::review`, which shrinks the ISR and finds reassigned replicas, in milliseconds.
-pub const REVIEW_MS: u64 = 500;
+/// The interval of `cluster::replica_check`, which shrinks the ISR and finds reassigned replicas, in milliseconds.
+pub const REPLICA_CHECK_MS: u64 = 500;
 
 /// Replicas that a shard repairs at a time. Each needs a few megabytes of memory, and disk space for a segment.
 pub(crate) const REPAIRS_AT_ONCE: usize = 4;

@@ -15,7 +15,7 @@ pub(crate) mod neighbours;
 pub(crate) mod newest_log;
 pub(crate) mod probe_files;
 pub(crate) mod provenance;
-pub(crate) mod review;
+pub(crate) mod replica_check;
 pub(crate) mod tiered;
 
 use crate::log_dirs::DirId;

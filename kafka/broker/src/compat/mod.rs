@@ -160,6 +160,10 @@ pub(crate) mod in_limits {
     #[deprecated(note = "use `COPIED_RECORDS_BYTES_MAX`")]
     pub const SPARSE_BYTES_MAX: usize = crate::limits::COPIED_RECORDS_BYTES_MAX;
 
+    /// An alias of [`crate::limits::REPLICA_CHECK_MS`].
+    #[deprecated(note = "use `REPLICA_CHECK_MS`")]
+    pub const REVIEW_MS: u64 = crate::limits::REPLICA_CHECK_MS;
+
     /// An alias of [`crate::limits::ISR_JOIN_WINDOW_MS`].
     #[deprecated(note = "use `ISR_JOIN_WINDOW_MS`")]
     pub const JOINING_MS: u64 = crate::limits::ISR_JOIN_WINDOW_MS;

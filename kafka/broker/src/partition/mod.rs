@@ -25,7 +25,7 @@
 //! |---|---|
 //! | durable, flushed | On this replica's disk, as the topic's `durability` defines it. *Committed* is below the high watermark |
 //! | fenced log | Storage's term for a log that accepts no appends after an I/O error. It is unrelated to epochs |
-//! | review | The periodic pass that shrinks and expands ISRs, like Kafka's `isr-expiration` task, and reports to the controller |
+//! | replica check | The periodic pass that shrinks and expands ISRs, like Kafka's `isr-expiration` task, and reports to the controller |
 //! | set aside | Moved to a `-stray` directory instead of being deleted |
 //! | salvage | Giving up the unreadable batches of a log that has won an unclean election (`repair/salvage.rs`) |
 //! | observer | A leader in a follower region, which itself fetches from the other region (`region/observer.rs`) |
@@ -156,8 +156,8 @@ pub(crate) struct Partitions<S: Storage> {
     /// Followers that have flushed or truncated their logs, so that their next fetches are due. The next
     /// tick passes this set to `Fetchers::drive`.
     pub(crate) progressed_followers: BTreeSet<PartitionKey>,
-    /// An ISR or a replica has changed, so the periodic review (`cluster/review.rs`) should run now.
-    pub(crate) needs_review: bool,
+    /// An ISR or a replica has changed, so the periodic replica check (`cluster/replica_check.rs`) should run now.
+    pub(crate) needs_replica_check: bool,
     /// A salvage epoch has changed or a log was replaced, so the high watermark checkpoint should be written now.
     pub(crate) needs_checkpoint: bool,
     /// The last checkpoint that was built. Only the partitions that have changed since are updated.
@@ -190,7 +190,7 @@ impl<S: Storage> Partitions<S> {
             replays: Replays::default(),
             followers_to_wake: BTreeSet::new(),
             progressed_followers: BTreeSet::new(),
-            needs_review: false,
+            needs_replica_check: false,
             needs_checkpoint: false,
             checkpoint: HighWatermarks::default(),
             leader_throttle: Throttle::default(),
@@ -252,7 +252,7 @@ impl<S: Storage> Partitions<S> {
     pub(crate) fn next_deadline(&self, now: Now) -> u64 {
         if !self.followers_to_wake.is_empty()
             || !self.progressed_followers.is_empty()
-            || self.needs_review
+            || self.needs_replica_check
             || self.needs_checkpoint
             || self.store.has_repair_event()
             || self.repairs.has_unsent_fetches()

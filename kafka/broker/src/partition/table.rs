@@ -17,7 +17,7 @@ use std::ops::{Bound, Index};
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Subscriber {
     IdleWatches,
-    Review,
+    ReplicaCheck,
     Fetchers,
     Shares,
     Checkpoint,
@@ -86,12 +86,12 @@ impl<C> PartitionTable<C> {
         }
     }
 
-    /// Notifies only the review. Call [`PartitionTable::announce`] too if the partition may need a fetcher or a checkpoint entry.
+    /// Notifies only the replica check. Call [`PartitionTable::announce`] too if the partition may need a fetcher or a checkpoint entry.
     pub(super) fn insert(&mut self, key: PartitionKey, partition: Partition<C>) -> &mut Partition<C> {
         self.by_log.insert(partition.log, key);
         let entry = Box::new(Entry { partition, subscribers: 0 });
         self.keys.insert(key);
-        self.changes[Subscriber::Review as usize].insert(key);
+        self.changes[Subscriber::ReplicaCheck as usize].insert(key);
         &mut self.entries.entry(key).insert_entry(entry).into_mut().partition
     }
 
@@ -106,7 +106,7 @@ impl<C> PartitionTable<C> {
 
     /// Notifies the subscribers that track every partition, whether or not this one is open.
     pub(super) fn announce(&mut self, key: PartitionKey) {
-        for subscriber in [Subscriber::Review, Subscriber::Fetchers, Subscriber::Checkpoint] {
+        for subscriber in [Subscriber::ReplicaCheck, Subscriber::Fetchers, Subscriber::Checkpoint] {
             self.changes[subscriber as usize].insert(key);
         }
     }

@@ -90,8 +90,8 @@ impl<S: Storage> Broker<S> {
             if self.shard == CONTROLLER {
                 warn_of_disabled_retention(&self.image);
             }
-            // Without peers, no election or ISR change waits for the replica review, so the periodic one is enough.
-            self.partitions.needs_review &= self.partitions.has_peers;
+            // Without peers, no election or ISR change waits for the replica check, so the periodic one is enough.
+            self.partitions.needs_replica_check &= self.partitions.has_peers;
         }
         self.drive_idle_fetches();
     }
@@ -217,7 +217,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.apply_election_history(&self.image, key);
         self.hanging_transactions.suspect(&self.partitions, topic, key);
 
-        // Quiesce it while it is in the CPU cache. With peers, the replica review must see it once first.
+        // Quiesce it while it is in the CPU cache. With peers, the replica check must see it once first.
         if self.has_image && !self.partitions.has_peers {
             self.partitions.try_quiesce(key, &self.image, self.settings.cluster());
         }

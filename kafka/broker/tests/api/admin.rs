@@ -365,7 +365,7 @@ fn an_idle_node_sleeps_and_never_fences_itself() {
 }
 
 #[test]
-fn a_single_node_neither_reviews_nor_replays_new_partitions() {
+fn a_single_node_neither_checks_nor_replays_new_partitions() {
     let mut world = World::new(1, 1).started();
     let conn = world.connect(0);
     let id = make(&mut world, conn, "t", 600);

@@ -1,4 +1,4 @@
-//! Partitions without traffic, which fetches and reviews skip, and the shards that own partitions. Seeds keep their few partitions busy.
+//! Partitions without traffic, which fetches and replica checks skip, and the shards that own partitions. Seeds keep their few partitions busy.
 
 use super::steps::{create, play, produce, rejoin, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
@@ -16,7 +16,7 @@ fn followers_of_an_idle_partition_stay_in_the_isr_when_it_is_written_again() {
         me.sleep(lag_ms_max + 5_000).await;
         let before = state(&me.scene);
 
-        // A review then finds the follower behind.
+        // A replica check then finds the follower behind.
         me.scene.node(3).paused_until = me.now().plus_millis(550);
         produce(&mut me, 0, 0, Some(b"late")).await?;
         me.sleep(2_000).await;

@@ -122,7 +122,7 @@ impl<S: Storage> Partitions<S> {
         self.delayed_fetches.wake(reply_to, key);
     }
 
-    /// Fires the watches of followers that have stopped fetching, which brings their partitions back under review. Any earlier,
+    /// Fires the watches of followers that have stopped fetching, which brings their partitions back into the replica check. Any earlier,
     /// this would add work to a broker that is merely slow.
     pub(in crate::partition) fn expire_idle_watches(&mut self, cluster: &ClusterSettings) {
         for session in self.idle_sessions.silent_followers(cluster, self.now_ms) {

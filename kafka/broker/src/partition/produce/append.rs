@@ -102,7 +102,7 @@ impl<S: Storage> Partitions<S> {
                 Ok(Attempt::Blocked)
             }
             Err(refused) => {
-                self.needs_review |= partition.record_refused_append(&info, now.wall_ms);
+                self.needs_replica_check |= partition.record_refused_append(&info, now.wall_ms);
                 Err(storage_error(refused))
             }
         }
@@ -228,15 +228,15 @@ impl<C> Partition<C> {
             .map_err(|error| self.reject_invalid(records, error))
     }
 
-    /// Records that storage has refused a batch. Returns whether the review should run now: it takes a replica that cannot
+    /// Records that storage has refused a batch. Returns whether the replica check should run now: it takes a replica that cannot
     /// write out of the ISR, so that another leads.
     #[cold]
     fn record_refused_append(&mut self, info: &AppendInfo, now_ms: i64) -> bool {
-        let needs_review = self.metadata.is_replicated() && self.disk.record_append_failure();
+        let needs_replica_check = self.metadata.is_replicated() && self.disk.record_append_failure();
         if let Some(batch) = &info.sequence {
             self.producers.note_refusal(batch, now_ms);
         }
-        needs_review
+        needs_replica_check
     }
 
     /// Records that a batch has failed validation, and returns the error to send.

@@ -86,13 +86,13 @@ impl<S: Storage> Partitions<S> {
 
         if !partition.status.is_leader() {
             partition.disk.record_append_failure();
-            self.needs_review = true;
+            self.needs_replica_check = true;
             self.progressed_followers.insert(key);
         } else if partition.metadata.is_replicated() && !marks::planted!("leader: go on after storage dropped records")
         {
             // Followers fetch records before the leader has flushed them, so they may have these.
             partition.status.step_down();
-            self.needs_review = true;
+            self.needs_replica_check = true;
         }
 
         for waiter in partition.purgatory.take_waiters_above(log_end) {

@@ -116,7 +116,7 @@ impl<S: Storage> Partitions<S> {
     pub(super) fn apply_region_role(&mut self, image: &MetadataImage) {
         let mode = RegionMode { role: image.region_role(), is_frozen: image.is_region_frozen() };
         if std::mem::replace(&mut self.region.mode, mode) != mode {
-            self.needs_review = true;
+            self.needs_replica_check = true;
             self.table.update_all(|partition| partition.apply_region_mode(mode));
         }
     }

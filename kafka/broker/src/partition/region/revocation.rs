@@ -50,7 +50,7 @@ impl<S: Storage> Partitions<S> {
     /// After a promotion, aborts the transactions that were open in the other region, because their coordinators have stayed there.
     pub(crate) fn abort_transactions_of_old_primary(&mut self, wall_ms: i64) {
         let mut aborts = Vec::new();
-        for (key, partition) in self.under_review() {
+        for (key, partition) in self.partitions_to_check() {
             let is_promoted = !partition.region.is_read_only() && partition.metadata.has_followed_region();
             if is_promoted && !is_shadow_name(&partition.name) && partition.leader().is_ok() {
                 let open = partition.producers.transactions.open();
@@ -59,7 +59,7 @@ impl<S: Storage> Partitions<S> {
             }
         }
 
-        // An append that fails is repeated by the next review.
+        // An append that fails is repeated by the next replica check.
         for (key, producer_id, OpenTransaction { first, epoch }) in aborts {
             let partition = &self.table[&key];
             let (name, Offset(log_end)) = (partition.name.clone(), partition.offsets.log_end());

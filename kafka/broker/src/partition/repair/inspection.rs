@@ -144,7 +144,7 @@ impl<S: Storage> Partitions<S> {
             }
             None => Stage::Ended(None),
         };
-        self.needs_review = true;
+        self.needs_replica_check = true;
     }
 }
 

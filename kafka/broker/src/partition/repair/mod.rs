@@ -198,7 +198,7 @@ impl<S: Storage> Partitions<S> {
         {
             partition.repair.progress = Some(Box::new(Repair::new()));
             self.repairs.scheduled.insert(key);
-            self.needs_review = true;
+            self.needs_replica_check = true;
             self.degrade(key, Health::Damaged);
         }
     }

@@ -145,7 +145,7 @@ impl<S: Storage> Partitions<S> {
         partition.count_failed_salvage(result);
         let is_salvage = partition.is_salvage_enabled();
         let Some(repair) = &mut partition.repair.progress else { return };
-        self.needs_review = true;
+        self.needs_replica_check = true;
         self.progressed_followers.insert(key);
 
         // An unwritable replica does not keep waiting for records that its leader does without.

@@ -6,7 +6,7 @@
 
 use super::{FetchPurpose, RepairFetch};
 use crate::io::Offset;
-use crate::limits::{REPAIRS_AT_ONCE, REVIEW_MS};
+use crate::limits::{REPAIRS_AT_ONCE, REPLICA_CHECK_MS};
 use crate::metadata::MetadataImage;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
@@ -21,7 +21,7 @@ pub(super) struct SourceCheck {
     leader: i32,
     /// The leader has served everything below this offset.
     next_offset: Offset,
-    /// When a review may queue the next fetch; `None` while one is queued or in flight.
+    /// When a replica check may queue the next fetch; `None` while one is queued or in flight.
     due_ms: Option<u64>,
     has_warned: bool,
 }
@@ -92,10 +92,10 @@ impl<S: Storage> Partitions<S> {
             }
             Some(end) => {
                 (check.next_offset, check.due_ms) = (end, Some(0));
-                self.needs_review = true;
+                self.needs_replica_check = true;
             }
             None => {
-                check.due_ms = Some(self.now_ms + REVIEW_MS);
+                check.due_ms = Some(self.now_ms + REPLICA_CHECK_MS);
                 let is_damaged = response.is_some_and(|it| it.error_code == ErrorCode::CorruptMessage.code());
                 if is_damaged && !std::mem::replace(&mut check.has_warned, true) {
                     tracing::warn!(

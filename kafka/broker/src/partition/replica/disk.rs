@@ -12,7 +12,7 @@ pub(crate) struct DiskState {
     has_append_failed: bool,
     /// The last read from disk failed.
     has_read_failed: bool,
-    /// The replica neither copies records nor rejoins the ISR, because its disk was full at the last review and the ISR is large
+    /// The replica neither copies records nor rejoins the ISR, because its disk was full at the last replica check and the ISR is large
     /// enough without it.
     stays_out_of_isr: bool,
     /// Until this monotonic time in milliseconds, storage may be moving the log to another directory.

@@ -45,7 +45,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Advances the high watermarks that were held back only for a follower that was about to join the ISR, and has not.
     pub(crate) fn advance_high_watermarks(&mut self) {
-        let behind = self.under_review().filter(|(_, it)| it.offsets.high_watermark() < it.offsets.durable());
+        let behind = self.partitions_to_check().filter(|(_, it)| it.offsets.high_watermark() < it.offsets.durable());
         for key in behind.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.maybe_advance_high_watermark(key);
         }

@@ -2,7 +2,7 @@
 //! [`Leader`](crate::replication::leader::Leader).
 
 use crate::io::{Offset, PartitionEpoch};
-use crate::limits::REVIEW_MS;
+use crate::limits::REPLICA_CHECK_MS;
 use crate::partition::fetch::read::diverging_epoch;
 use crate::partition::request::{FetchClient, FetchParams, ReplicaFetch};
 use crate::partition::{PartitionKey, Partitions};
@@ -33,7 +33,7 @@ impl<S: Storage> Partitions<S> {
             && let Some(leader) = partition.status.as_leader_mut()
         {
             leader.record_fetch(fetch, fetch_offset, partition.offsets.log_end(), self.now_ms)?;
-            self.needs_review |= leader.can_expand_isr(partition.offsets.high_watermark(), self.now_ms);
+            self.needs_replica_check |= leader.can_expand_isr(partition.offsets.high_watermark(), self.now_ms);
             self.maybe_advance_high_watermark(key);
         }
         Ok(())
@@ -60,7 +60,7 @@ impl<S: Storage> Partitions<S> {
         cluster: &ClusterSettings,
     ) -> Vec<(PartitionKey, PartitionData)> {
         let mut proposals = Vec::new();
-        for key in &self.keys_under_review() {
+        for key in &self.keys_to_check() {
             let Some(partition) = self.table.get_mut(key).filter(|it| it.is_serving()) else { continue };
             let Some(leader) = partition.status.as_leader_mut() else { continue };
             let can_hand_over = partition.metadata.supports_replica_reports();
@@ -68,12 +68,13 @@ impl<S: Storage> Partitions<S> {
             // If every follower lags, the fault may be this leader's. They stay in the ISR long enough for one to take over.
             let mut lag_ms_max = cluster.replica_lag_time_max_ms;
             if can_hand_over && leader.would_shrink_to_leader(lag_ms_max, self.now_ms) {
-                lag_ms_max = lag_ms_max.max(cluster.peer_timeout_ms() + 3 * REVIEW_MS);
+                lag_ms_max = lag_ms_max.max(cluster.peer_timeout_ms() + 3 * REPLICA_CHECK_MS);
             }
 
             // This timeout expires after that of a handover. It grows with the setting, because on a slow link one response can
             // take long to arrive.
-            let silence_ms_max = (cluster.replica_lag_time_max_ms / 5).max(cluster.peer_timeout_ms() + 2 * REVIEW_MS);
+            let silence_ms_max =
+                (cluster.replica_lag_time_max_ms / 5).max(cluster.peer_timeout_ms() + 2 * REPLICA_CHECK_MS);
             leader.mark_unreachable_followers(if can_hand_over { silence_ms_max } else { u64::MAX }, self.now_ms);
 
             let (high_watermark, log_end) = (partition.offsets.high_watermark(), partition.offsets.log_end());
@@ -98,7 +99,7 @@ impl<S: Storage> Partitions<S> {
         if let Some(leader) = self.table.get_mut(&key).and_then(|partition| partition.status.as_leader_mut())
             && leader.partition_epoch() == partition_epoch
         {
-            leader.withdraw_proposal(self.now_ms + REVIEW_MS);
+            leader.withdraw_proposal(self.now_ms + REPLICA_CHECK_MS);
             // The high watermark no longer waits for the followers that the change would have added.
             self.maybe_advance_high_watermark(key);
         }

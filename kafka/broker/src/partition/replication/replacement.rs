@@ -13,7 +13,7 @@ use crate::store::Storage;
 use protocol::Uuid;
 use std::collections::BTreeMap;
 
-/// What a review must do about the replicas of a shard.
+/// What a replica check must do about the replicas of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaActions {
     /// The replicas to report with AssignReplicasToDirs, by their new directory id.
@@ -26,15 +26,15 @@ impl<S: Storage> Partitions<S> {
     /// Lowers a replica's health to `health`, unless it is already no better.
     pub(in crate::partition) fn degrade(&mut self, key: PartitionKey, health: Health) {
         if self.table.get_mut(&key).is_some_and(|partition| partition.status.degrade(health)) {
-            self.needs_review = true;
+            self.needs_replica_check = true;
             self.progressed_followers.insert(key);
         }
     }
 
-    /// Compares the replicas under review with their directory assignments in the metadata.
+    /// Compares the replicas that are not quiescent with their directory assignments in the metadata.
     pub(crate) fn replica_actions(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> ReplicaActions {
         let (me, mut actions) = (self.settings.node_id, ReplicaActions::default());
-        for (key, partition) in self.under_review() {
+        for (key, partition) in self.partitions_to_check() {
             let Some(state) = image.partition(*key).filter(|it| !image.awaits_own_directory(it)) else { continue };
             let is_eligible = was_in_sync(state, me);
             let may_replace = self.may_replace(*key, partition, state);

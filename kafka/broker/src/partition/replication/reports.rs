@@ -71,7 +71,7 @@ impl<S: Storage> Partitions<S> {
     /// The reports to send to the controller now, at most one per replica.
     pub(crate) fn replica_reports(&mut self, image: &MetadataImage, cluster: &ClusterSettings) -> Vec<Report> {
         let (me, now_ms, mut reports) = (self.settings.node_id, self.now_ms, Vec::new());
-        for key in &self.keys_under_review() {
+        for key in &self.keys_to_check() {
             let Some(partition) = self.table.get_mut(key) else { continue };
             if !partition.metadata.is_replicated() || partition.status.is_truncating() {
                 continue;
@@ -126,7 +126,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Whether this shard leads a partition whose in-sync followers have all stopped fetching.
     pub(crate) fn has_silent_followers(&self, for_ms: u64) -> bool {
-        self.under_review()
+        self.partitions_to_check()
             .any(|(_, it)| it.status.as_leader().is_some_and(|leader| leader.is_isr_silent(for_ms, self.now_ms)))
     }
 }

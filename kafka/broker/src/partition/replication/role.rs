@@ -28,7 +28,7 @@ impl<S: Storage> Partitions<S> {
         partition.compressed = compressed;
         partition.metadata.update(topic, state, me, self.repairs.is_recopying(key));
         partition.repair.update_reassignment(state);
-        self.needs_review = true;
+        self.needs_replica_check = true;
 
         // A replica that is out of sync must still see every tombstone and marker when it catches up.
         self.store.set_keep_tombstones(partition.log, state.isr.len() < state.replicas.len());

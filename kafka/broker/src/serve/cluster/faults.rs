@@ -41,7 +41,7 @@ impl Faults {
 
     /// Looks for damage that no scheduled repair shows: a sole replica that is missing or fenced, and any corrupt log
     /// of a single node.
-    pub(super) fn review_logs(&mut self, image: &MetadataImage, partitions: &Partitions<impl Storage>) {
+    pub(super) fn check_logs(&mut self, image: &MetadataImage, partitions: &Partitions<impl Storage>) {
         // The logs of a failed log directory are not corrupt.
         let has_failed_dir =
             image.health().suffers(Sickness::DiskFailed) || image.settings().log_dirs.iter().any(|dir| dir.is_offline);
@@ -53,7 +53,7 @@ impl Faults {
 
     /// `Some(true)` when a recovery has left this controller an observer, and `Some(false)` when it votes again. A
     /// controller that is still joining, or that an operator removed, is healthy.
-    pub(super) fn review_vote(&mut self, quorum: &raft::Quorum, settings: &BrokerSettings) -> Option<bool> {
+    pub(super) fn check_vote(&mut self, quorum: &raft::Quorum, settings: &BrokerSettings) -> Option<bool> {
         // The finding outlasts the snapshot that removes the recovery from the log.
         let has_lost_vote = settings.cluster().controller.is_some()
             && settings.cluster().auto_join

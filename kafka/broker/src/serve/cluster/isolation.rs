@@ -25,7 +25,7 @@ impl<S: Storage> Broker<S> {
 
 impl<C> Cluster<C> {
     /// Decides whether the shard is isolated, and returns that.
-    pub(super) fn review_isolation(
+    pub(super) fn check_isolation(
         &mut self,
         now: Now,
         image: &MetadataImage,

@@ -111,7 +111,7 @@ impl<S: Storage> Broker<S> {
 
     /// Writes the high watermark checkpoint and a metadata snapshot at shutdown.
     pub(in crate::serve) fn store_for_next_start(&mut self) {
-        self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
+        self.effects.extend(self.cluster.replica_check.checkpoint(&mut self.partitions).map(Effect::Cluster));
 
         // Without peers, a snapshot is the only other copy of what the log holds.
         if let Some(membership) =

@@ -2,7 +2,7 @@
 //! tick, in [`Broker::drive_cluster`], so that one request covers many partitions.
 //!
 //! Shard 0 has the node's [`Membership`] of the quorum, and the [`Forwards`] to the active controller. Every shard has
-//! its replica [`Fetchers`], a periodic [`Review`] of its replicas, and a link to the other [`Region`].
+//! its replica [`Fetchers`], a periodic [`ReplicaCheck`], and a link to the other [`Region`].
 
 mod faults;
 mod forward;
@@ -16,7 +16,7 @@ use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Channel, Links, Outcome};
-use crate::cluster::review::{Review, ReviewCall};
+use crate::cluster::replica_check::{ReplicaCheck, ReplicaCheckCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::balancer::Measurement;
 use crate::controller::producer_ids::Block;
@@ -71,7 +71,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(EndsCall), Region(RegionCall), Balancer(Measurement), DeadLetter(DeadLetterCall) }
+purposes! { Member(MemberCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(EndsCall), Region(RegionCall), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
 /// A shard's state for communicating with other nodes.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ pub(crate) struct Cluster<C> {
     forwards: Forwards<C>,
     pub(super) fetchers: Fetchers,
     pub(super) region: Region,
-    review: Review,
+    replica_check: ReplicaCheck,
     /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
     pub(super) has_shard_map: bool,
     /// The first image, after shard 0 has sent it to the other shards and until it applies it at its next input.
@@ -119,7 +119,7 @@ impl<C: Chunk> Cluster<C> {
             forwards: Forwards::new(),
             fetchers: Default::default(),
             region: Default::default(),
-            review: Default::default(),
+            replica_check: Default::default(),
             has_shard_map: false,
             first_image: None,
             is_isolated: false,
@@ -201,9 +201,11 @@ impl<S: Storage> Broker<S> {
             (ClusterInput::DirProbed(dir, result), Some(membership)) => {
                 membership.dir_probed(now, dir, &result, self.settings.cluster())
             }
-            (ClusterInput::HighWatermarksStored(bytes), _) => {
-                self.cluster.review.high_watermarks_stored(context!(self), &mut self.partitions, bytes.as_deref())
-            }
+            (ClusterInput::HighWatermarksStored(bytes), _) => self.cluster.replica_check.high_watermarks_stored(
+                context!(self),
+                &mut self.partitions,
+                bytes.as_deref(),
+            ),
             (ClusterInput::DiskFailed(reason), _) => self.metadata_log_failed(reason),
             (ClusterInput::Leave, _) if may_stop => {}
             (input, Some(membership)) => membership.handle_input(now, input),
@@ -241,14 +243,14 @@ impl<S: Storage> Broker<S> {
         };
     }
 
-    /// Drives this shard's replicas: repairs, the ISR review, the region link and the replica fetchers.
+    /// Drives this shard's replicas: repairs, the replica check, the region link and the replica fetchers.
     fn drive_replication(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         self.drive_repairs(timer);
-        self.review(cluster, timer);
+        self.check_replicas(cluster, timer);
 
         self.announce_damage();
         if let Some(membership) = &self.cluster.membership
-            && let Some(has_lost_vote) = self.cluster.faults.review_vote(membership.quorum(), &self.settings)
+            && let Some(has_lost_vote) = self.cluster.faults.check_vote(membership.quorum(), &self.settings)
         {
             self.broadcast(|| ShardMessage::LostVote(has_lost_vote));
         }
@@ -289,8 +291,8 @@ impl<S: Storage> Broker<S> {
                 }
             }
             Purpose::DeadLetter(call) => self.dead_letters_written(call.0, produce_result(outcome)),
-            Purpose::Review(call) => {
-                self.cluster.review.handle_response(context!(self), &mut self.partitions, call, outcome)
+            Purpose::ReplicaCheck(call) => {
+                self.cluster.replica_check.handle_response(context!(self), &mut self.partitions, call, outcome)
             }
             Purpose::Fetch(call) => {
                 self.cluster.fetchers.handle_response(context!(self), &mut self.partitions, call, outcome, cluster);
@@ -341,21 +343,21 @@ impl<S: Storage> Broker<S> {
             });
         }
 
-        // A change of brokers or features may affect any replica. Those of the first image are all under review anyway.
+        // A change of brokers or features may affect any replica. Those of the first image are all checked anyway.
         if self.has_image
             && ((self.partitions.has_peers && !has_same_members) || self.image.features() != old.features())
         {
-            self.partitions.review_all();
+            self.partitions.recheck_all_replicas();
         }
 
-        // A status request may come before the first review.
+        // A status request may come before the first replica check.
         if !self.has_image {
-            self.cluster.faults.review_logs(&self.image, &self.partitions);
+            self.cluster.faults.check_logs(&self.image, &self.partitions);
             self.announce_damage();
         }
 
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
-            self.partitions.needs_review = true;
+            self.partitions.needs_replica_check = true;
         }
         if self.image.health().free_percents != old.health().free_percents {
             self.partitions.configure_log_dirs(&self.image);

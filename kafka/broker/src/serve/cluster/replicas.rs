@@ -1,4 +1,4 @@
-//! Drives the upkeep of a shard's replicas: the periodic review, repairs and the region link.
+//! Drives the upkeep of a shard's replicas: the periodic replica check, repairs and the region link.
 
 use super::context;
 use crate::cluster::health::DirHealth;
@@ -13,22 +13,23 @@ use crate::{Broker, Effect, PartitionKey, Storage};
 impl<S: Storage> Broker<S> {
     /// The periodic pass over the replicas, like Kafka's `isr-expiration` task: advances high watermarks, finds damage,
     /// and proposes ISR changes to the controller.
-    pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
-        if !self.cluster.review.is_due(&mut self.partitions, timer) || self.cluster.is_shutdown_complete {
+    pub(super) fn check_replicas(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
+        if !self.cluster.replica_check.is_due(&mut self.partitions, timer) || self.cluster.is_shutdown_complete {
             return;
         }
-        self.effects.extend(self.cluster.review.begin(&mut self.partitions, cluster, timer).map(Effect::Cluster));
+        self.effects
+            .extend(self.cluster.replica_check.begin(&mut self.partitions, cluster, timer).map(Effect::Cluster));
 
         self.partitions.advance_high_watermarks();
         self.partitions.schedule_repairs();
-        self.cluster.faults.review_logs(&self.image, &self.partitions);
+        self.cluster.faults.check_logs(&self.image, &self.partitions);
         if self.image.health().dirs.iter().any(|dir| *dir != DirHealth::Healthy) {
             // Replicas may have been created in that directory, or moved away from it.
             self.partitions.apply_dir_health(&self.image);
         }
 
-        self.partitions.review_idle_followers(cluster);
-        if self.cluster.review_isolation(self.now, &self.image, &self.settings, &self.partitions) {
+        self.partitions.update_idle_fetch_times(cluster);
+        if self.cluster.check_isolation(self.now, &self.image, &self.settings, &self.partitions) {
             marks::reached!("node: a stranded node sent its clients away");
             self.broadcast(|| ShardMessage::DisconnectClients);
             self.send(self.shard, ShardMessage::DisconnectClients);
@@ -38,11 +39,12 @@ impl<S: Storage> Broker<S> {
             self.partitions.abort_transactions_of_old_primary(self.now.wall_ms);
         }
 
-        let actions = self.cluster.review.update_controller(context!(self), &mut self.partitions, cluster, timer);
+        let actions =
+            self.cluster.replica_check.update_controller(context!(self), &mut self.partitions, cluster, timer);
         let Some(mut actions) = actions else { return };
         actions.to_replace.into_iter().for_each(|key| self.replace_when_safe(key));
         if let Some((id, keys)) = actions.directories.pop_first() {
-            self.cluster.review.assign_directory(context!(self), id, keys);
+            self.cluster.replica_check.assign_directory(context!(self), id, keys);
         }
     }
 
@@ -57,7 +59,7 @@ impl<S: Storage> Broker<S> {
     /// Sends the fetches with which damaged replicas are repaired from their peers.
     pub(super) fn drive_repairs(&mut self, timer: &mut Timer) {
         if std::mem::take(&mut self.partitions.needs_checkpoint) {
-            self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
+            self.effects.extend(self.cluster.replica_check.checkpoint(&mut self.partitions).map(Effect::Cluster));
         }
 
         let mut fetches = self.partitions.drive_repairs(self.now, &self.image, timer);

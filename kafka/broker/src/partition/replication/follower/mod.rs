@@ -186,7 +186,7 @@ impl<S: Storage> Partitions<S> {
                 }
                 if let FollowerError::Storage(FollowerAppendRefused::Log(_)) = error {
                     partition.disk.record_append_failure();
-                    self.needs_review = true;
+                    self.needs_replica_check = true;
                 }
             }
         }

@@ -1,8 +1,8 @@
-//! Decides which partitions the periodic review (`cluster/review.rs`) can skip. The review proposes ISR changes, and reports
+//! Decides which partitions the periodic replica check (`cluster/replica_check.rs`) can skip. The replica check proposes ISR changes, and reports
 //! replicas and their directories to the controller.
 //!
-//! A partition is *quiescent* if no step of the review has work for it, and the passing of time alone cannot change that. It comes
-//! back under review with its next change.
+//! A partition is *quiescent* if no step of the replica check has work for it, and the passing of time alone cannot change that. It comes
+//! back into the replica check with its next change.
 
 use crate::metadata::MetadataImage;
 use crate::metadata::features::DIRECTORIES_SINCE;
@@ -15,26 +15,29 @@ use crate::settings::ClusterSettings;
 use crate::store::Storage;
 
 impl<S: Storage> Partitions<S> {
-    /// Updates the fetch times of idle followers. Call it before a review judges followers by those times.
-    pub(crate) fn review_idle_followers(&mut self, cluster: &ClusterSettings) {
+    /// Updates the fetch times of idle followers. Call it before a replica check judges followers by those times.
+    pub(crate) fn update_idle_fetch_times(&mut self, cluster: &ClusterSettings) {
         self.expire_idle_watches(cluster);
-        self.keys_under_review().iter().for_each(|key| self.apply_idle_heartbeats(key));
+        self.keys_to_check().iter().for_each(|key| self.apply_idle_heartbeats(key));
     }
 
-    /// Ends a review, and takes the quiescent partitions out of the next ones.
-    pub(crate) fn finish_review(&mut self, image: &MetadataImage, cluster: &ClusterSettings) {
-        self.keys_under_review().into_iter().for_each(|key| self.try_quiesce(key, image, cluster));
+    /// Ends a replica check, and takes the quiescent partitions out of the next ones.
+    pub(crate) fn finish_replica_check(&mut self, image: &MetadataImage, cluster: &ClusterSettings) {
+        self.keys_to_check().into_iter().for_each(|key| self.try_quiesce(key, image, cluster));
 
         if self.table.is_cross_checked() {
             self.cross_check_idle_watches();
             for (key, partition) in self.table.iter() {
-                let is_reviewed = self.table.changed(Subscriber::Review).contains(key);
-                assert!(is_reviewed || self.is_quiescent(*key, partition, image, cluster), "the review misses {key:?}");
+                let is_checked = self.table.changed(Subscriber::ReplicaCheck).contains(key);
+                assert!(
+                    is_checked || self.is_quiescent(*key, partition, image, cluster),
+                    "the replica check misses {key:?}"
+                );
             }
         }
     }
 
-    /// Takes a partition out of the review if it is quiescent.
+    /// Takes a partition out of the replica check if it is quiescent.
     pub(crate) fn try_quiesce(&mut self, key: PartitionKey, image: &MetadataImage, cluster: &ClusterSettings) {
         if self.settings.log_dirs.len() > 1
             && self.table.get(&key).is_some_and(|it| self.store.location(it.log).future.is_some())
@@ -42,16 +45,16 @@ impl<S: Storage> Partitions<S> {
             self.record_move(&key);
         }
         if self.table.get(&key).is_none_or(|partition| self.is_quiescent(key, partition, image, cluster)) {
-            self.table.subscribe(Subscriber::Review, &key);
+            self.table.subscribe(Subscriber::ReplicaCheck, &key);
         }
     }
 
-    /// Brings all partitions back under review, after a change that may concern any of them.
-    pub(crate) fn review_all(&mut self) {
+    /// Includes all partitions in the next replica check, after a change that may concern any of them.
+    pub(crate) fn recheck_all_replicas(&mut self) {
         self.table.update_all(|_| {});
     }
 
-    /// Keeps a partition whose log is being moved under review, so that its new directory is reported to the controller.
+    /// Keeps the replica check visiting a partition whose log is being moved, so that its new directory is reported to the controller.
     pub(in crate::partition) fn record_move(&mut self, key: &PartitionKey) {
         if let Some(partition) = self.table.get_mut(key) {
             partition.disk.record_move(self.now_ms);
@@ -59,13 +62,15 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// The open partitions that are not known to be quiescent.
-    pub(in crate::partition) fn under_review(&self) -> impl Iterator<Item = (&PartitionKey, &Partition<S::Chunk>)> {
-        self.table.changed(Subscriber::Review).iter().filter_map(|key| Some((key, self.table.get(key)?)))
+    pub(in crate::partition) fn partitions_to_check(
+        &self,
+    ) -> impl Iterator<Item = (&PartitionKey, &Partition<S::Chunk>)> {
+        self.table.changed(Subscriber::ReplicaCheck).iter().filter_map(|key| Some((key, self.table.get(key)?)))
     }
 
-    /// Unlike [`Partitions::under_review`], this includes partitions that have been closed.
-    pub(super) fn keys_under_review(&self) -> Vec<PartitionKey> {
-        self.table.changed(Subscriber::Review).iter().copied().collect()
+    /// Unlike [`Partitions::partitions_to_check`], this includes partitions that have been closed.
+    pub(super) fn keys_to_check(&self) -> Vec<PartitionKey> {
+        self.table.changed(Subscriber::ReplicaCheck).iter().copied().collect()
     }
 
     fn is_quiescent(

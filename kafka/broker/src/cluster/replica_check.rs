@@ -1,13 +1,13 @@
-//! A shard's periodic replication task, called the review. It does the work of Kafka's `isr-expiration` and
+//! A shard's periodic replication task, the replica check. It does the work of Kafka's `isr-expiration` and
 //! `highwatermark-checkpoint` tasks, of `AlterPartitionManager` and of `AssignmentsManager`.
 //!
-//! A review also runs on demand, and skips quiescent partitions. It sends ISR changes, replica reports and directory
+//! A replica check also runs on demand, and skips quiescent partitions. It sends ISR changes, replica reports and directory
 //! assignments to the controller, finds the replicas to replace, and checkpoints the high watermarks.
 
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, Outcome};
 use crate::io::{PartitionEpoch, Timer};
-use crate::limits::{CONTROLLER_RETRY_MS, REVIEW_MS};
+use crate::limits::{CONTROLLER_RETRY_MS, REPLICA_CHECK_MS};
 use crate::metadata::features::DIRECTORIES_SINCE;
 use crate::partition::Partitions;
 use crate::partition::replication::replacement::ReplicaActions;
@@ -28,20 +28,20 @@ const PARTITIONS_MAX: usize = 2_000;
 /// The longest wait before a failed write of the high watermarks is repeated.
 const CHECKPOINT_RETRY_MS: u64 = 5_000;
 
-type Context<'a> = super::context::Context<'a, ReviewCall>;
+type Context<'a> = super::context::Context<'a, ReplicaCheckCall>;
 
 /// What a request to the controller is for.
 #[derive(Debug)]
-pub(crate) enum ReviewCall {
+pub(crate) enum ReplicaCheckCall {
     /// An AlterPartition request, with the partition epoch that each proposed ISR is based on.
     Proposals(FxHashMap<PartitionKey, PartitionEpoch>),
     Directories,
     Reports,
 }
 
-/// The schedule of the review and its requests in flight. Times are in monotonic milliseconds.
+/// The schedule of the replica check and its requests in flight. Times are in monotonic milliseconds.
 #[derive(Debug, Default)]
-pub(crate) struct Review {
+pub(crate) struct ReplicaCheck {
     due_ms: u64,
     /// The number of AlterPartition requests in flight. Further ISR changes accumulate meanwhile.
     proposing: usize,
@@ -58,22 +58,22 @@ pub(crate) struct Review {
     stored: Vec<u8>,
 }
 
-impl Review {
+impl ReplicaCheck {
     pub(crate) fn is_due(&mut self, partitions: &mut Partitions<impl Storage>, timer: &mut Timer) -> bool {
-        if std::mem::take(&mut partitions.needs_review) && self.proposing == 0 {
+        if std::mem::take(&mut partitions.needs_replica_check) && self.proposing == 0 {
             self.due_ms = 0;
         }
         timer.is_due(self.due_ms)
     }
 
-    /// Schedules the next review. Returns the checkpoint to store, if one is due.
+    /// Schedules the next replica check. Returns the checkpoint to store, if one is due.
     pub(crate) fn begin(
         &mut self,
         partitions: &mut Partitions<impl Storage>,
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> Option<ClusterEffect> {
-        self.due_ms = timer.after(REVIEW_MS.min(cluster.replica_lag_time_max_ms.div_ceil(2)));
+        self.due_ms = timer.after(REPLICA_CHECK_MS.min(cluster.replica_lag_time_max_ms.div_ceil(2)));
         if timer.now_ms < self.checkpoint_ms {
             return None;
         }
@@ -99,7 +99,7 @@ impl Review {
         let reports = partitions.replica_reports(cx.image, cluster);
         self.report(cx, reports, &me, timer.now_ms);
         let actions = partitions.replica_actions(cx.image, &cluster.directory_ids);
-        partitions.finish_review(cx.image, cluster);
+        partitions.finish_replica_check(cx.image, cluster);
         (timer.now_ms >= self.assign_ms && cx.image.metadata_version() >= DIRECTORIES_SINCE).then_some(actions)
     }
 
@@ -121,7 +121,7 @@ impl Review {
             broker_epoch: cx.image.broker_epoch(broker_id),
             directories: vec![DirectoryData { id, topics }],
         };
-        cx.call_controller(Call::of(request), ReviewCall::Directories);
+        cx.call_controller(Call::of(request), ReplicaCheckCall::Directories);
         self.assign_ms = u64::MAX;
     }
 
@@ -129,13 +129,13 @@ impl Review {
         &mut self,
         cx: &mut Context<'_>,
         partitions: &mut Partitions<impl Storage>,
-        call: ReviewCall,
+        call: ReplicaCheckCall,
         outcome: &Outcome<impl Chunk>,
     ) {
         match call {
-            ReviewCall::Proposals(epochs) => self.handle_alter_partition_response(partitions, &epochs, outcome),
-            ReviewCall::Directories => self.handle_assignment_response(cx),
-            ReviewCall::Reports => self.handle_report_response(partitions, outcome),
+            ReplicaCheckCall::Proposals(epochs) => self.handle_alter_partition_response(partitions, &epochs, outcome),
+            ReplicaCheckCall::Directories => self.handle_assignment_response(cx),
+            ReplicaCheckCall::Reports => self.handle_report_response(partitions, outcome),
         }
     }
 
@@ -158,7 +158,7 @@ impl Review {
                     partition.new_isr = partition.new_isr_with_epochs.drain(..).map(|it| it.broker_id).collect();
                 }
             });
-            self.proposing += usize::from(cx.call_controller(call, ReviewCall::Proposals(epochs)));
+            self.proposing += usize::from(cx.call_controller(call, ReplicaCheckCall::Proposals(epochs)));
         }
     }
 
@@ -166,7 +166,7 @@ impl Review {
         if self.reporting > 0 || (reports == self.reported && now_ms < self.report_again_ms) {
             return;
         }
-        (self.reported, self.report_again_ms) = (reports.clone(), now_ms + REVIEW_MS / 2);
+        (self.reported, self.report_again_ms) = (reports.clone(), now_ms + REPLICA_CHECK_MS / 2);
 
         let BrokerState { broker_id, broker_epoch } = *me;
         for reports in reports.chunks(PARTITIONS_MAX).map(<[_]>::to_vec) {
@@ -175,14 +175,14 @@ impl Review {
                 Ok(())
             };
             let call = Call { encode: Box::new(encode), ..Call::of(AssignReplicasToDirsRequest::default()) };
-            self.reporting += usize::from(cx.call_controller(call, ReviewCall::Reports));
+            self.reporting += usize::from(cx.call_controller(call, ReplicaCheckCall::Reports));
         }
     }
 
-    /// Reports that have changed meanwhile are sent now. After a failure they wait for the next review.
+    /// Reports that have changed meanwhile are sent now. After a failure they wait for the next replica check.
     fn handle_report_response(&mut self, partitions: &mut Partitions<impl Storage>, outcome: &Outcome<impl Chunk>) {
         self.reporting -= 1;
-        partitions.needs_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
+        partitions.needs_replica_check |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
     }
 
     /// Only a rejection is taken from the response. After any other outcome the new ISR may be in effect, and the
@@ -194,7 +194,7 @@ impl Review {
         outcome: &Outcome<impl Chunk>,
     ) {
         self.proposing -= 1;
-        partitions.needs_review = true;
+        partitions.needs_replica_check = true;
         for topic in outcome.read(AlterPartitionResponse::decode).unwrap_or_default().topics {
             for refused in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::IneligibleReplica.code()) {
                 let key = PartitionKey { topic: topic.topic_id, index: refused.partition_index };

@@ -112,6 +112,7 @@ def test_a_duplicate_does_not_take_over_when_the_broker_restarts(cluster, tmp_pa
     wait_for(lambda: series(cluster[1].get("/metrics").text, "ringlog_duplicate_brokers") == [1])
     cluster[9].says(f"a second process with node.id=3 at {duplicate.address} is refused")
     wait_for(lambda: b"node 3 is sick: a second process with its node.id" in ours("cluster", "status", "-b", cluster[1].address, code=None).out)
+    assert "Changed the configuration" not in cluster[9].said()
 
     # A service manager starts it again while the broker is down.
     duplicate.kill()

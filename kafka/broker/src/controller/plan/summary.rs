@@ -53,6 +53,8 @@ impl Plan {
             Record::RemoveTopic(it) => {
                 format!("Deleted topic {} (id {})", before.topic_by_id(it.topic_id)?.name, it.topic_id)
             }
+            // The controller lists duplicates while it refuses their registration, which requests no change.
+            Record::Config(it) if records.len() == 1 && it.name == protocol::duplicate::KEY => return None,
             Record::Config(it) => format!("Changed the configuration of {}: {configs}", resource(it)?),
             Record::AccessControlEntry(it) => format!("Created ACL {}", acl(self.image.clients().acls.get(it.id)?)),
             Record::RemoveAccessControlEntry(it) => format!("Deleted ACL {}", acl(before.clients().acls.get(it.id)?)),

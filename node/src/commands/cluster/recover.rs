@@ -104,7 +104,8 @@ impl RecoverArgs {
         else {
             let source = self.file.as_deref().map_or("the command line".into(), Path::to_string_lossy);
             return Err(failed(format!("{source} does not configure a controller"))
-                .hint("run this on a surviving node that has `controller` in process.roles"));
+                .hint("run this on a surviving node that has `controller` in process.roles")
+                .hint("if only brokers survive, give one that role and a controller listener first"));
         };
         if !matches!(Past::of(&config.data_dirs), Past::Member | Past::Joined) {
             return Err(failed(format!("{} holds no metadata log of a cluster", config.data_dirs[0].display()))

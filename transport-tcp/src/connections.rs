@@ -219,6 +219,7 @@ impl ServerTransport for TcpTransport {
 
     fn complete_request(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
         self.complete(id, 1, |channel, counters| {
+            // `answers` counts the responses that are queued for sending.
             counters.answers += u64::from(matches!(outcome, RequestOutcome::Send(_)));
             channel.complete_request(seq, outcome)
         });

@@ -120,7 +120,8 @@ impl Channel {
         counters.frames += count as u64;
         for mut frame in frames.drain(..) {
             if is_small_receive {
-                // A long-lived frame is copied, so that it does not pin the buffer. `kept_bytes` counts such copies.
+                // Unless its request completes quickly (`is_brief`), the frame is copied, so that it does not pin the
+                // receive buffer. `kept_bytes` counts such copies.
                 counters.kept_bytes += frame.detach(limits.is_brief) as u64;
             }
             self.enqueue(frame);
@@ -142,6 +143,7 @@ impl Channel {
     #[inline]
     pub fn next_frame(&mut self, limits: &Limits) -> Option<(u64, ReceivedFrame)> {
         let (seq, frame) = self.queued.front().filter(|_| !self.is_muted)?;
+        // `is_large_ask` recognizes a request that may have a large response, such as a Fetch.
         if matches!(frame, ReceivedFrame::Frame(frame) if (limits.is_large_ask)(frame)) {
             if self.large != LargeRequest::Idle {
                 // This request waits for the previous large response. Only the newest request may pass it.

@@ -135,6 +135,7 @@ impl TcpTransport {
         let is_memory_short = self.budget.is_exhausted();
 
         // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
+        // Either way the timeout of its partial frame (`pace`) is paused, because the delay is not the peer's.
         if !conn.channel.is_within(&self.limits) {
             return conn.channel.pace.pause();
         }

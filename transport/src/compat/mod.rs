@@ -18,6 +18,7 @@ pub(crate) mod in_root {
     };
 
     #[doc(hidden)]
+    #[deprecated(note = "use `channel::Channel`")]
     pub mod wire {
         //! The path of [`crate::channel`] in release 0.3.
 

@@ -3,10 +3,12 @@
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
 use crate::actor::{Actor, PATIENCE_MS};
-use crate::checks::{Checked, ensure};
+use crate::checks::{Checked, ensure, key_of};
+use crate::faults::sickness::write_where;
 use crate::faults::unlinking::files_of;
 use crate::node::Node;
 use crate::scene::Scene;
+use broker::metadata::PartitionImage;
 use engine::io::sim::SimWorld;
 use engine::log::is_partition_dir;
 use protocol::batch::{BatchView, iter_batches};
@@ -48,22 +50,40 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     blackout(me).await?;
     me.start_within(me.scene.ids().into_iter().filter(|id| *id != absent), 5_000);
 
-    // A single survivor may have a torn write, and then rightly waits for a second log.
     me.until(PATIENCE_MS, |scene| {
         let image = scene.image();
         for state in image.partitions() {
             let has_new_leader =
                 state.leader >= 0 && image.broker_epoch(state.leader) != before.broker_epoch(state.leader);
-            let survivors = state.replicas.iter().filter(|id| **id != absent).count();
-            ensure!(has_new_leader || survivors < 2, "no leader without node {absent}: {state:?}");
+            ensure!(
+                has_new_leader || lacks_second_copy(scene, state, absent),
+                "no leader without node {absent}: {state:?}"
+            );
         }
         Ok(())
     })
     .await?;
     // New records make any committed ones that the leaders lack a conflict.
-    crate::faults::sickness::write_where(me, (absent, 2), PATIENCE_MS, 1_000, "the absence").await?;
+    let image = me.scene.image();
+    let waiting = Vec::from_iter(image.partitions().filter(|it| lacks_second_copy(&me.scene, it, absent)).map(key_of));
+    write_where(me, absent, |key| !waiting.contains(&key), PATIENCE_MS, 1_000, "the absence").await?;
     me.start(&[absent]);
     Ok(())
+}
+
+/// Whether the partition may stay offline until node `absent` returns, because no second log confirms the most complete one.
+///
+/// After a crash, any log may have lost its tail. An empty log confirms no other, because it may have replaced a lost one. So a
+/// partition also waits if the power failed during its first write, which only one of the survivors has kept.
+fn lacks_second_copy(scene: &Scene, state: &PartitionImage, absent: i32) -> bool {
+    let survivors = Vec::from_iter(state.replicas.iter().copied().filter(|id| *id != absent));
+    let logs = Vec::from_iter(survivors.iter().filter_map(|id| scene.replica(*id, key_of(state))));
+    let is_first_write_unconfirmed = state.leader < 0
+        && state.replicas.contains(&absent)
+        && logs.len() == survivors.len()
+        && logs.iter().all(|log| log.high_watermark == 0)
+        && logs.iter().filter(|log| log.offsets.end > 0).count() == 1;
+    survivors.len() < 2 || is_first_write_unconfirmed
 }
 
 /// An operator stops a node and deletes its oldest segment files.

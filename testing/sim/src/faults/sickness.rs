@@ -84,13 +84,14 @@ pub(crate) async fn check_progress(me: &mut Actor) -> Checked {
 
 /// Writes to every partition that can do without node `id`, as a client that was connected to that node.
 pub(crate) async fn write_everywhere(me: &mut Actor, id: i32, within_ms: u64, timeout_ms: i32, fault: &str) -> Checked {
-    write_where(me, (id, 1), within_ms, timeout_ms, fault).await
+    write_where(me, id, |_| true, within_ms, timeout_ms, fault).await
 }
 
-/// The same, only where at least `others_min` other replicas exist.
+/// The same, only for the partitions that `is_chosen` accepts.
 pub(crate) async fn write_where(
     me: &mut Actor,
-    (id, others_min): (i32, usize),
+    id: i32,
+    is_chosen: impl Fn(PartitionKey) -> bool,
     within_ms: u64,
     timeout_ms: i32,
     fault: &str,
@@ -101,13 +102,13 @@ pub(crate) async fn write_where(
         let healthy = state.replicas.iter().filter(|replica| **replica != id).count();
         // Flushes that outlast replica.lag.time.max.ms can shrink the ISR to that node. No other may lead then.
         let has_only_copy = state.leader < 0 && state.eligible_leader_replicas.as_deref() == Some(&[id]);
-        if healthy < topic.min_isr(state).max(others_min) || has_only_copy || !plain.contains(&key_of(state)) {
+        let key = key_of(state);
+        if healthy < topic.min_isr(state).max(1) || has_only_copy || !plain.contains(&key) || !is_chosen(key) {
             continue;
         }
 
         // If the ISR keeps falling below min ISR, a write can fail with NOT_ENOUGH_REPLICAS_AFTER_APPEND every time, behind a
         // backlog of `acks=1` writes. The partition must still commit a record that it does not have yet.
-        let key = key_of(state);
         let is_flapping = topic.min_isr(state) > 1 && do_flushes_outlast_lag(me, id)?;
         let end = leader_state(&me.scene, key).filter(|_| is_flapping).map(|it| it.offsets.end);
         while !router.write(me, key, timeout_ms).await? {

@@ -14,6 +14,9 @@
 //! A turn batches its work: it reaps and submits once, sends once per connection, and wakes each other shard at most
 //! once. This module only orders the steps. `connections` passes requests to the broker, `effects` carries out what the
 //! broker decides, `reads` serves fetches from disk, and `cluster` has the connections to other nodes.
+//!
+//! Two test hooks appear all along these paths. `marks::reached!` is a coverage point of the simulator.
+//! `marks::planted!` switches on a deliberate bug that the tests must catch, and is false in a normal build.
 
 mod broker_reserve;
 mod cluster;

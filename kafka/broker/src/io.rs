@@ -84,7 +84,7 @@ pub enum ReadFault {
     Corrupt(String),
     /// The device or file system returned an error.
     Io(String),
-    /// The log was deleted or truncated meanwhile.
+    /// The records were removed meanwhile: by retention, by a truncation, or with their log.
     Gone,
 }
 

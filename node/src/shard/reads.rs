@@ -68,7 +68,7 @@ impl Shard {
                     let result = read.await;
                     disk_reads.borrow_mut().complete(cost_bytes);
 
-                    // Compaction or retention has removed the segment during the read.
+                    // The segment was replaced, truncated or deleted during the read, for example by compaction.
                     if let Err(ReadError::Gone) = result {
                         marks::reached!("node: a read met a segment that was replaced");
                         return disk_reads.borrow_mut().retry(request);

@@ -15,9 +15,9 @@ pub(super) struct Cursor<'a> {
     pub(super) position: u64,
     /// The bytes needed at `position`: the size of the batch there, or of a header if that is not known yet.
     pub(super) bytes_needed: usize,
-    /// The position in the segment of the current block of bytes.
-    pub(super) block_at: u64,
-    /// The CRCs of that block's batches are verified below this position.
+    /// The position in the segment of the current extent.
+    pub(super) extent_at: u64,
+    /// The CRCs of that extent's batches are verified below this position.
     pub(super) verified_end: u64,
     pub(super) has_hit_cache: bool,
     /// The expected base offset and leader epoch of the batch at `position`.
@@ -33,7 +33,7 @@ impl<'a> Cursor<'a> {
             segment,
             position,
             bytes_needed: HEADER_LEN,
-            block_at: 0,
+            extent_at: 0,
             verified_end: 0,
             has_hit_cache: false,
             rule,
@@ -66,17 +66,17 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Validates the batches in `block`, and passes those that end at or after `from` to `visit`, with their ranges in
-    /// the block. Stops before the batch for which `visit` returns false, or at the end of the block.
+    /// Validates the batches in `extent`, and passes those that end at or after `from` to `visit`, with their ranges in
+    /// the extent. Stops before the batch for which `visit` returns false, or at the end of the extent.
     pub(super) fn visit_batches(
         &mut self,
-        block: &Slice,
+        extent: &Slice,
         from: i64,
         mut visit: impl FnMut(&BatchView<'_>, Range<usize>) -> bool,
     ) -> Result<(), ReadError> {
         loop {
-            let start = (self.position - self.block_at) as usize;
-            let rest = &block[start..];
+            let start = (self.position - self.extent_at) as usize;
+            let rest = &extent[start..];
             let remaining = self.segment.written_bytes - self.position;
             if remaining == 0 || ((rest.len() < HEADER_LEN) && (rest.len() as u64) < remaining) {
                 self.bytes_needed = HEADER_LEN;
@@ -102,7 +102,7 @@ impl<'a> Cursor<'a> {
                     let range = start..start + view.size_bytes();
                     let header = self.rule.check(view.base_offset(), view.leader_epoch());
                     let header = header
-                        .and_then(|()| self.check_end_offset(&view, &block[range.end..]))
+                        .and_then(|()| self.check_end_offset(&view, &extent[range.end..]))
                         .and_then(|()| self.check_epoch(&view));
                     header.map_err(|reason| self.corrupt(view.base_offset(), reason))?;
                     if view.last_offset() >= from {

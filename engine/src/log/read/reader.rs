@@ -2,6 +2,8 @@
 //!
 //! `LogSet` makes a [`ReadPlan`] from the log's current state, and a task executes it without access to the log. The
 //! result is discarded if truncation, compaction or deletion has taken the segment out of service meanwhile.
+//!
+//! An extent is the range of a segment file that one disk read has loaded.
 
 use super::cursor::Cursor;
 use super::index_cache::IndexCache;
@@ -105,7 +107,7 @@ impl PlannedSegment {
 /// The batches that a read has collected from one segment.
 #[derive(Default)]
 struct FoundBatches {
-    /// One run of consecutive batches for each block.
+    /// One run of consecutive batches for each extent.
     slices: Vec<Slice>,
     bytes: usize,
     /// The next batch would exceed the plan's offset limit or size limit.
@@ -115,18 +117,18 @@ struct FoundBatches {
 }
 
 impl FoundBatches {
-    /// Takes the block's batches from the fetch offset on, until a limit is reached. The batches before an invalid one
+    /// Takes the extent's batches from the fetch offset on, until a limit is reached. The batches before an invalid one
     /// are kept.
-    fn take_block(&mut self, plan: &ReadPlan, cursor: &mut Cursor<'_>, block: &Slice) -> Result<(), ReadError> {
+    fn take_extent(&mut self, plan: &ReadPlan, cursor: &mut Cursor<'_>, extent: &Slice) -> Result<(), ReadError> {
         let mut run: Option<Range<usize>> = None;
-        let result = cursor.visit_batches(block, plan.from, |view, range| {
+        let result = cursor.visit_batches(extent, plan.from, |view, range| {
             let is_admitted = self.admit(plan, view.last_offset(), range.len());
             if is_admitted {
                 run.get_or_insert(range.clone()).end = range.end;
             }
             is_admitted
         });
-        self.slices.extend(run.map(|run| block.slice(run)));
+        self.slices.extend(run.map(|run| extent.slice(run)));
         result
     }
 
@@ -227,7 +229,7 @@ impl DiskReader {
         Ok(has_reached_offset.then_some(found.slices))
     }
 
-    /// Loads one block after another into `found`, until the segment ends or a limit of the plan is reached.
+    /// Loads one extent after another into `found`, until the segment ends or a limit of the plan is reached.
     async fn collect_batches(
         &self,
         plan: &ReadPlan,
@@ -248,11 +250,11 @@ impl DiskReader {
             let wanted = bytes_left.saturating_add(if found.has_reached_offset { MARGIN_BYTES } else { skip_bytes });
             // A sparse index may point far before the requested batch, so each further read skips more.
             skip_bytes = skip_bytes.saturating_mul(16);
-            let Some(block) = self.next_block(plan.id, cursor, wanted).await? else { break };
+            let Some(extent) = self.next_extent(plan.id, cursor, wanted).await? else { break };
 
-            // The cache must learn how far the block was consumed, even if it ends in an invalid batch.
+            // The cache must learn how far the extent was consumed, even if it ends in an invalid batch.
             let first_batch = Location { log: plan.id, segment: cursor.segment.base, position: cursor.position };
-            let result = found.take_block(plan, cursor, &block);
+            let result = found.take_extent(plan, cursor, &extent);
             self.cache.borrow_mut().note_fetched(first_batch, cursor.position);
             result?;
         }
@@ -281,15 +283,15 @@ impl DiskReader {
         let mut cursor = Cursor::new(segment, start);
         let mut hit = None;
         while hit.is_none() {
-            let Some(block) = self.next_block(id, &mut cursor, READ_BYTES / 4).await? else { break };
-            cursor.visit_batches(&block, from, |view, range| {
+            let Some(extent) = self.next_extent(id, &mut cursor, READ_BYTES / 4).await? else { break };
+            cursor.visit_batches(&extent, from, |view, range| {
                 // Release 0.1 stored the max timestamp that the producer claimed, which may be too low.
                 if view.reaches_timestamp(timestamp) {
                     hit = Some(TimeHit {
                         base_offset: view.base_offset(),
                         last_offset: view.last_offset(),
                         max_timestamp: view.largest_timestamp(),
-                        bytes: block.slice(range),
+                        bytes: extent.slice(range),
                     });
                 }
                 hit.is_none()
@@ -300,7 +302,7 @@ impl DiskReader {
 
     /// Loads the extent that contains the cursor's position, from the read cache or from disk. `None` at the end of the
     /// segment.
-    async fn next_block(&self, id: LogId, cursor: &mut Cursor<'_>, wanted: usize) -> Result<Option<Slice>, ReadError> {
+    async fn next_extent(&self, id: LogId, cursor: &mut Cursor<'_>, wanted: usize) -> Result<Option<Slice>, ReadError> {
         // The index also covers batches that are not written yet, and may point at one. The tail cache has those.
         if cursor.position > cursor.segment.written_bytes {
             return Ok(None);
@@ -328,7 +330,7 @@ impl DiskReader {
         if end < cursor.segment.written_bytes.min(cursor.position + cursor.bytes_needed as u64) {
             return Err(cursor.corrupt(-1, "the file is shorter than its batches".to_owned()));
         }
-        (cursor.block_at, cursor.verified_end) = (extent.at, extent.verified_end.min(end));
+        (cursor.extent_at, cursor.verified_end) = (extent.at, extent.verified_end.min(end));
         Ok(Some(extent.bytes.slice(0..(end - extent.at) as usize)))
     }
 

@@ -1,5 +1,6 @@
 //! Appends batches as the leader. An append only copies the batch into the log's tail cache and queues the log. The
-//! next pump commits it (`commit.rs`), and [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) reports when it can be
+//! next [`LogSet::pump`] starts to write it (`commit.rs`), and
+//! [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) reports when it can be
 //! acknowledged.
 
 use super::LogSet;

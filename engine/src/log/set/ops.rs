@@ -65,7 +65,7 @@ pub(super) struct PendingOps {
 }
 
 impl PendingOps {
-    /// `commit` is present if an acknowledgement waits for the operation.
+    /// `commit` is present if an acknowledgement waits for the operation. It times this local write or flush.
     pub(super) fn submit(&mut self, io: &Io, purpose: LogOp, commit: Option<InFlight>, op: Op) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);

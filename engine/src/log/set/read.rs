@@ -64,7 +64,7 @@ impl LogSet {
     /// contains `upto` or a later offset.
     ///
     /// The result has at most `max_bytes`, unless the first batch alone is larger and `at_least_one` is set. After an
-    /// I/O error, and during a truncation, only durable batches are read.
+    /// I/O error or a resource shortage, and during a truncation, only durable batches are read.
     pub fn read(&self, id: LogId, from: i64, max_bytes: usize, upto: i64, at_least_one: bool) -> Read {
         self.logs.get(id).map_or(Read::OutOfRange, |log| log.read(from, max_bytes, upto, at_least_one))
     }

@@ -100,6 +100,8 @@ impl LogSet {
     ///
     /// [`StorageEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
     /// inside a batch or in a gap.
+    ///
+    /// A log that is fenced, being deleted, or already dropping batches ignores the call, and reports no event for it.
     pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
         let Some(log) = self.logs.get_mut(id) else { return };
         if !log.status.is_stable() && !log.status.is_switching() {

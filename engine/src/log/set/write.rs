@@ -2,6 +2,10 @@
 //!
 //! Each [`SegmentWriter`] decides which bytes to write next. This module submits that I/O, and handles its completions.
 //! `index` is the index of a writer in its log.
+//!
+//! "Commit" is meant as in a database's group commit: the write and flush that make batches durable on this disk. It
+//! has nothing to do with the high watermark. A journal *pin* keeps a write-ahead log record from being overwritten
+//! until its batches are flushed in their segment.
 
 use super::LogSet;
 use super::failure::IoFailure;

@@ -61,6 +61,7 @@ impl Log {
             written_bytes,
             end,
             is_live: Rc::clone(&segment.is_live),
+            // An adopted directory was created by another broker, such as Kafka.
             is_native: !self.dir.is_adopted,
             renaming_file: segment.renaming_file.clone(),
             damage: Rc::clone(&segment.damage),

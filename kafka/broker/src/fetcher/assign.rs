@@ -178,7 +178,7 @@ impl Fetchers {
         } else if old_epoch != Some(epoch) {
             // The new metadata may have removed the cause of earlier failures.
             (fetcher.backoff_ms, fetcher.backoff_until_ms) = (0, 0);
-            fetcher.mark_outdated();
+            fetcher.stop_pipelining();
         }
     }
 }

@@ -60,11 +60,11 @@ impl Fetchers {
                 .as_ref()
                 .is_some_and(|position| partitions.handle_fetch_response(cx.now, key, position, data));
             if has_error_or_divergence(data) {
-                fetcher.mark_outdated();
+                fetcher.stop_pipelining();
             } else if !is_applied {
                 fetcher.stale.insert(key);
                 fetcher.session.force_full_fetch();
-                fetcher.mark_outdated();
+                fetcher.stop_pipelining();
             }
 
             let Some(position) = read_from else { continue };
@@ -96,7 +96,7 @@ impl Fetchers {
         }
 
         fetcher.session.handle_failure();
-        fetcher.mark_outdated();
+        fetcher.stop_pipelining();
         // Pipelined fetches fail together, and back off once.
         if !fetcher.session.has_fetch_in_flight() {
             fetcher.backoff_ms = next_backoff_ms(fetcher.backoff_ms, cluster.replica_fetch_backoff_ms);

@@ -122,7 +122,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             plan = plan.with_window(scheduler.limits(queue));
             // The fetches ahead of a partition that has joined must not wait for records. With a backlog they never do.
             if fetcher.session.has_queued_join() && !scheduler.is_backlogged(queue) {
-                fetcher.mark_outdated();
+                fetcher.stop_pipelining();
             }
         }
 
@@ -246,7 +246,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
                 && !fetcher.session.is_joining(partition)
         };
         if self.progressed.iter().any(is_left_out) {
-            fetcher.mark_outdated();
+            fetcher.stop_pipelining();
         }
 
         if fetcher.has_outdated_fetches() {

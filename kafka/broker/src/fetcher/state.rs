@@ -49,7 +49,7 @@ pub(super) struct Fetcher {
 
 impl Fetcher {
     /// Stops pipelining until the fetches in flight have ended.
-    pub(super) fn mark_outdated(&mut self) {
+    pub(super) fn stop_pipelining(&mut self) {
         if self.pipeline == Pipeline::Current {
             self.pipeline = Pipeline::Outdated;
         }

@@ -58,7 +58,7 @@ impl Fetcher {
         if self.session.is_in_last_request(&key) {
             // The partition is still in the leader's session, so the leader will not resend the data that was ignored while it was away.
             self.session.force_full_fetch();
-            self.mark_outdated();
+            self.stop_pipelining();
         } else {
             self.session.join(key);
         }

@@ -32,7 +32,7 @@ impl<S: Storage> Partitions<S> {
     /// Deletes a leader's records below `offset`.
     pub(crate) fn advance_log_start(&mut self, key: PartitionKey, offset: i64) {
         let (offset, Some(partition)) = (Offset(offset), self.table.get_mut(&key)) else { return };
-        if offset > partition.offsets.intended_start() {
+        if offset > partition.offsets.log_start_before_loss() {
             partition.delete_records_before(&mut self.store, offset);
             // Followers learn the new log start offset from their fetch responses.
             partition.purgatory.expedite_follower_fetches();

@@ -195,7 +195,7 @@ fn offset_without_reading<S: Storage>(
             at(offsets.log_end(), leader_epoch)
         }
         LATEST | FROZEN_END => at(partition.readable_end(params.read_committed), leader_epoch),
-        EARLIEST | EARLIEST_LOCAL if partition.may_restore_start() => at(offsets.intended_start(), -1),
+        EARLIEST | EARLIEST_LOCAL if partition.may_restore_start() => at(offsets.log_start_before_loss(), -1),
         EARLIEST => at(offsets.log_start(), epoch_at(store, partition, offsets.log_start())),
         EARLIEST_LOCAL => at(offsets.local_start(), epoch_at(store, partition, offsets.local_start())),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Some(TimestampAndOffset::NONE),

@@ -25,20 +25,20 @@ pub(super) fn read_records<S: Storage>(
     check_can_serve(partition, params)?;
     let (offsets, offset) = (&partition.offsets, Offset(params.offset));
 
-    // A client that has diverged gets no records. It must truncate first.
+    // A client that has diverged gets no records. It must truncate first. Below the log start offset it gets an error instead.
     let result = result_without_records(store, partition, params);
     if result.diverging_epoch.is_some() && offset >= offsets.log_start() {
         return Ok(LogRead::Done(result));
     }
 
     // The offset is in segments that this replica has lost. While they may be restored, the client must retry rather than skip them.
-    if (offsets.intended_start()..offsets.log_start()).contains(&offset) {
+    if (offsets.log_start_before_loss()..offsets.log_start()).contains(&offset) {
         if partition.may_restore_start() {
             return Err(ErrorCode::KafkaStorageError);
         } else if params.is_from_follower() {
             // Unlike Kafka's, this error has a log start offset. It tells the follower to preserve its copy of those records.
             let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
-            return Ok(LogRead::Done(FetchResult { log_start: offsets.intended_start().0, ..error }));
+            return Ok(LogRead::Done(FetchResult { log_start: offsets.log_start_before_loss().0, ..error }));
         }
     }
     if !offsets.is_in_range(offset) {
@@ -75,7 +75,7 @@ pub(super) fn read_records<S: Storage>(
 /// |---|---|
 /// | diverging epoch | The highest epoch up to the requested one, with its end offset |
 /// | last stable offset | The log end offset |
-/// | preferred replica | The salvage epoch |
+/// | preferred replica | The leader epoch in which unreadable batches were last dropped (`repair/salvage.rs`) |
 /// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted |
 pub(super) fn read_for_repair<S: Storage>(
     store: &mut S,
@@ -88,7 +88,8 @@ pub(super) fn read_for_repair<S: Storage>(
     // The error is retriable if this replica may yet have the offset: after a flush, or after its own repair.
     let may_extend_log = partition.status.health() == Health::Unwritable && partition.repair.may_succeed();
     let is_pending = offset >= offsets.durable() && (offset < offsets.log_end() || may_extend_log);
-    // Only a source check sends a leader epoch. It must not mistake missing segments for deleted records.
+    // Only a replica that verifies this log before copying it (`repair/source_check.rs`) sends a leader epoch.
+    // It must not mistake missing segments for deleted records.
     let is_missing = params.current_leader_epoch >= 0 && offset < offsets.log_start() && partition.may_restore_start();
     if is_pending || is_missing {
         return Err(ErrorCode::KafkaStorageError);
@@ -96,7 +97,7 @@ pub(super) fn read_for_repair<S: Storage>(
 
     let Offset(log_start) = offsets.local_start();
     if !(offsets.local_start()..offsets.durable()).contains(&offset) {
-        let first_dirty = store.first_dirty_offset(partition.log).max(offsets.intended_start().0);
+        let first_dirty = store.first_dirty_offset(partition.log).max(offsets.log_start_before_loss().0);
         let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
         return Ok(LogRead::Done(FetchResult { log_start, high_watermark: first_dirty, ..error }));
     }
@@ -175,7 +176,8 @@ pub(super) fn add_aborted_transactions<C: Chunk>(
     let last = result.chunks.last().and_then(|chunk| iter_batches(chunk).filter_map(Result::ok).last());
     let Some(end) = last.map(|batch| batch.next_offset()) else { return };
 
-    // Only a region that has been a follower can hold revocations, whose ranges overlap.
+    // A region failover may abort transactions that were already committed here, and their offset ranges overlap. Only a region
+    // that has been a follower can have those.
     result.aborted = if partition.metadata.has_followed_region() {
         let batches = result.chunks.iter().flat_map(|chunk| iter_batches(chunk).filter_map(Result::ok));
         transactions.aborted_runs(&Vec::from_iter(batches.filter_map(|batch| ProducerBatch::of(&batch))), end)
@@ -199,11 +201,12 @@ fn result_without_records<S: Storage>(
         high_watermark: if publishes_early { offsets.log_end().0 } else { high_watermark },
         last_stable_offset: partition.last_stable_offset().0,
         // Followers must not delete the records of segments that this replica has lost.
-        log_start: if is_follower { offsets.intended_start().0 } else { partition.visible_log_start().0 },
+        log_start: if is_follower { offsets.log_start_before_loss().0 } else { partition.visible_log_start().0 },
         diverging_epoch: diverging_epoch(store, partition, params),
         aborted: Vec::new(),
         may_need_recompression: Offset(params.offset) < offsets.recovered_end() && !is_follower,
-        // Followers have no other use for this field, so it carries the salvage epoch (`repair/salvage.rs`).
+        // Followers have no other use for this field, so it carries the salvage epoch: the leader epoch in which unreadable
+        // batches were last dropped from this log (`repair/salvage.rs`).
         preferred_replica: partition.repair.salvage_epoch().filter(|_| is_follower).map(|epoch| epoch.0),
         is_urgent: matches!(params.client, FetchClient::Follower(fetch) if fetch.high_watermark < high_watermark),
         chunks: Vec::new(),

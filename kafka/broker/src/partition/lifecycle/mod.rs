@@ -87,7 +87,9 @@ impl<S: Storage> Partitions<S> {
         }
         partition.producers.charge_to(&self.producer_memory.pool);
         partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
-        partition.producers.trim_aborted(partition.offsets.intended_start().0, self.store.first_dirty_offset(log));
+        partition
+            .producers
+            .trim_aborted(partition.offsets.log_start_before_loss().0, self.store.first_dirty_offset(log));
         self.handle_damage(key);
     }
 
@@ -132,7 +134,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get(&key) else { return };
         // An election and the removal take one leader epoch each.
         let may_have_missed_election = leader_epoch.0.saturating_sub(partition.status.matched_epoch().0) >= 2
-            || partition.status.health() == Health::Outdated;
+            || partition.status.health() == Health::NeedsRecopy;
         let is_being_added = partition.metadata.is_being_added();
         if !(may_have_missed_election || is_being_added) || partition.offsets.is_empty() {
             return self.delete(key);

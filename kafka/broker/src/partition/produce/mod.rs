@@ -73,7 +73,7 @@ impl<S: Storage> Partitions<S> {
         mut params: ProduceParams<S::Chunk>,
     ) {
         // An idempotent batch is tracked from its arrival. If it is rejected, the batches behind it must not overtake its retry.
-        // An early batch is one that arrives before its partition is open.
+        // An early batch is one that arrives before its partition is known or open here.
         if let Some(batch) = BatchSequence::peek(&params.records) {
             let Some(partition) = self.table.get_mut(&key) else {
                 self.early_batches.insert(key, &batch, now.mono_ms);

@@ -34,7 +34,7 @@ impl<S: Storage> Partitions<S> {
                 "{}-{}: the log start offset is now {}",
                 partition.name,
                 key.index,
-                partition.offsets.intended_start()
+                partition.offsets.log_start_before_loss()
             );
         }
     }
@@ -70,6 +70,6 @@ impl<C> Partition<C> {
     /// The log start offset that clients see.
     #[inline]
     pub(in crate::partition) fn visible_log_start(&self) -> Offset {
-        if self.may_restore_start() { self.offsets.intended_start() } else { self.offsets.log_start() }
+        if self.may_restore_start() { self.offsets.log_start_before_loss() } else { self.offsets.log_start() }
     }
 }

@@ -86,7 +86,7 @@ impl ReplicaOffsets {
 
     /// The log start offset that the log would have if no segment files were lost.
     #[inline]
-    pub(crate) fn intended_start(&self) -> Offset {
+    pub(crate) fn log_start_before_loss(&self) -> Offset {
         self.missing_start.unwrap_or(self.log_start)
     }
 
@@ -240,7 +240,7 @@ mod tests {
         offsets.set_missing_start(Some(Offset(0)));
         offsets.begin_full_truncation(Offset(50));
         offsets.reload(bounds(50, 50, 50));
-        assert_eq!((values(&offsets), offsets.intended_start()), ([50; 5], Offset(50)));
+        assert_eq!((values(&offsets), offsets.log_start_before_loss()), ([50; 5], Offset(50)));
     }
 
     #[test]

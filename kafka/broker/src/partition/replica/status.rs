@@ -11,7 +11,8 @@
 //! Beyond `Unwritable` there is no way back: the replica is replaced, or waits for a restart.
 //!
 //! ```text
-//! Healthy <--- repaired --- Damaged <--- recovered again --- Unwritable     Outdated     OutOfService     Offline
+//! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsRecopy ---> OutOfService      (a fault may skip steps)
+//! repairs:  Healthy <--- Damaged <--- Unwritable
 //! ```
 //!
 //! **[`LogActivity`]** is `Truncating` from a truncation request until storage has made the truncation durable.
@@ -19,7 +20,7 @@
 //! **[`Completeness`]** becomes `Verified` when the replica is in the ISR, and `Unverified` whenever its log is recovered from disk.
 //!
 //! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Unwritable`.
-//! A partition's only replica serves whatever its health.
+//! For a partition's only replica, `is_serving` ignores the health. If that is `Offline`, requests still get KAFKA_STORAGE_ERROR.
 //!
 //! Transient disk conditions are in [`DiskState`](super::disk::DiskState). The progress of a repair, and an observer's
 //! state, are other fields of [`Partition`](super::Partition).
@@ -50,9 +51,9 @@ pub(crate) enum Health {
     /// Storage has fenced the log: it accepts no appends after an I/O error or corruption, and acknowledged records may
     /// be missing. The log must be repaired, or replaced by a new copy of the leader's.
     Unwritable,
-    /// The log is readable, but replication cannot resume from it, so it must be replaced. It is set aside rather than deleted,
-    /// because it may be the only copy besides the leader's.
-    Outdated,
+    /// The log is readable, but replication cannot resume from it, so it must be replaced. It is moved to a `-stray` directory
+    /// ("set aside") rather than deleted, because it may be the only copy besides the leader's.
+    NeedsRecopy,
     /// Its log directory has failed, so it is neither repaired nor replaced.
     OutOfService,
     /// The log could not be read at startup. Its contents are unknown, which is not the same as empty.

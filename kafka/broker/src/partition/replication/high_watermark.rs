@@ -17,7 +17,8 @@ impl<S: Storage> Partitions<S> {
                 // DeleteRecords waits until no replica in the ISR can fall back to a lower log start offset, even after a crash.
                 if partition.purgatory.has_delete_records() {
                     let checkpointed = self.store.checkpointed_log_start(partition.log).map_or(Offset::MAX, Offset);
-                    let low_watermark = leader.low_watermark(partition.offsets.intended_start().min(checkpointed));
+                    let low_watermark =
+                        leader.low_watermark(partition.offsets.log_start_before_loss().min(checkpointed));
                     self.outputs.extend(partition.purgatory.drain_deleted(low_watermark).map(|reply_to| {
                         PartitionOutput::Response(reply_to, PartitionResponse::DeleteRecords(Ok(low_watermark.0)))
                     }));

@@ -105,7 +105,7 @@ fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now:
     partition.offsets.advance_log_end(Offset(next_offset));
     match partition.follower_mut() {
         Some(follower) if batch.is_log_fresh => follower.continue_fresh_copy(now.mono_ms),
-        Some(follower) => follower.end_fresh_copy(),
+        Some(follower) => follower.clear_fresh_append_time(),
         None => {}
     }
 
@@ -137,7 +137,7 @@ fn stop_appending<S: Storage>(
         BatchAction::RejectNewerGeneration => Err(FollowerError::UnknownGeneration),
         BatchAction::RestartAtBatch => truncate_fully(store, partition, batch.offsets.start, batch.log_end),
         BatchAction::RecopyMisaligned => truncate_fully(store, partition, leader_start, leader_start),
-        BatchAction::RecopyRevoked => {
+        BatchAction::RecopyAfterFailover => {
             tracing::warn!(
                 "{name}-{index} is re-replicated: the other region has aborted a transaction that was committed here"
             );
@@ -146,7 +146,7 @@ fn stop_appending<S: Storage>(
         BatchAction::RecopyOutdated | BatchAction::SetAsideOutdated => {
             marks::reached!("follower: a log was too old to go on from");
             let result = if action == BatchAction::SetAsideOutdated {
-                Err(FollowerError::Outdated)
+                Err(FollowerError::NeedsRecopy)
             } else {
                 truncate_fully(store, partition, leader_start, leader_start)?;
                 Ok(())
@@ -183,7 +183,7 @@ fn check_salvage_epoch<C>(
         response.partition_index
     );
     partition.repair.record_loss(Label { cause: Cause::Salvaged, offset: 0 });
-    Err(FollowerError::Outdated)
+    Err(FollowerError::NeedsRecopy)
 }
 
 /// Whether the log is empty, or has been copied from this leader without a long pause since it was empty.

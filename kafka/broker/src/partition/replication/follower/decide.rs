@@ -2,6 +2,8 @@
 //!
 //! [`classify_response`] comes first. A divergence then goes to [`decide_truncation`], and each batch of any other successful
 //! response to [`decide_batch`].
+//!
+//! Generations and revocations occur only with replication between regions. The [parent module](super) defines them.
 
 use crate::io::{LeaderEpoch, Offset};
 use crate::metadata::region::generation_of;
@@ -28,7 +30,8 @@ pub(super) fn classify_response(
     source_epoch: Option<LeaderEpoch>,
 ) -> ResponseKind {
     let (epoch, end_offset) = match source_epoch {
-        // The other region cannot judge batches of a later generation than its own. They all diverge, whatever it responds.
+        // The other region cannot judge batches from a later leader epoch than its own, which this region wrote.
+        // They all diverge, whatever it responds.
         Some(source_epoch) if source_epoch < last_epoch => (source_epoch, Offset::MAX),
         _ if error_code != ErrorCode::None.code() => {
             return ResponseKind::Error(error_code.try_into().unwrap_or(ErrorCode::UnknownServerError));
@@ -77,13 +80,13 @@ pub(super) enum Truncation {
     Discard,
     /// Truncate, and keep the tail in a stray directory, because it may have been acknowledged.
     Preserve,
-    /// The leader lacks committed records. Set the whole log aside, and copy the leader's.
+    /// The leader lacks committed records. Move the whole log to a `-stray` directory, and copy the leader's.
     SetAsideLog,
     /// Delete the whole log and copy it again: compaction may have removed records that the tail superseded.
     RecopyCompacted,
-    /// Delete the whole log and copy it again: truncating a region failover's revocation would reopen transactions whose commit
-    /// markers lie below the truncation offset.
-    RecopyRevoked,
+    /// Delete the whole log and copy it again: the tail has abort markers that a region failover wrote. Truncating them would
+    /// reopen transactions whose commit markers lie below the truncation offset.
+    RecopyAfterFailover,
 }
 
 pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
@@ -95,7 +98,7 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     }
     let crosses_generations = generation_of(log.last_epoch.0) > generation_of(log.common_epoch.0);
     if crosses_generations && loses_committed && log.splits_aborted_transaction {
-        return Truncation::RecopyRevoked;
+        return Truncation::RecopyAfterFailover;
     }
     if log.has_followed_region || log.is_read_only {
         return Truncation::Discard;
@@ -182,7 +185,7 @@ pub(super) enum BatchAction {
     /// another replica. Copy it again.
     RecopyMisaligned,
     /// Copy the log again: it may have been compacted on the assumption that the revoked transaction was committed.
-    RecopyRevoked,
+    RecopyAfterFailover,
     /// Copy the log again: it may have missed a tombstone or a marker.
     RecopyOutdated,
     /// Like `RecopyOutdated`, but set the log aside, because the leader's only other copy may have undiscovered damage.
@@ -204,7 +207,7 @@ pub(super) fn decide_batch(batch: &IncomingBatch) -> BatchAction {
     } else if batch.leader_epoch.0 < 0 && starts_below_log_end && batch.log_end < batch.offsets.end {
         BatchAction::RecopyMisaligned
     } else if batch.revokes_committed {
-        BatchAction::RecopyRevoked
+        BatchAction::RecopyAfterFailover
     } else if !batch.gap.as_ref().is_some_and(CompactionGap::may_hide_deletion) {
         BatchAction::Append
     } else if batch.is_last_spare_copy && matches!(batch.source, Source::Leader(_)) {
@@ -260,7 +263,7 @@ mod tests {
 
     #[test]
     fn truncations_are_decided() {
-        use Truncation::{Discard, Preserve, RecopyCompacted, RecopyRevoked, SetAsideLog};
+        use Truncation::{Discard, Preserve, RecopyAfterFailover, RecopyCompacted, SetAsideLog};
         let region = Divergence { has_followed_region: true, ..COMMITTED };
         let revoked =
             Divergence { last_epoch: LeaderEpoch(first_epoch(1)), splits_aborted_transaction: true, ..region };
@@ -279,7 +282,7 @@ mod tests {
             (Divergence { compacted_end: Offset(49), ..region }, Discard),
             (Divergence { compacted_end: Offset(50), ..region }, RecopyCompacted),
             (Divergence { compacted_end: Offset(50), offset: Offset(10), ..region }, Discard),
-            (revoked, RecopyRevoked),
+            (revoked, RecopyAfterFailover),
             (Divergence { offset: Offset(50), ..revoked }, Discard),
             (Divergence { last_epoch: LeaderEpoch(2), ..revoked }, Discard),
             (Divergence { splits_aborted_transaction: false, ..revoked }, Discard),
@@ -332,7 +335,7 @@ mod tests {
             (IncomingBatch { is_log_empty: true, log_end: Offset(55), ..next() }, RestartAtBatch),
             (IncomingBatch { leader_epoch: LeaderEpoch::NONE, ..next() }, Append),
             (IncomingBatch { leader_epoch: LeaderEpoch::NONE, log_end: Offset(55), ..next() }, RecopyMisaligned),
-            (IncomingBatch { revokes_committed: true, ..next() }, RecopyRevoked),
+            (IncomingBatch { revokes_committed: true, ..next() }, RecopyAfterFailover),
             (gap(Some(99), false), Append),
             (gap(Some(99), true), RecopyOutdated),
             (gap(Some(100), false), RecopyOutdated),

@@ -5,6 +5,13 @@
 //! divergence.
 //!
 //! An [observer](crate::partition::region::observer), which replicates from the leader in another region, uses the same code.
+//!
+//! Terms that Kafka does not have:
+//!
+//! - To *set aside* records is to move them to a `-stray` directory instead of deleting them.
+//! - A region's *generation* is the high bits of its leader epochs. A follower region's is one above its primary's, so the two never
+//!   write in the same epoch. It is unrelated to a consumer group's generation.
+//! - A *revocation* is an abort marker with which a region failover undoes a transaction that was only partly replicated.
 
 mod append;
 mod decide;
@@ -32,7 +39,7 @@ enum FollowerError {
     #[error("its leader returns {0}")]
     Leader(ErrorCode),
     #[error("its log is too old to resume from")]
-    Outdated,
+    NeedsRecopy,
     #[error("its leader lacks its committed records from offset {0} on")]
     LeaderLacksCommitted(Offset),
     #[error("its controller has not reached the other region yet")]
@@ -109,6 +116,8 @@ impl<S: Storage> Partitions<S> {
         }
         let Some(partition) = self.table.get_mut(&key) else { return false };
 
+        // The salvage epoch is the leader epoch in which a damaged leader last dropped unreadable batches (`repair/salvage.rs`).
+        // The response may change this replica's, which is stored in the high watermark checkpoint.
         let salvage_epoch = partition.repair.salvage_epoch();
         let result = apply_to_log(&mut self.store, partition, response, now, &mut self.counters.records_set_aside);
         self.needs_checkpoint |= partition.repair.salvage_epoch() != salvage_epoch;
@@ -164,7 +173,7 @@ impl<S: Storage> Partitions<S> {
         let Some(follower) = partition.follower_mut() else { return };
         match result {
             Ok(()) => follower.reset_backoff(),
-            Err(FollowerError::Outdated) => self.degrade(key, Health::Outdated),
+            Err(FollowerError::NeedsRecopy) => self.degrade(key, Health::NeedsRecopy),
             Err(FollowerError::LeaderLacksCommitted(Offset(from))) => {
                 let Offset(high_watermark) = partition.offsets.high_watermark();
                 tracing::error!(
@@ -176,7 +185,7 @@ impl<S: Storage> Partitions<S> {
                 );
                 partition.repair.record_loss(Label { cause: Cause::Lost, offset: from });
                 self.counters.records_set_aside += high_watermark.abs_diff(from);
-                self.degrade(key, Health::Outdated);
+                self.degrade(key, Health::NeedsRecopy);
             }
             // Storage frees memory as it flushes, so this is no failure.
             Err(FollowerError::Storage(FollowerAppendRefused::Log(AppendRefused::Busy))) => follower.pause(self.now_ms),

@@ -83,7 +83,8 @@ impl Follower {
         self.fresh_append_ms = Some(now_ms);
     }
 
-    pub(super) fn end_fresh_copy(&mut self) {
+    /// The log no longer counts as copied from this leader in one go: see `fresh_append_ms`.
+    pub(super) fn clear_fresh_append_time(&mut self) {
         self.fresh_append_ms = None;
     }
 

@@ -29,6 +29,7 @@ pub(super) fn truncate_diverged<S: Storage>(
     // derives the truncation point from the epoch itself.
     let own_end = Offset(store.end_offset_for_epoch(partition.log, epoch.0).map_or(0, |(_, end)| end));
     let offset = leader_end.min(own_end).max(partition.offsets.log_start());
+    // Between regions, the divergence is only recorded until the operator agrees to the truncation.
     if partition.must_keep_divergent_tail(partition_index, offset) {
         return Ok(0);
     }
@@ -38,7 +39,7 @@ pub(super) fn truncate_diverged<S: Storage>(
         Truncation::Discard | Truncation::Preserve => None,
         Truncation::SetAsideLog => return Err(FollowerError::LeaderLacksCommitted(offset)),
         Truncation::RecopyCompacted => Some("compaction may have removed records that its divergent tail superseded"),
-        Truncation::RecopyRevoked => Some("its tail has aborted transactions of the other region"),
+        Truncation::RecopyAfterFailover => Some("its tail has aborted transactions of the other region"),
     };
     if let Some(reason) = recopy_reason {
         tracing::warn!("{}-{partition_index} is re-replicated: {reason}", partition.name);
@@ -54,7 +55,7 @@ pub(super) fn truncate_diverged<S: Storage>(
     partition.status.begin_truncation();
     partition.snapshots.discard_pending();
     if let Some(follower) = partition.follower_mut() {
-        follower.end_fresh_copy();
+        follower.clear_fresh_append_time();
     }
     Ok(preserved)
 }
@@ -99,7 +100,8 @@ impl<S: Storage> Partitions<S> {
         }
         let Some(partition) = self.table.get_mut(&key) else { return };
 
-        // A leader whose log starts after the records of an earlier generation cannot tell whether they diverge.
+        // Between regions: this log ends with records of an earlier region generation (the high bits of the leader epoch).
+        // A leader whose log starts after them cannot tell whether they diverge.
         let earlier_generations = 0..first_epoch(generation_of(request.current_leader_epoch));
         let log_start = partition.offsets.log_start();
         if earlier_generations.contains(&request.last_fetched_epoch)

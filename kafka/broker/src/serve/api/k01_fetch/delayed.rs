@@ -52,7 +52,7 @@ impl DelayedFetch {
         index: i32,
         position: &FetchPosition,
     ) -> Result<FetchParams, ErrorCode> {
-        // Another region fetches its low-traffic partitions through a quiet queue.
+        // Another region fetches its low-traffic partitions through a separate fetcher, its "quiet queue".
         // The response for that queue has the partitions with the fewest records, so all of them have to be read first.
         let is_quiet_queue = matches!(self.sender, FetchSender::QuietObserver);
         Ok(FetchParams {

@@ -13,7 +13,7 @@ pub use crate::request_kinds::{is_produce, is_serialized, may_overtake};
 pub use crate::version::init as init_version;
 
 use crate::recover::ScanResult;
-use engine::internal::CommitPolicy;
+use engine::internal::FlushPolicy;
 
 /// Lets stop signals end the process if it is a container's process 1.
 pub fn exit_on_stop_signals_as_init() {
@@ -21,6 +21,6 @@ pub fn exit_on_stop_signals_as_init() {
 }
 
 /// Replaces the default thresholds of the write path, for `shards` shards.
-pub fn with_commit_policy(scanned: ScanResult, shards: usize, policy: CommitPolicy) -> ScanResult {
-    scanned.with_commit_policy(shards, policy)
+pub fn with_flush_policy(scanned: ScanResult, shards: usize, policy: FlushPolicy) -> ScanResult {
+    scanned.with_flush_policy(shards, policy)
 }

@@ -15,7 +15,7 @@ use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
-use engine::internal::{CommitPolicy, Devices};
+use engine::internal::{Devices, FlushPolicy};
 use engine::io::Op;
 use engine::log::{self, CheckpointedLog, FoundLog, LogSet, ShardDir};
 use engine::shard::{Io, join_bounded};
@@ -100,7 +100,7 @@ impl ScanResult {
     }
 
     /// Replaces the default thresholds of the write path, for `shards` shards.
-    pub(crate) fn with_commit_policy(self, shards: usize, policy: CommitPolicy) -> ScanResult {
+    pub(crate) fn with_flush_policy(self, shards: usize, policy: FlushPolicy) -> ScanResult {
         ScanResult { devices: Some(Devices::new(shards, policy)), ..self }
     }
 
@@ -158,7 +158,7 @@ pub(crate) async fn scan_with(
     settings: &ShardSettings,
     metadata: Option<Arc<Inspected>>,
 ) -> Result<ScanResult, RecoverError> {
-    Ok(scan_dirs(io, settings, metadata).await?.with_commit_policy(settings.shards, CommitPolicy::default()))
+    Ok(scan_dirs(io, settings, metadata).await?.with_flush_policy(settings.shards, FlushPolicy::default()))
 }
 
 async fn scan_dirs(

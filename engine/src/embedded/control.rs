@@ -8,7 +8,7 @@ use super::recovery::Inventory;
 use super::reply::{self, Pending, Reply};
 use super::shard::{Request, ShardSetup, ShardThread};
 use super::{Builder, Error, Finding, Partition, Result, Retention, Topic, Wait, threads};
-use crate::internal::{CommitPolicy, Devices};
+use crate::internal::{Devices, FlushPolicy};
 use crate::log::ShardDir;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ impl Control {
         let catalog = stored.unwrap_or(Catalog::new(shards));
         let (scan, strays) = directory.scan(&catalog)?;
         let mut control = Control { directory, catalog, topics: Vec::new(), shards: Vec::new(), rotation: 0, handle };
-        let devices = Devices::new(shards, CommitPolicy::default());
+        let devices = Devices::new(shards, FlushPolicy::default());
         for index in 0..shards {
             control.shards.push(ShardThread::spawn(ShardSetup {
                 index: index as u16,

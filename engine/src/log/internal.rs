@@ -10,5 +10,5 @@ pub use super::offline::accept_journal_loss::{accept_journal_loss, preview_journ
 pub use super::offline::accept_loss::preview_loss;
 pub use super::recovery::journal::orphans::LogKey;
 pub use super::recovery::{recover_each, scan_data_dir_keeping, scan_data_dir_within};
-pub use super::write::policy::CommitPolicy;
-pub use super::write::stats::CommitStats;
+pub use super::write::policy::FlushPolicy;
+pub use super::write::stats::FlushStats;

@@ -14,7 +14,7 @@
 //! | `state` | One open log: its offsets, segments and status |
 //! | `read` | Fetches from segment files, with read-ahead and caches |
 //! | `device` | What the shards share of a disk: its journal, I/O budgets and free space |
-//! | `write` | The tail cache, the commit policy, segment writers and the journal |
+//! | `write` | The tail cache, the flush policy, segment writers and the journal |
 //! | `dirs` | Partition directories and `-stray` directories |
 //! | `kafka` | Kafka's files beside the segments |
 //! | `format` | Segments, indexes, checkpoints and the journal's file |
@@ -23,7 +23,7 @@
 //!
 //! Three paths cross these layers:
 //!
-//! * **Produce.** [`LogSet::append`] puts the batch into the tail cache. The commit policy sends it to the journal or
+//! * **Produce.** [`LogSet::append`] puts the batch into the tail cache. The flush policy sends it to the journal or
 //!   to the segment file, and [`StorageEvent::Durable`] follows the flush.
 //! * **Fetch.** [`LogSet::read`] serves recent batches from the tail cache. For older ones it returns a [`ReadPlan`],
 //!   which [`LogSet::read_disk`] executes.
@@ -32,7 +32,7 @@
 //!
 //! A *native* log was written entirely by Ringlog, and an *adopted* one was created by Kafka. A segment is *sealed*
 //! once it is rolled, flushed, trimmed to its batches, and has an index file. A *fenced* log is read-only after an I/O
-//! error or corruption. To *commit* is to make batches durable on this disk, as in a database's group commit; it has
+//! error or corruption. A *group flush* makes batches durable on this disk, as in a database's group commit; it has
 //! nothing to do with the high watermark. *The set* is the [`LogSet`].
 
 mod damage;

@@ -17,7 +17,7 @@ fn limits() -> LogLimits {
 /// Writes to the log `t-0` until the journal is in use.
 fn warm_up(rig: &mut Rig) -> LogId {
     let id = rig.find_or_create(0, &small());
-    while rig.set().commit_stats().journaled == 0 {
+    while rig.set().flush_stats().journaled == 0 {
         rig.write(id, 1, 100);
     }
     id
@@ -168,11 +168,11 @@ fn a_clean_shutdown_finishes_creating_every_new_log() {
 fn the_first_batch_of_a_rolled_log_goes_to_the_journal() {
     for seed in 0..20 {
         let (world, mut rig, id) = warmed_up(seed);
-        let direct = rig.set().commit_stats().direct;
+        let direct = rig.set().flush_stats().direct;
         while rig.set().segments(id).len() < 2 {
             rig.write(id, 1, 3000);
         }
-        assert_eq!(rig.set().commit_stats().direct, direct);
+        assert_eq!(rig.set().flush_stats().direct, direct);
 
         let end = rig.set().offsets(id).end;
         assert_recovered(&mut rig.restart_after(SimWorld::crash, &world), "t-0", end);
@@ -189,9 +189,9 @@ fn a_journal_in_the_format_of_older_releases_takes_no_creation() {
         // The format belongs to the file.
         rig.set().allow_journaled_creation(true);
 
-        let (id, direct) = (rig.find_or_create(1, &small()), rig.set().commit_stats().direct);
+        let (id, direct) = (rig.find_or_create(1, &small()), rig.set().flush_stats().direct);
         rig.write(id, 1, 300);
-        assert_eq!(rig.set().commit_stats().direct - direct, u64::from(!is_allowed));
+        assert_eq!(rig.set().flush_stats().direct - direct, u64::from(!is_allowed));
         let older_releases_read_it = world.read_file(JOURNAL).unwrap().len().is_multiple_of(32 << 10);
         assert_eq!(older_releases_read_it, !is_allowed);
     }
@@ -216,7 +216,7 @@ fn deleting_new_logs_waits_neither_for_their_creation_nor_for_journal_space() {
     warm_up(&mut rig);
     let ids = Vec::from_iter((1..=100).map(|partition| rig.find_or_create(partition, &small())));
     ids.iter().for_each(|id| rig.append_many(*id, 1, 1, 3000));
-    rig.until("a full journal", |rig| rig.set().commit_stats().journaled >= 40);
+    rig.until("a full journal", |rig| rig.set().flush_stats().journaled >= 40);
 
     ids.iter().for_each(|id| rig.set().delete(*id));
     rig.until("all have left", |rig| {
@@ -266,9 +266,9 @@ fn an_acknowledged_first_batch_survives_any_failure_to_create_its_log() {
     for ((kind, errno), nth) in faults.into_iter().flat_map(|fault| (1..=3).map(move |nth| (fault, nth))) {
         let (world, mut rig, _) = warmed_up(nth);
         let id = rig.find_or_create(1, &small());
-        let journaled = rig.set().commit_stats().journaled;
+        let journaled = rig.set().flush_stats().journaled;
         rig.append(id, 1, 300).unwrap();
-        rig.until("the plan", |rig| rig.set().commit_stats().journaled > journaled);
+        rig.until("the plan", |rig| rig.set().flush_stats().journaled > journaled);
 
         world.faults(|faults| faults.fail_nth(kind, nth, errno));
         rig.pass(3000);

@@ -2,7 +2,7 @@
 
 use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, UID, block_on, has_journal, world};
-use engine::internal::{CommitPolicy, Devices, accept_journal_loss};
+use engine::internal::{Devices, FlushPolicy, accept_journal_loss};
 use engine::io::sim::{Chance, OpKind, SimWorld};
 use engine::log::{Durability, LogConfig, LogId, LogLimits, LogName, StorageEvent};
 use engine::shard::Io;
@@ -26,13 +26,13 @@ struct Process {
 
 impl Process {
     fn new(shards: usize, partitions: usize, config: &LogConfig, limits: &LogLimits) -> Process {
-        let mut policy = CommitPolicy::default();
+        let mut policy = FlushPolicy::default();
         policy.journal_initial_bytes = 1 << 20;
         Process::with_policy(policy, shards, partitions, config, limits)
     }
 
     fn with_policy(
-        policy: CommitPolicy,
+        policy: FlushPolicy,
         shards: usize,
         partitions: usize,
         config: &LogConfig,
@@ -48,7 +48,7 @@ impl Process {
     /// With a journal that is in use.
     fn warmed_up(shards: usize, partitions: usize) -> Process {
         let mut process = Process::new(shards, partitions, &config(), &limits());
-        while process.sum(|rig| rig.set().commit_stats().journaled) < 2 * partitions as u64 {
+        while process.sum(|rig| rig.set().flush_stats().journaled) < 2 * partitions as u64 {
             process.write_all(100);
         }
         process
@@ -153,23 +153,23 @@ fn a_request_costs_the_same_few_writes_on_any_number_of_shards() {
 fn logs_that_wait_for_the_journal_window_switch_to_direct_commits() {
     let mut process = Process::warmed_up(2, 200);
     (0..200).for_each(|partition| process.append(partition, 30_000));
-    process.until("the window is full", |process| process.sum(|rig| rig.set().commit_stats().journal_waits) > 0);
+    process.until("the window is full", |process| process.sum(|rig| rig.set().flush_stats().journal_waits) > 0);
 
-    let before = process.sum(|rig| rig.set().commit_stats().direct);
+    let before = process.sum(|rig| rig.set().flush_stats().direct);
     process.write_all(40_000);
-    assert!(process.sum(|rig| rig.set().commit_stats().direct) >= before + 50);
+    assert!(process.sum(|rig| rig.set().flush_stats().direct) >= before + 50);
     process.check_after_crash();
 }
 
 #[test]
 fn large_journal_blocks_overlap_on_a_slow_disk() {
     let time_with = |overlap_bytes| {
-        let mut policy = CommitPolicy::default();
+        let mut policy = FlushPolicy::default();
         (policy.overlap_bytes, policy.journal_initial_bytes) = (overlap_bytes, 64 << 20);
         let config = LogConfig { segment_bytes: 1 << 20, preallocate: true, ..config() };
         let mut process =
             Process::with_policy(policy, 1, 40, &config, &LogLimits { journal_bytes: 64 << 20, ..limits() });
-        while process.sum(|rig| rig.set().commit_stats().journaled) < 80 {
+        while process.sum(|rig| rig.set().flush_stats().journaled) < 80 {
             process.write_all(100);
         }
         process.world.faults(|faults| faults.disk_latency_ns = 2_000_000..2_000_001);
@@ -191,7 +191,7 @@ fn large_journal_blocks_overlap_on_a_slow_disk() {
         });
         process.shards[0].io.now().since(began)
     };
-    let (overlapping, serial) = (time_with(CommitPolicy::default().overlap_bytes), time_with(u64::MAX));
+    let (overlapping, serial) = (time_with(FlushPolicy::default().overlap_bytes), time_with(u64::MAX));
     assert!(overlapping * 3 < serial * 2, "{overlapping:?} against {serial:?}");
 }
 
@@ -200,7 +200,7 @@ fn a_truncation_waits_for_the_removal_of_a_failed_journal() {
     let mut process = Process::warmed_up(2, 4);
     process.world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
     process.append(1, 100);
-    process.until("the failure", |process| process.sum(|rig| rig.set().commit_stats().journal_refusals) > 0);
+    process.until("the failure", |process| process.sum(|rig| rig.set().flush_stats().journal_refusals) > 0);
 
     let id = process.logs[0];
     let end = process.shard_of(0).set().offsets(id).end;
@@ -215,7 +215,7 @@ fn a_truncation_waits_for_the_removal_of_a_failed_journal() {
 fn a_busy_shard_makes_an_idle_one_flush_its_journaled_batches() {
     let mut process = Process::warmed_up(2, 2);
     (0..1_000).for_each(|_| process.write(0, 10_000));
-    assert_eq!(process.sum(|rig| rig.set().commit_stats().journal_refusals), 0);
+    assert_eq!(process.sum(|rig| rig.set().flush_stats().journal_refusals), 0);
     assert_eq!(process.shards[1].set().disk_work().unwritten_bytes, 0);
     process.check_after_crash();
 }
@@ -224,7 +224,7 @@ fn a_busy_shard_makes_an_idle_one_flush_its_journaled_batches() {
 fn the_journal_grows_until_write_backs_are_large() {
     let mut process = Process::warmed_up(4, 16);
     (0..100).for_each(|_| process.write_all(4_000));
-    let write_backs = |process: &mut Process| process.sum(|rig| rig.set().commit_stats().write_backs);
+    let write_backs = |process: &mut Process| process.sum(|rig| rig.set().flush_stats().write_backs);
     let before = write_backs(&mut process);
     (0..200).for_each(|_| process.write_all(4_000));
 
@@ -379,7 +379,7 @@ fn crashed_with_an_external_journal() -> SimWorld {
     (0..30).for_each(|_| process.write(2, 100));
     (0..30).for_each(|_| [1, 3].into_iter().for_each(|partition| process.write(partition, 100)));
     (0..30).for_each(|_| process.write_all(100));
-    assert!(process.sum(|rig| rig.set().commit_stats().journaled) > 0);
+    assert!(process.sum(|rig| rig.set().flush_stats().journaled) > 0);
     process.world.crash();
     process.world
 }

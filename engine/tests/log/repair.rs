@@ -154,7 +154,7 @@ fn a_reopened_log_commits_to_the_journal_of_its_own_log_directory() {
 
     rig.until("journaled commits", |rig| {
         rig.write(id, 1, 100);
-        rig.set().commit_stats().journaled >= 3
+        rig.set().flush_stats().journaled >= 3
     });
     let acknowledged = rig.set().offsets(id).durable;
     assert!(!world.fs_list().iter().any(|(path, _)| path.starts_with("/another") && path.ends_with("journal-0.rjnl")));

@@ -65,7 +65,7 @@ pub(crate) struct Supplement {
     pub(crate) replication: ReplicationCounters,
     pub(crate) shares: ShareCounters,
     pub(crate) client_memory: Vec<broker::internal::MemoryUsage>,
-    pub(crate) commits: engine::internal::CommitStats,
+    pub(crate) commits: engine::internal::FlushStats,
     pub(crate) turn_times: engine::internal::LatencyHistogram,
     /// Messages sent to other shards.
     pub(crate) messages: u64,

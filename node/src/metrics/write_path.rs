@@ -3,17 +3,17 @@
 use super::probe::Supplement;
 use console::exposition::Exposition;
 use console::exposition::Kind::{Counter, Histogram};
-use engine::internal::{CommitStats, LatencyHistogram};
+use engine::internal::{FlushStats, LatencyHistogram};
 
 type Named<F> = (&'static str, &'static str, F);
 type Count<T> = fn(&T) -> u64;
 type HistogramOf = fn(&Supplement) -> &LatencyHistogram;
 
-const PLANS: [(&str, Count<CommitStats>); 8] = [
+const PLANS: [(&str, Count<FlushStats>); 8] = [
     ("journal", |it| it.journaled),
     ("direct", |it| it.direct),
     ("cache", |it| it.cached),
-    ("wait_commit", |it| it.commit_waits),
+    ("wait_commit", |it| it.flush_waits),
     ("wait_batches", |it| it.batch_waits),
     ("wait_allocation", |it| it.allocation_waits),
     ("wait_journal", |it| it.journal_waits),

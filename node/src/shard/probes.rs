@@ -76,7 +76,7 @@ impl Shard {
             replication: self.broker.replication_counters(),
             shares: self.broker.share_counters(),
             client_memory: self.broker.memory_usage(),
-            commits: self.broker.store().logs.commit_stats(),
+            commits: self.broker.store().logs.flush_stats(),
             turn_times: self.turn_times,
             messages: self.mailboxes.sent(),
             wakeups: self.mailboxes.wakeups(),

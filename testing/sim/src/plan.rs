@@ -4,7 +4,7 @@ mod feature;
 mod settings;
 
 pub use feature::Feature;
-pub(crate) use settings::{GUEST, SESSION_MS, commit_policy};
+pub(crate) use settings::{GUEST, SESSION_MS, flush_policy};
 
 use clap::ValueEnum;
 use engine::io::sim::Rng;

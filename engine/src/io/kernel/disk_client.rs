@@ -83,7 +83,7 @@ impl DiskClient {
         self.pools.limits.per_ring
     }
 
-    /// Whether a commit would start at once.
+    /// Whether a group flush would start at once.
     pub(in crate::io) fn has_room(&self, pool_id: PoolId) -> bool {
         self.pools.has_room(pool_id)
     }
@@ -117,7 +117,7 @@ impl DiskClient {
     fn send(&self, job: Job) {
         let (pool_id, mailbox) = (job.pool_id, Arc::clone(&self.mailbox));
         match job.op {
-            Op::WriteSynced { .. } => self.pools.run(pool_id, Priority::Commit, move || mailbox.perform([job])),
+            Op::WriteSynced { .. } => self.pools.run(pool_id, Priority::Flush, move || mailbox.perform([job])),
             Op::Read { .. }
             | Op::WriteV { .. }
             | Op::SyncData { .. }
@@ -141,7 +141,7 @@ impl DiskClient {
     pub(in crate::io) fn dispatch(&mut self) {
         for (pool_id, jobs) in self.cached_writes.iter_mut().enumerate().filter(|(_, jobs)| !jobs.is_empty()) {
             let (jobs, mailbox) = (std::mem::take(jobs), Arc::clone(&self.mailbox));
-            self.pools.run(PoolId(pool_id), Priority::Commit, move || mailbox.perform(jobs));
+            self.pools.run(PoolId(pool_id), Priority::Flush, move || mailbox.perform(jobs));
         }
     }
 

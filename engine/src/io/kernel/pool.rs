@@ -47,7 +47,7 @@ impl DiskThreads {
 /// Whether an acknowledgement waits for a task. A quarter of each pool is kept for those that do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    Commit,
+    Flush,
     Other,
 }
 
@@ -109,7 +109,7 @@ impl Pools {
         PoolId(self.limits.dirs.iter().position(|dir| path.starts_with(dir)).unwrap_or(self.limits.dirs.len()))
     }
 
-    /// Whether a commit would start at once.
+    /// Whether a group flush would start at once.
     pub(super) fn has_room(&self, pool_id: PoolId) -> bool {
         let pool = &self.pools[pool_id.0];
         let state = lock(&pool.state);
@@ -167,8 +167,8 @@ impl Pool {
         shorten_time_slice();
         let mut state = lock(&self.state);
         loop {
-            let [commits, others] = &mut state.queues;
-            if let Some(task) = commits.pop_front() {
+            let [group_flushes, others] = &mut state.queues;
+            if let Some(task) = group_flushes.pop_front() {
                 drop(state);
                 task();
                 state = lock(&self.state);
@@ -282,8 +282,8 @@ mod tests {
 
         (0..50).for_each(|_| run(a, Priority::Other, "write-back"));
         assert_eq!(Vec::from_iter(started.iter().take(3)), ["write-back"; 3]);
-        run(a, Priority::Commit, "commit");
-        assert_eq!(started.recv(), Ok("commit"));
+        run(a, Priority::Flush, "flush");
+        assert_eq!(started.recv(), Ok("flush"));
         run(b, Priority::Other, "another disk");
         assert_eq!(started.recv(), Ok("another disk"));
         assert_eq!(lock(&pools.pools[a.0].state).threads.len(), 4);

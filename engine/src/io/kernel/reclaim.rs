@@ -1,8 +1,8 @@
 //! Frees the blocks of large deleted files gradually.
 //!
-//! Unlinking a gigabyte at once can stall every commit on its disk for most of a second, above all with the `discard`
-//! mount option. The name therefore goes at once, while a descriptor keeps the blocks, and one thread per file
-//! truncates it in small steps. If the process ends first, the kernel frees the rest.
+//! Unlinking a gigabyte at once can stall every group flush on its disk for most of a second, above all with the
+//! `discard` mount option. The name therefore goes at once, while a descriptor keeps the blocks, and one thread per
+//! file truncates it in small steps. If the process ends first, the kernel frees the rest.
 
 use super::fs::is_on_local_disk;
 use std::fs::{File, OpenOptions};

@@ -21,7 +21,7 @@ use crate::log::disk::descriptors::Descriptors;
 use crate::log::disk::scheduler::DiskScheduler;
 use crate::log::sharing::{Member, lock};
 use crate::log::write::journal::Journal;
-use crate::log::write::policy::CommitPolicy;
+use crate::log::write::policy::FlushPolicy;
 use release::SpaceRelease;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ use write_backs::WriteBacks;
 pub struct Devices(Arc<Shared>);
 
 struct Shared {
-    policy: CommitPolicy,
+    policy: FlushPolicy,
     shards: usize,
     /// The number in the journals' file names, which must differ from that of any other `Devices` in the same
     /// directories.
@@ -58,16 +58,16 @@ pub(crate) struct PendingRename {
 
 impl Devices {
     /// The devices for all `shards` log sets of a process.
-    pub fn new(shards: usize, policy: CommitPolicy) -> Devices {
+    pub fn new(shards: usize, policy: FlushPolicy) -> Devices {
         Devices::numbered(0, shards, policy)
     }
 
     /// The devices for a log set that shares nothing with other shards.
     pub(crate) fn private(shard: u16) -> Devices {
-        Devices::numbered(shard, 1, CommitPolicy::default())
+        Devices::numbered(shard, 1, FlushPolicy::default())
     }
 
-    fn numbered(number: u16, shards: usize, policy: CommitPolicy) -> Devices {
+    fn numbered(number: u16, shards: usize, policy: FlushPolicy) -> Devices {
         let (by_dir, key_memory, scrubbing, moving, pending_renames) = Default::default();
         Devices(Arc::new(Shared {
             policy,
@@ -82,7 +82,7 @@ impl Devices {
         }))
     }
 
-    pub(crate) fn policy(&self) -> CommitPolicy {
+    pub(crate) fn policy(&self) -> FlushPolicy {
         self.0.policy
     }
 

@@ -1,9 +1,10 @@
-//! Makes background I/O in a log directory yield to commits, the writes and flushes that acknowledgements wait for.
+//! Makes background I/O in a log directory yield to group flushes, the writes and flushes that acknowledgements wait
+//! for.
 //!
-//! A device cannot take back a request, so a commit waits for whatever was submitted before it. While there are
-//! commits, background work therefore goes in small slices, and pauses for a commit in flight. Two rules keep it from
-//! starving: a pause is bounded, and every committed byte earns it credit, so that followers and compaction keep up
-//! with a saturating producer.
+//! A device cannot take back a request, so a group flush waits for whatever was submitted before it. While there are
+//! group flushes, background work therefore goes in small slices, and pauses for a group flush in flight. Two rules
+//! keep it from starving: a pause is bounded, and every flushed byte earns it credit, so that followers and compaction
+//! keep up with a saturating producer.
 //!
 //! All shards share the scheduler of a log directory, so their pauses follow each other instead of overlapping.
 
@@ -14,7 +15,7 @@ use crate::time::Mono;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// After this long without a commit, background work has the disk to itself.
+/// After this long without a group flush, background work has the disk to itself.
 const IDLE_AFTER: Duration = Duration::from_millis(100);
 
 /// The longest pause.
@@ -23,13 +24,14 @@ const PAUSE_MAX: Duration = Duration::from_millis(10);
 /// The longest wait behind the pauses of others, which is also all that a hanging write costs a read.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// Credit per committed byte: compaction reads each byte twice and writes it once.
+/// Credit per flushed byte: compaction reads each byte twice and writes it once.
 const CREDIT_PER_BYTE: usize = 3;
 
 /// Bounds the burst of a task that starts after a long time without background work.
 const CREDIT_BYTES_MAX: usize = 2 << 20;
 
-/// A slice grows with the commit latency: on a disk that is short of IOPS, small slices would only cost more of them.
+/// A slice grows with the group flush latency: on a disk that is short of IOPS, small slices would only cost more of
+/// them.
 const SLICE_BYTES_PER_US: usize = 128;
 
 /// Kinds of background work, each with its own credit.
@@ -56,34 +58,34 @@ pub(crate) struct DiskScheduler(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    commits_in_flight: usize,
-    /// The end of the last commit, plus [`IDLE_AFTER`].
+    flushes_in_flight: usize,
+    /// The end of the last group flush, plus [`IDLE_AFTER`].
     idle_at: Mono,
-    /// The moving average of the commits' latency.
-    commit_latency: Duration,
+    /// The moving average of the group flushes' latency.
+    flush_latency: Duration,
     /// Indexed by [`Background`].
     credit_bytes: [usize; 2],
     /// When the last pause ends, indexed by [`Background`].
     paused_until: [Mono; 2],
 }
 
-/// A commit in flight.
+/// A group flush in flight.
 #[derive(Debug)]
-#[must_use = "background work yields until the commit is ended"]
+#[must_use = "background work yields until the flush is ended"]
 pub(crate) struct InFlight {
     scheduler: DiskScheduler,
     began: Mono,
 }
 
 impl DiskScheduler {
-    pub(crate) fn begin_commit(&self, now: Mono) -> InFlight {
-        lock(&self.0).commits_in_flight += 1;
+    pub(crate) fn begin_group_flush(&self, now: Mono) -> InFlight {
+        lock(&self.0).flushes_in_flight += 1;
         InFlight { scheduler: self.clone(), began: now }
     }
 
-    /// The moving average of the commits' latency.
-    pub(crate) fn commit_latency(&self) -> Duration {
-        lock(&self.0).commit_latency
+    /// The moving average of the group flushes' latency.
+    pub(crate) fn flush_latency(&self) -> Duration {
+        lock(&self.0).flush_latency
     }
 
     /// Waits for the turn of one operation, and returns how many of `wanted_bytes` it should move: all, or whole
@@ -98,13 +100,13 @@ impl DiskScheduler {
 }
 
 impl InFlight {
-    /// The commit has written `bytes`. Returns its latency.
+    /// The group flush has written `bytes`. Returns its latency.
     pub(crate) fn end(self, now: Mono, bytes: usize) -> Duration {
         let (mut state, latency) = (lock(&self.scheduler.0), now.since(self.began));
-        assert!(state.commits_in_flight > 0, "a commit ends once");
-        state.commits_in_flight -= 1;
+        assert!(state.flushes_in_flight > 0, "a flush ends once");
+        state.flushes_in_flight -= 1;
         state.idle_at = now + IDLE_AFTER;
-        state.commit_latency = (state.commit_latency * 7 + latency) / 8;
+        state.flush_latency = (state.flush_latency * 7 + latency) / 8;
         state.credit_bytes = state.credit_bytes.map(|credit| (credit + bytes * CREDIT_PER_BYTE).min(CREDIT_BYTES_MAX));
         latency
     }
@@ -121,17 +123,17 @@ impl State {
 
     fn pause(&self, kind: Background, wanted_bytes: usize) -> Duration {
         let yields =
-            self.commits_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes.min(CREDIT_BYTES_MAX);
-        // A commit in flight is half done on average. A small operation is less in its way, and pauses for less.
+            self.flushes_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes.min(CREDIT_BYTES_MAX);
+        // A group flush in flight is half done on average. A small operation is less in its way, and pauses for less.
         let share = wanted_bytes.min(kind.slice_bytes_min()) as f64 / kind.slice_bytes_min() as f64;
-        if yields { (self.commit_latency / 2).min(PAUSE_MAX).mul_f64(share) } else { Duration::ZERO }
+        if yields { (self.flush_latency / 2).min(PAUSE_MAX).mul_f64(share) } else { Duration::ZERO }
     }
 
     fn take_slice(&mut self, now: Mono, kind: Background, wanted_bytes: usize) -> usize {
-        if self.commits_in_flight == 0 && now >= self.idle_at {
+        if self.flushes_in_flight == 0 && now >= self.idle_at {
             return wanted_bytes;
         }
-        let by_latency = (self.commit_latency.as_micros() as usize).saturating_mul(SLICE_BYTES_PER_US);
+        let by_latency = (self.flush_latency.as_micros() as usize).saturating_mul(SLICE_BYTES_PER_US);
         let credit = &mut self.credit_bytes[kind as usize];
         let allowed = kind.slice_bytes_min().max(by_latency).max(*credit);
         let slice = wanted_bytes.min(allowed - allowed % BLOCK_BYTES as usize);
@@ -146,31 +148,31 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// The pause in microseconds and the slice that maintenance gets between back-to-back commits.
-    fn between_commits(commit_us: u64, commit_bytes: usize, wanted_bytes: usize) -> (u128, usize) {
+    /// The pause in microseconds and the slice that maintenance gets between back-to-back group flushes.
+    fn between_flushes(flush_us: u64, flush_bytes: usize, wanted_bytes: usize) -> (u128, usize) {
         let (scheduler, mut now, mut last) = (DiskScheduler::default(), Mono(0), (0, 0));
         for _ in 0..200 {
-            let commit = scheduler.begin_commit(now);
+            let group_flush = scheduler.begin_group_flush(now);
             let mut state = lock(&scheduler.0);
             let pause = state.pause(Background::Maintenance, wanted_bytes);
             last = (pause.as_nanos().div_ceil(1000), state.take_slice(now, Background::Maintenance, wanted_bytes));
             drop(state);
-            now = now + Duration::from_micros(commit_us);
-            commit.end(now, commit_bytes);
+            now = now + Duration::from_micros(flush_us);
+            group_flush.end(now, flush_bytes);
         }
         last
     }
 
     #[test]
     fn background_work_yields_without_starving() {
-        assert_eq!(between_commits(400, 16 << 10, MIB), (200, MIB / 4), "small commits go first");
-        assert_eq!(between_commits(400, MIB, MIB), (0, MIB), "large commits earn credit");
-        assert_eq!(between_commits(500_000, 4096, 32 * MIB), (10_000, 32 * MIB), "a slow disk gets large slices");
+        assert_eq!(between_flushes(400, 16 << 10, MIB), (200, MIB / 4), "small flushes go first");
+        assert_eq!(between_flushes(400, MIB, MIB), (0, MIB), "large flushes earn credit");
+        assert_eq!(between_flushes(500_000, 4096, 32 * MIB), (10_000, 32 * MIB), "a slow disk gets large slices");
     }
 
     #[test]
     fn the_pauses_of_several_shards_follow_each_other() {
-        let mut state = State { commits_in_flight: 1, commit_latency: Duration::from_millis(2), ..State::default() };
+        let mut state = State { flushes_in_flight: 1, flush_latency: Duration::from_millis(2), ..State::default() };
         let turns = [0; 3].map(|_| state.next_turn(Mono(0), Background::Maintenance, MIB));
         assert_eq!(turns, [1, 2, 3].map(|ms| Some(Mono(0).plus_millis(ms))));
     }
@@ -178,7 +180,7 @@ mod tests {
     #[test]
     fn an_idle_disk_is_not_throttled() {
         let scheduler = DiskScheduler::default();
-        scheduler.begin_commit(Mono(0)).end(Mono(1000), 0);
+        scheduler.begin_group_flush(Mono(0)).end(Mono(1000), 0);
         let mut state = lock(&scheduler.0);
         assert_eq!(state.pause(Background::CatchUp, MIB), Duration::ZERO);
         assert_eq!(state.take_slice(Mono(1000), Background::CatchUp, MIB), MIB / 2);

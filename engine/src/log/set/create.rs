@@ -156,10 +156,10 @@ impl LogSet {
         }
 
         match writer.creation {
-            // The commit policy has yet to choose between the journal and a direct write for the first batches.
+            // The flush policy has yet to choose between the journal and a direct write for the first batches.
             CreationState::Allocated if log.status.is_online() && writer.unplanned_bytes() == writer.appended => {}
             CreationState::Allocated => {
-                writer.commit_directly();
+                writer.flush_directly();
                 self.make_segment_durable(log, at);
             }
             CreationState::Journaled => self.queue_creation(log, at),

@@ -66,7 +66,7 @@ impl ShardJournal {
         bytes <= self.status.record_bytes_max && self.file.is_open()
     }
 
-    /// Adds the log's uncommitted batches to the records of this pump.
+    /// Adds the log's waiting batches to the records of this pump.
     pub(super) fn add_batches(&mut self, log: &mut Log) {
         let Some(writer) = log.writers.back_mut() else { unreachable!("a log with waiting batches has a writer") };
         let (base, range) = (writer.base, writer.appended - writer.unplanned_bytes()..writer.appended);
@@ -245,7 +245,7 @@ impl LogSet {
 
             match (tag, position) {
                 (RecordTag::Batches { base, upto, .. }, Some(position)) => {
-                    self.handle_journal_commit(id, Pin { position, base, upto });
+                    self.handle_journal_flush(id, Pin { position, base, upto });
                 }
                 (RecordTag::Batches { base, .. }, None) => {
                     if let Some(writer) = log.writer_mut(base) {
@@ -265,12 +265,12 @@ impl LogSet {
     }
 
     /// Batches of the log are durable in the journal. They pin it until they are flushed to their segment.
-    fn handle_journal_commit(&mut self, id: LogId, pin: Pin) {
+    fn handle_journal_flush(&mut self, id: LogId, pin: Pin) {
         let Some(log) = self.logs.get_any_mut(id) else { return };
         let (dir, needs_fsync, stagger) = (&mut self.dirs[log.dir.log_dir], log.needs_fsync(), log.stagger());
         // The segment may have been flushed meanwhile, or even sealed.
         let Some(writer) = log.writer_mut(pin.base).filter(|writer| writer.synced() < pin.upto) else { return };
-        writer.handle_journal_commit(pin.upto);
+        writer.handle_journal_flush(pin.upto);
         let (journal_only, flushing_upto) = (writer.journal_only_range(), writer.flushing_upto(needs_fsync));
 
         let schedule = (stagger, dir.journal.status.flush_period());
@@ -283,7 +283,7 @@ impl LogSet {
         }
 
         let device = Rc::clone(&dir.device);
-        self.linger_after_commit(id, || device.scheduler().commit_latency());
+        self.linger_after_flush(id, || device.scheduler().flush_latency());
     }
 
     /// Releases the pins on the batches that are now flushed to the log's segment at `base`.
@@ -342,7 +342,7 @@ fn record_header(log: &Log, kind: RecordKind, base: i64, position: u64) -> Recor
 
 /// What recovery needs to create the file of the log's new segment.
 fn creation(log: &Log) -> Creation<'_> {
-    let Some(segment) = &log.new_segment else { unreachable!("a segment's first commit is planned before its flush") };
+    let Some(segment) = &log.new_segment else { unreachable!("a segment's first flush is planned before its flush") };
     let dir = log.name.dir.file_name().unwrap_or_default();
     Creation { dir, has_new_dir: segment.has_new_dir(), has_marker: segment.marker.is_some() }
 }

@@ -5,7 +5,7 @@
 //!
 //! | To follow | Read |
 //! |---|---|
-//! | A produce | `append`, `pump`, `commit`, then `write` or `journal` |
+//! | A produce | `append`, `pump`, `group_flush`, then `write` or `journal` |
 //! | A fetch | `read` |
 //! | A follower | `append_follower`, `truncate`, `truncate_fully` |
 //! | A segment's life | `create`, `preallocate`, `write_back`, `seal`, `retention` |
@@ -15,13 +15,13 @@
 mod append;
 mod append_follower;
 mod checkpoint;
-mod commit;
 mod create;
 mod delete;
 mod dirs;
 #[cfg(feature = "embedded")]
 mod embedded;
 mod failure;
+mod group_flush;
 mod idle;
 mod jobs;
 mod journal;
@@ -54,8 +54,8 @@ use crate::log::format::filler::is_filler;
 use crate::log::maintenance::{Jobs, Runtime};
 use crate::log::recovery::RecoveredLog;
 use crate::log::state::{Log, Logs, RunQueue};
-use crate::log::write::policy::CommitPolicy;
-use crate::log::write::stats::CommitStats;
+use crate::log::write::policy::FlushPolicy;
+use crate::log::write::stats::FlushStats;
 use crate::shard::{Io, Semaphore};
 use crate::time::{Mono, Wall};
 use dirs::{DirState, Dirs};
@@ -83,7 +83,7 @@ pub struct LogSet {
     limits: LogLimits,
     shard: u16,
     devices: Devices,
-    policy: CommitPolicy,
+    policy: FlushPolicy,
     /// The time of the last pump.
     now: Mono,
     wall: Wall,
@@ -107,7 +107,7 @@ pub struct LogSet {
     starts: start_offsets::PendingStarts,
     startup: markers::StartupFindings,
     retention_check_at: Mono,
-    stats: CommitStats,
+    stats: FlushStats,
 }
 
 impl LogSet {
@@ -149,7 +149,7 @@ impl LogSet {
             starts: start_offsets::PendingStarts::default(),
             startup: markers::StartupFindings::default(),
             retention_check_at: now.plus_millis(limits.retention_check_ms),
-            stats: CommitStats::default(),
+            stats: FlushStats::default(),
             is_closing,
             tasks,
             limits,
@@ -278,8 +278,8 @@ impl LogSet {
         log.epochs.end_offset_for(epoch, log.offsets.end())
     }
 
-    /// Counts the commit policy's decisions for all logs.
-    pub fn commit_stats(&self) -> CommitStats {
+    /// Counts the flush policy's decisions for all logs.
+    pub fn flush_stats(&self) -> FlushStats {
         self.stats
     }
 

@@ -3,9 +3,7 @@
 //! Each [`SegmentWriter`] decides which bytes to write next. This module submits that I/O, and handles its completions.
 //! `index` is the index of a writer in its log.
 //!
-//! "Commit" is meant as in a database's group commit: the write and flush that make batches durable on this disk. It
-//! has nothing to do with the high watermark. A journal *pin* keeps a write-ahead log record from being overwritten
-//! until its batches are flushed in their segment.
+//! A *group flush* is the write, and usually the flush, that makes a group of batches durable on this disk.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -30,7 +28,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 impl LogSet {
-    /// Commits the log's appended batches, and submits the I/O that each of its writers is ready for.
+    /// Plans the log's next group flush, and submits the I/O that each of its writers is ready for.
     pub(super) fn write_appended(&mut self, log: &mut Log) {
         // The chunks of the tail cache grow with the append rate.
         if log.writers.back().is_some_and(|writer| writer.unplanned_bytes() > 0) {
@@ -41,7 +39,7 @@ impl LogSet {
         }
 
         self.allocate_segment(log);
-        self.plan_commit(log);
+        self.plan_group_flush(log);
         for index in 0..log.writers.len() {
             self.close_if_wrong_mode(log, index);
             if let Some(file) = self.file_or_open(log, index) {
@@ -80,7 +78,7 @@ impl LogSet {
     fn submit_writes(&mut self, log: &mut Log, index: usize, file: FileId) {
         let (id, base, options) = (log.id, log.writers[index].base, self.write_options(log, index));
         while let Some(plan) = log.writers[index].next_write(&options) {
-            let commit = self.begin_commit(log, index);
+            let group_flush = self.begin_group_flush(log, index);
 
             // A vectored write takes only so many buffers, so it may end before the plan does.
             let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), options.direct);
@@ -98,7 +96,7 @@ impl LogSet {
                 true => Op::WriteSynced { file, at: start, bufs },
                 false => Op::WriteV { file, at: start, bufs },
             };
-            self.ops.submit(&self.io, LogOp::Write { id, base, range: start..end }, commit, op);
+            self.ops.submit(&self.io, LogOp::Write { id, base, range: start..end }, group_flush, op);
         }
     }
 
@@ -144,14 +142,14 @@ impl LogSet {
         if marks::planted!("engine: skip the data sync") {
             return writer.end_sync(Some(upto));
         }
-        let commit = self.begin_commit(log, index);
-        self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, commit, Op::SyncData { file });
+        let group_flush = self.begin_group_flush(log, index);
+        self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, group_flush, Op::SyncData { file });
     }
 
     /// If an acknowledgement waits for the writer's next operation, makes background I/O on that disk yield to it.
-    fn begin_commit(&self, log: &Log, index: usize) -> Option<InFlight> {
-        let is_commit = log.writers[index].blocks_acknowledgement() && !log.uses_page_cache();
-        is_commit.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_commit(self.now))
+    fn begin_group_flush(&self, log: &Log, index: usize) -> Option<InFlight> {
+        let is_awaited = log.writers[index].blocks_acknowledgement() && !log.uses_page_cache();
+        is_awaited.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_group_flush(self.now))
     }
 
     /// The write of the bytes `range` to the segment at `base` has completed.
@@ -208,8 +206,8 @@ impl LogSet {
         }
     }
 
-    /// Advances the durable offset over the batches whose commits have completed. The caller acknowledges them when it
-    /// gets the event.
+    /// Advances the durable offset over the batches whose group flushes have completed. The caller acknowledges them
+    /// when it gets the event.
     pub(super) fn publish_durable_offset(&mut self, log: &mut Log) {
         if log.status.is_offline() || log.status.is_truncating() {
             return;

@@ -155,7 +155,7 @@ impl LogSet {
             return false;
         }
 
-        // The closer any resource is to running out, the more write-backs may compete with commits.
+        // The closer any resource is to running out, the more write-backs may compete with group flushes.
         let urgencies = [
             journal.pins.needs().oldest.map(|oldest| journal.status.urgency(oldest)),
             memory_urgency,

@@ -1,14 +1,14 @@
-//! The commit policy: how and when a log's appended batches become durable. It is a pure function of the load.
+//! The flush policy: how and when a log's appended batches become durable. It is a pure function of the load.
 //!
-//! A *commit* is the write, and usually the flush, that makes a group of batches durable so that they can be
+//! A *group flush* is the write, and usually the flush, that makes a group of batches durable so that they can be
 //! acknowledged.
 //!
-//! A commit in the journal shares its flush with every log in the directory, but its bytes are written twice. A direct
-//! commit writes them once, and pays for a flush of its own. So small commits go to the journal and large ones to their
-//! segment.
+//! A group flush in the journal shares its fsync with every log in the directory, but its bytes are written twice. A
+//! direct group flush writes them once, and pays for an fsync of its own. So small group flushes go to the journal and
+//! large ones to their segment.
 //!
-//! A log accumulates batches while the journal's window is full. A saturated disk therefore makes commits larger, which
-//! moves them out of the journal and frees bandwidth.
+//! A log accumulates batches while the journal's window is full. A saturated disk therefore makes group flushes larger,
+//! which moves them out of the journal and frees bandwidth.
 
 use crate::log::config::Durability;
 use crate::log::limits::BLOCK_BYTES;
@@ -21,14 +21,14 @@ const LINGER_MAX: Duration = Duration::from_millis(1);
 /// The thresholds of the write path. Any values are safe; the simulator varies them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct CommitPolicy {
-    /// A commit of this size is written directly to its segment. One of twice this size starts without any wait.
+pub struct FlushPolicy {
+    /// A group flush of this size is written directly to its segment. One of twice this size starts without any wait.
     pub direct_bytes: u64,
-    /// A log that is appended to this fast is written directly, whatever the size of its commits.
+    /// A log that is appended to this fast is written directly, whatever the size of its group flushes.
     pub hot_bytes_per_s: u64,
     /// A journal block of this size waits neither for the block in flight nor for its [spacing](Spacing).
     pub overlap_bytes: u64,
-    /// The most bytes in flight to the journal. A shard that has none in flight may always add one commit.
+    /// The most bytes in flight to the journal. A shard that has none in flight may always add one group flush.
     pub window_bytes: u64,
     /// Journaled batches are written back to their segment in units of this size. Batches in the page cache are flushed
     /// in units of twice this size.
@@ -37,9 +37,9 @@ pub struct CommitPolicy {
     pub journal_initial_bytes: u64,
 }
 
-impl Default for CommitPolicy {
-    fn default() -> CommitPolicy {
-        CommitPolicy {
+impl Default for FlushPolicy {
+    fn default() -> FlushPolicy {
+        FlushPolicy {
             direct_bytes: 64 << 10,
             hot_bytes_per_s: 16 << 20,
             overlap_bytes: 256 << 10,
@@ -50,14 +50,14 @@ impl Default for CommitPolicy {
     }
 }
 
-/// The state of one log, from which the policy plans its next commit.
+/// The state of one log, from which the policy plans its next group flush.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) durability: Durability,
-    /// The appended bytes that are not part of a commit yet.
+    /// The appended bytes that are not part of a group flush yet.
     pub(crate) waiting_bytes: u64,
-    /// An earlier commit has not completed.
-    pub(crate) is_committing: bool,
+    /// An earlier group flush has not completed.
+    pub(crate) is_flushing: bool,
     pub(crate) bytes_per_s: u64,
     pub(crate) journal: JournalAccess,
     /// The page cache has more dirty data for this log directory than the disk keeps up with.
@@ -79,7 +79,7 @@ pub(crate) enum JournalAccess {
     Closed,
 }
 
-/// How a log's waiting batches are committed.
+/// How a log's waiting batches are made durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
     /// They join the journal's next block.
@@ -88,15 +88,15 @@ pub(crate) enum Plan {
     Direct,
     /// They are written to the page cache.
     Cache,
-    /// They are not committed yet.
+    /// Their flush is postponed.
     Wait(Wait),
 }
 
-/// What a postponed commit waits for.
+/// What a postponed group flush waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// The log's commit in flight.
-    Commit,
+    /// The log's group flush in flight.
+    Flush,
     /// The producer's next batches, until this time.
     Batches(Mono),
     /// The preallocation of the segment's space.
@@ -107,28 +107,28 @@ pub(crate) enum Wait {
     WriteBack,
 }
 
-impl CommitPolicy {
-    /// Decides how to commit a log's waiting batches.
+impl FlushPolicy {
+    /// Decides how to flush a log's waiting batches.
     pub(crate) fn plan(&self, load: &Load) -> Plan {
         debug_assert!(load.waiting_bytes > 0, "there is nothing to plan");
         let is_large = load.waiting_bytes >= self.direct_bytes.saturating_mul(2);
 
         // Without durability, batches go to the page cache. Only back pressure or an earlier write delays them.
         if load.durability == Durability::None {
-            return match (load.is_cache_full, load.is_committing && !is_large) {
+            return match (load.is_cache_full, load.is_flushing && !is_large) {
                 (true, _) => Plan::Wait(Wait::WriteBack),
-                (false, true) => Plan::Wait(Wait::Commit),
+                (false, true) => Plan::Wait(Wait::Flush),
                 (false, false) => Plan::Cache,
             };
         }
 
-        // A log has one small direct commit in flight at a time, so that later batches share the next flush.
+        // A log has one small direct group flush in flight at a time, so that later batches share the next flush.
         let is_direct = load.waiting_bytes >= self.direct_bytes
             || load.bytes_per_s >= self.hot_bytes_per_s
             || load.journal == JournalAccess::Closed;
         match load.lingers_until {
             _ if is_large => Plan::Direct,
-            _ if load.is_committing && is_direct => Plan::Wait(Wait::Commit),
+            _ if load.is_flushing && is_direct => Plan::Wait(Wait::Flush),
             Some(until) => Plan::Wait(Wait::Batches(until)),
             None if is_direct => Plan::Direct,
             None if load.journal == JournalAccess::AfterAllocation => Plan::Wait(Wait::Allocation),
@@ -137,19 +137,19 @@ impl CommitPolicy {
         }
     }
 
-    /// Whether a log that has `outstanding_bytes` at the end of a commit should [linger](Linger). Only a direct commit
-    /// is worth a wait.
+    /// Whether a log that has `outstanding_bytes` at the end of a group flush should [linger](Linger). Only a direct
+    /// group flush is worth a wait.
     pub(crate) fn should_linger(&self, outstanding_bytes: u64, bytes_per_s: u64) -> bool {
         outstanding_bytes >= self.direct_bytes || bytes_per_s >= self.hot_bytes_per_s
     }
 
-    /// [`CommitPolicy::write_back_bytes`] in whole blocks.
+    /// [`FlushPolicy::write_back_bytes`] in whole blocks.
     pub(crate) fn write_back_period(&self) -> u64 {
         self.write_back_bytes.clamp(BLOCK_BYTES, 1 << 30).next_multiple_of(BLOCK_BYTES)
     }
 }
 
-/// A short wait after a commit for the batches that its acknowledgements will trigger. The default waits for none.
+/// A short wait after a group flush for the batches that its acknowledgements will trigger. The default waits for none.
 ///
 /// A producer with five requests in flight sends the first alone, and four arrive during its flush. Without a wait, the
 /// two groups alternate forever and cost two flushes per five requests. Waiting once merges them. A producer with one
@@ -161,8 +161,8 @@ pub(crate) struct Linger {
 }
 
 impl Linger {
-    /// A commit has ended after `latency`. `outstanding_batches` were in it, or have arrived since.
-    pub(crate) fn after_commit(now: Mono, latency: Duration, outstanding_batches: usize) -> Linger {
+    /// A group flush has ended after `latency`. `outstanding_batches` were in it, or have arrived since.
+    pub(crate) fn after_flush(now: Mono, latency: Duration, outstanding_batches: usize) -> Linger {
         Linger { expected_batches: outstanding_batches, deadline: now + (latency / 2).min(LINGER_MAX) }
     }
 
@@ -231,7 +231,7 @@ mod tests {
     const SMALL: Load = Load {
         durability: Durability::Fsync,
         waiting_bytes: KIB,
-        is_committing: false,
+        is_flushing: false,
         bytes_per_s: 0,
         journal: JournalAccess::Open,
         is_cache_full: false,
@@ -245,7 +245,7 @@ mod tests {
         for (load, plan) in [
             (SMALL, Plan::Journal),
             (Load { durability: Durability::Interval { ms: 1000 }, ..SMALL }, Plan::Journal),
-            (Load { is_committing: true, ..SMALL }, Plan::Journal),
+            (Load { is_flushing: true, ..SMALL }, Plan::Journal),
             (Load { is_cache_full: true, ..SMALL }, Plan::Journal),
             (Load { waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
             (Load { bytes_per_s: 40 << 20, ..SMALL }, Plan::Direct),
@@ -254,22 +254,22 @@ mod tests {
             (Load { journal: allocating, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
             (Load { journal: JournalAccess::AfterBacklog, ..SMALL }, Plan::Wait(Wait::Journal)),
             (Load { journal: JournalAccess::AfterBacklog, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
-            (Load { is_committing: true, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Commit)),
-            (Load { is_committing: true, journal: closed, ..SMALL }, Plan::Wait(Wait::Commit)),
-            (Load { is_committing: true, waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
+            (Load { is_flushing: true, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Flush)),
+            (Load { is_flushing: true, journal: closed, ..SMALL }, Plan::Wait(Wait::Flush)),
+            (Load { is_flushing: true, waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
             (Load { lingers_until: Some(soon), waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Batches(soon))),
             (Load { lingers_until: Some(soon), waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
             (unflushed, Plan::Cache),
-            (Load { is_committing: true, ..unflushed }, Plan::Wait(Wait::Commit)),
+            (Load { is_flushing: true, ..unflushed }, Plan::Wait(Wait::Flush)),
             (Load { is_cache_full: true, waiting_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
         ] {
-            assert_eq!(CommitPolicy::default().plan(&load), plan, "{load:?}");
+            assert_eq!(FlushPolicy::default().plan(&load), plan, "{load:?}");
         }
     }
 
     #[test]
     fn a_log_lingers_briefly_and_only_for_missing_batches() {
-        let after = |latency_us, batches| Linger::after_commit(Mono(0), Duration::from_micros(latency_us), batches);
+        let after = |latency_us, batches| Linger::after_flush(Mono(0), Duration::from_micros(latency_us), batches);
         assert_eq!(after(400, 5).waits_until(Mono(0), || 4), Some(Mono(200_000)));
         assert_eq!(after(90_000, 5).waits_until(Mono(0), || 4), Some(Mono(0) + LINGER_MAX));
         assert_eq!(after(400, 5).waits_until(Mono(200_000), || 4), None);

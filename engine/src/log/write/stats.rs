@@ -1,21 +1,21 @@
-//! Metrics of the write path: the commit policy's decisions, and the latency of commits.
+//! Metrics of the write path: the flush policy's decisions, and the latency of group flushes.
 
 use super::policy::{Plan, Wait};
 use crate::histogram::LatencyHistogram;
 
 /// The counters of one `LogSet` since its creation. A log is planned again at every append and completion, so one
-/// commit may count several waits.
+/// group flush may count several waits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct CommitStats {
-    /// Commits that went to the journal.
+pub struct FlushStats {
+    /// Group flushes that went to the journal.
     pub journaled: u64,
-    /// Commits that were written to their segment.
+    /// Group flushes that were written to their segment.
     pub direct: u64,
-    /// Commits that were written to the page cache.
+    /// Group flushes that were written to the page cache.
     pub cached: u64,
-    /// Waits for the log's previous commit.
-    pub commit_waits: u64,
+    /// Waits for the log's previous group flush.
+    pub flush_waits: u64,
     /// Waits for a producer's next batches.
     pub batch_waits: u64,
     /// Waits for a segment's space.
@@ -24,7 +24,7 @@ pub struct CommitStats {
     pub journal_waits: u64,
     /// Waits for the page cache to be written back.
     pub write_back_waits: u64,
-    /// Commits that the journal refused or lost, and that were written to their segment instead.
+    /// Group flushes that the journal refused or lost, and that were written to their segment instead.
     pub journal_refusals: u64,
     /// Write-backs from the journal or the page cache.
     pub write_backs: u64,
@@ -32,13 +32,13 @@ pub struct CommitStats {
     pub latency: LatencyHistogram,
 }
 
-impl CommitStats {
+impl FlushStats {
     pub(crate) fn count(&mut self, plan: Plan) {
         *match plan {
             Plan::Journal => &mut self.journaled,
             Plan::Direct => &mut self.direct,
             Plan::Cache => &mut self.cached,
-            Plan::Wait(Wait::Commit) => &mut self.commit_waits,
+            Plan::Wait(Wait::Flush) => &mut self.flush_waits,
             Plan::Wait(Wait::Batches(_)) => &mut self.batch_waits,
             Plan::Wait(Wait::Allocation) => &mut self.allocation_waits,
             Plan::Wait(Wait::Journal) => &mut self.journal_waits,

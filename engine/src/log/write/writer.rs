@@ -27,7 +27,7 @@ const PARALLEL_WRITE_BYTES_MIN: u64 = 64 << 10;
 
 /// Tracks a segment from its first append until it is sealed.
 ///
-/// For each commit, the caller routes the appended bytes with [`Self::commit_directly`] or
+/// For each group flush, the caller routes the appended bytes with [`Self::flush_directly`] or
 /// [`Self::submitted_to_journal`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] ask for, reports
 /// the completions, and reads the result from [`Self::advance_durable`].
 pub(crate) struct SegmentWriter {
@@ -77,7 +77,7 @@ pub(crate) struct SegmentWriter {
     pub(crate) has_lost_file: bool,
     /// The end of the last durable batch.
     durable: BatchEnd,
-    /// Bytes below this position are committed by writing and flushing this file. Those above go to the journal, or are
+    /// Bytes below this position are made durable by writing and flushing this file. Those above go to the journal, or are
     /// not planned yet.
     direct_upto: u64,
     /// Journaled bytes below this position are being written back to this file, without a flush.
@@ -125,7 +125,7 @@ pub(crate) struct WritePlan {
     pub(crate) range: Range<u64>,
     /// Write a block of zeros after the range, so that recovery cannot mistake a recycled file's old bytes for a batch.
     pub(crate) zero_terminator: bool,
-    /// Flush as part of the write, because a commit is waiting for it.
+    /// Flush as part of the write, because a group flush is waiting for it.
     pub(crate) synced: bool,
 }
 
@@ -136,7 +136,7 @@ pub(crate) struct WriteOptions {
     pub(crate) direct: bool,
     pub(crate) bytes_max: u64,
     pub(crate) in_flight_max: usize,
-    /// Combine a commit's write and flush into one operation.
+    /// Combine a group flush's write and flush into one operation.
     pub(crate) synced: bool,
 }
 
@@ -246,7 +246,7 @@ impl SegmentWriter {
         self.synced == self.appended && self.is_created()
     }
 
-    /// Whether written bytes of a direct commit await a flush that can start now.
+    /// Whether written bytes of a direct group flush await a flush that can start now.
     pub(crate) fn needs_sync(&self) -> bool {
         // A flush now would make nothing durable, and the write in flight needs another anyway.
         let is_early =
@@ -260,7 +260,7 @@ impl SegmentWriter {
         self.synced
     }
 
-    /// The appended bytes for which the commit policy has not yet chosen the journal or a direct write.
+    /// The appended bytes for which the flush policy has not yet chosen the journal or a direct write.
     pub(crate) fn unplanned_bytes(&self) -> u64 {
         self.appended - self.direct_upto.max(self.journal.submitted)
     }
@@ -298,8 +298,8 @@ impl SegmentWriter {
         self.batch_ends.shrink_to_fit();
     }
 
-    /// Commits everything that was appended so far by writing and flushing this file.
-    pub(crate) fn commit_directly(&mut self) {
+    /// Makes everything that was appended so far durable by writing and flushing this file.
+    pub(crate) fn flush_directly(&mut self) {
         self.direct_upto = self.appended;
     }
 
@@ -326,7 +326,7 @@ impl SegmentWriter {
         matches!(self.resizing, Resizing::AwaitsTrim | Resizing::Trimming)
     }
 
-    /// Whether a commit or a write-back has bytes that are not submitted yet.
+    /// Whether a group flush or a write-back has bytes that are not submitted yet.
     pub(crate) fn wants_write(&self) -> bool {
         self.submitted < self.direct_upto.max(self.write_back_upto)
     }

@@ -10,7 +10,7 @@ use crate::quic::plain::Plain;
 use crate::quic::random_bytes;
 use broker::log_dirs::LogDir;
 use broker::{Broker, BrokerSettings, ShardId};
-use engine::internal::CommitPolicy;
+use engine::internal::FlushPolicy;
 use engine::io::sim::{Rng, SimDriver, SimWorld};
 use engine::io::{Driver, ListenerId, Op, Owner, Token, UdpId};
 use engine::log::LogLimits;
@@ -52,7 +52,7 @@ pub struct Setup {
     /// Of each shard's logs.
     pub log_limits: LogLimits,
     /// The thresholds of their write path.
-    pub policy: CommitPolicy,
+    pub policy: FlushPolicy,
     /// How many data folders.
     pub folders: usize,
     /// Bytes that a shard's connections may hold.
@@ -168,7 +168,7 @@ impl Process {
         let (io, scan_orders) = (members[0].io.clone(), settings.clone());
         let (shards, policy) = (setup.shards, setup.policy);
         let scan = async move {
-            recover::scan(&io, &scan_orders).await.map(|it| internal::with_commit_policy(it, shards, policy))
+            recover::scan(&io, &scan_orders).await.map(|it| internal::with_flush_policy(it, shards, policy))
         };
         let scanned = members[0].io.spawn_for_result(scan);
         Process {

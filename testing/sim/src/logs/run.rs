@@ -11,7 +11,7 @@ use super::shard::{Found, Shard, end_process};
 use super::step::{Step, log_config, log_limits};
 use super::violation::Violation;
 use crate::cluster::process::{DATA, Slot};
-use engine::internal::CommitPolicy;
+use engine::internal::FlushPolicy;
 use engine::io::sim::{Rng, SimWorld};
 use engine::log::{AppendError, LogConfig, LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
 use std::collections::BTreeMap;
@@ -119,7 +119,7 @@ struct Run {
     moves: Rng,
     folders: usize,
     limits: LogLimits,
-    policy: CommitPolicy,
+    policy: FlushPolicy,
     /// `None` only between two lives.
     shard: Option<Shard>,
     logs: BTreeMap<String, Model>,
@@ -158,7 +158,7 @@ impl Run {
             limits.relocate_bytes_per_s = 1 << (12 + moves.below(10));
         }
         let (shard, logs, ids, nameless, summary) = Default::default();
-        let policy = crate::plan::commit_policy(seed);
+        let policy = crate::plan::flush_policy(seed);
         Ok(Run { world, rng, moves, folders, limits, policy, shard, logs, ids, nameless, epoch: 0, serial: 0, summary })
     }
 

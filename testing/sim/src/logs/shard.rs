@@ -4,7 +4,7 @@ use super::limits::{SHUTDOWN_MS, TURNS_MAX};
 use super::model::Recovered;
 use super::violation::Violation;
 use crate::cluster::process::{DATA, Slot};
-use engine::internal::{CommitPolicy, Devices};
+use engine::internal::{Devices, FlushPolicy};
 use engine::io::sim::SimWorld;
 use engine::log::{
     LogId, LogLimits, LogSet, Read, ReadError, RecoveredLog, ShardDir, ShutdownError, recover, scan_data_dir,
@@ -35,7 +35,7 @@ impl Shard {
     /// Opens everything in the first `folders` data folders, within so many turns; `None` when they did not suffice.
     pub(crate) fn boot(
         world: &SimWorld,
-        (limits, policy): (LogLimits, CommitPolicy),
+        (limits, policy): (LogLimits, FlushPolicy),
         folders: usize,
         turns: usize,
     ) -> Result<Option<(Shard, Vec<Found>)>, Violation> {
@@ -55,7 +55,7 @@ impl Shard {
     /// As [`Shard::boot`], for a start that is not cut off.
     pub(crate) fn boot_fully(
         world: &SimWorld,
-        (limits, policy): (&LogLimits, CommitPolicy),
+        (limits, policy): (&LogLimits, FlushPolicy),
         folders: usize,
     ) -> Result<(Shard, Vec<Found>), Violation> {
         Shard::boot(world, (limits.clone(), policy), folders, TURNS_MAX)?

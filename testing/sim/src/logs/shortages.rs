@@ -10,7 +10,7 @@ use super::step::{log_config, log_limits};
 use super::violation::Violation;
 use crate::cluster::process::DATA;
 use crate::plan::pick;
-use engine::internal::CommitPolicy;
+use engine::internal::FlushPolicy;
 use engine::io::sim::{OpKind, Rng, SimWorld};
 use engine::log::{AppendError, LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ struct World {
     world: SimWorld,
     rng: Rng,
     limits: LogLimits,
-    policy: CommitPolicy,
+    policy: FlushPolicy,
     shard: Shard,
     logs: BTreeMap<LogId, Model>,
     /// Logs of which a flush failed in this life: one of records, or of what follows from them.
@@ -71,7 +71,7 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 2);
     // A few bytes of the tails' memory at a time, and segments that end often.
     let limits = LogLimits { idle_ms: 50 + rng.below(2_000), ..log_limits(&mut rng) };
-    let policy = crate::plan::commit_policy(seed);
+    let policy = crate::plan::flush_policy(seed);
     let (shard, _) = Shard::boot_fully(&world, (&limits, policy), 1)?;
     let (logs, unflushed, summary) = (BTreeMap::new(), BTreeMap::new(), Summary::default());
     if rng.below(3) == 0 {

@@ -6,7 +6,7 @@ use crate::cluster::process::{PORT, Setup};
 use broker::BrokerSettings;
 use broker::config::Values;
 use broker::settings::{ClusterSettings, ControllerListener, ListenerSettings};
-use engine::internal::CommitPolicy;
+use engine::internal::FlushPolicy;
 use engine::log::LogLimits;
 use raft::Address;
 use security::acl::ANONYMOUS;
@@ -134,7 +134,7 @@ impl Plan {
         Setup {
             shards: 1,
             log_limits,
-            policy: commit_policy(self.seed ^ id as u64),
+            policy: flush_policy(self.seed ^ id as u64),
             folders,
             network_bytes,
             quic,
@@ -178,8 +178,8 @@ fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
 }
 
 /// The thresholds of the write path. Small ones bring every plan and every kind of write-back into a short run.
-pub(crate) fn commit_policy(seed: u64) -> CommitPolicy {
-    let (rng, mut policy) = (&mut stream(seed, "commit policy"), CommitPolicy::default());
+pub(crate) fn flush_policy(seed: u64) -> FlushPolicy {
+    let (rng, mut policy) = (&mut stream(seed, "commit policy"), FlushPolicy::default());
     policy.direct_bytes = pick(rng, &[2 << 10, 16 << 10, policy.direct_bytes, u64::MAX]);
     policy.hot_bytes_per_s = pick(rng, &[200 << 10, policy.hot_bytes_per_s, u64::MAX]);
     policy.overlap_bytes = pick(rng, &[0, 0, policy.overlap_bytes]);

@@ -89,13 +89,13 @@ impl LogSet {
         self.dirs.iter().for_each(|dir| dir.device.with(|state, _| state.journal.allows_creations = is_allowed));
     }
 
-    /// A commit was written directly only because there is no journal. After enough of those, one is created.
-    pub(in crate::log::set) fn count_small_commit(&mut self, index: usize) {
+    /// A group flush was written directly only because there is no journal. After enough of those, one is created.
+    pub(in crate::log::set) fn count_small_flush(&mut self, index: usize) {
         let (dir, now) = (&self.dirs[index], self.now);
         if dir.journal.status.phase != Phase::Absent {
             return;
         }
-        let Some(file_bytes) = dir.device.with(|state, _| state.journal.count_small_commit(now)) else { return };
+        let Some(file_bytes) = dir.device.with(|state, _| state.journal.count_small_flush(now)) else { return };
 
         let options = CreateOptions {
             entry: names::journal(&dir.path, self.devices.number()),
@@ -134,7 +134,7 @@ impl LogSet {
             (Step::Write(at, block, records), JournalFile::Open(file)) => {
                 let op = Op::WriteSynced { file: file.id, at, bufs: vec![records.seal(block)] };
                 let purpose = LogOp::JournalWrite { dir: index, sequence: block.sequence, _file: Rc::clone(file) };
-                self.ops.submit(&self.io, purpose, Some(dir.device.scheduler().begin_commit(self.now)), op);
+                self.ops.submit(&self.io, purpose, Some(dir.device.scheduler().begin_group_flush(self.now)), op);
             }
             (Step::Grow { location, file_bytes, from, to }, JournalFile::Open(file)) => {
                 let (io, is_closing) = (self.io.clone(), Rc::clone(&self.is_closing));

@@ -126,8 +126,8 @@ pub(crate) async fn create(
     Ok(Created { location, nonce, takes_creations: options.takes_creations, file_bytes, bytes })
 }
 
-/// Grows the ring from `sizes.start` to `sizes.end` bytes, by durably zeroing the added part of each region. Commits
-/// then overwrite existing blocks, which needs no flush of the file system's metadata.
+/// Grows the ring from `sizes.start` to `sizes.end` bytes, by durably zeroing the added part of each region. Group
+/// flushes then overwrite existing blocks, which needs no flush of the file system's metadata.
 pub(crate) async fn grow(
     io: &Io,
     scheduler: &DiskScheduler,

@@ -1,5 +1,5 @@
-//! The write-ahead journal of a log directory. Small commits of all its logs, on all shards, become durable in one
-//! write, and are written back to their segments later.
+//! The write-ahead journal of a log directory. Small group flushes of all its logs, on all shards, become durable in
+//! one write, and are written back to their segments later.
 //!
 //! `shared` is the state machine that all shards drive, and `status` is what it exchanges with them. `queue` holds the
 //! records for the next block, `ring` decides where in the file a block goes, and `pins` tracks which blocks a shard's

@@ -16,7 +16,7 @@ use super::status::{Completion, Phase, PinSummary, Status, Step};
 use crate::log::format::journal::block::Block;
 use crate::log::limits::{JOURNAL_BLOCK_MAX, JOURNAL_FULL_MS, JOURNAL_IN_FLIGHT, JOURNAL_RETRY_MS};
 use crate::log::sharing::Member;
-use crate::log::write::policy::{CommitPolicy, Spacing};
+use crate::log::write::policy::{FlushPolicy, Spacing};
 use crate::time::Mono;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use std::time::Duration;
 /// In a turn, a shard [collects](Journal::collect) its completions, [reports](Journal::report) its pins,
 /// [submits](Journal::submit) new records, and performs the steps from [`Journal::advance`].
 pub(crate) struct Journal {
-    policy: CommitPolicy,
+    policy: FlushPolicy,
     state: State,
     queue: Queue,
     /// Indexed by [`Member`].
@@ -40,10 +40,10 @@ pub(crate) struct Journal {
 }
 
 enum State {
-    /// The file is created after `commits_left` more small commits, and not before `retry_at`.
+    /// The file is created after `flushes_left` more small group flushes, and not before `retry_at`.
     Absent {
         file_bytes: u64,
-        commits_left: u32,
+        flushes_left: u32,
         retry_at: Mono,
     },
     Creating {
@@ -78,7 +78,7 @@ struct Open {
     timer_owner: Option<Member>,
     /// Since when the ring has had no space for the next block.
     full_since: Option<Mono>,
-    /// The ring has been full for so long that logs commit directly, until it has space again.
+    /// The ring has been full for so long that logs flush directly, until it has space again.
     is_bypassed: bool,
     /// Write-back has fallen behind since the journal last grew.
     is_write_back_late: bool,
@@ -104,10 +104,10 @@ struct MemberState {
 }
 
 impl Journal {
-    /// A journal whose file is created after `commits_min` small commits, and grows to at most `file_bytes`. `None`
-    /// disables it.
-    pub(crate) fn new(file_bytes: Option<u64>, commits_min: u32, policy: CommitPolicy) -> Journal {
-        let absent = |file_bytes| State::Absent { file_bytes, commits_left: commits_min, retry_at: Mono(0) };
+    /// A journal whose file is created after `flushes_min` small group flushes, and grows to at most `file_bytes`.
+    /// `None` disables it.
+    pub(crate) fn new(file_bytes: Option<u64>, flushes_min: u32, policy: FlushPolicy) -> Journal {
+        let absent = |file_bytes| State::Absent { file_bytes, flushes_left: flushes_min, retry_at: Mono(0) };
         let state = file_bytes.map_or(State::Off, absent);
         Journal {
             policy,
@@ -170,11 +170,11 @@ impl Journal {
         }
     }
 
-    /// Counts a commit that a journal would have taken. If it returns a size, the caller creates the file.
-    pub(crate) fn count_small_commit(&mut self, now: Mono) -> Option<u64> {
-        let State::Absent { file_bytes, commits_left, retry_at } = &mut self.state else { return None };
-        *commits_left = commits_left.saturating_sub(1);
-        let file_bytes = (*commits_left == 0 && now >= *retry_at).then_some(*file_bytes)?;
+    /// Counts a group flush that a journal would have taken. If it returns a size, the caller creates the file.
+    pub(crate) fn count_small_flush(&mut self, now: Mono) -> Option<u64> {
+        let State::Absent { file_bytes, flushes_left, retry_at } = &mut self.state else { return None };
+        *flushes_left = flushes_left.saturating_sub(1);
+        let file_bytes = (*flushes_left == 0 && now >= *retry_at).then_some(*file_bytes)?;
         self.state = State::Creating { file_bytes };
         Some(file_bytes)
     }
@@ -203,7 +203,7 @@ impl Journal {
     pub(crate) fn creation_failed(&mut self, transient_at: Option<Mono>) {
         let State::Creating { file_bytes } = self.state else { panic!("the journal was not being created") };
         let absent =
-            |now: Mono| State::Absent { file_bytes, commits_left: 0, retry_at: now.plus_millis(JOURNAL_RETRY_MS) };
+            |now: Mono| State::Absent { file_bytes, flushes_left: 0, retry_at: now.plus_millis(JOURNAL_RETRY_MS) };
         self.change_state(transient_at.map_or(State::Off, absent));
     }
 
@@ -434,7 +434,7 @@ impl Journal {
         })
     }
 
-    /// Rejects the queued batches, which their logs then commit directly. Invalidations and confirmations have no such
+    /// Rejects the queued batches, which their logs then flush directly. Invalidations and confirmations have no such
     /// alternative, so they stay queued as long as the journal is open.
     fn reject_queued(&mut self) {
         for (owner, tag) in self.queue.reject(matches!(self.state, State::Open(_))) {

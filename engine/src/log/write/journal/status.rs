@@ -35,7 +35,7 @@ pub(crate) struct Status {
     /// The size of the largest record that the journal takes, or 0 if it takes none.
     pub(crate) record_bytes_max: u64,
     pub(crate) takes_creations: bool,
-    /// How much more of the [window](crate::log::write::policy::CommitPolicy::window_bytes) the shard may take.
+    /// How much more of the [window](crate::log::write::policy::FlushPolicy::window_bytes) the shard may take.
     pub(crate) room_bytes: u64,
     /// The ring position of the next block.
     pub(crate) position: u64,

@@ -1,4 +1,4 @@
-//! A segment writer's record of the bytes that were committed to the journal, and of their write-back.
+//! A segment writer's record of the bytes that were written to the journal, and of their write-back.
 
 use super::SegmentWriter;
 use crate::log::limits::BLOCK_BYTES;
@@ -24,16 +24,16 @@ impl SegmentWriter {
     }
 
     /// Records that the bytes that were sent to the journal are durable there up to `upto`.
-    pub(crate) fn handle_journal_commit(&mut self, upto: u64) {
+    pub(crate) fn handle_journal_flush(&mut self, upto: u64) {
         self.journal.durable = self.journal.durable.max(upto.min(self.journal.submitted));
         self.pinned_upto = self.pinned_upto.max(upto);
     }
 
-    /// The journal has rejected a record or failed to write it. All bytes that are not durable there are committed
+    /// The journal has rejected a record or failed to write it. All bytes that are not durable there are flushed
     /// directly instead.
     pub(crate) fn handle_journal_failure(&mut self) {
         self.journal.submitted = self.journal.durable;
-        self.commit_directly();
+        self.flush_directly();
     }
 
     /// The bytes that are durable in the journal, and whose write-back to this file has not been requested.

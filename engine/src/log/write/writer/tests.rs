@@ -18,7 +18,7 @@ fn start(writer: &mut SegmentWriter) -> Option<Range<u64>> {
 }
 
 fn start_with(writer: &mut SegmentWriter, options: &WriteOptions) -> Option<Range<u64>> {
-    writer.commit_directly();
+    writer.flush_directly();
     let plan = writer.next_write(options)?;
     writer.record_write_submitted(&plan, plan.range.end);
     Some(plan.range)
@@ -97,7 +97,7 @@ fn old_bytes_never_follow_the_end_of_a_recycled_file() {
     for (len, zero_terminator) in [(4096, true), (4096 - 60, true), (4096 - 61, false), (100, false)] {
         let mut writer = writer(&[len]);
         writer.is_recycled = true;
-        writer.commit_directly();
+        writer.flush_directly();
         assert_eq!(writer.next_write(&OPTIONS).unwrap().zero_terminator, zero_terminator, "{len} bytes");
         writer.reserved = 4096;
         assert!(!writer.next_write(&OPTIONS).unwrap().zero_terminator, "nothing follows the end of the file");
@@ -113,10 +113,10 @@ fn a_synced_write_needs_a_flush_only_after_unflushed_bytes() {
     assert_eq!((writer.advance_durable(true), writer.needs_sync()), (1, false));
     writer.record_append(300_000, 2, 0);
     writer.submitted_to_journal(5000..305_000);
-    writer.handle_journal_commit(305_000);
+    writer.handle_journal_flush(305_000);
     writer.write_back();
     let plan = writer.next_write(&synced).unwrap();
-    assert!(!plan.synced, "no commit waits for a write-back");
+    assert!(!plan.synced, "no flush waits for a write-back");
     writer.record_write_submitted(&plan, plan.range.end);
     writer.record_write_completed(&plan.range);
     assert!(!writer.needs_sync());
@@ -131,12 +131,12 @@ fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
     let mut writer = writer(&[100, 100, 100]);
     writer.submitted_to_journal(0..100);
     assert_eq!(writer.unplanned_bytes(), 200);
-    writer.handle_journal_commit(100);
+    writer.handle_journal_flush(100);
     assert_eq!((writer.advance_durable(true), writer.wants_write()), (1, false));
     writer.direct_upto = 200;
     assert_eq!(writer.unplanned_bytes(), 100);
     writer.submitted_to_journal(200..300);
-    writer.handle_journal_commit(300);
+    writer.handle_journal_flush(300);
     assert_eq!(writer.advance_durable(true), 1, "the second batch is neither flushed nor journaled");
     writer.flush_journaled();
     let range = writer.next_write(&OPTIONS).unwrap().range;
@@ -153,9 +153,9 @@ fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
 fn a_rejected_journal_record_is_written_directly_even_if_later_ones_succeed() {
     let mut writer = writer(&[100, 100, 100]);
     [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.submitted_to_journal(range));
-    writer.handle_journal_commit(100);
+    writer.handle_journal_flush(100);
     writer.handle_journal_failure();
-    writer.handle_journal_commit(300);
+    writer.handle_journal_flush(300);
     assert_eq!((writer.unplanned_bytes(), writer.advance_durable(true)), (0, 1));
     assert!(writer.has_unflushed_journal_data() && writer.wants_write());
 }
@@ -166,7 +166,7 @@ fn the_journal_also_serves_a_log_that_needs_no_flush() {
     let range = start(&mut writer).unwrap();
     writer.record_append(100, 3, 0);
     writer.submitted_to_journal(200..300);
-    writer.handle_journal_commit(300);
+    writer.handle_journal_flush(300);
     assert_eq!(writer.advance_durable(false), 0, "the earlier batches are not written yet");
     writer.record_write_completed(&range);
     assert_eq!((writer.advance_durable(false), writer.journal_only_range()), (3, 200..300));

@@ -1,8 +1,6 @@
 //! Decides how a log's appended batches become durable: in the journal, where many logs share a flush, or directly in
-//! their segment. It describes the log's load to the [commit policy](crate::log::write::policy), and carries out the
+//! their segment. It describes the log's load to the [flush policy](crate::log::write::policy), and carries out the
 //! plan.
-//!
-//! A commit here is a local flush. The broker, which keeps the high watermark, calls such batches durable.
 
 use super::LogSet;
 use crate::log::config::LogId;
@@ -12,15 +10,15 @@ use crate::log::write::writer::{CreationState, SegmentWriter};
 use std::time::Duration;
 
 impl LogSet {
-    /// Assigns the batches that were appended since the last commit to the journal or to a direct write, or lets them
-    /// wait.
-    pub(super) fn plan_commit(&mut self, log: &mut Log) {
+    /// Assigns the batches that were appended since the last group flush to the journal or to a direct write, or lets
+    /// them wait.
+    pub(super) fn plan_group_flush(&mut self, log: &mut Log) {
         // Only the active segment of an online log has a choice. Anything else has to reach its file soon.
         let may_choose = log.status.is_online() && !self.is_closing.get();
         let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
-        older.iter_mut().for_each(SegmentWriter::commit_directly);
+        older.iter_mut().for_each(SegmentWriter::flush_directly);
         if !may_choose || writer.is_rolled {
-            return writer.commit_directly();
+            return writer.flush_directly();
         }
 
         match writer.unplanned_bytes() {
@@ -28,7 +26,7 @@ impl LogSet {
             // Whether a segment can use the journal depends on its file, which is not allocated yet.
             _ if writer.creation == CreationState::Absent => return,
             // Earlier batches are waiting for a direct write, which can include these.
-            bytes if bytes < writer.waiting_bytes() => return writer.commit_directly(),
+            bytes if bytes < writer.waiting_bytes() => return writer.flush_directly(),
             _ => {}
         }
 
@@ -40,18 +38,18 @@ impl LogSet {
         debug_assert_eq!(dir.path, log.name.data_dir(), "only this directory's journal is replayed into the log");
         match plan {
             Plan::Journal => dir.journal.add_batches(log),
-            Plan::Direct | Plan::Cache => log.writers.iter_mut().for_each(SegmentWriter::commit_directly),
+            Plan::Direct | Plan::Cache => log.writers.iter_mut().for_each(SegmentWriter::flush_directly),
             Plan::Wait(Wait::Batches(until)) => self.run_queue.push_at(until, log.id),
             Plan::Wait(Wait::Journal) => dir.journal.wait_for_room(log),
             Plan::Wait(Wait::WriteBack) => dir.write_backs.block(log),
             // The completion of that operation queues the log again.
-            Plan::Wait(Wait::Commit | Wait::Allocation) => {}
+            Plan::Wait(Wait::Flush | Wait::Allocation) => {}
         }
 
-        // A journal is created on demand, once enough commits would have used one.
+        // A journal is created on demand, once enough group flushes would have used one.
         let with_journal = Load { journal: JournalAccess::Open, ..load };
         if plan == Plan::Direct && may_use_journal(log) && self.policy.plan(&with_journal) == Plan::Journal {
-            self.count_small_commit(log.dir.log_dir);
+            self.count_small_flush(log.dir.log_dir);
         }
     }
 
@@ -73,7 +71,7 @@ impl LogSet {
         Load {
             durability: log.config.durability,
             waiting_bytes,
-            is_committing: writer.outstanding_bytes(log.needs_fsync()) > waiting_bytes,
+            is_flushing: writer.outstanding_bytes(log.needs_fsync()) > waiting_bytes,
             bytes_per_s: log.activity.rate.momentary_bytes_per_s(self.now),
             journal,
             is_cache_full: log.uses_page_cache() && dir.is_cache_full(),
@@ -81,14 +79,14 @@ impl LogSet {
         }
     }
 
-    /// A commit has completed, and is about to be acknowledged. On a busy log, the next commit [lingers](Linger) for
-    /// the batches that producers send in response.
-    pub(super) fn linger_after_commit(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
+    /// A group flush has completed, and is about to be acknowledged. On a busy log, the next group flush
+    /// [lingers](Linger) for the batches that producers send in response.
+    pub(super) fn linger_after_flush(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
         let Some(log) = self.logs.get_any_mut(id) else { return };
         let Some(writer) = log.writers.back() else { return };
         let bytes_per_s = log.activity.rate.momentary_bytes_per_s(self.now);
         if self.policy.should_linger(writer.unacknowledged_bytes(), bytes_per_s) {
-            log.activity.linger = Linger::after_commit(self.io.now(), latency(), writer.unacknowledged_batches());
+            log.activity.linger = Linger::after_flush(self.io.now(), latency(), writer.unacknowledged_batches());
         }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) async fn missing(
     salvaged: &[i64],
 ) -> io::Result<(Vec<Range<i64>>, i32)> {
     let entries = file_ops::if_exists(file_ops::list(io, dir).await)?.unwrap_or_default();
-    let is_native = entries.iter().any(|entry| FileKind::of(&entry.name) == FileKind::Origin);
+    let is_written_by_ringlog = entries.iter().any(|entry| FileKind::of(&entry.name) == FileKind::Origin);
     let bases = names::offsets(&entries, FileKind::Segment);
     let (mut missing, mut epoch) = (Vec::new(), 0);
     for (at, &base) in bases.iter().enumerate().filter(|(_, base)| !salvaged.contains(base)) {
@@ -69,7 +69,7 @@ pub(crate) async fn missing(
         let end = index.end_offset;
         missing.extend(match bases.get(at + 1) {
             // Kafka's compaction leaves such gaps.
-            Some(&next) => Some(end..next).filter(|gap| is_native && !gap.is_empty()),
+            Some(&next) => Some(end..next).filter(|gap| is_written_by_ringlog && !gap.is_empty()),
             None => hints.missing_from(end),
         });
     }

@@ -46,14 +46,16 @@ impl<'a> Cursor<'a> {
     pub(super) fn readable_end(&self) -> u64 {
         let holes = self.segment.damage.borrow();
         let needed_end = self.position + self.bytes_needed as u64;
-        let next = holes.iter().find(|hole| self.segment.is_surveyed && hole.position >= needed_end);
+        let next = holes.iter().find(|hole| self.segment.has_exact_damage_bounds && hole.position >= needed_end);
         next.map_or(self.segment.written_bytes, |hole| hole.position.min(self.segment.written_bytes))
     }
 
     /// Moves past the surveyed holes below `from`, and fails if `from` is in one.
     pub(super) fn skip_holes(&mut self, from: i64) -> Result<(), ReadError> {
         let segment = self.segment;
-        for hole in segment.damage.borrow().iter().filter(|hole| segment.is_surveyed && hole.base_offset <= from) {
+        for hole in
+            segment.damage.borrow().iter().filter(|hole| segment.has_exact_damage_bounds && hole.base_offset <= from)
+        {
             if from < hole.end_offset {
                 self.position = hole.position;
                 return Err(self.corrupt(hole.base_offset, hole.reason.clone()));
@@ -138,7 +140,7 @@ impl<'a> Cursor<'a> {
     /// In a log that Ringlog wrote, the index has each batch's epoch even in a segment with gaps. A batch that was
     /// converted from an old message format has none.
     fn check_epoch(&self, view: &BatchView<'_>) -> Result<(), String> {
-        let Some(epochs) = self.epochs.as_ref().filter(|_| self.segment.is_native) else { return Ok(()) };
+        let Some(epochs) = self.epochs.as_ref().filter(|_| self.segment.is_written_by_ringlog) else { return Ok(()) };
         let (got, expected) = (view.leader_epoch(), epoch_at(epochs, view.base_offset()));
         if got == expected || got == -1 {
             return Ok(());

@@ -85,7 +85,7 @@ pub(crate) struct PlannedSegment {
     /// Cleared when the segment is truncated, replaced or deleted.
     pub(crate) is_live: Rc<Cell<bool>>,
     /// Ringlog wrote the whole log, so its leader epochs never decrease.
-    pub(crate) is_native: bool,
+    pub(crate) is_written_by_ringlog: bool,
     /// Where to start scanning, if the index was in memory. Otherwise the index file is loaded.
     pub(crate) scan_start: Option<ScanStart>,
     /// The open file, while it is being renamed and cannot be opened by `path`.
@@ -93,7 +93,7 @@ pub(crate) struct PlannedSegment {
     /// The known corrupt ranges. They are never served, even if they pass the checks of a later read.
     pub(crate) damage: Rc<RefCell<Vec<Damage>>>,
     /// A repair has determined the exact bounds of those ranges, so a read can skip them.
-    pub(crate) is_surveyed: bool,
+    pub(crate) has_exact_damage_bounds: bool,
     pub(crate) read_history: Rc<ReadHistory>,
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Listing {
     pub(super) uid: Option<[u8; 16]>,
     pub(super) kafka_epochs: Epochs,
     /// Ringlog wrote the whole log.
-    pub(super) is_native: bool,
+    pub(super) is_written_by_ringlog: bool,
     pub(super) cleaner_checkpoint: Option<CleanerCheckpoint>,
     /// It has `ringlog.gaps`.
     pub(super) has_gaps_file: bool,
@@ -43,13 +43,13 @@ pub(super) struct Listing {
 impl Listing {
     /// Whether the segment at `base` may have offset gaps.
     pub(super) fn may_have_gaps(&self, base: i64) -> bool {
-        !self.is_native || base < self.gaps_below()
+        !self.is_written_by_ringlog || base < self.gaps_below()
     }
 
     /// Whether this is an adopted log that was never scanned in full, or that no checkpoint has, because it may have
     /// been on another broker again.
     pub(super) fn needs_full_scan(&self, hints: &RecoverHints) -> bool {
-        !self.is_native && (hints.recovery_point.is_none() || !self.is_checked)
+        !self.is_written_by_ringlog && (hints.recovery_point.is_none() || !self.is_checked)
     }
 
     /// Compaction may have left gaps below this offset.
@@ -82,7 +82,7 @@ impl Listing {
                     listing.kafka_epochs = epochs.unwrap_or_default();
                 }
                 FileKind::Gaps => listing.has_gaps_file = true,
-                FileKind::Origin => listing.is_native = true,
+                FileKind::Origin => listing.is_written_by_ringlog = true,
                 FileKind::Index(base) => indexes.push((base, path)),
                 FileKind::Checked => listing.is_checked = true,
                 // `settle_moves` found no other directory of this log, so the copy is the log.
@@ -95,9 +95,10 @@ impl Listing {
             }
         }
 
-        let seal = seal.filter(|_| listing.is_native);
+        let seal = seal.filter(|_| listing.is_written_by_ringlog);
         listing.uid =
-            topic_id::reconcile(io, &name.dir, partition, listing.is_native, seal, &mut listing.report).await?;
+            topic_id::reconcile(io, &name.dir, partition, listing.is_written_by_ringlog, seal, &mut listing.report)
+                .await?;
         listing.segments.sort_unstable();
         listing.indexes = indexes.iter().map(|(base, _)| *base).collect_set();
         remove_orphan_indexes(io, &name.dir, &listing.segments, indexes).await?;

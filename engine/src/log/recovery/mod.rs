@@ -100,7 +100,7 @@ pub struct RecoveredLog {
     found: Vec<RecoveredSegment>,
     partial_block: Vec<u8>,
     snapshots: Vec<i64>,
-    is_native: bool,
+    is_written_by_ringlog: bool,
     unreadable: bool,
     is_linked: bool,
     mark: CleanerCheckpoint,
@@ -224,7 +224,7 @@ async fn attempt_recovery(
         found: opened.found,
         partial_block: opened.partial_block,
         snapshots,
-        is_native: listing.is_native && listing.uid.is_some(),
+        is_written_by_ringlog: listing.is_written_by_ringlog && listing.uid.is_some(),
         unreadable: false,
         is_linked: hints.is_linked,
         mark: mark.unwrap_or(CleanerCheckpoint { gaps_below: 0, first_dirty }),
@@ -323,7 +323,7 @@ impl RecoveredLog {
             found: Vec::new(),
             partial_block: Vec::new(),
             snapshots: Vec::new(),
-            is_native: false,
+            is_written_by_ringlog: false,
             unreadable: true,
             is_linked: false,
             mark: CleanerCheckpoint::default(),
@@ -364,7 +364,7 @@ impl RecoveredLog {
         let mut log = Log::new(id, self.name, self.uid, self.partition, config, self.start);
         log.offsets = Offsets::new(self.start, self.end);
         log.epochs = self.epochs;
-        (log.dir.exists, log.dir.is_adopted, log.dir.is_symlink) = (true, !self.is_native, self.is_linked);
+        (log.dir.exists, log.dir.is_adopted, log.dir.is_symlink) = (true, !self.is_written_by_ringlog, self.is_linked);
         log.snapshots = Snapshots::recovered(self.snapshots);
         log.cleaner_checkpoint = CleanerCheckpoint { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
         if self.read_only {
@@ -388,7 +388,7 @@ impl RecoveredLog {
             let mut segment = Segment {
                 path: found.path,
                 is_sealed: at != last,
-                is_recyclable: self.is_native,
+                is_recyclable: self.is_written_by_ringlog,
                 damage: Rc::new(RefCell::new(damage)),
                 ..Segment::new(&log.name.dir, Rc::new(found.index), created)
             };

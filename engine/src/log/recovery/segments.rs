@@ -113,7 +113,7 @@ async fn remove_obsolete(
     listing: &Listing,
     hints: &RecoverHints,
 ) -> Result<usize, RecoverError> {
-    let Some(start) = hints.start.filter(|_| listing.is_native) else { return Ok(0) };
+    let Some(start) = hints.start.filter(|_| listing.is_written_by_ringlog) else { return Ok(0) };
     let later = listing.segments.iter().skip(1);
     let obsolete = later.take_while(|&&(next, _)| next <= start).count();
     for &(base, _) in &listing.segments[..obsolete] {
@@ -164,7 +164,10 @@ impl SegmentRecovery<'_> {
         let mut scanned_from = start.bytes;
         let before = (opened.batches.len(), opened.damage.len());
         let mut scanned = self.scan(&path, start, opened).await?;
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native && self.convert(opened).await? {
+        if matches!(scanned.stop, Stop::OldFormat { .. })
+            && !self.listing.is_written_by_ringlog
+            && self.convert(opened).await?
+        {
             opened.batches.truncate(before.0);
             opened.damage.truncate(before.1);
             scanned_from = 0;
@@ -172,7 +175,7 @@ impl SegmentRecovery<'_> {
         }
 
         // Decide what to do about the end of the valid part, and report it.
-        let action = decide(Observed::of(&scanned, self.next, self.hints, self.listing.is_native));
+        let action = decide(Observed::of(&scanned, self.next, self.hints, self.listing.is_written_by_ringlog));
         match action {
             Action::Cut => marks::reached!("engine: a torn tail was cut"),
             Action::CutAndDropLater => marks::reached!("engine: segments behind a hole were dropped"),
@@ -205,7 +208,7 @@ impl SegmentRecovery<'_> {
             let recovery_point = self.hints.recovery_point.unwrap_or(index.end_offset);
             index.end_offset = index.end_offset.max(self.next.unwrap_or(recovery_point));
         }
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native {
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_written_by_ringlog {
             index.end_offset = index.end_offset.max(self.next.unwrap_or(index.end_offset));
         }
 
@@ -279,7 +282,11 @@ impl SegmentRecovery<'_> {
             Stop::EndOfFile => self.has_index || self.hints.clean,
             _ => false,
         };
-        self.next.is_none() && self.listing.is_native && is_durable && is_zeroed && scanned.damage.is_empty()
+        self.next.is_none()
+            && self.listing.is_written_by_ringlog
+            && is_durable
+            && is_zeroed
+            && scanned.damage.is_empty()
     }
 
     /// Whether the index covers the whole file, and the next segment begins at its end offset. The index may date from
@@ -287,7 +294,7 @@ impl SegmentRecovery<'_> {
     fn is_sealed(&self, index: &SegmentIndex) -> bool {
         let is_contiguous = match self.next {
             None => self.hints.clean && self.hints.missing_from(index.end_offset).is_none(),
-            Some(next) => index.end_offset == next || (!self.listing.is_native && index.end_offset < next),
+            Some(next) => index.end_offset == next || (!self.listing.is_written_by_ringlog && index.end_offset < next),
         };
         index.bytes == self.len && is_contiguous
     }
@@ -341,7 +348,7 @@ impl SegmentRecovery<'_> {
 
     /// Upgrades an index of an older version, which does not record that a native segment has no gaps.
     async fn upgrade_index(&self, path: &Path, file: &[u8], index: SegmentIndex) -> std::io::Result<SegmentIndex> {
-        if !self.listing.is_native || SegmentIndex::is_current_version(file) {
+        if !self.listing.is_written_by_ringlog || SegmentIndex::is_current_version(file) {
             return Ok(index);
         }
         let index = SegmentIndex { plain: true, ..index };
@@ -382,7 +389,7 @@ impl SegmentRecovery<'_> {
     fn report(&self, opened: &mut RecoveredSegments, path: &Path, scanned: &ScanResult, action: Action) {
         let position = scanned.index.bytes;
         // Legacy messages were already reported when their conversion failed.
-        let is_reported = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_native;
+        let is_reported = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.is_written_by_ringlog;
         if action != Action::Keep && !(action == Action::Cut && scanned.stop == Stop::Zeros) && !is_reported {
             let end = scanned.index.end_offset;
             let stop = match action {

@@ -34,7 +34,7 @@ pub(crate) struct Observed {
     /// write.
     pub(super) below_recovery_point: bool,
     /// Ringlog wrote the whole log, so there are no gaps between its segments.
-    pub(super) is_native: bool,
+    pub(super) is_written_by_ringlog: bool,
     /// A corrupt batch below the recovery point was skipped. That relied on its own length field, so the end of the
     /// valid part is uncertain.
     pub(super) is_damaged: bool,
@@ -42,12 +42,17 @@ pub(crate) struct Observed {
 
 impl Observed {
     /// Combines a scan's result with the base offset of the `next` segment, if any, and the checkpoint.
-    pub(crate) fn of(scanned: &ScanResult, next: Option<i64>, hints: &RecoverHints, is_native: bool) -> Observed {
+    pub(crate) fn of(
+        scanned: &ScanResult,
+        next: Option<i64>,
+        hints: &RecoverHints,
+        is_written_by_ringlog: bool,
+    ) -> Observed {
         let end = scanned.index.end_offset;
         Observed {
             end: match classify(&scanned.stop) {
                 // In a native log, bytes that look like a legacy message are a torn or stale block.
-                End::OldFormat if is_native => End::Torn,
+                End::OldFormat if is_written_by_ringlog => End::Torn,
                 end => end,
             },
             neighbor: match next {
@@ -58,7 +63,7 @@ impl Observed {
             },
             below_recovery_point: hints.missing_from(end).is_some()
                 || (hints.closed_by_kafka && scanned.stop != Stop::EndOfFile),
-            is_native,
+            is_written_by_ringlog,
             is_damaged: !scanned.damage.is_empty(),
         }
     }
@@ -145,8 +150,8 @@ fn decide_by_neighbor(mut observed: Observed) -> Action {
         (End::Clean, Neighbor::Last) => Action::Keep,
         (End::Torn, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,
         (End::Torn, Neighbor::Last) => Action::Cut,
-        (End::Clean, Neighbor::Gap) if !observed.is_native => Action::Keep,
-        (_, Neighbor::Gap) if observed.below_recovery_point || !observed.is_native => Action::ReadOnly,
+        (End::Clean, Neighbor::Gap) if !observed.is_written_by_ringlog => Action::Keep,
+        (_, Neighbor::Gap) if observed.below_recovery_point || !observed.is_written_by_ringlog => Action::ReadOnly,
         (_, Neighbor::Gap) => Action::CutAndDropLater,
     }
 }
@@ -194,11 +199,11 @@ mod tests {
             let mut got = Vec::new();
             for neighbor in neighbors {
                 let group = [(false, false), (false, true), (true, false), (true, true)].map(
-                    |(below_recovery_point, is_native)| match decide(Observed {
+                    |(below_recovery_point, is_written_by_ringlog)| match decide(Observed {
                         end,
                         neighbor,
                         below_recovery_point,
-                        is_native,
+                        is_written_by_ringlog,
                         is_damaged: false,
                     }) {
                         Action::Keep => 'K',
@@ -218,13 +223,23 @@ mod tests {
     fn nothing_below_the_recovery_point_is_truncated() {
         for end in [End::Clean, End::Torn, End::OldFormat] {
             for neighbor in [Neighbor::Last, Neighbor::Gap, Neighbor::Overlaps] {
-                let action =
-                    decide(Observed { end, neighbor, below_recovery_point: true, is_native: true, is_damaged: false });
+                let action = decide(Observed {
+                    end,
+                    neighbor,
+                    below_recovery_point: true,
+                    is_written_by_ringlog: true,
+                    is_damaged: false,
+                });
                 assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {neighbor:?} {action:?}");
             }
             for neighbor in [Neighbor::Last, Neighbor::Contiguous, Neighbor::Gap, Neighbor::Overlaps] {
-                let action =
-                    decide(Observed { end, neighbor, below_recovery_point: false, is_native: true, is_damaged: true });
+                let action = decide(Observed {
+                    end,
+                    neighbor,
+                    below_recovery_point: false,
+                    is_written_by_ringlog: true,
+                    is_damaged: true,
+                });
                 assert!(matches!(action, Action::ReadOnly | Action::Keep), "{end:?} {neighbor:?} {action:?}");
             }
         }

@@ -14,11 +14,11 @@ pub(super) async fn reconcile(
     io: &Io,
     dir: &Path,
     partition: i32,
-    is_native: bool,
+    is_written_by_ringlog: bool,
     known: Option<TopicSeal>,
     report: &mut Vec<Repair>,
 ) -> io::Result<Option<[u8; 16]>> {
-    let sealed_path = dir.join(if is_native { names::ORIGIN } else { names::ADOPTED });
+    let sealed_path = dir.join(if is_written_by_ringlog { names::ORIGIN } else { names::ADOPTED });
     let metadata_path = dir.join(names::PARTITION_METADATA);
     let metadata = topic_file::read(io, &metadata_path).await?;
     let metadata_id = metadata.as_deref().and_then(topic_file::id_of);

@@ -62,10 +62,10 @@ impl Log {
             end,
             is_live: Rc::clone(&segment.is_live),
             // An adopted directory was created by another broker, such as Kafka.
-            is_native: !self.dir.is_adopted,
+            is_written_by_ringlog: !self.dir.is_adopted,
             renaming_file: segment.renaming_file.clone(),
             damage: Rc::clone(&segment.damage),
-            is_surveyed: segment.is_surveyed,
+            has_exact_damage_bounds: segment.has_exact_damage_bounds,
             read_history: Rc::clone(&segment.read_history),
             scan_start: match &segment.index {
                 SegmentIndexState::Memory(index) => Some(start(index)),

@@ -37,7 +37,7 @@ pub(crate) struct Segment {
     /// The known corrupt ranges, shared with reads in progress.
     pub(crate) damage: Rc<RefCell<Vec<Damage>>>,
     /// A repair has found the exact bounds of `damage`.
-    pub(crate) is_surveyed: bool,
+    pub(crate) has_exact_damage_bounds: bool,
     pub(crate) read_history: Rc<ReadHistory>,
     /// The open file, while compaction or a repair is renaming it to `path`. Reads use it instead of the path.
     pub(crate) renaming_file: Option<Rc<OpenFile>>,
@@ -69,7 +69,7 @@ impl Segment {
             is_recyclable: false,
             is_sealed: false,
             damage: Rc::default(),
-            is_surveyed: false,
+            has_exact_damage_bounds: false,
             read_history: Rc::default(),
             renaming_file: None,
         }

@@ -160,7 +160,7 @@ impl Fetchers {
             .is_some_and(|(old, (new, _))| old.0 == new.0 && old.1.queue().is_some() && new.1.queue().is_some());
         if let Some(fetcher) = old.and_then(|old| self.by_key.get_mut(&old)) {
             fetcher.partitions.remove(&key);
-            fetcher.stale.remove(&key);
+            fetcher.positions_to_refresh.remove(&key);
             if changes_queue && !fetcher.partitions.is_empty() {
                 fetcher.session.leave(key);
             } else {
@@ -171,7 +171,7 @@ impl Fetchers {
         let Some((new, epoch)) = assignment else { return };
         self.by_partition.insert(key, new);
         let fetcher = self.by_key.entry(new).or_default();
-        fetcher.stale.insert(key);
+        fetcher.positions_to_refresh.insert(key);
         let old_epoch = fetcher.partitions.insert(key, epoch);
         if changes_queue {
             fetcher.join(key);

@@ -155,7 +155,7 @@ impl Fetchers {
         self.by_key.retain(|_, fetcher| fetcher.session.has_fetch_in_flight() || !fetcher.partitions.is_empty());
         while let Some(key) = partitions.poll_fetch_position_change() {
             if let Some(fetcher) = self.by_partition.get(&key).and_then(|it| self.by_key.get_mut(it)) {
-                fetcher.stale.insert(key);
+                fetcher.positions_to_refresh.insert(key);
             }
         }
 

@@ -62,7 +62,7 @@ impl Fetchers {
             if has_error_or_divergence(data) {
                 fetcher.stop_pipelining();
             } else if !is_applied {
-                fetcher.stale.insert(key);
+                fetcher.positions_to_refresh.insert(key);
                 fetcher.session.force_full_fetch();
                 fetcher.stop_pipelining();
             }

@@ -180,7 +180,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
 
         // If a position has changed, the fetches in flight are outdated, and delay the new ones.
         let is_current = is_first || fetcher.session.expects_desired_positions();
-        fetcher.pipeline = if is_current { Pipeline::Current } else { Pipeline::Outdated };
+        fetcher.pipeline = if is_current { Pipeline::Current } else { Pipeline::NeedsDrain };
 
         // The fetch must return by the time that a partition which is backing off can be fetched again.
         let max_wait_ms = plan.wait_ms_max.min(backoff_end_ms - now_ms) as i32;

@@ -15,8 +15,8 @@ pub(super) enum Pipeline {
     #[default]
     Current,
     /// A partition was added, or its position has changed. The pipeline must drain before the next fetch.
-    Outdated,
-    /// They are outdated, and the fetcher has made the leader complete them or has closed the connection.
+    NeedsDrain,
+    /// The pipeline must drain, and the fetcher has made the leader complete them or has closed the connection.
     Interrupted,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Fetcher {
     pub(super) leader_broker_epoch: BrokerEpoch,
     pub(super) partitions: BTreeMap<PartitionKey, AssignedEpoch>,
     /// The partitions whose position in `session` may be outdated.
-    pub(super) stale: BTreeSet<PartitionKey>,
+    pub(super) positions_to_refresh: BTreeSet<PartitionKey>,
     pub(super) session: FetchSessionHandler,
     pub(super) pipeline: Pipeline,
     /// The last backoff after a failed fetch; 0 after a successful one.
@@ -51,13 +51,13 @@ impl Fetcher {
     /// Stops pipelining until the fetches in flight have ended.
     pub(super) fn stop_pipelining(&mut self) {
         if self.pipeline == Pipeline::Current {
-            self.pipeline = Pipeline::Outdated;
+            self.pipeline = Pipeline::NeedsDrain;
         }
     }
 
     /// Whether outdated fetches are in flight, and have not been interrupted yet.
     pub(super) fn has_outdated_fetches(&self) -> bool {
-        self.pipeline == Pipeline::Outdated && self.session.has_fetch_in_flight()
+        self.pipeline == Pipeline::NeedsDrain && self.session.has_fetch_in_flight()
     }
 
     /// Whether to send another fetch behind those in flight.
@@ -67,7 +67,7 @@ impl Fetcher {
             && self.session.can_pipeline(in_flight_max)
     }
 
-    /// Copies the positions of the stale partitions from their logs into the session. Returns whether a fetch may be sent.
+    /// Copies `positions_to_refresh` from the logs into the session. Returns whether a fetch may be sent.
     ///
     /// `adapt` adjusts a position for the leader, and returns false if no fetch may be sent with it yet. `backoffs` learns when the first
     /// backoff of a partition ends.
@@ -78,7 +78,7 @@ impl Fetcher {
         adapt: impl Fn(&Partitions<S>, &PartitionKey, &mut FetchPartition) -> bool,
     ) -> bool {
         let mut are_all_ready = true;
-        self.stale.retain(|key| {
+        self.positions_to_refresh.retain(|key| {
             let mut backoff = Timer { now_ms: backoffs.now_ms, wake_ms: u64::MAX };
             let mut position = partitions.next_fetch(key, &mut backoff);
             let is_ready = position.as_mut().is_none_or(|position| adapt(partitions, key, position));
@@ -88,7 +88,7 @@ impl Fetcher {
             // Called only to schedule a wake-up for the end of the backoff.
             backoffs.is_due(backoff.wake_ms);
 
-            // A partition that is backing off stays stale, because the end of a backoff is not reported as a change.
+            // A partition that is backing off stays in the set, because the end of a backoff is not reported as a change.
             !is_ready || backoff.wake_ms != u64::MAX
         });
 

@@ -158,7 +158,7 @@ pub(crate) struct Partitions<S: Storage> {
     pub(crate) progressed_followers: BTreeSet<PartitionKey>,
     /// An ISR or a replica has changed, so the periodic replica check (`cluster/replica_check.rs`) should run now.
     pub(crate) needs_replica_check: bool,
-    /// A salvage epoch has changed or a log was replaced, so the high watermark checkpoint should be written now.
+    /// A data loss epoch has changed or a log was replaced, so the high watermark checkpoint should be written now.
     pub(crate) needs_checkpoint: bool,
     /// The last checkpoint that was built. Only the partitions that have changed since are updated.
     checkpoint: HighWatermarks,

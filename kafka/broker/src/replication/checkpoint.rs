@@ -85,9 +85,9 @@ impl HighWatermarks {
         self.0.insert(suspect_key(key), entry);
     }
 
-    pub(crate) fn mark_salvaged(&mut self, key: PartitionKey, salvage_epoch: LeaderEpoch) {
+    pub(crate) fn mark_salvaged(&mut self, key: PartitionKey, data_loss_epoch: LeaderEpoch) {
         let entry = self.entry_or_empty(key);
-        self.0.insert(salvaged_key(key), Entry { offset: Offset(salvage_epoch.0.into()), ..entry });
+        self.0.insert(salvaged_key(key), Entry { offset: Offset(data_loss_epoch.0.into()), ..entry });
     }
 
     pub(crate) fn mark_partial_copy(&mut self, key: PartitionKey) {
@@ -97,7 +97,7 @@ impl HighWatermarks {
 
     /// Removes the salvaged marker, and returns its epoch unless another shard has written a newer entry. Call it before
     /// [`HighWatermarks::take`].
-    pub(crate) fn take_salvage_epoch(&mut self, key: PartitionKey) -> Option<LeaderEpoch> {
+    pub(crate) fn take_data_loss_epoch(&mut self, key: PartitionKey) -> Option<LeaderEpoch> {
         let marker = self.0.remove(&salvaged_key(key))?;
         let is_current = self.0.get(&key).is_some_and(|newest| newest.leader_epoch <= marker.leader_epoch);
         marker.offset.0.try_into().ok().filter(|_| is_current).map(LeaderEpoch)

@@ -21,7 +21,7 @@ pub(crate) fn unreadable_offsets(log: &Log) -> Option<i64> {
     log.integrity.recovery_hints()?;
     let count = |segment: &Segment| -> Option<i64> {
         let holes = segment.damage.borrow();
-        let are_exact = segment.is_surveyed || holes.is_empty();
+        let are_exact = segment.has_exact_damage_bounds || holes.is_empty();
         are_exact.then(|| holes.iter().map(|hole| hole.end_offset - hole.base_offset).sum())
     };
     log.segments.iter().map(count).sum()
@@ -32,7 +32,7 @@ pub(crate) fn damaged_offsets(log: &Log, suspects: &SuspectSegments) -> Option<V
     let (start, mut ranges) = (log.offsets.local_start(), Vec::new());
     for segment in log.segments.iter().filter(|segment| segment.base < segment.end) {
         let holes = segment.damage.borrow();
-        if !segment.is_surveyed && (!holes.is_empty() || suspects.contains(log.id, segment.base)) {
+        if !segment.has_exact_damage_bounds && (!holes.is_empty() || suspects.contains(log.id, segment.base)) {
             return None;
         }
         let undeleted = holes.iter().map(|hole| hole.base_offset.max(start)..hole.end_offset);
@@ -79,7 +79,7 @@ pub(super) fn expected(log: &Log, target: Target, at: usize) -> Expected {
         epoch_after: first_epoch_from(log, at + 1),
     };
     if let SegmentIndexState::Memory(index) = &segment.index {
-        expected.may_have_gaps |= index.begins_with_gap() && !segment.is_surveyed;
+        expected.may_have_gaps |= index.begins_with_gap() && !segment.has_exact_damage_bounds;
         if target == Target::Sealed {
             expected.trust(index);
         }
@@ -116,7 +116,7 @@ pub(super) fn record_survey(log: &mut Log, survey: Survey) {
 
     let segment = &mut log.segments[at];
     segment.damage.replace(survey.damage());
-    segment.is_surveyed = !survey.holes.is_empty();
+    segment.has_exact_damage_bounds = !survey.holes.is_empty();
     if is_read_only && matches!(segment.index, SegmentIndexState::Memory(_)) {
         // Other replicas verify these batches by this log's leader epochs, and recovery saw none past a destroyed
         // header.

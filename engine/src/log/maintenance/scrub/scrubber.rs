@@ -128,11 +128,12 @@ impl Scrubber {
         }
 
         // A repair's survey knows the bounds of the damage more exactly.
-        let is_surveyed = log.and_then(|log| log.segment(base)).is_some_and(|segment| segment.is_surveyed);
+        let has_exact_damage_bounds =
+            log.and_then(|log| log.segment(base)).is_some_and(|segment| segment.has_exact_damage_bounds);
         for found in damage {
             let is_known = segment.damage.borrow().contains(&found);
             cx.suspects.add(id, base);
-            if !is_known && !is_surveyed {
+            if !is_known && !has_exact_damage_bounds {
                 segment.damage.borrow_mut().push(found.clone());
                 self.raise_event(cx, id, segment.path.clone(), found);
             }

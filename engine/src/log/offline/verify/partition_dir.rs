@@ -25,7 +25,7 @@ use std::path::Path;
 
 /// The properties of a log that the verification of its segments depends on.
 struct LogFacts {
-    is_native: bool,
+    is_written_by_ringlog: bool,
     /// The log is adopted and not yet scanned in full, so an older version may have indexed legacy messages in it.
     may_hide_messages: bool,
     /// Below this offset compaction may have left gaps.
@@ -46,18 +46,18 @@ pub(crate) async fn verify(
     verified.logs += 1;
     let entries = file_ops::list(io, dir).await?;
     let kinds: Vec<_> = entries.iter().map(|entry| FileKind::of(&entry.name)).collect();
-    let is_native = kinds.contains(&FileKind::Origin);
-    let sealed = is_native || kinds.contains(&FileKind::Adopted);
+    let is_written_by_ringlog = kinds.contains(&FileKind::Origin);
+    let sealed = is_written_by_ringlog || kinds.contains(&FileKind::Adopted);
     let has_text = entries.iter().any(|entry| entry.name == names::PARTITION_METADATA);
-    let uid = topic(io, dir, partition, has_text, sealed.then_some(is_native), verified).await;
+    let uid = topic(io, dir, partition, has_text, sealed.then_some(is_written_by_ringlog), verified).await;
     let gaps_below = cleaner_checkpoint(io, dir, kinds.contains(&FileKind::Compacted), verified).await;
     for swap in names::offsets(&entries, FileKind::Swap) {
         verified.report(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
     }
-    let may_hide_messages = !is_native && !kinds.contains(&FileKind::Checked);
+    let may_hide_messages = !is_written_by_ringlog && !kinds.contains(&FileKind::Checked);
     let has_gaps_file = kinds.contains(&FileKind::Gaps);
     let facts = LogFacts {
-        is_native,
+        is_written_by_ringlog,
         may_hide_messages,
         gaps_below,
         has_gaps_file,
@@ -101,8 +101,8 @@ async fn topic(
     let metadata_id = std::str::from_utf8(&text).ok().and_then(text_files::topic_id);
     let seal = match sealed {
         None => None,
-        Some(is_native) => {
-            let path = dir.join(if is_native { names::ORIGIN } else { names::ADOPTED });
+        Some(is_written_by_ringlog) => {
+            let path = dir.join(if is_written_by_ringlog { names::ORIGIN } else { names::ADOPTED });
             let file = read_or_report(io, &path, STATE_BYTES_MAX, verified).await?;
             match TopicSeal::from_file(&file) {
                 Ok(seal) => seal.filter(|seal| seal.partition == partition),
@@ -204,7 +204,7 @@ impl Segment<'_> {
             return None;
         }
         // As in recovery, a native segment with an index of an older version has no gaps.
-        let plain = index.plain || (self.facts.is_native && !SegmentIndex::is_current_version(&file));
+        let plain = index.plain || (self.facts.is_written_by_ringlog && !SegmentIndex::is_current_version(&file));
         Some(SegmentIndex { plain, ..index })
     }
 
@@ -247,7 +247,7 @@ impl Segment<'_> {
         let recovery_point = self.facts.hints.recovery_point;
         let limits = ScanLimits {
             recovery_point: recovery_point.unwrap_or(i64::MIN),
-            gaps: !self.facts.is_native || self.base < self.facts.gaps_below,
+            gaps: !self.facts.is_written_by_ringlog || self.base < self.facts.gaps_below,
             has_gaps_file: self.facts.has_gaps_file,
             expected_header_crc: self.facts.hints.expected_header_crc(self.base, self.facts.gaps_below),
             may_jump_recovery_point: self.base < self.facts.gaps_below || self.facts.hints.covers_no_batch(),
@@ -259,10 +259,10 @@ impl Segment<'_> {
         verified.batches += scanned.index.batches - known;
         scanned.damage.iter().for_each(|damage| verified.report_damage(path, damage));
         let (position, base_offset) = (scanned.index.bytes, scanned.index.end_offset);
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.facts.is_native {
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.facts.is_written_by_ringlog {
             return self.old_messages(path, file, base_offset, verified).await;
         }
-        let action = decide(Observed::of(&scanned, self.next, &self.facts.hints, self.facts.is_native));
+        let action = decide(Observed::of(&scanned, self.next, &self.facts.hints, self.facts.is_written_by_ringlog));
         let lost_to = self.next.unwrap_or(base_offset).max(recovery_point.unwrap_or(base_offset));
         if action == Action::ReadOnly {
             let (bytes, end_offset) = (file.len - position, lost_to.max(base_offset + 1));

@@ -107,7 +107,7 @@ pub(super) fn read_for_repair<S: Storage>(
         last_stable_offset: offsets.log_end().0,
         log_start,
         diverging_epoch: store.end_offset_for_epoch(partition.log, params.last_fetched_epoch),
-        preferred_replica: partition.repair.salvage_epoch().map(|epoch| epoch.0),
+        preferred_replica: partition.repair.data_loss_epoch().map(|epoch| epoch.0),
         ..FetchResult::failed(ErrorCode::None)
     };
     let range = ReadRange {
@@ -205,9 +205,9 @@ fn result_without_records<S: Storage>(
         diverging_epoch: diverging_epoch(store, partition, params),
         aborted: Vec::new(),
         may_need_recompression: Offset(params.offset) < offsets.recovered_end() && !is_follower,
-        // Followers have no other use for this field, so it carries the salvage epoch: the leader epoch in which unreadable
+        // Followers have no other use for this field, so it carries the data loss epoch: the leader epoch in which unreadable
         // batches were last dropped from this log (`repair/salvage.rs`).
-        preferred_replica: partition.repair.salvage_epoch().filter(|_| is_follower).map(|epoch| epoch.0),
+        preferred_replica: partition.repair.data_loss_epoch().filter(|_| is_follower).map(|epoch| epoch.0),
         is_urgent: matches!(params.client, FetchClient::Follower(fetch) if fetch.high_watermark < high_watermark),
         chunks: Vec::new(),
     }

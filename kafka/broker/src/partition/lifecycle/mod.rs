@@ -67,7 +67,7 @@ impl<S: Storage> Partitions<S> {
             (ReplicaStatus::new(health, completeness), ReplicaOffsets::new(bounds, checkpoint.high_watermark));
         let partition =
             self.table.insert(key, Partition::new(name, log, rules, LeaderEpoch(leader_epoch), status, offsets));
-        partition.repair.restore_salvage_epoch(checkpoint.salvage_epoch);
+        partition.repair.restore_data_loss_epoch(checkpoint.data_loss_epoch);
         if self.has_peers {
             self.store.mark_replicated(log);
             partition.update_replication_hold(&mut self.store);

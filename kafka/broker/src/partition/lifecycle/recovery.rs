@@ -53,7 +53,7 @@ pub(super) struct Checkpointed {
     /// The log may have lost its tail.
     pub(super) is_suspect: bool,
     pub(super) is_partial_copy: bool,
-    pub(super) salvage_epoch: Option<LeaderEpoch>,
+    pub(super) data_loss_epoch: Option<LeaderEpoch>,
 }
 
 impl RecoveredState {
@@ -78,13 +78,13 @@ impl RecoveredState {
     }
 
     pub(super) fn take_checkpoint(&mut self, key: PartitionKey) -> Checkpointed {
-        let salvage_epoch = self.checkpoint.take_salvage_epoch(key);
+        let data_loss_epoch = self.checkpoint.take_data_loss_epoch(key);
         let is_partial_copy = self.checkpoint.take_partial_copy(key);
         let (mut high_watermark, was_suspect) = self.checkpoint.take(key);
         if marks::planted!("follower: take its whole log for committed at a start") {
             high_watermark = Offset::MAX;
         }
-        Checkpointed { high_watermark, is_suspect: was_suspect || self.has_crashed, is_partial_copy, salvage_epoch }
+        Checkpointed { high_watermark, is_suspect: was_suspect || self.has_crashed, is_partial_copy, data_loss_epoch }
     }
 
     /// The partition's next log replaces one that was set aside.

@@ -15,7 +15,7 @@ use protocol::region::{revocation, revoked_from};
 impl<C> Partition<C> {
     /// The offset at which the records begin that this cluster has written since it last followed another region.
     pub(in crate::partition) fn first_own_offset(&self, store: &impl Storage) -> Offset {
-        let last_foreign_epoch = self.metadata.generation_start().0 - 1;
+        let last_foreign_epoch = self.metadata.region_generation_start().0 - 1;
         let end = (last_foreign_epoch >= 0).then(|| store.end_offset_for_epoch(self.log, last_foreign_epoch));
         end.flatten().map_or(Offset::MIN, |(_, end)| Offset(end))
     }

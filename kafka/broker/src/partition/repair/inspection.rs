@@ -3,7 +3,7 @@
 //!
 //! Both run as passes of the replica's repair, so records that another replica can supply are never lost. An inspection verifies the
 //! whole log first, and ends once a pass has found the bounds of all damage. A skip gives up only the offsets that the operator has
-//! accepted. Each replica skips for itself. They then differ at most in gaps that none of them could read, so no salvage epoch is
+//! accepted. Each replica skips for itself. They then differ at most in gaps that none of them could read, so no data loss epoch is
 //! needed.
 
 use crate::partition::replica::Partition;

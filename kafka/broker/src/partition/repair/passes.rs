@@ -119,7 +119,7 @@ impl<S: Storage> Partitions<S> {
         let first_dirty = self.store.first_dirty_offset(partition.log);
         let forgotten_end = first_dirty.max(partition.offsets.log_start().0).min(range.offsets.end);
         let own_epoch =
-            partition.last_epoch(&self.store).max(partition.repair.salvage_epoch().unwrap_or(LeaderEpoch::NONE));
+            partition.last_epoch(&self.store).max(partition.repair.data_loss_epoch().unwrap_or(LeaderEpoch::NONE));
         let is_peer_salvaged = LeaderEpoch(response.preferred_read_replica) > own_epoch;
 
         let result = if is_peer_salvaged && partition.status.health() == Health::Unwritable {

@@ -3,8 +3,8 @@
 //! Its repair tries the running replicas once more. It then gives up the batches that are still unreadable, and leads with the rest.
 //! If that keeps failing it resigns, and the next unclean election picks another replica.
 //!
-//! A salvage changes a log below its end, where truncation by leader epoch finds no difference. So each replica has a *salvage epoch*:
-//! the leader epoch in which its log, or the log that it copied, was last salvaged. A follower whose salvage epoch differs from its
+//! A salvage changes a log below its end, where truncation by leader epoch finds no difference. So each replica has a *data loss epoch*:
+//! the leader epoch in which its log, or the log that it copied, was last salvaged. A follower whose data loss epoch differs from its
 //! leader's sets its log aside, and with it the records that were given up. The epoch is durable before the salvage begins, or a
 //! crash could hide the change.
 
@@ -25,19 +25,19 @@ const FAILURES_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Salvage {
     epoch: Option<LeaderEpoch>,
-    /// The salvage epoch in the last checkpoint that became durable during a repair.
+    /// The data loss epoch in the last checkpoint that became durable during a repair.
     checkpointed_epoch: Option<LeaderEpoch>,
     failures: u8,
 }
 
 impl RepairState {
     #[inline]
-    pub(in crate::partition) fn salvage_epoch(&self) -> Option<LeaderEpoch> {
+    pub(in crate::partition) fn data_loss_epoch(&self) -> Option<LeaderEpoch> {
         self.salvage.epoch
     }
 
-    /// Takes the salvage epoch from the checkpoint of the last run.
-    pub(in crate::partition) fn restore_salvage_epoch(&mut self, epoch: Option<LeaderEpoch>) {
+    /// Takes the data loss epoch from the checkpoint of the last run.
+    pub(in crate::partition) fn restore_data_loss_epoch(&mut self, epoch: Option<LeaderEpoch>) {
         self.salvage.epoch = epoch;
     }
 }
@@ -76,7 +76,7 @@ impl<S: Storage> Partitions<S> {
         }
         for key in &self.repairs.scheduled {
             let Some(partition) = self.table.get_mut(key) else { continue };
-            partition.repair.salvage.checkpointed_epoch = checkpoint.take_salvage_epoch(*key);
+            partition.repair.salvage.checkpointed_epoch = checkpoint.take_data_loss_epoch(*key);
         }
     }
 
@@ -105,9 +105,9 @@ impl<C> Partition<C> {
         may_salvage.then(|| store.unreadable_offsets(self.log)).flatten()
     }
 
-    /// Adopts the leader's salvage epoch. Returns false instead if the logs may differ, although their leader epochs match up to
+    /// Adopts the leader's data loss epoch. Returns false instead if the logs may differ, although their leader epochs match up to
     /// `last_epoch`.
-    pub(in crate::partition) fn adopt_salvage_epoch(
+    pub(in crate::partition) fn adopt_data_loss_epoch(
         &mut self,
         leaders: Option<LeaderEpoch>,
         last_epoch: LeaderEpoch,

@@ -127,7 +127,7 @@ impl PartitionMetadata {
     }
 
     /// The first leader epoch of the current generation. Lower epochs belong to records of another region, or of an earlier role.
-    pub(crate) fn generation_start(&self) -> LeaderEpoch {
+    pub(crate) fn region_generation_start(&self) -> LeaderEpoch {
         LeaderEpoch(first_epoch(generation_of(self.leader_epoch.0)))
     }
 }

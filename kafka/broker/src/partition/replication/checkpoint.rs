@@ -42,7 +42,7 @@ impl<S: Storage> Partitions<S> {
         if partition.status.is_partial_copy() {
             checkpoint.mark_partial_copy(key);
         }
-        if let Some(epoch) = partition.repair.salvage_epoch() {
+        if let Some(epoch) = partition.repair.data_loss_epoch() {
             checkpoint.mark_salvaged(key, epoch);
         }
     }

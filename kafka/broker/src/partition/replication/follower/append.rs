@@ -5,7 +5,7 @@ use super::decide::{BatchAction, CompactionGap, IncomingBatch, Source, decide_ba
 use super::truncate::truncate_fully;
 use crate::io::{LeaderEpoch, Now, Offset};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN};
-use crate::metadata::region::generation_of;
+use crate::metadata::region;
 use crate::partition::replica::Partition;
 use crate::store::{FollowerAppendRefused, Storage};
 use protocol::ErrorCode;
@@ -34,7 +34,7 @@ pub(super) fn append_records<S: Storage>(
     last_epoch: LeaderEpoch,
     now: Now,
 ) -> Result<(), FollowerError> {
-    check_salvage_epoch(partition, response, last_epoch)?;
+    check_data_loss_epoch(partition, response, last_epoch)?;
     partition.status.confirm_log_matches(partition.metadata.leader_epoch());
 
     // A Kafka leader may still have legacy message sets in its log.
@@ -73,12 +73,12 @@ fn compare_with_log<S: Storage>(
     now: Now,
 ) -> IncomingBatch {
     let source = match partition.region.observer() {
-        Some(_) => Source::Region { generation_start: partition.metadata.generation_start() },
+        Some(_) => Source::Region { region_generation_start: partition.metadata.region_generation_start() },
         None => Source::Leader(partition.metadata.leader_epoch()),
     };
 
     // The log may be deleted only for a batch that was committed without this replica.
-    let revokes_committed = !batch.is_log_fresh
+    let failover_aborts_committed = !batch.is_log_fresh
         && batch.is_committed
         && batch.producer_batch.as_ref().is_some_and(|it| partition.is_committed_here_but_revoked(store, it));
 
@@ -94,7 +94,7 @@ fn compare_with_log<S: Storage>(
         log_end: partition.offsets.log_end(),
         is_log_empty: partition.offsets.is_empty(),
         is_last_spare_copy: partition.metadata.is_last_spare_copy(),
-        revokes_committed,
+        failover_aborts_committed,
         gap,
     }
 }
@@ -134,7 +134,7 @@ fn stop_appending<S: Storage>(
     match action {
         BatchAction::Append => unreachable!("the caller appends"),
         BatchAction::RejectNewerEpoch => Err(FollowerError::Leader(ErrorCode::FencedLeaderEpoch)),
-        BatchAction::RejectNewerGeneration => Err(FollowerError::UnknownGeneration),
+        BatchAction::RejectNewerRegionGeneration => Err(FollowerError::UnknownRegionGeneration),
         BatchAction::RestartAtBatch => truncate_fully(store, partition, batch.offsets.start, batch.log_end),
         BatchAction::RecopyMisaligned => truncate_fully(store, partition, leader_start, leader_start),
         BatchAction::RecopyAfterFailover => {
@@ -162,17 +162,17 @@ fn stop_appending<S: Storage>(
 }
 
 /// Fails if the two logs differ below their ends, because one of them has been [salvaged](crate::partition::repair::salvage).
-fn check_salvage_epoch<C>(
+fn check_data_loss_epoch<C>(
     partition: &mut Partition<C>,
     response: &PartitionData<'_>,
     last_epoch: LeaderEpoch,
 ) -> Result<(), FollowerError> {
-    // The leader sends its salvage epoch in a field that followers do not otherwise use. Kafka and older releases send none.
-    let leader_salvage_epoch =
+    // The leader sends its data loss epoch in a field that followers do not otherwise use. Kafka and older releases send none.
+    let leader_data_loss_epoch =
         (response.preferred_read_replica >= 0).then_some(LeaderEpoch(response.preferred_read_replica));
     let is_comparable = partition.region.observer().is_none()
-        && (leader_salvage_epoch.is_some() || partition.metadata.supports_replica_reports());
-    if !is_comparable || partition.adopt_salvage_epoch(leader_salvage_epoch, last_epoch) {
+        && (leader_data_loss_epoch.is_some() || partition.metadata.supports_replica_reports());
+    if !is_comparable || partition.adopt_data_loss_epoch(leader_data_loss_epoch, last_epoch) {
         return Ok(());
     }
 
@@ -209,7 +209,7 @@ fn find_gap<S: Storage>(
     let rules = &partition.rules;
     let skew_ms = if rules.log_append_time { CLOCK_SKEW_MS } else { rules.after_max_ms.max(CLOCK_SKEW_MS) };
     Some(CompactionGap {
-        may_hide_revocation: generation_of(batch.leader_epoch()) > generation_of(last_epoch.0)
+        may_hide_failover_abort: region::generation_of(batch.leader_epoch()) > region::generation_of(last_epoch.0)
             && partition.producers.has_transactions(),
         log_age_ms: store.max_timestamp(partition.log).map(|(newest_ms, _)| now.wall_ms.saturating_sub(newest_ms)),
         safe_ages_ms: -skew_ms..rules.delete_retention_ms.saturating_sub(skew_ms),

@@ -3,10 +3,10 @@
 //! [`classify_response`] comes first. A divergence then goes to [`decide_truncation`], and each batch of any other successful
 //! response to [`decide_batch`].
 //!
-//! Generations and revocations occur only with replication between regions. The [parent module](super) defines them.
+//! Region generations and failover aborts occur only with replication between regions. The [parent module](super) defines them.
 
 use crate::io::{LeaderEpoch, Offset};
-use crate::metadata::region::generation_of;
+use crate::metadata::region;
 use protocol::ErrorCode;
 use std::ops::Range;
 
@@ -96,8 +96,8 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     if log.has_followed_region && log.log_start < log.offset && log.offset < log.compacted_end {
         return Truncation::RecopyCompacted;
     }
-    let crosses_generations = generation_of(log.last_epoch.0) > generation_of(log.common_epoch.0);
-    if crosses_generations && loses_committed && log.splits_aborted_transaction {
+    let crosses_region_failover = region::generation_of(log.last_epoch.0) > region::generation_of(log.common_epoch.0);
+    if crosses_region_failover && loses_committed && log.splits_aborted_transaction {
         return Truncation::RecopyAfterFailover;
     }
     if log.has_followed_region || log.is_read_only {
@@ -125,7 +125,7 @@ pub(super) enum Source {
     /// The partition's leader, in this leader epoch.
     Leader(LeaderEpoch),
     /// The leader in another region. All of its epochs are below the first one of this region's generation.
-    Region { generation_start: LeaderEpoch },
+    Region { region_generation_start: LeaderEpoch },
 }
 
 /// A fetched batch, and the follower's log that it would extend.
@@ -139,8 +139,8 @@ pub(super) struct IncomingBatch {
     pub(super) is_log_empty: bool,
     /// Fewer than two other replicas are in sync.
     pub(super) is_last_spare_copy: bool,
-    /// The batch is committed, and revokes a transaction that this log has treated as committed.
-    pub(super) revokes_committed: bool,
+    /// The batch is a committed failover abort of a transaction that this log has treated as committed.
+    pub(super) failover_aborts_committed: bool,
     /// Present if the leader has compacted records away that this log has never seen.
     pub(super) gap: Option<CompactionGap>,
 }
@@ -148,8 +148,8 @@ pub(super) struct IncomingBatch {
 /// Records are missing from a fetched batch, or before it.
 #[derive(Clone, Debug)]
 pub(super) struct CompactionGap {
-    /// The batch is of a later generation than the log, which has transactions.
-    pub(super) may_hide_revocation: bool,
+    /// The batch is of a later region generation than the log, which has transactions.
+    pub(super) may_hide_failover_abort: bool,
     /// The time since the largest timestamp in the log, in milliseconds.
     pub(super) log_age_ms: Option<i64>,
     /// The ages at which no newer tombstone or marker can have outlived `delete.retention.ms`, whatever the clock skew.
@@ -165,8 +165,8 @@ impl CompactionGap {
     /// in this log, and were kept for `delete.retention.ms`, so a log that is young enough is safe. Only committed records are
     /// compacted, so a replica that meets a gap could not have been elected anyway.
     fn may_hide_deletion(&self) -> bool {
-        // A promoted region's first batches are its revocations. Its settings at the time of their compaction are unknown.
-        self.may_hide_revocation
+        // A promoted region's first batches are its failover aborts. Its settings at the time of their compaction are unknown.
+        self.may_hide_failover_abort
             || (!self.log_age_ms.is_some_and(|age_ms| self.safe_ages_ms.contains(&age_ms))
                 && !marks::planted!("follower: go on from a log of any age"))
     }
@@ -177,14 +177,14 @@ pub(super) enum BatchAction {
     Append,
     /// The batch is from a later leader epoch than this replica knows.
     RejectNewerEpoch,
-    /// The batch is from a later generation than this region's controller knows.
-    RejectNewerGeneration,
+    /// The batch is from a later region generation than this region's controller knows.
+    RejectNewerRegionGeneration,
     /// The log is empty, and starts inside the batch. Restart it at the batch's base offset.
     RestartAtBatch,
     /// The log ends inside a batch of converted messages. Each replica forms its own batches of those, and this log was begun from
     /// another replica. Copy it again.
     RecopyMisaligned,
-    /// Copy the log again: it may have been compacted on the assumption that the revoked transaction was committed.
+    /// Copy the log again: it may have been compacted on the assumption that the aborted transaction was committed.
     RecopyAfterFailover,
     /// Copy the log again: it may have missed a tombstone or a marker.
     RecopyOutdated,
@@ -195,8 +195,8 @@ pub(super) enum BatchAction {
 pub(super) fn decide_batch(batch: &IncomingBatch) -> BatchAction {
     match batch.source {
         Source::Leader(leader_epoch) if batch.leader_epoch > leader_epoch => return BatchAction::RejectNewerEpoch,
-        Source::Region { generation_start } if batch.leader_epoch >= generation_start => {
-            return BatchAction::RejectNewerGeneration;
+        Source::Region { region_generation_start } if batch.leader_epoch >= region_generation_start => {
+            return BatchAction::RejectNewerRegionGeneration;
         }
         Source::Leader(_) | Source::Region { .. } => {}
     }
@@ -206,7 +206,7 @@ pub(super) fn decide_batch(batch: &IncomingBatch) -> BatchAction {
         BatchAction::RestartAtBatch
     } else if batch.leader_epoch.0 < 0 && starts_below_log_end && batch.log_end < batch.offsets.end {
         BatchAction::RecopyMisaligned
-    } else if batch.revokes_committed {
+    } else if batch.failover_aborts_committed {
         BatchAction::RecopyAfterFailover
     } else if !batch.gap.as_ref().is_some_and(CompactionGap::may_hide_deletion) {
         BatchAction::Append
@@ -317,25 +317,25 @@ mod tests {
             log_end: Offset(50),
             is_log_empty: false,
             is_last_spare_copy: false,
-            revokes_committed: false,
+            failover_aborts_committed: false,
             gap: None,
         };
-        let gap = |log_age_ms, may_hide_revocation| IncomingBatch {
-            gap: Some(CompactionGap { may_hide_revocation, log_age_ms, safe_ages_ms: -10..100 }),
+        let gap = |log_age_ms, may_hide_failover_abort| IncomingBatch {
+            gap: Some(CompactionGap { may_hide_failover_abort, log_age_ms, safe_ages_ms: -10..100 }),
             ..next()
         };
-        let region = |epoch| Source::Region { generation_start: LeaderEpoch(epoch) };
+        let region = |epoch| Source::Region { region_generation_start: LeaderEpoch(epoch) };
 
         for (batch, expected) in [
             (next(), Append),
             (IncomingBatch { leader_epoch: LeaderEpoch(6), ..next() }, RejectNewerEpoch),
             (IncomingBatch { source: region(6), ..next() }, Append),
-            (IncomingBatch { source: region(5), ..next() }, RejectNewerGeneration),
+            (IncomingBatch { source: region(5), ..next() }, RejectNewerRegionGeneration),
             (IncomingBatch { is_log_empty: true, ..next() }, Append),
             (IncomingBatch { is_log_empty: true, log_end: Offset(55), ..next() }, RestartAtBatch),
             (IncomingBatch { leader_epoch: LeaderEpoch::NONE, ..next() }, Append),
             (IncomingBatch { leader_epoch: LeaderEpoch::NONE, log_end: Offset(55), ..next() }, RecopyMisaligned),
-            (IncomingBatch { revokes_committed: true, ..next() }, RecopyAfterFailover),
+            (IncomingBatch { failover_aborts_committed: true, ..next() }, RecopyAfterFailover),
             (gap(Some(99), false), Append),
             (gap(Some(99), true), RecopyOutdated),
             (gap(Some(100), false), RecopyOutdated),

@@ -11,7 +11,8 @@
 //! - To *set aside* records is to move them to a `-stray` directory instead of deleting them.
 //! - A region's *generation* is the high bits of its leader epochs. A follower region's is one above its primary's, so the two never
 //!   write in the same epoch. It is unrelated to a consumer group's generation.
-//! - A *revocation* is an abort marker with which a region failover undoes a transaction that was only partly replicated.
+//! - A *failover abort* (`region/revocation.rs`) is an abort marker with which a region failover undoes a transaction that was only
+//!   partly replicated.
 
 mod append;
 mod decide;
@@ -43,7 +44,7 @@ enum FollowerError {
     #[error("its leader lacks its committed records from offset {0} on")]
     LeaderLacksCommitted(Offset),
     #[error("its controller has not reached the other region yet")]
-    UnknownGeneration,
+    UnknownRegionGeneration,
     #[error(transparent)]
     Storage(#[from] FollowerAppendRefused),
 }
@@ -116,11 +117,11 @@ impl<S: Storage> Partitions<S> {
         }
         let Some(partition) = self.table.get_mut(&key) else { return false };
 
-        // The salvage epoch is the leader epoch in which a damaged leader last dropped unreadable batches (`repair/salvage.rs`).
+        // The data loss epoch is the leader epoch in which a damaged leader last dropped unreadable batches (`repair/salvage.rs`).
         // The response may change this replica's, which is stored in the high watermark checkpoint.
-        let salvage_epoch = partition.repair.salvage_epoch();
+        let data_loss_epoch = partition.repair.data_loss_epoch();
         let result = apply_to_log(&mut self.store, partition, response, now, &mut self.counters.records_set_aside);
-        self.needs_checkpoint |= partition.repair.salvage_epoch() != salvage_epoch;
+        self.needs_checkpoint |= partition.repair.data_loss_epoch() != data_loss_epoch;
 
         if partition.region.observer().is_some() {
             self.apply_source_offsets(key, response);

@@ -10,6 +10,7 @@
 
 pub(super) mod delayed;
 pub(super) mod disk;
+mod for_repair;
 pub(crate) mod idle;
 pub(super) mod read;
 pub(crate) mod share;
@@ -19,8 +20,9 @@ use super::{PartitionKey, Partitions};
 use crate::io::{Offset, ReadFault};
 use crate::store::Storage;
 use disk::DiskRead;
+use for_repair::read_for_repair;
 use protocol::ErrorCode;
-use read::{LogRead, add_aborted_transactions, check_can_serve, read_for_repair, read_records};
+use read::{LogRead, add_aborted_transactions, check_can_serve, read_records};
 
 /// The limits that the partitions of one fetch share on this shard, and what they have used of them.
 #[derive(Clone, Copy, Debug, Default)]

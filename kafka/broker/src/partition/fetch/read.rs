@@ -3,7 +3,6 @@
 use super::FetchBudget;
 use crate::io::Offset;
 use crate::partition::replica::Partition;
-use crate::partition::replica::status::Health;
 use crate::partition::request::{FetchClient, FetchParams, FetchResult, SentOffsets};
 use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
@@ -31,15 +30,8 @@ pub(super) fn read_records<S: Storage>(
         return Ok(LogRead::Done(result));
     }
 
-    // The offset is in segments that this replica has lost. While they may be restored, the client must retry rather than skip them.
-    if (offsets.log_start_before_loss()..offsets.log_start()).contains(&offset) {
-        if partition.may_restore_start() {
-            return Err(ErrorCode::KafkaStorageError);
-        } else if params.is_from_follower() {
-            // Unlike Kafka's, this error has a log start offset. It tells the follower to preserve its copy of those records.
-            let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
-            return Ok(LogRead::Done(FetchResult { log_start: offsets.log_start_before_loss().0, ..error }));
-        }
+    if let Some(error) = partition.check_fetch_of_lost_segments(params)? {
+        return Ok(LogRead::Done(error));
     }
     if !offsets.is_in_range(offset) {
         return Err(ErrorCode::OffsetOutOfRange);
@@ -64,58 +56,6 @@ pub(super) fn read_records<S: Storage>(
     if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
         return Ok(LogRead::Done(result));
     }
-    read_range(store, partition, params, range, result)
-}
-
-/// Serves another replica's [repair](crate::partition::repair) with any durable records, whatever this replica's role.
-///
-/// The repairing replica decides whether the records fit its log, so some fields of the result have another meaning:
-///
-/// | Field | Value |
-/// |---|---|
-/// | diverging epoch | The highest epoch up to the requested one, with its end offset |
-/// | last stable offset | The log end offset |
-/// | preferred replica | The leader epoch in which unreadable batches were last dropped (`repair/salvage.rs`) |
-/// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted |
-pub(super) fn read_for_repair<S: Storage>(
-    store: &mut S,
-    partition: &Partition<S::Chunk>,
-    params: &FetchParams,
-) -> Result<LogRead<S::Chunk>, ErrorCode> {
-    check_can_serve(partition, params)?;
-    let (offsets, offset) = (&partition.offsets, Offset(params.offset));
-
-    // The error is retriable if this replica may yet have the offset: after a flush, or after its own repair.
-    let may_extend_log = partition.status.health() == Health::Unwritable && partition.repair.may_succeed();
-    let is_pending = offset >= offsets.durable() && (offset < offsets.log_end() || may_extend_log);
-    // Only a replica that verifies this log before copying it (`repair/source_check.rs`) sends a leader epoch.
-    // It must not mistake missing segments for deleted records.
-    let is_missing = params.current_leader_epoch >= 0 && offset < offsets.log_start() && partition.may_restore_start();
-    if is_pending || is_missing {
-        return Err(ErrorCode::KafkaStorageError);
-    }
-
-    let Offset(log_start) = offsets.local_start();
-    if !(offsets.local_start()..offsets.durable()).contains(&offset) {
-        let first_dirty = store.first_dirty_offset(partition.log).max(offsets.log_start_before_loss().0);
-        let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
-        return Ok(LogRead::Done(FetchResult { log_start, high_watermark: first_dirty, ..error }));
-    }
-
-    // Without an error code, `failed` is an empty result.
-    let result = FetchResult {
-        last_stable_offset: offsets.log_end().0,
-        log_start,
-        diverging_epoch: store.end_offset_for_epoch(partition.log, params.last_fetched_epoch),
-        preferred_replica: partition.repair.data_loss_epoch().map(|epoch| epoch.0),
-        ..FetchResult::failed(ErrorCode::None)
-    };
-    let range = ReadRange {
-        from: params.offset,
-        upto: offsets.durable().0,
-        max_bytes: params.bytes_max.min(params.shard_bytes_max),
-        at_least_one: true,
-    };
     read_range(store, partition, params, range, result)
 }
 
@@ -222,7 +162,7 @@ fn read_limit<C>(partition: &Partition<C>, params: &FetchParams) -> Offset {
     }
 }
 
-fn read_range<S: Storage>(
+pub(super) fn read_range<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
     params: &FetchParams,

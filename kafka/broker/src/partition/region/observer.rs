@@ -6,14 +6,14 @@
 use super::holdback::Holdback;
 use crate::io::{LeaderEpoch, Offset};
 use crate::log_dirs::Observed;
-use crate::metadata::region::generation_of;
+use crate::metadata::region::{first_epoch, generation_of};
 use crate::partition::replica::Partition;
 use crate::partition::replication::follower::Follower;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::session::has_error_or_divergence;
 use crate::store::Storage;
 use protocol::ErrorCode;
-use protocol::messages::fetch::PartitionData;
+use protocol::messages::fetch::{FetchPartition, PartitionData};
 
 /// A leader's state as an observer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,15 +66,30 @@ impl Observer {
     }
 }
 
+/// What a replica does with the records that its leader, or its source, lacks.
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub(in crate::partition) enum DivergentTail {
+    Truncate,
+    /// The replica is an observer, and the operator has not agreed to the truncation.
+    Keep,
+}
+
+impl DivergentTail {
+    pub(in crate::partition) fn must_be_kept(self) -> bool {
+        matches!(self, DivergentTail::Keep)
+    }
+}
+
 impl<C> Partition<C> {
-    /// Records that the log diverges at `offset`. Returns true for an observer that may not truncate it.
-    pub(in crate::partition) fn must_keep_divergent_tail(&mut self, index: i32, offset: Offset) -> bool {
-        let Some(observer) = self.region.observer_mut() else { return false };
+    /// Records that an observer's log diverges from its source's at `offset`. Any other replica records nothing, and truncates.
+    pub(in crate::partition) fn record_region_divergence(&mut self, index: i32, offset: Offset) -> DivergentTail {
+        let Some(observer) = self.region.observer_mut() else { return DivergentTail::Truncate };
         let offset = offset.clamp(self.offsets.log_start(), self.offsets.log_end());
         let is_new = observer.divergent_tail.replace(offset) != Some(offset);
         if observer.may_truncate || marks::planted!("region: cut a tail without being told") {
             marks::reached!("region: a tail was cut");
-            return false;
+            return DivergentTail::Truncate;
         }
 
         observer.is_divergence_confirmed = true;
@@ -85,7 +100,28 @@ impl<C> Partition<C> {
                 self.name
             );
         }
-        true
+        DivergentTail::Keep
+    }
+
+    /// The log shares no record with its source's. If it ends in an earlier region generation than that of `request`, the source
+    /// cannot tell whether it diverges, so all of it is recorded as divergent.
+    pub(in crate::partition) fn record_disjoint_region_log(
+        &mut self,
+        index: i32,
+        request: &FetchPartition,
+    ) -> DivergentTail {
+        let earlier_region_generations = 0..first_epoch(generation_of(request.current_leader_epoch));
+        if !earlier_region_generations.contains(&request.last_fetched_epoch) {
+            return DivergentTail::Truncate;
+        }
+        let log_start = self.offsets.log_start();
+        self.record_region_divergence(index, log_start)
+    }
+
+    /// Whether an observer that restarts at `source_start`, after a fetch for `fetch_offset`, skips records of the other region.
+    /// A new follower region starts at offset 0, and has missed nothing.
+    pub(in crate::partition) fn skips_region_records(&self, fetch_offset: i64, source_start: i64) -> bool {
+        self.region.observer().is_some() && (1..source_start).contains(&fetch_offset)
     }
 
     /// Advances an observer's log start offset towards its source's, but not past its own high watermark.

@@ -6,9 +6,11 @@
 
 use crate::io::Offset;
 use crate::partition::replica::Partition;
+use crate::partition::request::{FetchParams, FetchResult};
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::repair::Status;
-use crate::store::Storage;
+use crate::store::{Chunk, Storage};
+use protocol::ErrorCode;
 
 impl<S: Storage> Partitions<S> {
     /// The first offset that a replica should have, if it has lost it.
@@ -52,6 +54,31 @@ impl<C> Partition<C> {
             self.name,
             self.offsets.local_start().0 - 1
         );
+    }
+
+    /// Fails a fetch from segments that this replica has lost. While they may be restored, the client must retry rather than skip
+    /// them. Returns `None` if the ordinary range check applies.
+    #[inline]
+    pub(in crate::partition) fn check_fetch_of_lost_segments(
+        &self,
+        params: &FetchParams,
+    ) -> Result<Option<FetchResult<C>>, ErrorCode>
+    where
+        C: Chunk,
+    {
+        let lost = self.offsets.log_start_before_loss()..self.offsets.log_start();
+        if !lost.contains(&Offset(params.offset)) {
+            return Ok(None);
+        }
+        if self.may_restore_start() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        if !params.is_from_follower() {
+            return Ok(None);
+        }
+
+        // Unlike Kafka's, this error has a log start offset. It tells the follower to preserve its copy of those records.
+        Ok(Some(FetchResult { log_start: lost.start.0, ..FetchResult::failed(ErrorCode::OffsetOutOfRange) }))
     }
 
     /// Whether missing oldest segments may still be restored. Until then nothing may skip them: not a consumer, not a coordinator,

@@ -6,7 +6,6 @@
 use super::decide::{Divergence, Truncation, decide_truncation};
 use super::{Follower, FollowerError};
 use crate::io::{LeaderEpoch, Offset};
-use crate::metadata::region::{first_epoch, generation_of};
 use crate::partition::producers::Producers;
 use crate::partition::replica::Partition;
 use crate::partition::replica::snapshots::ProducerSnapshots;
@@ -30,7 +29,7 @@ pub(super) fn truncate_diverged<S: Storage>(
     let own_end = Offset(store.end_offset_for_epoch(partition.log, epoch.0).map_or(0, |(_, end)| end));
     let offset = leader_end.min(own_end).max(partition.offsets.log_start());
     // Between regions, the divergence is only recorded until the operator agrees to the truncation.
-    if partition.must_keep_divergent_tail(partition_index, offset) {
+    if partition.record_region_divergence(partition_index, offset).must_be_kept() {
         return Ok(0);
     }
 
@@ -100,13 +99,7 @@ impl<S: Storage> Partitions<S> {
         }
         let Some(partition) = self.table.get_mut(&key) else { return };
 
-        // Between regions: this log ends with records of an earlier region generation (the high bits of the leader epoch).
-        // A leader whose log starts after them cannot tell whether they diverge.
-        let earlier_generations = 0..first_epoch(generation_of(request.current_leader_epoch));
-        let log_start = partition.offsets.log_start();
-        if earlier_generations.contains(&request.last_fetched_epoch)
-            && partition.must_keep_divergent_tail(key.index, log_start)
-        {
+        if partition.record_disjoint_region_log(key.index, request).must_be_kept() {
             return;
         }
 
@@ -119,9 +112,8 @@ impl<S: Storage> Partitions<S> {
                 self.counters.records_set_aside += preserve_tail(&mut self.store, partition, key.index, from);
             }
 
-            // A new follower region starts at offset 0, and has missed nothing.
             let (name, partition_index) = (&partition.name, key.index);
-            if partition.region.observer().is_some() && (1..start).contains(&fetch_offset) {
+            if partition.skips_region_records(fetch_offset, start) {
                 let skipped = &mut self.counters.region_skipped_records;
                 *skipped = skipped.saturating_add(start.abs_diff(fetch_offset));
                 tracing::warn!(

@@ -7,8 +7,9 @@
 const RELEASED_TYPES_IN: &[&str] = &[
     // `Input` and `Effect` name `Message`.
     "kafka/broker/src/serve/effects.rs",
-    // The test double implements the released `Store`.
+    // The test double implements the released `Store`, and its events are passed on.
     "kafka/broker/src/testing/store.rs",
+    "kafka/broker/src/testing/world.rs",
     // The snapshot writer shares private functions with the current code.
     "kafka/node-storage/src/metadata_log/snapshots.rs",
     // Public fields.

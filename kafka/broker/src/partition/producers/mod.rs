@@ -19,7 +19,7 @@ pub use crate::compat::partition::in_producers::*;
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
 use crate::memory::Charge;
 use crate::partition::transactions::Transactions;
-use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch};
+use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch, layout};
 use protocol::region::revoked_from;
 use retries::{DroppedBatch, FirstBatch};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,20 +40,31 @@ pub struct BatchSequence {
 impl BatchSequence {
     /// Reads a batch's header. `None` unless its producer is idempotent.
     pub fn of(header: &BatchHeader) -> Option<BatchSequence> {
-        (header.producer_id != NO_PRODUCER_ID && header.base_sequence >= 0).then(|| BatchSequence {
-            producer_id: header.producer_id,
-            epoch: header.producer_epoch,
-            first: header.base_sequence,
-            last: header.base_sequence.wrapping_add(header.last_offset_delta) & i32::MAX,
-        })
+        BatchSequence::from_fields(
+            header.producer_id,
+            header.producer_epoch,
+            header.base_sequence,
+            header.last_offset_delta,
+        )
     }
 
-    /// Reads the header of a record set that has not been validated yet.
+    /// Reads the header of a record set that has not been validated yet. Every Produce calls it, so it reads only the fields it needs.
     #[inline(always)]
     pub(crate) fn peek(records: &[u8]) -> Option<BatchSequence> {
         // A legacy message set has other fields at the position of the producer id.
-        let header = records.first_chunk().map(BatchHeader::decode).filter(|header| header.magic == 2)?;
-        BatchSequence::of(&header)
+        let header = records.first_chunk::<{ layout::HEADER_LEN }>().filter(|header| header[layout::MAGIC] == 2)?;
+        BatchSequence::from_fields(
+            i64::from_be_bytes(*header[layout::PRODUCER_ID..].first_chunk()?),
+            i16::from_be_bytes(*header[layout::PRODUCER_EPOCH..].first_chunk()?),
+            i32::from_be_bytes(*header[layout::BASE_SEQUENCE..].first_chunk()?),
+            i32::from_be_bytes(*header[layout::LAST_OFFSET_DELTA..].first_chunk()?),
+        )
+    }
+
+    #[inline(always)]
+    fn from_fields(producer_id: i64, epoch: i16, first: i32, last_offset_delta: i32) -> Option<BatchSequence> {
+        let last = first.wrapping_add(last_offset_delta) & i32::MAX;
+        (producer_id != NO_PRODUCER_ID && first >= 0).then_some(BatchSequence { producer_id, epoch, first, last })
     }
 }
 

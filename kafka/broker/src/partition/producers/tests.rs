@@ -26,6 +26,16 @@ fn an_old_message_set_has_no_sequence() {
 }
 
 #[test]
+fn peeking_reads_the_same_fields_as_decoding_the_header() {
+    let mut header: [u8; layout::HEADER_LEN] = std::array::from_fn(|at| at as u8);
+    header[layout::MAGIC] = 2;
+    let decoded = BatchSequence::of(&BatchHeader::decode(&header));
+    assert!(decoded.is_some());
+    assert_eq!(BatchSequence::peek(&header), decoded);
+    assert_eq!(BatchSequence::peek(&header[..layout::HEADER_LEN - 1]), None);
+}
+
+#[test]
 fn the_gap_behind_a_refused_batch_is_tolerated() {
     let mut producers = after(1);
     assert!(!producers.tolerate_gap(&seq(0, 20, 29)));

@@ -16,26 +16,30 @@ const RECORDS_BYTES_MIN: usize = 32 << 10;
 
 /// Leases log buffer space for the large frames that started to arrive in this turn. Call it after the turn's appends,
 /// because an append revokes its log's lease.
-pub fn lease_buffers(transport: &mut dyn ServerTransport, broker: &mut Broker<EngineStore>) {
+pub(crate) fn lease_buffers(transport: &mut dyn ServerTransport, broker: &mut Broker<EngineStore>) {
     while let Some(conn) = transport.poll_large_frame() {
         let Some((head, frame_bytes)) = transport.peek_large_frame(conn) else { continue };
-        let Some(produce) = LargeProduce::peek(head, frame_bytes) else { continue };
-        let (records_start, records_bytes) = (produce.records.start, produce.records.len());
-        if records_bytes < RECORDS_BYTES_MIN {
-            continue;
-        }
-        let Some(log) =
-            broker.log_for_in_place_receive(ConnId(conn.0), &produce.topic, produce.partition, records_bytes)
-        else {
-            continue;
-        };
-        // The lease also covers the bytes after the records, so that one receive completes the frame. Only the records
-        // are appended.
-        if let Some(lease) = broker.store_mut().logs.lease(log, frame_bytes - records_start) {
-            marks::reached!("node: a large batch was received in place");
-            transport.receive_into(conn, records_start, lease.into_buf());
+        if let Some((records_start, buffer)) = lease_buffer(broker, ConnId(conn.0), head, frame_bytes) {
+            transport.receive_into(conn, records_start, buffer);
         }
     }
+}
+
+/// Leases the space for one frame that begins with `head`. Returns the position of its records, and the buffer for them.
+pub(crate) fn lease_buffer(
+    broker: &mut Broker<EngineStore>,
+    conn: ConnId,
+    head: &[u8],
+    frame_bytes: usize,
+) -> Option<(usize, Buf)> {
+    let produce = LargeProduce::peek(head, frame_bytes).filter(|it| it.records.len() >= RECORDS_BYTES_MIN)?;
+    let log = broker.log_for_in_place_receive(conn, &produce.topic, produce.partition, produce.records.len())?;
+
+    // The lease also covers the bytes after the records, so that one receive completes the frame. Only the records
+    // are appended.
+    let lease = broker.store_mut().logs.lease(log, frame_bytes - produce.records.start)?;
+    marks::reached!("node: a large batch was received in place");
+    Some((produce.records.start, lease.into_buf()))
 }
 
 /// Turns a frame that was received as `head` and a leased `rest` into the broker's input: the request without its

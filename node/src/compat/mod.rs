@@ -52,7 +52,22 @@ pub(crate) mod in_root {
 
     #[deprecated(note = "only the broker itself needs it")]
     pub mod place {
-        pub use crate::zero_copy::{lease_buffers as large_frames, split_frame as input};
+        #![expect(deprecated, reason = "the released function takes the released trait")]
+
+        use crate::store::EngineStore;
+        use crate::zero_copy::lease_buffer;
+        pub use crate::zero_copy::split_frame as input;
+        use broker::{Broker, ConnId};
+
+        /// Leases log buffer space for the large frames that started to arrive in this turn.
+        pub fn large_frames(transport: &mut dyn transport::Transport, broker: &mut Broker<EngineStore>) {
+            while let Some(conn) = transport.poll_large() {
+                let Some((head, frame_bytes)) = transport.large_front(conn) else { continue };
+                if let Some((records_start, buffer)) = lease_buffer(broker, ConnId(conn.0), head, frame_bytes) {
+                    transport.place(conn, records_start, buffer);
+                }
+            }
+        }
     }
 
     #[deprecated(note = "use `node::internal`")]

@@ -3,8 +3,8 @@
 //! connection whose client does not read its response.
 //!
 //! A fetch holds its results until its last partition is done, so it must not wait for more memory: it would wait for
-//! itself. Only its first read on a shard waits. The others are optional: they start at once, or are left to the next
-//! fetch.
+//! itself. Only its first read on a shard waits. The others are *no-wait* reads: they start at once, or are left to the
+//! next fetch.
 
 use broker::store::{LogId, ReadRange};
 use engine::time::Mono;
@@ -18,9 +18,9 @@ const SHARE_DIVISOR: usize = 8;
 /// batch is returned whole however little was requested.
 const READ_BYTES_MIN: usize = 1 << 20;
 
-/// Optional reads may fill the budget divided by this. The rest is for first reads; otherwise two fetches could each
+/// No-wait reads may fill the budget divided by this. The rest is for first reads; otherwise two fetches could each
 /// fill one shard's budget and wait for the other's.
-const OPTIONAL_DIVISOR: usize = 2;
+const NO_WAIT_DIVISOR: usize = 2;
 
 /// The bytes that a read holds beyond its batches: the rest of its first and last disk block.
 const ROUNDING_BYTES: usize = 8 << 10;
@@ -59,7 +59,7 @@ pub struct DiskRead {
 /// One shard's disk reads that wait for memory, in FIFO order. That is fair, because a consumer has only one fetch in
 /// flight, and a follower only a few.
 ///
-/// Call [`DiskReadQueue::push`] and [`DiskReadQueue::push_optional`] at any time. Once per turn, call
+/// Call [`DiskReadQueue::push`] and [`DiskReadQueue::push_no_wait`] at any time. Once per turn, call
 /// [`DiskReadQueue::pop_admitted`] and then [`DiskReadQueue::pop_expired`], each until it returns `None`. Call
 /// [`DiskReadQueue::complete`] when an admitted read ends.
 #[derive(Debug)]
@@ -69,8 +69,8 @@ pub struct DiskReadQueue {
     in_flight_bytes: usize,
     waiting: VecDeque<DiskRead>,
     waiting_bytes: usize,
-    /// Optional reads of this turn. Empty between turns.
-    optional: VecDeque<DiskRead>,
+    /// No-wait reads of this turn. Empty between turns.
+    no_wait: VecDeque<DiskRead>,
 }
 
 impl DiskReadQueue {
@@ -81,7 +81,7 @@ impl DiskReadQueue {
             in_flight_bytes: 0,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
-            optional: VecDeque::new(),
+            no_wait: VecDeque::new(),
         }
     }
 
@@ -92,10 +92,10 @@ impl DiskReadQueue {
     }
 
     /// As [`DiskReadQueue::push`], for a read that either starts in this turn or completes without records.
-    pub fn push_optional(&mut self, read: DiskRead, log_bytes: u64) {
-        assert_ne!(read.wait, WaitLimit::Endless, "an optional read may return nothing");
+    pub fn push_no_wait(&mut self, read: DiskRead, log_bytes: u64) {
+        assert_ne!(read.wait, WaitLimit::Endless, "a no-wait read may return nothing");
         let read = self.estimate(read, log_bytes);
-        self.optional.push_back(read);
+        self.no_wait.push_back(read);
     }
 
     /// Sets a new read's cost, and counts it as waiting.
@@ -122,9 +122,9 @@ impl DiskReadQueue {
         let share_bytes = (free_bytes / SHARE_DIVISOR).max(READ_BYTES_MIN);
         let cost_of = |read: &DiskRead| read.cost_bytes.min(share_bytes) + ROUNDING_BYTES;
 
-        // Optional reads never take memory that another fetch waits for.
+        // No-wait reads never take memory that another fetch waits for.
         let (queue, limit_bytes) = if self.waiting.is_empty() {
-            (&mut self.optional, self.budget_bytes / OPTIONAL_DIVISOR)
+            (&mut self.no_wait, self.budget_bytes / NO_WAIT_DIVISOR)
         } else {
             (&mut self.waiting, self.budget_bytes)
         };
@@ -137,12 +137,12 @@ impl DiskReadQueue {
         Some(read)
     }
 
-    /// The ticket of a read that completes without records: it is optional and was not admitted, or its wait has
+    /// The ticket of a read that completes without records: it may not wait and was not admitted, or its wait has
     /// expired.
     pub fn pop_expired(&mut self, now: Mono) -> Option<u64> {
         let is_expired = |read: &DiskRead| matches!(read.wait, WaitLimit::Until(end) if end <= now);
         let read =
-            self.optional.pop_front().or_else(|| self.waiting.remove(self.waiting.iter().position(is_expired)?))?;
+            self.no_wait.pop_front().or_else(|| self.waiting.remove(self.waiting.iter().position(is_expired)?))?;
         self.waiting_bytes -= read.cost_bytes;
         Some(read.ticket)
     }
@@ -239,11 +239,11 @@ mod tests {
     }
 
     #[test]
-    fn optional_reads_never_wait_and_leave_room_for_other_fetches() {
+    fn no_wait_reads_never_wait_and_leave_room_for_other_fetches() {
         let mut reads = DiskReadQueue::new(8 << 20);
-        let optional = |ticket| DiskRead { wait: WaitLimit::Until(Mono(9)), ..read(ticket, 1 << 20) };
+        let no_wait = |ticket| DiskRead { wait: WaitLimit::Until(Mono(9)), ..read(ticket, 1 << 20) };
         reads.push(read(0, 1 << 20), 1 << 30);
-        (1..10).for_each(|ticket| reads.push_optional(optional(ticket), 1 << 30));
+        (1..10).for_each(|ticket| reads.push_no_wait(no_wait(ticket), 1 << 30));
         assert_eq!(admit_all(&mut reads, 0), [0, 1, 2].map(|ticket| (ticket, 1 << 20)));
         assert!(std::iter::from_fn(|| reads.pop_expired(Mono(0))).eq(3..10));
         assert_eq!(reads.waiting_bytes(), 0);

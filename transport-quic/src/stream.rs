@@ -165,7 +165,7 @@ impl Stream {
             shared.large.push_back(self.id);
         }
         if count > 0 || !self.channel.inbound.is_in_body() {
-            shared.budget.release_overcommit(self.id);
+            shared.budget.revoke_overcommit_permit(self.id);
         }
 
         self.dispatch_requests(shared);
@@ -250,7 +250,7 @@ impl Stream {
     pub(crate) fn release(&mut self, shared: &mut Shared) {
         shared.zero_copy_count -= self.channel.zero_copy_count();
         shared.budget.account(self.cost_bytes, 0);
-        shared.budget.release_overcommit(self.id);
+        shared.budget.revoke_overcommit_permit(self.id);
         self.cost_bytes = 0;
     }
 

@@ -109,8 +109,8 @@ pub struct TcpTransport {
     /// Connections with handshake bytes to process, oldest first.
     handshakes: VecDeque<ConnId>,
     /// The number of receives on established connections. Handshakes are throttled only while it grows.
-    served_receives: u64,
-    /// The time of the last handshake step, and `served_receives` at that time.
+    receives_after_handshake: u64,
+    /// The time of the last handshake step, and `receives_after_handshake` at that time.
     last_handshake: (Mono, u64),
     /// The ciphertext buffer of a completed TLS send, for reuse.
     spare_ciphertext: Vec<u8>,

@@ -24,7 +24,7 @@ pub struct Budget {
     dispatched_count: usize,
     /// The one channel that may grow its frame beyond the budget. Without it, partial frames could exhaust the budget
     /// and deadlock.
-    overcommit_holder: Option<ConnId>,
+    overcommit_permit_holder: Option<ConnId>,
 }
 
 impl Default for Budget {
@@ -43,7 +43,7 @@ impl Budget {
             max_bytes,
             used_bytes: 0,
             dispatched_count: 0,
-            overcommit_holder: None,
+            overcommit_permit_holder: None,
         }
     }
 
@@ -92,10 +92,10 @@ impl Budget {
             return true;
         }
 
-        if self.overcommit_holder.is_none() && self.can_resume() {
-            self.overcommit_holder = Some(channel);
+        if self.overcommit_permit_holder.is_none() && self.can_resume() {
+            self.overcommit_permit_holder = Some(channel);
         }
-        self.overcommit_holder == Some(channel)
+        self.overcommit_permit_holder == Some(channel)
     }
 
     /// Whether a channel may exceed the budget, by at most half, because its unread bytes block another channel's frame
@@ -107,8 +107,9 @@ impl Budget {
 
     /// Releases the right to overcommit if `channel` holds it. Call it when the channel's frame is complete or
     /// abandoned.
-    pub fn release_overcommit(&mut self, channel: ConnId) {
-        self.overcommit_holder = self.overcommit_holder.filter(|overcommit_holder| *overcommit_holder != channel);
+    pub fn revoke_overcommit_permit(&mut self, channel: ConnId) {
+        self.overcommit_permit_holder =
+            self.overcommit_permit_holder.filter(|overcommit_permit_holder| *overcommit_permit_holder != channel);
     }
 
     /// Whether paused channels may be able to read again.
@@ -120,7 +121,7 @@ impl Budget {
     pub fn excess_bytes(&self) -> usize {
         // While a channel overcommits, other frames wait for room even though the budget may be just short of
         // exhausted.
-        let headroom_bytes = if self.overcommit_holder.is_some() { self.max_bytes / 32 } else { 0 };
+        let headroom_bytes = if self.overcommit_permit_holder.is_some() { self.max_bytes / 32 } else { 0 };
         (self.used_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.wanted_bytes)
     }
 
@@ -189,9 +190,9 @@ mod tests {
         budget.on_completed(1);
         assert!(budget.can_resume());
         assert_eq!([budget.may_receive(one, &partials[0]), budget.may_receive(other, &partials[1])], [true, false]);
-        budget.release_overcommit(other);
+        budget.revoke_overcommit_permit(other);
         assert!(!budget.may_receive(other, &partials[1]));
-        budget.release_overcommit(one);
+        budget.revoke_overcommit_permit(one);
         assert!(budget.may_receive(other, &partials[1]));
         budget.account(1, 0);
         assert_eq!(budget.excess_bytes(), 2 * HELD / 32, "stalled peers are evicted while frames wait");

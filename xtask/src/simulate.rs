@@ -81,7 +81,7 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--nodes", "--seed", "2002028"],
     // All nodes lose power during a partition's first write, which one of the two that return has kept.
     &["--nodes", "--seed", "4211021"],
-    // A journal fails while fenced logs on several shards have records in it.
+    // A journal fails while unwritable logs on several shards have records in it.
     &[
         "--nodes",
         "--seed",

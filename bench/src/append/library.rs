@@ -109,7 +109,7 @@ impl Target for Bare {
 
     fn wait_until_durable(&mut self, end: i64) -> Result<(), Error> {
         while self.log.durable() < end {
-            if self.log.set.is_fenced(self.log.id) || self.log.set.offsets(self.log.id).end < end {
+            if self.log.set.is_unwritable(self.log.id) || self.log.set.offsets(self.log.id).end < end {
                 return Err(io::Error::other("a write failed; is the disk full?").into());
             }
             self.log.turn();

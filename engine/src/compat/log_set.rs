@@ -32,6 +32,12 @@ impl LogSet {
     }
 
     #[doc(hidden)]
+    #[deprecated(note = "use `is_unwritable`")]
+    pub fn is_fenced(&self, id: LogId) -> bool {
+        self.is_unwritable(id)
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `future_log`")]
     pub fn future(&self, id: LogId) -> Option<FutureLog> {
         self.future_log(id)

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 
 pub use log_types::{Append, LogOffsets, StorageEvent};
 
-/// Like [`Append`], for a batch that was received directly into the log's write buffer, so that it need not be copied.
+/// Like [`Append`], for a batch that was received in place in the log's tail cache, so that it need not be copied.
 #[derive(Debug)]
 pub struct LeasedAppend {
-    /// The part of the write buffer that holds exactly this batch.
+    /// The part of the tail cache that holds exactly this batch.
     pub lease: Lease,
     /// The offset of its first record, which must be the log end offset.
     pub base_offset: i64,
@@ -40,7 +40,7 @@ pub(crate) struct BatchSummary {
 pub(crate) enum BatchBytes<'a> {
     /// In the caller's memory, from where they are copied.
     Borrowed(&'a [u8]),
-    /// In the log's write buffer. They are copied only if the lease is no longer at the buffer's end.
+    /// In the log's tail cache. They are copied only if the lease is no longer at its end.
     Leased(Lease),
 }
 
@@ -88,14 +88,15 @@ pub struct AppendInfo {
 /// Why an append or a truncation was rejected. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// The log is read-only after a failed write or flush, or because recovery found corruption. It stays so until
-    /// recovery runs again, at a restart or in a repair.
+    /// The log is unwritable after a failed write or fsync, or because recovery found corruption. It stays so until
+    /// recovery runs again, at a restart or in a repair. This has nothing to do with fencing by epoch.
     #[error("the log was fenced after an I/O error")]
     Fenced,
     /// A system resource is exhausted. Appends resume once it is available.
     #[error("{0}")]
     Short(Shortage),
-    /// The shard's write buffers are full, or the log is being truncated. Retry in a later iteration of the event loop.
+    /// The shard's limit on unwritten bytes is reached, the log is being truncated, or it is switching to its copy in
+    /// another log directory. Retry in a later iteration of the event loop.
     #[error("the log is busy")]
     Busy,
     /// The log was deleted.
@@ -153,7 +154,8 @@ pub enum ReadError {
         /// The operating system's error message.
         message: String,
     },
-    /// Retention, truncation or deletion removed the segment during the read. Plan the read again.
+    /// The plan is stale: compaction or repair replaced its segment, or retention, truncation or deletion removed it.
+    /// The records may still exist, so plan the read again.
     #[error("the segment is gone")]
     Gone,
 }

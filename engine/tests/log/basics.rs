@@ -185,9 +185,9 @@ fn a_start_survives_a_power_cut_once_there_is_no_previous_one() {
         // The second move comes while the first one's checkpoint is being written.
         rig.turns(1 + seed);
         rig.set().advance_start(id, 7);
-        assert!(rig.set().previous_start(id).is_some_and(|start| start <= 4));
+        assert!(rig.set().checkpointed_log_start(id).is_some_and(|start| start <= 4));
 
-        rig.until("the checkpoint", |rig| rig.set().previous_start(id).is_none());
+        rig.until("the checkpoint", |rig| rig.set().checkpointed_log_start(id).is_none());
         assert_eq!(rig.set().poll_checkpointed_start(), Some(id));
         let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         assert_eq!(rig.set().offsets(id).start, 7, "seed {seed}");
@@ -421,6 +421,6 @@ fn a_segment_that_an_operator_restored_is_not_overwritten() {
     write_topic_id(&world, UID);
     world.write_file(&segment, yesterday).unwrap();
     rig.append(id, 1, 100).unwrap();
-    rig.until_event("fence", |event| matches!(event, StorageEvent::Unwritable { .. }));
+    rig.until_event("the log is unwritable", |event| matches!(event, StorageEvent::Unwritable { .. }));
     assert_eq!(world.read_file(&segment).unwrap(), yesterday);
 }

@@ -43,7 +43,7 @@ impl Model {
                     self.truncating = None;
                     self.cut(end);
                 }
-                StorageEvent::UnflushedDropped { id, from, .. } if id == log => self.cut(from),
+                StorageEvent::NonDurableDropped { id, from, .. } if id == log => self.cut(from),
                 _ => {}
             }
         }

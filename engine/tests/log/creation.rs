@@ -36,7 +36,7 @@ fn is_named(world: &SimWorld, partition: i32) -> bool {
 
 fn assert_recovered(rig: &mut Rig, folder: &str, end: i64) {
     let id = *rig.logs.get(folder).unwrap_or_else(|| panic!("{folder} is gone"));
-    assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (end, false), "{folder}: {:?}", rig.reports);
+    assert_eq!((rig.set().offsets(id).end, rig.set().is_unwritable(id)), (end, false), "{folder}: {:?}", rig.reports);
     rig.check_whole(id);
 }
 
@@ -149,7 +149,7 @@ fn a_log_that_cannot_write_its_identity_leaves_no_directory() {
     world.faults(|faults| (1..=2).for_each(|nth| faults.fail_nth(OpKind::WriteV, nth, libc::ENOSPC)));
     let id = rig.find_or_create(1, &small());
     rig.append(id, 1, 300).unwrap();
-    rig.until_event("the refusal", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
+    rig.until_event("the refusal", |event| matches!(event, StorageEvent::NonDurableDropped { .. }));
     assert!(!world.fs_list().iter().any(|(path, _)| path.starts_with("/data/t-1")));
 }
 
@@ -168,11 +168,11 @@ fn a_clean_shutdown_finishes_creating_every_new_log() {
 fn the_first_batch_of_a_rolled_log_goes_to_the_journal() {
     for seed in 0..20 {
         let (world, mut rig, id) = warmed_up(seed);
-        let direct = rig.set().flush_stats().direct;
+        let to_segment = rig.set().flush_stats().to_segment;
         while rig.set().segments(id).len() < 2 {
             rig.write(id, 1, 3000);
         }
-        assert_eq!(rig.set().flush_stats().direct, direct);
+        assert_eq!(rig.set().flush_stats().to_segment, to_segment);
 
         let end = rig.set().offsets(id).end;
         assert_recovered(&mut rig.restart_after(SimWorld::crash, &world), "t-0", end);
@@ -189,9 +189,9 @@ fn a_journal_in_the_format_of_older_releases_takes_no_creation() {
         // The format belongs to the file.
         rig.set().allow_journaled_creation(true);
 
-        let (id, direct) = (rig.find_or_create(1, &small()), rig.set().flush_stats().direct);
+        let (id, to_segment) = (rig.find_or_create(1, &small()), rig.set().flush_stats().to_segment);
         rig.write(id, 1, 300);
-        assert_eq!(rig.set().flush_stats().direct - direct, u64::from(!is_allowed));
+        assert_eq!(rig.set().flush_stats().to_segment - to_segment, u64::from(!is_allowed));
         let older_releases_read_it = world.read_file(JOURNAL).unwrap().len().is_multiple_of(32 << 10);
         assert_eq!(older_releases_read_it, !is_allowed);
     }
@@ -273,9 +273,9 @@ fn an_acknowledged_first_batch_survives_any_failure_to_create_its_log() {
         world.faults(|faults| faults.fail_nth(kind, nth, errno));
         rig.pass(3000);
         world.faults(|faults| faults.end_all());
-        let is_fenced = rig.set().is_fenced(id);
-        assert!(!is_fenced || errno == libc::EIO, "a shortage passes: {kind:?} {nth}");
-        if !is_fenced {
+        let is_unwritable = rig.set().is_unwritable(id);
+        assert!(!is_unwritable || errno == libc::EIO, "a shortage passes: {kind:?} {nth}");
+        if !is_unwritable {
             rig.write(id, 1, 300);
         }
 

@@ -150,14 +150,14 @@ fn a_request_costs_the_same_few_writes_on_any_number_of_shards() {
 }
 
 #[test]
-fn logs_that_wait_for_the_journal_window_switch_to_direct_commits() {
+fn logs_that_wait_at_the_in_flight_limit_bypass_the_journal() {
     let mut process = Process::warmed_up(2, 200);
     (0..200).for_each(|partition| process.append(partition, 30_000));
     process.until("the window is full", |process| process.sum(|rig| rig.set().flush_stats().journal_waits) > 0);
 
-    let before = process.sum(|rig| rig.set().flush_stats().direct);
+    let before = process.sum(|rig| rig.set().flush_stats().to_segment);
     process.write_all(40_000);
-    assert!(process.sum(|rig| rig.set().flush_stats().direct) >= before + 50);
+    assert!(process.sum(|rig| rig.set().flush_stats().to_segment) >= before + 50);
     process.check_after_crash();
 }
 
@@ -245,13 +245,13 @@ fn a_failed_block_loses_no_shard_s_batches() {
 }
 
 #[test]
-fn shards_with_fenced_logs_in_a_failed_journal_stop_waking_each_other() {
+fn shards_with_unwritable_logs_in_a_failed_journal_stop_waking_each_other() {
     let mut process = Process::warmed_up(2, 32);
     process.world.faults(|faults| faults.set_odds(Chance::WriteError, 1_000_000));
     (0..32).for_each(|partition| process.append(partition, 100));
-    let fenced =
+    let unwritable =
         |rig: &mut Rig| rig.events.iter().filter(|it| matches!(it, StorageEvent::Unwritable { .. })).count() as u64;
-    process.until("all logs are fenced", |process| process.sum(fenced) >= 32);
+    process.until("all logs are unwritable", |process| process.sum(unwritable) >= 32);
     (0..100).for_each(|_| process.shards.iter_mut().for_each(Rig::turn));
 
     process.shards[0].turn();
@@ -292,7 +292,7 @@ fn every_shard_releases_its_preallocated_space_before_an_append_is_refused() {
     process.world.faults(|faults| faults.capacity = used);
 
     process.write(0, 500_000);
-    assert!(!process.shards[0].events.iter().any(|event| matches!(event, StorageEvent::UnflushedDropped { .. })));
+    assert!(!process.shards[0].events.iter().any(|event| matches!(event, StorageEvent::NonDurableDropped { .. })));
     process.world.faults(|faults| faults.capacity = u64::MAX);
     process.check_after_crash();
 }

@@ -32,8 +32,8 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             fill(&mut rig, bad, 150);
             rig.pass(100);
             let promised = rig.set().offsets(bad).durable;
-            let fenced = rig.events.iter().any(|event| matches!(event, StorageEvent::Unwritable { .. }));
-            if fenced {
+            let unwritable = rig.events.iter().any(|event| matches!(event, StorageEvent::Unwritable { .. }));
+            if unwritable {
                 assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "{kind:?} {nth}");
             }
             // A fault that has not been injected by now must not hit the other log.
@@ -59,7 +59,7 @@ fn after_a_failed_flush_reads_stop_at_the_durable_offset() {
         let durable = rig.set().offsets(id).durable;
         world.faults(|faults| faults.fail_nth(kind, 1, EIO));
         rig.append(id, 1, 5000).unwrap();
-        rig.until_event("fence", |event| matches!(event, StorageEvent::Unwritable { .. }));
+        rig.until_event("the log is unwritable", |event| matches!(event, StorageEvent::Unwritable { .. }));
         rig.pass(100);
         assert_eq!(rig.set().offsets(id).durable, durable);
         assert_eq!(rig.read_all(id).last(), Some(&(durable - 1, durable - 1)));
@@ -77,10 +77,10 @@ fn a_log_resumes_after_a_full_disk_without_a_restart() {
         world.faults(|faults| faults.capacity = (300 << 10) + seed * 4096);
         let refused = fill(&mut rig, a, 2000);
         assert_eq!(refused, Some(AppendError::Short(Shortage::Room)));
-        rig.until_event("rejection", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
+        rig.until_event("rejection", |event| matches!(event, StorageEvent::NonDurableDropped { .. }));
         rig.until_durable(a);
         let offsets = rig.set().offsets(a);
-        assert!(rig.events.contains(&StorageEvent::UnflushedDropped {
+        assert!(rig.events.contains(&StorageEvent::NonDurableDropped {
             id: a,
             from: offsets.end,
             shortage: Shortage::Room
@@ -108,7 +108,7 @@ fn a_log_that_filled_the_disk_can_be_emptied() {
         let (world, mut rig, id) = new_log(seed, small(), unscrubbed());
         world.faults(|faults| faults.capacity = (2 << 20) + seed * 4096);
         assert_eq!(fill(&mut rig, id, 4000), Some(AppendError::Short(Shortage::Room)));
-        rig.until_event("rejection", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
+        rig.until_event("rejection", |event| matches!(event, StorageEvent::NonDurableDropped { .. }));
 
         rig.set().truncate_fully_and_start_at(id, 9000).unwrap();
         rig.until_event("the reset", |event| *event == StorageEvent::Truncated { id, end: 9000 });

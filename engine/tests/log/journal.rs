@@ -92,7 +92,7 @@ fn a_recreated_log_gets_no_records_of_the_earlier_one() {
         rig.until_durable(id);
         world.crash();
         let (mut rig, id) = Rig::simulated(&world, &config, limits()).with_log("t-0");
-        assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (7, false), "seed {seed}");
+        assert_eq!((rig.set().offsets(id).end, rig.set().is_unwritable(id)), (7, false), "seed {seed}");
         rig.check_whole(id);
     }
 }
@@ -194,7 +194,7 @@ fn a_log_can_be_truncated_after_its_journal_has_failed() {
 }
 
 #[test]
-fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
+fn a_truncation_does_not_wait_for_a_journal_that_an_unwritable_log_keeps_full() {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
     let (world, mut rig, ids) = warmed_up(1, &config, journaling(quiet()), 1);
     // More logs than the journal has blocks.
@@ -206,7 +206,7 @@ fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
     rig.append(ids[0], 1, 100_000).unwrap();
     rig.pass(100);
-    assert!(rig.set().is_fenced(ids[0]));
+    assert!(rig.set().is_unwritable(ids[0]));
 
     (0..100).for_each(|_| rig.write(ids[1], 1, 300));
     rig.set().truncate_suffix(ids[1], 30);
@@ -216,9 +216,9 @@ fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
     for &id in &others {
         rig.set().truncate_suffix(id, 1);
         rig.pass(100);
-        assert!(rig.set().is_fenced(id) || rig.append(id, 1, 300).is_ok(), "it is truncated, or its owner is told");
+        assert!(rig.set().is_unwritable(id) || rig.append(id, 1, 300).is_ok(), "it is truncated, or its owner is told");
     }
-    assert!(rig.set().is_fenced(others[39]));
+    assert!(rig.set().is_unwritable(others[39]));
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn a_log_whose_deletion_is_interrupted_by_a_clean_shutdown_is_intact() {
     rig.set().delete(ids[0]);
     rig.shutdown();
     let (mut rig, id) = Rig::simulated(&world, &config, limits()).with_log("t-0");
-    assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (120, false));
+    assert_eq!((rig.set().offsets(id).end, rig.set().is_unwritable(id)), (120, false));
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn batches_written_before_a_full_disk_are_durable_only_once_flushed() {
         while rig.append(id, 1, 3000).is_ok() {
             rig.turn();
         }
-        rig.until_event("rejection", |event| matches!(event, StorageEvent::UnflushedDropped { .. }));
+        rig.until_event("rejection", |event| matches!(event, StorageEvent::NonDurableDropped { .. }));
         let durable = rig.set().offsets(id).durable;
         world.crash();
         drop(rig);

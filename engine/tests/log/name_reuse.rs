@@ -19,7 +19,7 @@ fn the_old_directory_may_be_renamed_at_any_moment() {
         });
         let id = rig.create("t-0", small());
         rig.write(id, 1, 100);
-        assert!(!rig.set().is_fenced(id), "step {step}: {:?}", rig.events);
+        assert!(!rig.set().is_unwritable(id), "step {step}: {:?}", rig.events);
         assert_eq!(rig.read_all(id), [(0, 0)]);
         assert_eq!(world.read_file("/data/gone/00000000000000000000.log").unwrap(), b"old");
     }

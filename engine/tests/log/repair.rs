@@ -108,7 +108,7 @@ fn heal(rig: &mut Rig, id: LogId) {
     for _ in 0..4 {
         pass(rig, id, RepairPolicy::Identical, healthy).unwrap();
     }
-    assert!(!rig.set().needs_repair(id) && !rig.set().is_fenced(id));
+    assert!(!rig.set().needs_repair(id) && !rig.set().is_unwritable(id));
     assert_eq!(rig.read_all(id).len() as i64, END);
 }
 
@@ -130,7 +130,7 @@ fn only_the_lost_batches_are_fetched_and_appends_continue() {
 }
 
 #[test]
-fn a_log_without_a_source_serves_what_follows_its_holes() {
+fn a_log_without_a_source_serves_what_follows_its_damaged_ranges() {
     let world = crashed();
     zero(&world, 195, 5_000..6_100);
     let (mut rig, id) = boot(&world, &small()).with_log("t-0");
@@ -180,7 +180,7 @@ fn a_lost_segment_is_verified_by_a_next_one_that_is_damaged_too() {
 }
 
 #[test]
-fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_hole() {
+fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_damaged_range() {
     let world = stopped();
     // Epoch 6 ends at offset 30, and the first two batches of epoch 7 are lost.
     (0..30).for_each(|offset| world.flip_bit(segment(0), offset * 1000 + 15, 0).unwrap());
@@ -196,7 +196,7 @@ fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_hole() {
     let salvaged = world.read_file(segment(0)).unwrap();
     assert_eq!((&salvaged[30_000..30_008], salvaged[30_015]), (&30_i64.to_be_bytes()[..], 7));
     assert_eq!(salvaged[30_061..], stored(32..65, 1000));
-    assert!(!rig.set().is_fenced(id));
+    assert!(!rig.set().is_unwritable(id));
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn a_salvage_drops_only_batches_that_no_replica_has() {
     let salvaged: Vec<u8> = files.skip(65_000).collect();
     assert_eq!(salvaged[61..][..24_000], stored(76..100, 1000));
     assert_eq!(salvaged[61 + 24_000 + 61..], stored(101..END, 1000));
-    assert!(!rig.set().is_fenced(id));
+    assert!(!rig.set().is_unwritable(id));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn the_end_of_a_log_that_was_idle_between_a_crash_and_a_clean_stop_is_repaired()
 }
 
 #[test]
-fn a_damaged_log_learns_the_epochs_after_its_holes() {
+fn a_damaged_log_learns_the_epochs_after_its_damaged_ranges() {
     let (world, mut rig, id) = written(&small());
     rig.append_batch(id, &batch(END, 1, 1000, 1000), 8).unwrap();
     rig.pass(300);
@@ -271,7 +271,7 @@ fn a_lost_active_segment_is_restored_from_its_descriptor() {
         let end = rig.set().offsets(id).durable;
 
         let mut rig = after_power_cut(&world, rig, &small());
-        assert!(end > END + 25 && !rig.set().is_fenced(id));
+        assert!(end > END + 25 && !rig.set().is_unwritable(id));
         assert_eq!(rig.read_all(id).len() as i64, end);
     }
 }
@@ -293,7 +293,7 @@ fn a_replica_writes_on_without_its_file_and_a_restart_knows_of_the_damage() {
     world.remove_file(segment(195)).unwrap();
     rig.append(id, 1, 1000).unwrap();
     rig.pass(1_500);
-    assert!(rig.set().needs_repair(id) && !rig.set().is_fenced(id));
+    assert!(rig.set().needs_repair(id) && !rig.set().is_unwritable(id));
 
     let mut rig = after_power_cut(&world, rig, &small());
     pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
@@ -340,7 +340,7 @@ fn a_restart_knows_of_a_truncated_segment_that_has_grown_again() {
 }
 
 #[test]
-fn an_idle_log_that_loses_its_active_segment_is_repaired_or_fenced() {
+fn an_idle_log_that_loses_its_active_segment_is_repaired_or_unwritable() {
     for (replace, is_replicated) in REPLACEMENTS[..2].iter().flat_map(|replace| [(replace, true), (replace, false)]) {
         let (world, mut rig, id) = written(&small());
         rig.tolerates_damage = true;
@@ -350,7 +350,7 @@ fn an_idle_log_that_loses_its_active_segment_is_repaired_or_fenced() {
         replace(&world);
         rig.pass(1_500);
 
-        assert_eq!((rig.set().needs_repair(id), rig.set().is_fenced(id)), (is_replicated, !is_replicated));
+        assert_eq!((rig.set().needs_repair(id), rig.set().is_unwritable(id)), (is_replicated, !is_replicated));
         if is_replicated {
             heal(&mut rig, id);
         }
@@ -366,7 +366,7 @@ fn a_retention_hold_does_not_make_a_log_replicated() {
         REPLACEMENTS[0](&world);
         rig.pass(1_500);
 
-        assert!(rig.set().is_fenced(id) && !rig.set().needs_repair(id), "{hold:?}");
+        assert!(rig.set().is_unwritable(id) && !rig.set().needs_repair(id), "{hold:?}");
     }
 }
 
@@ -381,7 +381,7 @@ fn retain_from_marks_a_log_as_replicated_unless_it_retains_nothing() {
         REPLACEMENTS[0](&world);
         rig.pass(1_500);
 
-        assert_eq!((rig.set().needs_repair(id), rig.set().is_fenced(id)), (is_replicated, !is_replicated));
+        assert_eq!((rig.set().needs_repair(id), rig.set().is_unwritable(id)), (is_replicated, !is_replicated));
     }
 }
 
@@ -391,7 +391,7 @@ fn nothing_is_acknowledged_into_a_file_that_reopening_has_created() {
     world.remove_file(segment(195)).unwrap();
     rig.append(id, 1, 1000).unwrap();
     rig.pass(1_500);
-    assert!(rig.set().is_fenced(id));
+    assert!(rig.set().is_unwritable(id));
     assert_eq!(rig.set().offsets(id).durable, END);
 }
 
@@ -421,7 +421,7 @@ fn another_compaction_is_taken_only_on_request() {
     pass(&mut rig, id, RepairPolicy::AnyCompaction, compacted).unwrap();
 
     let (mut rig, id) = after_power_cut(&world, rig, &config).with_log("t-0");
-    assert!(!rig.set().is_fenced(id));
+    assert!(!rig.set().is_unwritable(id));
     assert_eq!(rig.read_all(id)[59..63], [(59, 59), (61, 61), (64, 64), (65, 65)]);
 }
 
@@ -433,7 +433,7 @@ fn a_second_restart_does_not_hide_a_corrupt_leader_epoch() {
     world.crash();
 
     let (mut rig, id) = boot(&world, &small()).with_log("t-0");
-    assert!(rig.set().is_fenced(id));
+    assert!(rig.set().is_unwritable(id));
     heal(&mut rig, id);
 }
 
@@ -469,7 +469,7 @@ fn a_power_cut_at_any_step_leaves_a_log_that_can_be_repaired() {
             rig.set().repair(id, RepairPolicy::Identical);
             let result = serve(&mut rig, id, turns, healthy);
             let mut rig = after_power_cut(&world, rig, &small());
-            assert!(result.is_none() || !rig.set().is_fenced(id));
+            assert!(result.is_none() || !rig.set().is_unwritable(id));
             heal(&mut rig, id);
             if result.is_some() {
                 break;

@@ -97,5 +97,5 @@ fn preallocate_reserves_less_on_a_nearly_full_disk() {
     world.faults(|faults| faults.capacity = 8 << 20);
     rig.write_many(id, 100, 1, 1000);
     rig.check_whole(id);
-    assert!(!rig.events.iter().any(|event| matches!(event, StorageEvent::UnflushedDropped { .. })));
+    assert!(!rig.events.iter().any(|event| matches!(event, StorageEvent::NonDurableDropped { .. })));
 }

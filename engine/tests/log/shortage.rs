@@ -47,8 +47,8 @@ fn everything_works(rig: &mut Rig, ids: &[LogId], case: &str) {
         rig.until_durable(id);
         rig.check_whole(id);
     }
-    let fenced = rig.events.iter().find(|event| matches!(event, StorageEvent::Unwritable { .. }));
-    assert_eq!(fenced, None, "{case}");
+    let unwritable = rig.events.iter().find(|event| matches!(event, StorageEvent::Unwritable { .. }));
+    assert_eq!(unwritable, None, "{case}");
 }
 
 /// Every acknowledged record survives a power cut.
@@ -141,7 +141,7 @@ fn a_failed_flush_is_not_transient() {
         let durable = rig.set().offsets(bad).durable;
         world.faults(|faults| faults.fail_nth(OpKind::SyncData, 1, code));
         rig.append(bad, 1, 5000).unwrap();
-        rig.until_event("fence", |event| matches!(event, StorageEvent::Unwritable { .. }));
+        rig.until_event("the log is unwritable", |event| matches!(event, StorageEvent::Unwritable { .. }));
         rig.pass(60_000);
         assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "errno {code}: until a restart");
         assert_eq!(rig.set().offsets(bad).durable, durable);

@@ -15,7 +15,7 @@ pub enum StorageEvent {
         upto: i64,
     },
     /// A write ran out of a system resource, and the records that were not yet durable were dropped.
-    UnflushedDropped {
+    NonDurableDropped {
         /// The log.
         id: LogId,
         /// The first dropped offset, which is the new log end offset.
@@ -107,7 +107,7 @@ impl StorageEvent {
     #[inline]
     pub fn log(&self) -> LogId {
         let (Self::Durable { id, .. }
-        | Self::UnflushedDropped { id, .. }
+        | Self::NonDurableDropped { id, .. }
         | Self::AppendsResumed { id, .. }
         | Self::Unwritable { id, .. }
         | Self::LogStartAdvanced { id, .. }
@@ -127,7 +127,7 @@ impl StorageEvent {
     pub fn affects_partition(&self) -> bool {
         match self {
             Self::Durable { .. }
-            | Self::UnflushedDropped { .. }
+            | Self::NonDurableDropped { .. }
             | Self::Unwritable { .. }
             | Self::LogStartAdvanced { .. }
             | Self::SegmentSealed { .. }

@@ -140,9 +140,9 @@ impl DiskReadQueue {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `push_optional`")]
+    #[deprecated(note = "use `push_no_wait`")]
     pub fn ask_optional(&mut self, read: DiskRead, log_bytes: u64) {
-        self.push_optional(read, log_bytes);
+        self.push_no_wait(read, log_bytes);
     }
 
     #[doc(hidden)]

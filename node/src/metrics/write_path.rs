@@ -11,7 +11,7 @@ type HistogramOf = fn(&Supplement) -> &LatencyHistogram;
 
 const PLANS: [(&str, Count<FlushStats>); 8] = [
     ("journal", |it| it.journaled),
-    ("direct", |it| it.direct),
+    ("direct", |it| it.to_segment),
     ("cache", |it| it.cached),
     ("wait_commit", |it| it.flush_waits),
     ("wait_batches", |it| it.batch_waits),

@@ -165,7 +165,7 @@ impl Shard {
 fn write_failure(event: &StorageEvent) -> Option<String> {
     match event {
         StorageEvent::Unwritable { error, .. } => Some(error.clone()),
-        StorageEvent::UnflushedDropped { shortage, .. } => Some(shortage.to_string()),
+        StorageEvent::NonDurableDropped { shortage, .. } => Some(shortage.to_string()),
         _ => None,
     }
 }
@@ -178,7 +178,7 @@ fn log_storage_event(event: &StorageEvent) {
             tracing::error!("a partition is offline until a restart has verified it: {error}");
         }
         // The engine has already logged the shortage once, for all logs that it affects.
-        StorageEvent::UnflushedDropped { id, from, shortage } => {
+        StorageEvent::NonDurableDropped { id, from, shortage } => {
             tracing::debug!(log = id.0, "{shortage}: records from offset {from} on were not stored");
         }
         StorageEvent::CorruptionFound { file, damage, .. } => {

@@ -21,7 +21,7 @@ impl Shard {
         let mut disk_reads = self.disk_reads.borrow_mut();
         if self.broker.is_read_optional(ticket) {
             // Its deadline is already due, so it does not wait either if compaction forces a retry.
-            disk_reads.push_optional(DiskRead { wait: WaitLimit::Until(self.io.now()), ..read }, log_bytes);
+            disk_reads.push_no_wait(DiskRead { wait: WaitLimit::Until(self.io.now()), ..read }, log_bytes);
         } else {
             disk_reads.push(read, log_bytes);
         }

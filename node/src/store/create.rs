@@ -54,7 +54,7 @@ impl EngineStore {
 
     /// Creates the log of a partition that is in a checkpoint but has no directory; `None` for any other partition.
     ///
-    /// If the checkpoint shows records, the log is fenced. Otherwise it continues at the checkpointed offset.
+    /// If the checkpoint shows records, the log is unwritable. Otherwise it continues at the checkpointed offset.
     fn recreate_missing(&mut self, new: &NewLog) -> Option<LogId> {
         let is_match = |missing: &CheckpointedLog| missing.uid == new.topic_id && missing.partition == new.partition;
         let index = self.missing_logs.iter().position(is_match)?;

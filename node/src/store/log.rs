@@ -43,7 +43,7 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn is_fenced(&self, log: LogId) -> bool {
-        self.logs.is_fenced(log)
+        self.logs.is_unwritable(log)
     }
 
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
@@ -133,7 +133,7 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn checkpointed_log_start(&self, log: LogId) -> Option<i64> {
-        self.logs.previous_start(log)
+        self.logs.checkpointed_log_start(log)
     }
 
     fn set_replication_hold(&mut self, log: LogId, offset: i64) {

@@ -97,7 +97,7 @@ impl TcpTransport {
 
         conn.phase = Phase::ShuttingDown;
         conn.shutdown_pending = true;
-        self.budget.release_overcommit(conn.id);
+        self.budget.revoke_overcommit_permit(conn.id);
         self.ops.push_back((token(OpKind::Shutdown, slot), Op::Shutdown { conn: conn.socket }));
         self.mark_dirty(slot);
     }

@@ -74,7 +74,7 @@ impl TcpTransport {
         self.admission.record_migration(own_shard, to);
         self.counters.moved_away += 1;
         self.budget.account(conn.channel.cost_bytes(), 0);
-        self.budget.release_overcommit(conn.id);
+        self.budget.revoke_overcommit_permit(conn.id);
         self.free_slots.push(slot);
         self.prune_timers();
         let (id, socket) = (conn.id, conn.socket);

@@ -46,7 +46,7 @@ impl TcpTransport {
     /// Decodes a receive buffer. Valid frames that precede an invalid length are still dispatched.
     pub(super) fn decode_buffer(&mut self, slot: usize, mut buf: Buf, now: Mono) -> Result<(), CloseReason> {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return Ok(()) };
-        self.served_receives += u64::from(conn.handshake_deadline().is_none());
+        self.receives_after_handshake += u64::from(conn.handshake_deadline().is_none());
         match &mut conn.tls {
             Some(tls) if tls.handshake_deadline.is_some() => {
                 tls.unread = buf.as_slice().to_vec();
@@ -98,7 +98,7 @@ impl TcpTransport {
 
         self.budget.account(before, conn.channel.cost_bytes());
         if count > 0 || !conn.channel.inbound.is_in_body() {
-            self.budget.release_overcommit(conn.id);
+            self.budget.revoke_overcommit_permit(conn.id);
         }
         self.dispatch_requests(slot);
 

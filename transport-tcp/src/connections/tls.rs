@@ -20,7 +20,7 @@ impl TcpTransport {
     /// When the next queued handshake step is due.
     pub(super) fn handshake_at(&self) -> Option<Mono> {
         let (last, receives) = self.last_handshake;
-        let pause_ns = if receives == self.served_receives { 0 } else { HANDSHAKE_PAUSE_US * 1_000 };
+        let pause_ns = if receives == self.receives_after_handshake { 0 } else { HANDSHAKE_PAUSE_US * 1_000 };
         (!self.handshakes.is_empty()).then_some(Mono(last.0 + pause_ns))
     }
 
@@ -29,7 +29,7 @@ impl TcpTransport {
         if self.handshake_at().is_none_or(|at| at > now) {
             return;
         }
-        self.last_handshake = (now, self.served_receives);
+        self.last_handshake = (now, self.receives_after_handshake);
 
         while let Some(id) = self.handshakes.pop_front() {
             let Some(slot) = self.slot_of(id) else { continue };

@@ -116,9 +116,9 @@ impl Budget {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `release_overcommit`")]
+    #[deprecated(note = "use `revoke_overcommit_permit`")]
     pub fn forget(&mut self, wire: ConnId) {
-        self.release_overcommit(wire);
+        self.revoke_overcommit_permit(wire);
     }
 
     #[doc(hidden)]

@@ -106,7 +106,7 @@ impl Partitions {
         while let Some(event) = self.logs.poll_storage_event() {
             match event {
                 StorageEvent::Durable { id, upto } => self.acknowledge(id, upto as u64),
-                StorageEvent::UnflushedDropped { id, from, shortage } => {
+                StorageEvent::NonDurableDropped { id, from, shortage } => {
                     self.state(id).fail_appends(from as u64, AppendError::Short(shortage));
                 }
                 StorageEvent::Unwritable { id, error } if self.state(id).check_readable().is_ok() => {

@@ -46,7 +46,7 @@ impl Partitions {
         self.retention_at = self.io.now().plus_millis(RETENTION_CHECK_MS);
         for (index, state) in self.states.iter().enumerate() {
             if matches!(state.status, Status::ReadOnly { .. }) {
-                self.logs.apply_retention_to_fenced(LogId(index as u32));
+                self.logs.apply_retention_to_unwritable(LogId(index as u32));
             }
         }
     }
@@ -81,7 +81,7 @@ impl Partitions {
         if let Err(deleted) = state.check_readable() {
             return Some(Err(deleted));
         }
-        if self.logs.previous_start(truncation.log).is_none_or(|durable| durable >= truncation.start) {
+        if self.logs.checkpointed_log_start(truncation.log).is_none_or(|durable| durable >= truncation.start) {
             return Some(Ok(()));
         }
         let has_failed = self.logs.has_checkpoint_failed() && self.io.now() >= truncation.retry_until;

@@ -95,11 +95,13 @@ pub async fn preview_corruption_and_loss(
 
         let mut job = repair_job(io, dir, (&bases, at), &hints, epoch_before);
         let (_, survey) = Box::pin(job.survey(io, unthrottled(io))).await.map_err(io::Error::other)?;
-        let holes = survey.damage();
-        if !holes.is_empty() {
+        let damaged_ranges = survey.damage();
+        if !damaged_ranges.is_empty() {
             salvaged.push(base);
         }
-        let undeleted = holes.iter().map(|hole| hole.base_offset.max(job.log_start)..hole.end_offset);
+        let undeleted = damaged_ranges
+            .iter()
+            .map(|damaged_range| damaged_range.base_offset.max(job.log_start)..damaged_range.end_offset);
         lost.extend(undeleted.filter(|offsets| !offsets.is_empty()));
         epoch_before = survey.index.epochs.last().map(|&(epoch, _)| epoch).or(epoch_before);
     }

@@ -41,28 +41,33 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The position at which a disk read must stop. The next surveyed hole may be a bad sector, which would fail the
-    /// whole read.
+    /// The position at which a disk read must stop. The next range that is known to be damaged may be a bad sector,
+    /// which would fail the whole read.
     pub(super) fn readable_end(&self) -> u64 {
-        let holes = self.segment.damage.borrow();
+        let damaged_ranges = self.segment.damage.borrow();
         let needed_end = self.position + self.bytes_needed as u64;
-        let next = holes.iter().find(|hole| self.segment.has_exact_damage_bounds && hole.position >= needed_end);
-        next.map_or(self.segment.written_bytes, |hole| hole.position.min(self.segment.written_bytes))
+        let next = damaged_ranges
+            .iter()
+            .find(|damaged| self.segment.has_exact_damage_bounds && damaged.position >= needed_end);
+        next.map_or(self.segment.written_bytes, |damaged| damaged.position.min(self.segment.written_bytes))
     }
 
-    /// Moves past the surveyed holes below `from`, and fails if `from` is in one.
-    pub(super) fn skip_holes(&mut self, from: i64) -> Result<(), ReadError> {
+    /// Moves past the damaged ranges below `from` whose exact bounds are known, and fails if `from` is in one.
+    pub(super) fn skip_damaged_ranges(&mut self, from: i64) -> Result<(), ReadError> {
         let segment = self.segment;
-        for hole in
-            segment.damage.borrow().iter().filter(|hole| segment.has_exact_damage_bounds && hole.base_offset <= from)
+        for damaged in segment
+            .damage
+            .borrow()
+            .iter()
+            .filter(|damaged| segment.has_exact_damage_bounds && damaged.base_offset <= from)
         {
-            if from < hole.end_offset {
-                self.position = hole.position;
-                return Err(self.corrupt(hole.base_offset, hole.reason.clone()));
+            if from < damaged.end_offset {
+                self.position = damaged.position;
+                return Err(self.corrupt(damaged.base_offset, damaged.reason.clone()));
             }
-            if self.position < hole.position + hole.bytes {
-                self.position = hole.position + hole.bytes;
-                self.rule.advance_to(hole.end_offset);
+            if self.position < damaged.position + damaged.bytes {
+                self.position = damaged.position + damaged.bytes;
+                self.rule.advance_to(damaged.end_offset);
             }
         }
         Ok(())

@@ -43,7 +43,7 @@ impl ReadHistory {
     }
 
     /// Records a read. The last part of an active segment is never marked, which mostly keeps page cache reads away
-    /// from blocks that are being written directly.
+    /// from blocks that are being written with direct I/O.
     fn record_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
         if history_bit(range.start) != history_bit(range.end) || sealed_bytes == Some(range.end) {
             self.0.set(self.0.get() | history_bit(range.start));

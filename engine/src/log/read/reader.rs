@@ -208,7 +208,7 @@ impl DiskReader {
     async fn read_segment(&self, plan: &ReadPlan, segment: &PlannedSegment) -> Result<Option<Vec<Slice>>, ReadError> {
         let start = self.find_scan_start(plan.id, segment, |index| index.start_before(plan.from)).await;
         let mut cursor = Cursor::new(segment, start);
-        cursor.skip_holes(plan.from)?;
+        cursor.skip_damaged_ranges(plan.from)?;
 
         // After an error, return the valid batches. The next fetch, which starts at the bad one, gets the error.
         let mut found = FoundBatches::default();

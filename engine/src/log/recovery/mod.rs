@@ -368,7 +368,7 @@ impl RecoveredLog {
         log.snapshots = Snapshots::recovered(self.snapshots);
         log.cleaner_checkpoint = CleanerCheckpoint { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
         if self.read_only {
-            log.status = LogStatus::Fenced;
+            log.status = LogStatus::Unwritable;
             log.integrity = match self.hints {
                 Some(hints) => Integrity::Repairable(hints),
                 None if self.unreadable => Integrity::Unreadable,

@@ -13,7 +13,7 @@ impl LogSet {
     /// Appends a copy of a batch with its own base offset and leader epoch, at or above the log end offset. The batch's
     /// checksum is verified; its records are not.
     ///
-    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) or `UnflushedDropped` follows.
+    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) or `NonDurableDropped` follows.
     pub fn append_as_follower(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, FollowerAppendError> {
         let log = self.logs.get_mut(id).ok_or(AppendError::Deleted)?;
         log.status.check_appendable()?;

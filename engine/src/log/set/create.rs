@@ -1,8 +1,8 @@
-//! Creates the files of new segments, through the states of [`CreationState`], and prepares a spare file for a busy
-//! log.
+//! Creates the files of new segments, through the states of [`CreationState`], and precreates a busy log's next file as
+//! a *spare file*, which the roll only has to rename.
 //!
 //! A segment is written only once its file is durable under its name. Until then, small batches become durable in the
-//! journal, together with a *creation* record from which recovery can create the file. A *confirmation* record cancels
+//! journal, together with a *creation* record from which recovery can create the file. A *cancellation* record revokes
 //! that once the file is durable.
 //!
 //! While a creation record is in force, only the journal acknowledges batches of the segment, its log is not quiescent,
@@ -11,7 +11,7 @@
 
 use super::LogSet;
 use super::failure::IoFailure;
-use super::journal::Confirmation;
+use super::journal::CancelProgress;
 use super::tasks::LogOutcome;
 use crate::log::config::LogId;
 use crate::log::dirs::{markers, partition_dir};
@@ -140,30 +140,30 @@ impl LogSet {
         }
     }
 
-    /// Takes the next step with the log's new segment. Unless the log goes offline, it is not quiescent before the last
-    /// one.
+    /// Takes the next step with the log's new segment. Unless the log becomes unwritable or is deleted, it is not
+    /// quiescent before the last one.
     pub(super) fn advance_creation(&mut self, log: &mut Log) {
         let Some(at) = first_uncreated(log) else { return };
         let writer = &mut log.writers[at];
-        let is_task_running = log.new_segment.is_none() && writer.creation != CreationState::Unconfirmed;
+        let is_task_running = log.new_segment.is_none() && writer.creation != CreationState::AwaitsCancellation;
         if is_task_running || matches!(writer.creation, CreationState::Absent | CreationState::Abandoned) {
             return;
         }
-        if log.status.is_offline() {
+        if log.status.is_unwritable_or_deleting() {
             writer.creation = CreationState::Abandoned;
             let spare = log.new_segment.take().and_then(|segment| segment.into_spare());
             return self.tasks.unlink_spares(Vec::from_iter(spare));
         }
 
         match writer.creation {
-            // The flush policy has yet to choose between the journal and a direct write for the first batches.
-            CreationState::Allocated if log.status.is_online() && writer.unplanned_bytes() == writer.appended => {}
+            // The flush policy has yet to choose between the journal and the segment file for the first batches.
+            CreationState::Allocated if log.status.is_online() && writer.unrouted_bytes() == writer.appended => {}
             CreationState::Allocated => {
-                writer.flush_directly();
+                writer.route_to_segment();
                 self.make_segment_durable(log, at);
             }
             CreationState::Journaled => self.queue_creation(log, at),
-            CreationState::Unconfirmed => self.confirm_segment(log, at),
+            CreationState::AwaitsCancellation => self.finish_journaled_creation(log, at),
             CreationState::Absent | CreationState::Done | CreationState::Abandoned => {
                 unreachable!("such a segment has no next step")
             }
@@ -230,7 +230,7 @@ impl LogSet {
 
         match result {
             Ok(()) => {
-                writer.creation = if is_journaled { CreationState::Unconfirmed } else { CreationState::Done };
+                writer.creation = if is_journaled { CreationState::AwaitsCancellation } else { CreationState::Done };
                 writer.file = segment.file.map_or(WriterFile::Closed, WriterFile::Open);
                 (writer.has_awaited_release, writer.needs_gaps_file) = (false, false);
                 (log.dir.exists, log.dir.open_failing_since) = (true, None);
@@ -244,33 +244,34 @@ impl LogSet {
                 self.handle_open_failure(id, base, error);
             }
             // Batches that the journal has acknowledged cannot be dropped: a shortage is waited out, and any other
-            // error fences.
+            // error makes the log unwritable.
             Err(error) => {
                 log.new_segment = Some(segment);
                 // A shutdown does not wait for space. The journal then stays for the next startup.
                 if self.is_closing.get() && Shortage::of(&error) == Some(Shortage::Room) {
-                    return self.fence(id, &IoFailure::new("name", base, error));
+                    return self.mark_unwritable(id, &IoFailure::new("name", base, error));
                 }
                 self.wait_for_descriptor(id, IoFailure::new("name", base, error));
             }
         }
     }
 
-    fn confirm_segment(&mut self, log: &mut Log, at: usize) {
-        match self.dirs[log.dir.log_dir].confirm_creation(log) {
-            Confirmation::Pending => return,
-            Confirmation::Done => log.writers[at].creation = CreationState::Done,
-            Confirmation::Impossible => {
+    fn finish_journaled_creation(&mut self, log: &mut Log, at: usize) {
+        match self.dirs[log.dir.log_dir].cancel_creation_record(log) {
+            CancelProgress::Pending => return,
+            CancelProgress::Done => log.writers[at].creation = CreationState::Done,
+            CancelProgress::Impossible => {
                 let error = io::Error::other("the journal failed earlier, and holds the creation of this segment");
                 let failure = IoFailure::new("name", log.writers[at].base, error);
-                self.fence_log(log, &failure);
+                self.mark_log_unwritable(log, &failure);
             }
         }
         self.run_queue.push(log);
     }
 
-    /// Creates the file for a busy log's next segment, once the active segment is three quarters full.
-    pub(super) fn prepare_spare(&mut self, log: &mut Log) {
+    /// Prepares the file for a busy log's next segment, once the active segment is three quarters full. It recycles a
+    /// deleted segment's file if there is one.
+    pub(super) fn precreate_next_segment(&mut self, log: &mut Log) {
         let is_due = log.segments.back().is_some_and(|active| active.bytes >= log.config.segment_bytes / 4 * 3)
             && log.activity.rate.bytes_per_s >= SPARE_RATE_MIN
             && log.spares.may_prepare(self.now);

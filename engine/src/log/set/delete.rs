@@ -4,7 +4,7 @@
 //! rename.
 
 use super::LogSet;
-use super::journal::Confirmation;
+use super::journal::CancelProgress;
 use super::tasks::LogOutcome;
 use crate::log::config::LogId;
 use crate::log::dirs::partition_dir;
@@ -142,7 +142,7 @@ impl LogSet {
         let LogStatus::Deleting { step, .. } = &mut log.status else { unreachable!("a deletion is never undone") };
         *step = DeletionStep::Renamed { is_ok: result.is_ok() };
 
-        // A confirmation record may need the journal space that the log's own records pin.
+        // A cancellation record may need the journal space that the log's own records pin.
         self.detach_from_journal(id);
     }
 
@@ -150,12 +150,12 @@ impl LogSet {
     /// removal.
     pub(super) fn finish_deletion(&mut self, log: &mut Log, disposal: Disposal, is_renamed: bool) {
         let dir = &mut self.dirs[log.dir.log_dir];
-        let confirmation = dir.confirm_creation(log);
-        if confirmation == Confirmation::Pending {
+        let cancellation = dir.cancel_creation_record(log);
+        if cancellation == CancelProgress::Pending {
             return;
         }
         log.status = LogStatus::Deleting { disposal, step: DeletionStep::Removing };
-        if is_renamed && confirmation == Confirmation::Done && !log.dir.may_have_duplicate {
+        if is_renamed && cancellation == CancelProgress::Done && !log.dir.may_have_duplicate {
             self.events.push_back(StorageEvent::DirRenamed { id: log.id });
         }
         self.deletions.remove(log);
@@ -203,13 +203,13 @@ async fn rename_dir(io: &Io, (from, to): (&Path, &Path), topic_id: &[u8; 16], pa
     };
     let attempt = || file_ops::retry_on_shortage(io, SHORTAGE_RETRY_MS, &rename);
 
-    let (mut needs_flush, mut backoffs) = (attempt().await, RENAME_BACKOFF_MS.into_iter());
+    let (mut needs_fsync, mut backoffs) = (attempt().await, RENAME_BACKOFF_MS.into_iter());
     while let (Err(Some(libc::EIO)), Some(ms)) =
-        (needs_flush.as_ref().map_err(io::Error::raw_os_error), backoffs.next())
+        (needs_fsync.as_ref().map_err(io::Error::raw_os_error), backoffs.next())
     {
         io.sleep_until(io.now().plus_millis(ms)).await;
         // A rename that reported an error may have happened.
-        needs_flush = attempt().await.map(|_| true);
+        needs_fsync = attempt().await.map(|_| true);
     }
-    if needs_flush? { file_ops::sync_dir_with_retry(io, names::parent(from)).await } else { Ok(()) }
+    if needs_fsync? { file_ops::sync_dir_with_retry(io, names::parent(from)).await } else { Ok(()) }
 }

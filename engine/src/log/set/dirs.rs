@@ -26,7 +26,7 @@ pub(super) struct DirState {
     pub(super) incarnation: u64,
     pub(super) checkpoint: DirCheckpoint,
     pub(super) markers: Vec<Marker>,
-    /// Checks and trims of segment files use one descriptor at a time, and do not wait for another disk.
+    /// The tasks that check or shrink segment files use one descriptor at a time, and do not wait for another disk.
     pub(super) file_checks: Semaphore,
     /// The state that all shards share for this directory.
     pub(super) device: Rc<DeviceHandle>,

@@ -16,10 +16,10 @@ impl LogSet {
         }
     }
 
-    /// Applies retention to a fenced log, which [`LogSet::check_retention`] skips. It cannot roll, so its last file
-    /// stays.
-    pub(crate) fn apply_retention_to_fenced(&mut self, id: LogId) {
-        let Some(log) = self.logs.get(id).filter(|log| log.status.is_fenced()) else { return };
+    /// Applies retention to an unwritable log, which [`LogSet::check_retention`] skips. It cannot roll, so its last
+    /// file stays.
+    pub(crate) fn apply_retention_to_unwritable(&mut self, id: LogId) {
+        let Some(log) = self.logs.get(id).filter(|log| log.status.is_unwritable()) else { return };
 
         // Damage may hide a segment's timestamps. It is no newer than the next segment.
         let mut candidates = Vec::new();

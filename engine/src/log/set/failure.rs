@@ -1,7 +1,7 @@
 //! Handles I/O errors and resource shortages.
 //!
 //! A failed write or flush is never retried: the kernel may have dropped the pages, and a second attempt would only
-//! appear to succeed. The log is fenced until a restart has recovered it from disk.
+//! appear to succeed. The log is unwritable until a restart has recovered it from disk.
 //!
 //! A [`Shortage`], such as a full disk, loses nothing that was acknowledged. The unwritten batches are truncated, and
 //! the log is suspended until a probe finds the resource available.
@@ -33,6 +33,11 @@ pub(super) struct IoFailure {
 impl IoFailure {
     pub(super) fn new(operation: &'static str, base: i64, error: io::Error) -> IoFailure {
         IoFailure { operation, base, error }
+    }
+
+    /// A failed truncation. Operators match on the error message, which calls the operation "cut".
+    pub(super) fn of_truncation(base: i64, error: io::Error) -> IoFailure {
+        IoFailure::new("cut", base, error)
     }
 
     fn shortage(&self) -> Option<Shortage> {
@@ -77,7 +82,7 @@ impl Shortages {
         tracing::warn!(log = %dir, %error, "{what}: appends are refused until {until}, on this and any other affected log");
     }
 
-    /// The log accepts appends again, or has gone offline.
+    /// The log accepts appends again, or is unwritable or deleted.
     pub(super) fn end(&mut self, id: LogId) {
         if self.logs.remove(&id) && self.logs.is_empty() {
             tracing::info!("resource shortage is over: all logs accept appends again");
@@ -86,9 +91,9 @@ impl Shortages {
 }
 
 impl LogSet {
-    /// Starts to drain the log after a shortage, and fences it after any other error.
+    /// Starts to drain the log after a shortage, and marks it unwritable after any other error.
     pub(super) fn handle_io_failure(&mut self, id: LogId, failure: IoFailure) {
-        let Some(shortage) = failure.shortage() else { return self.fence(id, &failure) };
+        let Some(shortage) = failure.shortage() else { return self.mark_unwritable(id, &failure) };
         if shortage == Shortage::Files {
             self.devices.descriptors().request();
             self.close_idle_files();
@@ -141,25 +146,26 @@ impl LogSet {
         }
     }
 
-    /// Takes the log offline for writes until a restart.
-    pub(super) fn fence(&mut self, id: LogId, failure: &IoFailure) {
+    /// Makes the log refuse all writes until a restart. Its durable records stay readable.
+    pub(super) fn mark_unwritable(&mut self, id: LogId, failure: &IoFailure) {
         let Some(mut log) = self.logs.take(id) else { return };
-        self.fence_log(&mut log, failure);
+        self.mark_log_unwritable(&mut log, failure);
         self.logs.put_back(log);
     }
 
-    /// Like [`LogSet::fence`], for a log that is out of its slot.
-    pub(super) fn fence_log(&mut self, log: &mut Log, failure: &IoFailure) {
-        if log.status.is_offline() {
+    /// Like [`LogSet::mark_unwritable`], for a log that is out of its slot.
+    pub(super) fn mark_log_unwritable(&mut self, log: &mut Log, failure: &IoFailure) {
+        if log.status.is_unwritable_or_deleting() {
             return;
         }
         let file = names::segment(&log.name.dir, failure.base);
         let error = format!("{}: {}: {}", file.display(), failure.operation, failure.error);
+        // Operators match on this message, in which "fenced" means unwritable.
         tracing::error!(%error, "the log is fenced until a restart has verified it");
-        log.status = LogStatus::Fenced;
+        log.status = LogStatus::Unwritable;
 
         let dir = &mut self.dirs[log.dir.log_dir];
-        dir.journal.record_fenced(log);
+        dir.journal.record_unwritable(log);
         dir.account_write_back(log);
         self.memory.discard_unwritten(log);
         self.shortages.end(log.id);
@@ -174,7 +180,7 @@ impl LogSet {
         // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is broken.
         if let Some(writer) = unfinished.filter(|_| written_end < log.offsets.durable()) {
             let failure = IoFailure::new("fill", writer.base, io::ErrorKind::StorageFull.into());
-            return self.fence_log(log, &failure);
+            return self.mark_log_unwritable(log, &failure);
         }
 
         let to = written_end.max(log.offsets.durable()).min(log.truncation.deferred_to.unwrap_or(i64::MAX));

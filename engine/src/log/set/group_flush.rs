@@ -1,5 +1,5 @@
-//! Decides how a log's appended batches become durable: in the journal, where many logs share a flush, or directly in
-//! their segment. It describes the log's load to the [flush policy](crate::log::write::policy), and carries out the
+//! Decides how a log's appended batches become durable: in the journal, where many logs share an fsync, or in their own
+//! segment file. It describes the log's load to the [flush policy](crate::log::write::policy), and carries out the
 //! plan.
 
 use super::LogSet;
@@ -10,23 +10,23 @@ use crate::log::write::writer::{CreationState, SegmentWriter};
 use std::time::Duration;
 
 impl LogSet {
-    /// Assigns the batches that were appended since the last group flush to the journal or to a direct write, or lets
-    /// them wait.
+    /// Routes the batches that were appended since the last group flush to the journal or to their segment file, or
+    /// lets them wait.
     pub(super) fn plan_group_flush(&mut self, log: &mut Log) {
         // Only the active segment of an online log has a choice. Anything else has to reach its file soon.
         let may_choose = log.status.is_online() && !self.is_closing.get();
         let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
-        older.iter_mut().for_each(SegmentWriter::flush_directly);
+        older.iter_mut().for_each(SegmentWriter::route_to_segment);
         if !may_choose || writer.is_rolled {
-            return writer.flush_directly();
+            return writer.route_to_segment();
         }
 
-        match writer.unplanned_bytes() {
+        match writer.unrouted_bytes() {
             0 => return,
             // Whether a segment can use the journal depends on its file, which is not allocated yet.
             _ if writer.creation == CreationState::Absent => return,
-            // Earlier batches are waiting for a direct write, which can include these.
-            bytes if bytes < writer.waiting_bytes() => return writer.flush_directly(),
+            // Earlier batches are routed to the segment and not submitted yet, so their write can include these.
+            bytes if bytes < writer.unsubmitted_bytes() => return writer.route_to_segment(),
             _ => {}
         }
 
@@ -38,9 +38,9 @@ impl LogSet {
         debug_assert_eq!(dir.path, log.name.data_dir(), "only this directory's journal is replayed into the log");
         match plan {
             Plan::Journal => dir.journal.add_batches(log),
-            Plan::Direct | Plan::Cache => log.writers.iter_mut().for_each(SegmentWriter::flush_directly),
+            Plan::Segment | Plan::PageCache => log.writers.iter_mut().for_each(SegmentWriter::route_to_segment),
             Plan::Wait(Wait::Batches(until)) => self.run_queue.push_at(until, log.id),
-            Plan::Wait(Wait::Journal) => dir.journal.wait_for_room(log),
+            Plan::Wait(Wait::Journal) => dir.journal.wait_at_in_flight_limit(log),
             Plan::Wait(Wait::WriteBack) => dir.write_backs.block(log),
             // The completion of that operation queues the log again.
             Plan::Wait(Wait::Flush | Wait::Allocation) => {}
@@ -48,15 +48,15 @@ impl LogSet {
 
         // A journal is created on demand, once enough group flushes would have used one.
         let with_journal = Load { journal: JournalAccess::Open, ..load };
-        if plan == Plan::Direct && may_use_journal(log) && self.policy.plan(&with_journal) == Plan::Journal {
+        if plan == Plan::Segment && may_use_journal(log) && self.policy.plan(&with_journal) == Plan::Journal {
             self.count_small_flush(log.dir.log_dir);
         }
     }
 
     fn describe_load(&self, log: &Log) -> Load {
         let Some(writer) = log.writers.back() else { unreachable!("a log with waiting batches has a writer") };
-        let (dir, waiting_bytes) = (&self.dirs[log.dir.log_dir], writer.waiting_bytes());
-        let journal = match may_use_journal(log) && dir.journal.accepts(waiting_bytes) {
+        let (dir, unsubmitted_bytes) = (&self.dirs[log.dir.log_dir], writer.unsubmitted_bytes());
+        let journal = match may_use_journal(log) && dir.journal.accepts(unsubmitted_bytes) {
             false => JournalAccess::Closed,
             // A new segment needs a creation record, and its file cannot grow until its name is durable.
             true if writer.creation == CreationState::Allocated
@@ -65,17 +65,17 @@ impl LogSet {
                 JournalAccess::Closed
             }
             true if writer.needs_allocation() => JournalAccess::AfterAllocation,
-            true if dir.journal.status.room_bytes == 0 => JournalAccess::AfterBacklog,
+            true if dir.journal.status.submittable_bytes == 0 => JournalAccess::AfterBacklog,
             true => JournalAccess::Open,
         };
         Load {
             durability: log.config.durability,
-            waiting_bytes,
-            is_flushing: writer.outstanding_bytes(log.needs_fsync()) > waiting_bytes,
+            unsubmitted_bytes,
+            is_flushing: writer.non_durable_bytes(log.needs_fsync()) > unsubmitted_bytes,
             bytes_per_s: log.activity.rate.momentary_bytes_per_s(self.now),
             journal,
             is_cache_full: log.uses_page_cache() && dir.is_cache_full(),
-            lingers_until: log.activity.linger.waits_until(self.now, || writer.waiting_batches()),
+            lingers_until: log.activity.linger.waits_until(self.now, || writer.unsubmitted_batches()),
         }
     }
 
@@ -92,7 +92,7 @@ impl LogSet {
 }
 
 /// The write-back of journaled batches must not run out of space, which only preallocation guarantees. A recycled file
-/// is excluded because, after a replay, its old batches would directly follow the replayed ones.
+/// is excluded because, after a replay, its old batches would immediately follow the replayed ones.
 fn may_use_journal(log: &Log) -> bool {
     log.config.may_journal && !log.dir.lacks_fallocate && log.writers.back().is_some_and(|writer| !writer.is_recycled)
 }

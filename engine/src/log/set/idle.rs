@@ -1,7 +1,7 @@
 //! Releases the memory, descriptors and disk space that logs hold while they are not being written to.
 
 use super::LogSet;
-use super::preallocate::request_idle_trim;
+use super::preallocate::request_idle_shrink;
 use crate::log::limits::CHUNK_MIN;
 use crate::log::write::rate::Rate;
 use crate::log::write::writer::{SegmentWriter, WriterFile};
@@ -21,7 +21,7 @@ impl LogSet {
 
         // Buffers that return to the pool now are unmapped by the next check, unless they are reused before.
         let mut needs_next_check = false;
-        let (mut to_flush, mut to_trim, mut spares) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut to_flush, mut to_shrink, mut spares) = (Vec::new(), Vec::new(), Vec::new());
         for log in self.logs.iter_mut() {
             let is_idle = self.now.0.saturating_sub(log.activity.last_used.0) >= self.limits.idle_ms * 1_000_000;
             let needs_write_back = log.writers.iter().any(SegmentWriter::has_unflushed_journal_data);
@@ -39,8 +39,8 @@ impl LogSet {
             let freed_bytes = log.tail.evict_all();
             self.memory.record_evicted(freed_bytes);
             needs_next_check |= freed_bytes > 0;
-            if request_idle_trim(log) {
-                to_trim.push(log.id);
+            if request_idle_shrink(log) {
+                to_shrink.push(log.id);
             }
             log.close_idle_writers();
             (log.activity.rate, log.activity.chunk_bytes) = (Rate::default(), CHUNK_MIN);
@@ -49,7 +49,7 @@ impl LogSet {
 
         self.tasks.unlink_spares(spares);
         to_flush.into_iter().for_each(|id| self.request_flush(id));
-        to_trim.into_iter().for_each(|id| self.queue_log(id));
+        to_shrink.into_iter().for_each(|id| self.queue_log(id));
         if needs_next_check {
             self.memory.schedule_idle_check(self.now.plus_millis(self.limits.idle_ms.max(1)));
         }

@@ -118,7 +118,7 @@ impl LogSet {
             }
             (JobOutcome::FileCheck { base, is_lost }, Some(log)) => {
                 if let Err(error) = jobs.file_checker.handle(&cx, log, base, is_lost) {
-                    self.fence(id, &IoFailure::new("write", base, error));
+                    self.mark_unwritable(id, &IoFailure::new("write", base, error));
                 }
             }
             (JobOutcome::Compaction(step), Some(log)) => {
@@ -158,8 +158,8 @@ impl LogSet {
                     Cleaner::resume(&cx, log, pass);
                 }
             }
-            cleaner::Action::Fence { base, error } => {
-                self.fence(id, &IoFailure::new("replace by its compacted form", base, error));
+            cleaner::Action::MarkUnwritable { base, error } => {
+                self.mark_unwritable(id, &IoFailure::new("replace by its compacted form", base, error));
             }
         }
     }
@@ -192,7 +192,9 @@ impl LogSet {
                 }
             }
             relocate::SwitchAction::Reassign(to) => self.reassign_log_dir(id, &to),
-            relocate::SwitchAction::Fence(error) => self.fence(id, &IoFailure::new("move", 0, error)),
+            relocate::SwitchAction::MarkUnwritable(error) => {
+                self.mark_unwritable(id, &IoFailure::new("move", 0, error))
+            }
         }
     }
 

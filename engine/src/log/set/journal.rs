@@ -39,20 +39,20 @@ pub(super) struct ShardJournal {
     outbox: RecordGroup,
     /// The records that have not completed.
     in_flight: usize,
-    /// The logs that wait for room in the journal's window, oldest first.
+    /// The logs that wait because too many bytes are in flight to the journal, oldest first.
     waiting: VecDeque<LogId>,
     /// The logs whose truncation or new segment waits for a failed journal to be removed.
     awaiting_removal: Vec<LogId>,
-    /// Fenced logs with pins, which they never release.
-    fenced: Vec<LogId>,
+    /// Unwritable logs with pins, which they never release.
+    unwritable: Vec<LogId>,
     file: JournalFile,
     /// A failure to create the journal has been logged.
     has_warned: bool,
 }
 
-/// Whether a log's creation record is cancelled.
+/// How far the cancellation of a log's creation record has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Confirmation {
+pub(super) enum CancelProgress {
     Done,
     /// The log is queued again when that changes.
     Pending,
@@ -66,18 +66,18 @@ impl ShardJournal {
         bytes <= self.status.record_bytes_max && self.file.is_open()
     }
 
-    /// Adds the log's waiting batches to the records of this pump.
+    /// Adds the log's unrouted batches to the records of this pump.
     pub(super) fn add_batches(&mut self, log: &mut Log) {
         let Some(writer) = log.writers.back_mut() else { unreachable!("a log with waiting batches has a writer") };
-        let (base, range) = (writer.base, writer.appended - writer.unplanned_bytes()..writer.appended);
+        let (base, range) = (writer.base, writer.appended - writer.unrouted_bytes()..writer.appended);
         writer.submitted_to_journal(range.clone());
-        self.status.room_bytes = self.status.room_bytes.saturating_sub(range.end - range.start);
+        self.status.submittable_bytes = self.status.submittable_bytes.saturating_sub(range.end - range.start);
 
         // The segment's file is not durable yet, so the record also says how to create it.
         let is_creation = writer.creation == CreationState::Allocated;
         if is_creation {
             assert_eq!(range.start, 0, "a creation record has the first batches of its segment");
-            (writer.creation, log.journal.unconfirmed_segment) = (CreationState::Journaled, Some(base));
+            (writer.creation, log.journal.creation_record_base) = (CreationState::Journaled, Some(base));
         }
 
         let kind = if is_creation { RecordKind::Creation } else { RecordKind::Batches };
@@ -92,22 +92,23 @@ impl ShardJournal {
         self.count_in_flight(log);
     }
 
-    /// Has the log processed again when the window has room. A record of this shard completes before that, and wakes
-    /// the shard.
-    pub(super) fn wait_for_room(&mut self, log: &mut Log) {
+    /// Has the log processed again when fewer bytes are in flight. A record of this shard completes before that, and
+    /// wakes the shard.
+    pub(super) fn wait_at_in_flight_limit(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.journal.is_waiting, true) {
             self.waiting.push_back(log.id);
         }
     }
 
-    /// Whether a waiting log can continue, because the window has room or the journal takes no more records.
+    /// Whether a waiting log can continue, because the shard is below the in-flight limit or the journal takes no more
+    /// records.
     pub(super) fn can_admit(&self) -> bool {
-        !self.waiting.is_empty() && (self.status.room_bytes > 0 || self.status.record_bytes_max == 0)
+        !self.waiting.is_empty() && (self.status.submittable_bytes > 0 || self.status.record_bytes_max == 0)
     }
 
-    pub(super) fn record_fenced(&mut self, log: &Log) {
-        if !log.journal.pins.is_empty() && !self.fenced.contains(&log.id) {
-            self.fenced.push(log.id);
+    pub(super) fn record_unwritable(&mut self, log: &Log) {
+        if !log.journal.pins.is_empty() && !self.unwritable.contains(&log.id) {
+            self.unwritable.push(log.id);
             self.is_changed = true;
         }
     }
@@ -132,33 +133,33 @@ impl ShardJournal {
         let (id, schedule) = (log.id, (log.stagger(), self.status.flush_period()));
         self.is_changed |= self.pins.release((id, &mut log.journal.pins), is_released, schedule);
         if log.journal.pins.is_empty() {
-            self.fenced.retain(|fenced| *fenced != id);
+            self.unwritable.retain(|unwritable| *unwritable != id);
         }
     }
 }
 
 impl DirState {
-    /// Cancels the log's creation record, if it has one.
-    pub(super) fn confirm_creation(&mut self, log: &mut Log) -> Confirmation {
-        let Some(base) = log.journal.unconfirmed_segment else { return Confirmation::Done };
-        if log.journal.is_confirming {
-            return Confirmation::Pending;
+    /// Cancels the log's creation record, if it has one, so that a replay no longer creates that segment's file.
+    pub(super) fn cancel_creation_record(&mut self, log: &mut Log) -> CancelProgress {
+        let Some(base) = log.journal.creation_record_base else { return CancelProgress::Done };
+        if log.journal.is_cancelling_creation {
+            return CancelProgress::Pending;
         }
 
         match self.journal_phase() {
             Phase::Open => {
-                self.journal.outbox.push(log.id, record_header(log, RecordKind::Confirmation, base, 0), None, |_| {});
-                (log.journal.is_confirming, self.journal.is_changed) = (true, true);
+                self.journal.outbox.push(log.id, record_header(log, RecordKind::Cancellation, base, 0), None, |_| {});
+                (log.journal.is_cancelling_creation, self.journal.is_changed) = (true, true);
                 self.journal.in_flight += 1;
             }
             Phase::Failing => self.journal.await_removal(log.id),
-            Phase::Failed => return Confirmation::Impossible,
+            Phase::Failed => return CancelProgress::Impossible,
             Phase::Absent | Phase::Off => {
-                log.journal.unconfirmed_segment = None;
-                return Confirmation::Done;
+                log.journal.creation_record_base = None;
+                return CancelProgress::Done;
             }
         }
-        Confirmation::Pending
+        CancelProgress::Pending
     }
 
     /// The current phase, which another shard may have changed since [`ShardJournal::status`] was updated.
@@ -168,7 +169,7 @@ impl DirState {
 }
 
 impl LogSet {
-    /// Processes the logs that have waited for room in the window, as far as there is room.
+    /// Processes the logs that have waited at the in-flight limit, until the limit is reached again.
     pub(super) fn admit_to_journal(&mut self, index: usize) {
         while self.dirs[index].journal.can_admit() {
             let Some(id) = self.dirs[index].journal.waiting.pop_front() else { unreachable!("a log is waiting") };
@@ -190,7 +191,7 @@ impl LogSet {
 
         // Any shard may write the records of all. One that is shutting down must not be kept busy by the others.
         let can_write = journal.file.is_open() && (!self.is_closing.get() || journal.in_flight > 0);
-        let pins = PinSummary { is_stuck: !journal.fenced.is_empty(), ..journal.pins.needs() };
+        let pins = PinSummary { is_stuck: !journal.unwritable.is_empty(), ..journal.pins.needs() };
         let mut steps = Vec::new();
         let status = dir.device.with(|state, me| {
             state.journal.report(me, pins);
@@ -238,9 +239,9 @@ impl LogSet {
         let mut completions = std::mem::take(&mut self.dirs[index].journal.completions);
         self.dirs[index].journal.in_flight -= completions.len();
         for Completion { tag, position } in completions.drain(..) {
-            let (RecordTag::Batches { id, .. } | RecordTag::Invalidation(id) | RecordTag::Confirmation(id)) = tag;
+            let (RecordTag::Batches { id, .. } | RecordTag::Invalidation(id) | RecordTag::Cancellation(id)) = tag;
             let Some(log) = self.logs.get_any_mut(id) else { unreachable!("a log outlives its journal records") };
-            log.journal.in_flight -= u32::from(!matches!(tag, RecordTag::Confirmation(_)));
+            log.journal.in_flight -= u32::from(!matches!(tag, RecordTag::Cancellation(_)));
             self.run_queue.push(log);
 
             match (tag, position) {
@@ -255,9 +256,9 @@ impl LogSet {
                 }
                 (RecordTag::Invalidation(_), Some(_)) => log.journal.may_have_records = false,
                 (RecordTag::Invalidation(_), None) => {}
-                (RecordTag::Confirmation(_), _) => {
-                    log.journal.is_confirming = false;
-                    log.journal.unconfirmed_segment.take_if(|_| position.is_some());
+                (RecordTag::Cancellation(_), _) => {
+                    log.journal.is_cancelling_creation = false;
+                    log.journal.creation_record_base.take_if(|_| position.is_some());
                 }
             }
         }
@@ -275,8 +276,8 @@ impl LogSet {
 
         let schedule = (stagger, dir.journal.status.flush_period());
         dir.journal.pins.add((id, &mut log.journal.pins), pin, flushing_upto, schedule);
-        if log.status.is_fenced() {
-            dir.journal.record_fenced(log);
+        if log.status.is_unwritable() {
+            dir.journal.record_unwritable(log);
         }
         if journal_only.end - journal_only.start >= self.policy.write_back_period() {
             dir.write_backs.request(log);
@@ -329,7 +330,7 @@ impl LogSet {
             Phase::Failed => {
                 let error = io::Error::other("the journal failed earlier and may hold records to be truncated");
                 let base = log.segments.back().map_or(log.offsets.end(), |segment| segment.base);
-                self.fence_log(log, &IoFailure::new("cut", base, error));
+                self.mark_log_unwritable(log, &IoFailure::of_truncation(base, error));
             }
         }
         false

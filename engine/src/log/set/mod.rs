@@ -204,8 +204,8 @@ impl LogSet {
 
     /// Declares that the log has replicas on other nodes, from which it can be repaired.
     ///
-    /// From now on, a lost segment file is left to repair instead of fencing the log, each new segment gets a marker
-    /// file, and compaction keeps the first batch of each leader epoch.
+    /// From now on, a lost segment file is left to repair instead of making the log unwritable, each new segment gets a
+    /// marker file, and compaction keeps the first batch of each leader epoch.
     pub fn mark_replicated(&mut self, id: LogId) {
         self.set_replicated(id, true);
     }
@@ -263,8 +263,8 @@ impl LogSet {
     }
 
     /// Whether the log refuses appends because of an I/O error, or damage that recovery found.
-    pub fn is_fenced(&self, id: LogId) -> bool {
-        self.logs.get(id).is_some_and(|log| log.status.is_fenced())
+    pub fn is_unwritable(&self, id: LogId) -> bool {
+        self.logs.get(id).is_some_and(|log| log.status.is_unwritable())
     }
 
     /// The log's leader epoch cache.

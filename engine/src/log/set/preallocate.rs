@@ -33,8 +33,8 @@ pub(super) struct DirSpace {
     free_bytes: Option<u64>,
     /// The earliest time of the next measurement.
     measure_at: Mono,
-    /// While this shard releases its space: the logs that are still being trimmed.
-    trimming: Option<Vec<LogId>>,
+    /// While this shard releases its space: the logs that are still being shrunk.
+    shrinking: Option<Vec<LogId>>,
     is_removing_spares: bool,
     /// The logs that wait until all shards have released their space.
     waiting: Vec<LogId>,
@@ -87,8 +87,8 @@ impl LogSet {
     /// Grows the file of the log's writer with the index `at`, if it is running out of space.
     pub(super) fn preallocate(&mut self, log: &mut Log, at: usize, file: FileId) {
         let (growth, writer) = (self.growth(log, at), &mut log.writers[at]);
-        // A log without new batches keeps the space that it has, even if that was trimmed.
-        if writer.resizing != Resizing::No || !writer.has_unsubmitted() {
+        // A log without new batches keeps the space that it has, even if the file was shrunk.
+        if writer.resizing != Resizing::No || !writer.has_bytes_to_write() {
             return;
         }
         let Some(upto) = growth.next_length(writer.reserved, writer.appended, &log.config) else { return };
@@ -110,7 +110,7 @@ impl LogSet {
         match result {
             Ok(_) => {
                 writer.reserved = writer.reserved.max(upto);
-                (writer.skips_preallocation, writer.has_awaited_release, writer.is_trimmed) = (false, false, false);
+                (writer.skips_preallocation, writer.has_awaited_release, writer.is_shrunk) = (false, false, false);
             }
             // From now on the file is only lengthened, which guarantees no space.
             Err(error) if used_fallocate && file_ops::is_unsupported(&error) => log.dir.lacks_fallocate = true,
@@ -141,20 +141,20 @@ impl LogSet {
         true
     }
 
-    /// The log directory `index` is full. This shard removes its spare files there, and trims every active segment.
+    /// The log directory `index` is full. This shard removes its spare files there, and shrinks every active segment.
     pub(super) fn begin_space_release(&mut self, index: usize) {
         // A shutdown does both anyway.
-        let (is_closing, mut spares, mut trimming) = (self.is_closing.get(), Vec::new(), Vec::new());
+        let (is_closing, mut spares, mut shrinking) = (self.is_closing.get(), Vec::new(), Vec::new());
         for log in self.logs.iter_mut().filter(|log| !is_closing && log.dir.log_dir == index) {
             spares.extend(log.spares.take_all());
-            if log.writers.back_mut().is_some_and(|writer| may_have_surplus(writer) && request_trim(writer)) {
-                trimming.push(log.id);
+            if log.writers.back_mut().is_some_and(|writer| may_have_surplus(writer) && request_shrink(writer)) {
+                shrinking.push(log.id);
                 self.run_queue.push(log);
             }
         }
 
         let (io, dir) = (self.io.clone(), &mut self.dirs[index]);
-        (dir.space.trimming, dir.space.is_removing_spares, dir.space.free_bytes) = (Some(trimming), true, Some(0));
+        (dir.space.shrinking, dir.space.is_removing_spares, dir.space.free_bytes) = (Some(shrinking), true, Some(0));
         self.tasks.spawn_for_dir(dir, async move {
             for spare in spares {
                 // If this fails, the next startup removes the file.
@@ -167,12 +167,12 @@ impl LogSet {
     /// Notifies the other shards once this one has released its space.
     pub(super) fn pump_space_release(&mut self, index: usize) {
         let (logs, dir) = (&self.logs, &mut self.dirs[index]);
-        let Some(trimming) = &mut dir.space.trimming else { return };
-        let is_trimming = |log: &Log| log.writers.iter().any(SegmentWriter::is_trimming);
-        while trimming.pop_if(|id| !logs.get_any(*id).is_some_and(is_trimming)).is_some() {}
+        let Some(shrinking) = &mut dir.space.shrinking else { return };
+        let is_shrinking = |log: &Log| log.writers.iter().any(SegmentWriter::is_shrinking);
+        while shrinking.pop_if(|id| !logs.get_any(*id).is_some_and(is_shrinking)).is_some() {}
 
-        if trimming.is_empty() && !dir.space.is_removing_spares {
-            dir.space.trimming = None;
+        if shrinking.is_empty() && !dir.space.is_removing_spares {
+            dir.space.shrinking = None;
             dir.device.with(|state, me| state.release.finish(me));
         }
     }
@@ -188,11 +188,11 @@ impl LogSet {
         }
     }
 
-    /// Starts the log's requested trims, each once its writer has no I/O in flight.
-    pub(super) fn start_trims(&self, log: &mut Log) {
+    /// Shrinks the segment files whose unused preallocated space is to be released, each once it has no I/O in flight.
+    pub(super) fn release_preallocated_space(&self, log: &mut Log) {
         for at in 0..log.writers.len() {
             let writer = &mut log.writers[at];
-            if writer.resizing != Resizing::AwaitsTrim {
+            if writer.resizing != Resizing::AwaitsShrink {
                 continue;
             }
             if !log.status.is_stable() || self.is_closing.get() {
@@ -205,20 +205,20 @@ impl LogSet {
 
             let (base, is_recycled) = (writer.base, writer.is_recycled);
             let len = writer.appended.next_multiple_of(BLOCK_BYTES);
-            (writer.resizing, writer.reserved) = (Resizing::Trimming, writer.reserved.min(len));
-            (writer.is_trimmed, writer.is_check_outdated) = (true, true);
+            (writer.resizing, writer.reserved) = (Resizing::Shrinking, writer.reserved.min(len));
+            (writer.is_shrunk, writer.is_check_outdated) = (true, true);
 
             let file = if let WriterFile::Open(file) = &writer.file { Some(Rc::clone(file)) } else { None };
             let (io, semaphore) = (self.io.clone(), self.dirs[log.dir.log_dir].file_checks.clone());
             let path = names::segment(&log.name.dir, base);
             self.tasks.spawn_for(log, async move {
                 let _permit = semaphore.acquire().await;
-                LogOutcome::Trimmed { base, result: trim(&io, file, &path, len, is_recycled).await }
+                LogOutcome::Shrunk { base, result: shrink_file(&io, file, &path, len, is_recycled).await }
             });
         }
     }
 
-    pub(super) fn handle_trimmed(&mut self, id: LogId, base: i64, result: io::Result<()>) {
+    pub(super) fn handle_shrunk(&mut self, id: LogId, base: i64, result: io::Result<()>) {
         let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) else { return };
         writer.resizing = Resizing::No;
         match result {
@@ -227,7 +227,7 @@ impl LogSet {
             // so it is opened again to find out.
             Err(error) if Shortage::of(&error).is_some() && writer.is_recycled => writer.file = WriterFile::Closed,
             Err(error) if Shortage::of(&error).is_some() => {}
-            Err(error) => self.fence(id, &IoFailure::new("release space", base, error)),
+            Err(error) => self.mark_unwritable(id, &IoFailure::new("release space", base, error)),
         }
     }
 
@@ -245,30 +245,30 @@ impl LogSet {
     }
 }
 
-/// Requests a trim of the space that an idle log has preallocated for a rate that it no longer has. Returns whether
-/// there is any.
-pub(super) fn request_idle_trim(log: &mut Log) -> bool {
+/// Requests the release of the space that an idle log has preallocated for a rate that it no longer has. Returns
+/// whether there is any.
+pub(super) fn request_idle_shrink(log: &mut Log) -> bool {
     let has_surplus =
         |writer: &&mut SegmentWriter| !writer.is_recycled && writer.reserved > writer.appended + 2 * GROW_SLOW_MAX;
-    !log.config.preallocate && log.writers.back_mut().filter(has_surplus).is_some_and(request_trim)
+    !log.config.preallocate && log.writers.back_mut().filter(has_surplus).is_some_and(request_shrink)
 }
 
 /// The length of a recovered file is unknown, and `reserved` is zero, until the file is opened.
 fn may_have_surplus(writer: &SegmentWriter) -> bool {
-    !writer.is_trimmed && (writer.reserved == 0 || writer.reserved > writer.appended.next_multiple_of(BLOCK_BYTES))
+    !writer.is_shrunk && (writer.reserved == 0 || writer.reserved > writer.appended.next_multiple_of(BLOCK_BYTES))
 }
 
 /// Returns false if the file does not exist yet, is about to be sealed, or is being resized already.
-fn request_trim(writer: &mut SegmentWriter) -> bool {
-    let may_trim = writer.resizing == Resizing::No && writer.appended > 0 && writer.is_created() && !writer.is_rolled;
-    if may_trim {
-        writer.resizing = Resizing::AwaitsTrim;
+fn request_shrink(writer: &mut SegmentWriter) -> bool {
+    let may_shrink = writer.resizing == Resizing::No && writer.appended > 0 && writer.is_created() && !writer.is_rolled;
+    if may_shrink {
+        writer.resizing = Resizing::AwaitsShrink;
     }
-    may_trim
+    may_shrink
 }
 
-/// Shortens a segment's file to `len`.
-async fn trim(io: &Io, file: Option<Rc<OpenFile>>, path: &Path, len: u64, is_recycled: bool) -> io::Result<()> {
+/// Shrinks a segment's file to `len`, which removes no batch.
+async fn shrink_file(io: &Io, file: Option<Rc<OpenFile>>, path: &Path, len: u64, is_recycled: bool) -> io::Result<()> {
     let file = match file {
         Some(file) => file,
         // Opening a lost file for writing would create an empty one. The file check reports it instead.

@@ -70,7 +70,7 @@ impl LogSet {
             self.jobs.cleaner.stop(id);
         }
 
-        self.start_trims(&mut log);
+        self.release_preallocated_space(&mut log);
         self.advance_writes(&mut log);
         self.advance_creation(&mut log);
         self.advance_truncation_or_deletion(&mut log);
@@ -115,7 +115,7 @@ impl LogSet {
 
             LogStatus::Truncating { is_started: true, .. }
             | LogStatus::Switching { is_started: true }
-            | LogStatus::Fenced
+            | LogStatus::Unwritable
             | LogStatus::Deleting { .. } => {}
         }
     }

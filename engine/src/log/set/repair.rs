@@ -107,8 +107,8 @@ impl LogSet {
                 drop(rebuilt);
             }
             Action::Reopen(rebuilt, hints) => self.start_reopen(id, rebuilt, *hints),
-            Action::Fence { base, error } => {
-                self.fence(id, &IoFailure::new("replace by its repaired form", base, error))
+            Action::MarkUnwritable { base, error } => {
+                self.mark_unwritable(id, &IoFailure::new("replace by its repaired form", base, error))
             }
         }
     }

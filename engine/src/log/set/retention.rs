@@ -139,8 +139,8 @@ impl LogSet {
     /// How many more files `taken`, which is out of its slot, may keep for its next segments.
     fn recycling_quota(&self, taken: &Log) -> usize {
         let is_busy = taken.activity.rate.bytes_per_s >= self.limits.spare_rate_min;
-        let writes_directly = self.io.caps().direct && !taken.uses_page_cache();
-        if !is_busy || !writes_directly || taken.dir.is_symlink || !self.shortages.is_empty() {
+        let uses_direct_io = self.io.caps().direct && !taken.uses_page_cache();
+        if !is_busy || !uses_direct_io || taken.dir.is_symlink || !self.shortages.is_empty() {
             return 0;
         }
 

@@ -28,7 +28,8 @@ pub enum ShutdownError {
     /// No I/O completed within the timeout.
     #[error("disk I/O made no progress while the logs were flushed")]
     Stuck,
-    /// A log was fenced, so it has to be verified.
+    /// A log became unwritable after an I/O error, so the next startup has to verify it. This has nothing to do with
+    /// fencing by epoch.
     #[error("a log was fenced after an I/O error")]
     Fenced,
     /// Sealing a segment, or writing a checkpoint, failed.
@@ -120,7 +121,7 @@ impl Shutdown {
             Vec::from_iter((0..self.set.dirs.len()).map(|dir| self.set.checkpoint_job(dir, None)));
 
         // A log that was read-only from the start has not been written to, so it does not prevent a clean shutdown.
-        if self.set.logs.iter().any(|log| log.status.is_fenced() && !log.integrity.is_damaged()) {
+        if self.set.logs.iter().any(|log| log.status.is_unwritable() && !log.integrity.is_damaged()) {
             return self.set.io.spawn(async move {
                 for checkpoint in unclean_checkpoints {
                     // The disk has probably failed, which is reported already.
@@ -198,10 +199,13 @@ impl LogSet {
 }
 
 fn is_log_drained(log: &Log) -> bool {
-    let is_flushed = |writer: &SegmentWriter| !writer.has_unsubmitted() && (writer.is_synced() || writer.appended == 0);
+    let is_flushed =
+        |writer: &SegmentWriter| !writer.has_bytes_to_write() && (writer.is_synced() || writer.appended == 0);
     match log.status {
         LogStatus::Online => log.is_quiescent() && log.writers.iter().all(is_flushed),
-        LogStatus::Suspended { .. } | LogStatus::Fenced => log.writers.iter().all(SegmentWriter::has_no_io_in_flight),
+        LogStatus::Suspended { .. } | LogStatus::Unwritable => {
+            log.writers.iter().all(SegmentWriter::has_no_io_in_flight)
+        }
         LogStatus::Deleting { step, .. } => matches!(step, DeletionStep::Renaming | DeletionStep::Removing),
         LogStatus::Draining(_) | LogStatus::Truncating { .. } | LogStatus::Switching { .. } => false,
     }

@@ -15,7 +15,7 @@ type StartOffsets = Vec<(LogId, i64)>;
 /// The logs whose start offset is ahead of their last durable checkpoint.
 #[derive(Default)]
 pub(super) struct PendingStarts {
-    /// See [`LogSet::previous_start`].
+    /// See [`LogSet::checkpointed_log_start`].
     previous: BTreeMap<LogId, i64>,
     /// A checkpoint's task adds its offsets once it has succeeded.
     durable: Rc<RefCell<StartOffsets>>,
@@ -58,7 +58,7 @@ impl LogSet {
     /// Advances the log start offset (DeleteRecords), and deletes the segments below it. The offset never decreases,
     /// and never passes a record that is not durable or is being truncated.
     ///
-    /// The change is durable once there is no [`LogSet::previous_start`].
+    /// The change is durable once there is no [`LogSet::checkpointed_log_start`].
     pub fn advance_start(&mut self, id: LogId, new_start: i64) {
         let Some(log) = self.logs.get(id) else { return };
         let start = new_start.min(log.max_start());
@@ -72,11 +72,11 @@ impl LogSet {
     ///
     /// Without [`Durability::Fsync`](crate::log::Durability::Fsync), a checkpoint's start offset never exceeds the
     /// sealed segments.
-    pub fn previous_start(&self, id: LogId) -> Option<i64> {
+    pub fn checkpointed_log_start(&self, id: LogId) -> Option<i64> {
         self.starts.previous.get(&id).copied()
     }
 
-    /// The next log whose [`LogSet::previous_start`] has risen, or has become `None`.
+    /// The next log whose [`LogSet::checkpointed_log_start`] has risen, or has become `None`.
     pub fn poll_checkpointed_start(&mut self) -> Option<LogId> {
         self.starts.changed.pop_first()
     }

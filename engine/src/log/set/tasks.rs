@@ -62,7 +62,7 @@ pub(super) enum LogOutcome {
         result: io::Result<()>,
     },
     /// A segment's preallocated space was released.
-    Trimmed {
+    Shrunk {
         base: i64,
         result: io::Result<()>,
     },
@@ -212,7 +212,7 @@ impl LogSet {
             LogOutcome::SparePrepared(result) => self.handle_spare_prepared(id, result),
             LogOutcome::Allocated { base, result } => self.handle_allocated(id, base, result),
             LogOutcome::Created { base, segment, result } => self.handle_created(id, base, segment, result),
-            LogOutcome::Trimmed { base, result } => self.handle_trimmed(id, base, result),
+            LogOutcome::Shrunk { base, result } => self.handle_shrunk(id, base, result),
             LogOutcome::Sealed { base, result } => self.handle_sealed(id, base, result),
             LogOutcome::TruncationPointFound { plan, result } => self.handle_truncation_point(id, plan, result),
             LogOutcome::Truncated { job, result } => self.handle_truncated(id, job, result),

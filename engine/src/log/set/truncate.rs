@@ -101,7 +101,8 @@ impl LogSet {
     /// [`StorageEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
     /// inside a batch or in a gap.
     ///
-    /// A log that is fenced, being deleted, or already dropping batches ignores the call, and reports no event for it.
+    /// A log that is unwritable, being deleted, or already dropping batches ignores the call, and reports no event for
+    /// it.
     pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
         let Some(log) = self.logs.get_mut(id) else { return };
         if !log.status.is_stable() && !log.status.is_switching() {
@@ -201,7 +202,7 @@ impl LogSet {
                     .tasks
                     .spawn_for(log, scan_task(self.io.clone(), plan, to, interval_bytes, SHORTAGE_RETRY_MS));
             }
-            Err(error) => return self.fence(id, &IoFailure::new("cut", plan.base, error)),
+            Err(error) => return self.mark_unwritable(id, &IoFailure::of_truncation(plan.base, error)),
         };
         let Some(log) = self.logs.get_any_mut(id) else { return };
         let LogStatus::Truncating { is_started: true, .. } = log.status else { return };
@@ -236,7 +237,7 @@ impl LogSet {
                 job.checkpoint = job.checkpoint.is_some().then(|| self.checkpoint_job(log.dir.log_dir, None));
                 self.spawn_for(id, truncation_task(self.io.clone(), job));
             }
-            Err(error) => self.fence(id, &IoFailure::new("cut", job.plan.base, error)),
+            Err(error) => self.mark_unwritable(id, &IoFailure::of_truncation(job.plan.base, error)),
         }
     }
 
@@ -278,7 +279,7 @@ impl LogSet {
                 let probe_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
                 log.status = LogStatus::Suspended { need, probe_at, is_probing: false };
                 self.run_queue.push_at(probe_at, id);
-                self.events.push_back(StorageEvent::UnflushedDropped { id, from: end, shortage: need.shortage });
+                self.events.push_back(StorageEvent::NonDurableDropped { id, from: end, shortage: need.shortage });
 
                 // The shortage had interrupted a requested truncation, which this one has included.
                 if log.truncation.deferred_to.take().is_some() {

@@ -87,7 +87,7 @@ impl LogSet {
 
         let next = match (result, step) {
             (Err(error), _) if Shortage::of(&error).is_some() => step,
-            (Err(error), _) => return self.fence(id, &IoFailure::new("empty the log", offset, error)),
+            (Err(error), _) => return self.mark_unwritable(id, &IoFailure::new("empty the log", offset, error)),
             (Ok(()), FullTruncationStep::DeleteFiles) => {
                 (log.offsets, log.dir.exists) = (Offsets::new(offset, offset), true);
                 FullTruncationStep::Restart

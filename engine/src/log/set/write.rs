@@ -31,7 +31,7 @@ impl LogSet {
     /// Plans the log's next group flush, and submits the I/O that each of its writers is ready for.
     pub(super) fn write_appended(&mut self, log: &mut Log) {
         // The chunks of the tail cache grow with the append rate.
-        if log.writers.back().is_some_and(|writer| writer.unplanned_bytes() > 0) {
+        if log.writers.back().is_some_and(|writer| writer.unrouted_bytes() > 0) {
             let activity = &mut log.activity;
             activity.rate.update(self.now);
             activity.chunk_bytes =
@@ -48,7 +48,7 @@ impl LogSet {
                 self.submit_flush(log, index, file);
             }
         }
-        self.prepare_spare(log);
+        self.precreate_next_segment(log);
     }
 
     /// Writes and flushes only the batches that are durable in the journal. They may have been acknowledged, so they
@@ -179,7 +179,7 @@ impl LogSet {
                     LogStatus::Draining(_) | LogStatus::Truncating { cause: TruncationCause::Shortage(_), .. }
                 );
                 if is_draining && log.writers.iter().any(SegmentWriter::has_unflushed_journal_data) {
-                    return self.fence(id, &failure);
+                    return self.mark_unwritable(id, &failure);
                 }
                 self.handle_io_failure(id, failure);
             }
@@ -197,7 +197,7 @@ impl LogSet {
             // Any failed flush may have lost data, even one that reports a full disk.
             Err(error) if !marks::planted!("engine: take a failed flush for a flush") => {
                 writer.end_sync(None);
-                self.fence(id, &IoFailure::new("write", base, error));
+                self.mark_unwritable(id, &IoFailure::new("write", base, error));
             }
             _ => {
                 writer.end_sync(Some(upto));
@@ -209,7 +209,7 @@ impl LogSet {
     /// Advances the durable offset over the batches whose group flushes have completed. The caller acknowledges them
     /// when it gets the event.
     pub(super) fn publish_durable_offset(&mut self, log: &mut Log) {
-        if log.status.is_offline() || log.status.is_truncating() {
+        if log.status.is_unwritable_or_deleting() || log.status.is_truncating() {
             return;
         }
 
@@ -217,7 +217,7 @@ impl LogSet {
         for writer in &mut log.writers {
             upto = upto.max(writer.advance_durable(needs_fsync));
             // The next segment counts only once all of this one is durable, in its file or in the journal.
-            if !(writer.is_rolled && writer.is_created() && writer.outstanding_bytes(needs_fsync) == 0) {
+            if !(writer.is_rolled && writer.is_created() && writer.non_durable_bytes(needs_fsync) == 0) {
                 break;
             }
         }

@@ -66,7 +66,7 @@ impl DirState {
     /// Updates the directory's backlog for a log that was just processed.
     pub(super) fn account_write_back(&mut self, log: &mut Log) {
         let (mut deferred, mut overdue) = (0, 0);
-        if !log.status.is_offline() {
+        if !log.status.is_unwritable_or_deleting() {
             for writer in &log.writers {
                 let journal_only = writer.journal_only_range();
                 deferred += journal_only.end - journal_only.start;

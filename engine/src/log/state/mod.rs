@@ -147,7 +147,7 @@ impl Log {
         self.config.durability == Durability::Fsync
     }
 
-    /// Whether batches are written to the page cache instead of directly to the disk.
+    /// Whether batches are written to the page cache instead of with direct I/O.
     pub(crate) fn uses_page_cache(&self) -> bool {
         self.config.durability == Durability::None
     }

@@ -31,7 +31,7 @@ pub(crate) struct PartitionDir {
     pub(crate) open_failing_since: Option<Mono>,
 }
 
-/// What recovery found. A log that is not intact is fenced.
+/// What recovery found. A log that is not intact is unwritable.
 pub(crate) enum Integrity {
     Intact,
     /// Appending would be unsafe, and no other replica can change that.
@@ -100,18 +100,18 @@ pub(crate) struct SealRetries {
 /// The log's records in the journal of its log directory.
 #[derive(Default)]
 pub(crate) struct LogJournal {
-    /// Submitted records that have not completed, not counting a confirmation.
+    /// Submitted records that have not completed, not counting a cancellation.
     pub(crate) in_flight: u32,
     /// The journal positions of batches that are not yet flushed to their segments.
     pub(crate) pins: LogPins,
-    /// The log is queued for room in the journal's window.
+    /// The log is queued until fewer bytes are in flight to the journal.
     pub(crate) is_waiting: bool,
     /// The journal may hold records of the log, whether or not they are still needed.
     pub(crate) may_have_records: bool,
     /// The base offset of the segment whose creation record may be in force.
-    pub(crate) unconfirmed_segment: Option<i64>,
+    pub(crate) creation_record_base: Option<i64>,
     /// The record that cancels that creation is in flight.
-    pub(crate) is_confirming: bool,
+    pub(crate) is_cancelling_creation: bool,
 }
 
 /// The log's acknowledged batches that have yet to be flushed to their segments.

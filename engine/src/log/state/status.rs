@@ -5,7 +5,7 @@
 //!   Online ── move nearly complete ──▶ Switching  ──▶ Online
 //!   Online ── disk full, or no descriptor ──▶ Draining ──▶ Truncating ──▶ Suspended ── probe succeeds ──▶ Online
 //!
-//!   any state ── I/O error ──▶ Fenced          any state ── deletion ──▶ Deleting
+//!   any state ── I/O error ──▶ Unwritable      any state ── deletion ──▶ Deleting
 //! ```
 
 use crate::log::event::AppendError;
@@ -22,12 +22,12 @@ pub(crate) enum LogStatus {
     /// Appends are refused until a probe finds the resource available. The next probe starts at `probe_at`.
     Suspended { need: ResourceNeed, probe_at: Mono, is_probing: bool },
     /// The log has had an I/O error, or recovery found it damaged. Nothing is written; durable records are still read.
-    Fenced,
+    Unwritable,
     /// The records from the offset `to` on are being removed. That starts once no I/O is in flight.
     Truncating { to: i64, cause: TruncationCause, is_started: bool },
     /// Appends pause while the log's copy in another log directory replaces it. That starts once everything is copied.
     Switching { is_started: bool },
-    /// The log is out of service for good, and its directory is being disposed of.
+    /// The log is deleted, and its directory is being disposed of.
     Deleting { disposal: Disposal, step: DeletionStep },
 }
 
@@ -75,13 +75,13 @@ impl LogStatus {
         matches!(self, LogStatus::Online)
     }
 
-    /// Whether the log is neither fenced nor in a transition, so that background work may use its files.
+    /// Whether the log is neither unwritable nor in a transition, so that background work may use its files.
     pub(crate) fn is_stable(&self) -> bool {
         matches!(self, LogStatus::Online | LogStatus::Suspended { .. })
     }
 
-    pub(crate) fn is_fenced(&self) -> bool {
-        matches!(self, LogStatus::Fenced)
+    pub(crate) fn is_unwritable(&self) -> bool {
+        matches!(self, LogStatus::Unwritable)
     }
 
     pub(crate) fn is_truncating(&self) -> bool {
@@ -97,8 +97,8 @@ impl LogStatus {
     }
 
     /// Whether the log's files will not be written again.
-    pub(crate) fn is_offline(&self) -> bool {
-        self.is_fenced() || self.is_deleting()
+    pub(crate) fn is_unwritable_or_deleting(&self) -> bool {
+        self.is_unwritable() || self.is_deleting()
     }
 
     /// Returns the error for an append in this state, if there is one.
@@ -110,7 +110,7 @@ impl LogStatus {
             | LogStatus::Truncating { cause: TruncationCause::Shortage(need), .. } => {
                 Err(AppendError::Short(need.shortage))
             }
-            LogStatus::Fenced => Err(AppendError::Fenced),
+            LogStatus::Unwritable => Err(AppendError::Fenced),
             LogStatus::Switching { .. } if marks::planted!("engine: append while a log changes its folder") => Ok(()),
             LogStatus::Truncating { cause: TruncationCause::Requested, .. } | LogStatus::Switching { .. } => {
                 Err(AppendError::Busy)

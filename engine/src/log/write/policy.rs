@@ -1,14 +1,14 @@
 //! The flush policy: how and when a log's appended batches become durable. It is a pure function of the load.
 //!
-//! A *group flush* is the write, and usually the flush, that makes a group of batches durable so that they can be
-//! acknowledged.
+//! A *group flush* is the write, and the fsync if the topic's `durability` requires one, that makes a group of batches
+//! durable so that they can be acknowledged.
 //!
-//! A group flush in the journal shares its fsync with every log in the directory, but its bytes are written twice. A
-//! direct group flush writes them once, and pays for an fsync of its own. So small group flushes go to the journal and
+//! A group flush in the journal shares its fsync with every log in the directory, but its bytes are written twice. One
+//! in the segment file writes them once, and pays for an fsync of its own. So small group flushes go to the journal and
 //! large ones to their segment.
 //!
-//! A log accumulates batches while the journal's window is full. A saturated disk therefore makes group flushes larger,
-//! which moves them out of the journal and frees bandwidth.
+//! A log accumulates batches while the limit on bytes in flight to the journal is reached. A saturated disk therefore
+//! makes group flushes larger, which moves them out of the journal and frees bandwidth.
 
 use crate::log::config::Durability;
 use crate::log::limits::BLOCK_BYTES;
@@ -22,14 +22,14 @@ const LINGER_MAX: Duration = Duration::from_millis(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FlushPolicy {
-    /// A group flush of this size is written directly to its segment. One of twice this size starts without any wait.
-    pub direct_bytes: u64,
-    /// A log that is appended to this fast is written directly, whatever the size of its group flushes.
+    /// A group flush of this size bypasses the journal. One of twice this size starts without any wait.
+    pub journal_bypass_bytes: u64,
+    /// A log that is appended to this fast bypasses the journal, whatever the size of its group flushes.
     pub hot_bytes_per_s: u64,
     /// A journal block of this size waits neither for the block in flight nor for its [spacing](Spacing).
     pub overlap_bytes: u64,
     /// The most bytes in flight to the journal. A shard that has none in flight may always add one group flush.
-    pub window_bytes: u64,
+    pub journal_in_flight_bytes_max: u64,
     /// Journaled batches are written back to their segment in units of this size. Batches in the page cache are flushed
     /// in units of twice this size.
     pub write_back_bytes: u64,
@@ -40,10 +40,10 @@ pub struct FlushPolicy {
 impl Default for FlushPolicy {
     fn default() -> FlushPolicy {
         FlushPolicy {
-            direct_bytes: 64 << 10,
+            journal_bypass_bytes: 64 << 10,
             hot_bytes_per_s: 16 << 20,
             overlap_bytes: 256 << 10,
-            window_bytes: (1 << 20) + (256 << 10),
+            journal_in_flight_bytes_max: (1 << 20) + (256 << 10),
             write_back_bytes: 256 << 10,
             journal_initial_bytes: 8 << 20,
         }
@@ -54,8 +54,8 @@ impl Default for FlushPolicy {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) durability: Durability,
-    /// The appended bytes that are not part of a group flush yet.
-    pub(crate) waiting_bytes: u64,
+    /// The appended bytes that were submitted neither to the segment file nor to the journal.
+    pub(crate) unsubmitted_bytes: u64,
     /// An earlier group flush has not completed.
     pub(crate) is_flushing: bool,
     pub(crate) bytes_per_s: u64,
@@ -84,10 +84,10 @@ pub(crate) enum JournalAccess {
 pub(crate) enum Plan {
     /// They join the journal's next block.
     Journal,
-    /// They are written to their segment.
-    Direct,
-    /// They are written to the page cache.
-    Cache,
+    /// They are written to their segment file, and synced as the durability setting requires.
+    Segment,
+    /// They are written to their segment file through the page cache, and acknowledged without an fsync.
+    PageCache,
     /// Their flush is postponed.
     Wait(Wait),
 }
@@ -101,7 +101,7 @@ pub(crate) enum Wait {
     Batches(Mono),
     /// The preallocation of the segment's space.
     Allocation,
-    /// Space in the journal's window.
+    /// Fewer bytes in flight to the journal.
     Journal,
     /// The write-back of the page cache.
     WriteBack,
@@ -110,37 +110,38 @@ pub(crate) enum Wait {
 impl FlushPolicy {
     /// Decides how to flush a log's waiting batches.
     pub(crate) fn plan(&self, load: &Load) -> Plan {
-        debug_assert!(load.waiting_bytes > 0, "there is nothing to plan");
-        let is_large = load.waiting_bytes >= self.direct_bytes.saturating_mul(2);
+        debug_assert!(load.unsubmitted_bytes > 0, "there is nothing to plan");
+        let is_large = load.unsubmitted_bytes >= self.journal_bypass_bytes.saturating_mul(2);
 
-        // Without durability, batches go to the page cache. Only back pressure or an earlier write delays them.
+        // With `durability=none`, batches go to the page cache. Only back pressure or an earlier write delays them.
         if load.durability == Durability::None {
             return match (load.is_cache_full, load.is_flushing && !is_large) {
                 (true, _) => Plan::Wait(Wait::WriteBack),
                 (false, true) => Plan::Wait(Wait::Flush),
-                (false, false) => Plan::Cache,
+                (false, false) => Plan::PageCache,
             };
         }
 
-        // A log has one small direct group flush in flight at a time, so that later batches share the next flush.
-        let is_direct = load.waiting_bytes >= self.direct_bytes
+        // A log has one small group flush in flight to its segment at a time, so that later batches share the next
+        // flush.
+        let bypasses_journal = load.unsubmitted_bytes >= self.journal_bypass_bytes
             || load.bytes_per_s >= self.hot_bytes_per_s
             || load.journal == JournalAccess::Closed;
         match load.lingers_until {
-            _ if is_large => Plan::Direct,
-            _ if load.is_flushing && is_direct => Plan::Wait(Wait::Flush),
+            _ if is_large => Plan::Segment,
+            _ if load.is_flushing && bypasses_journal => Plan::Wait(Wait::Flush),
             Some(until) => Plan::Wait(Wait::Batches(until)),
-            None if is_direct => Plan::Direct,
+            None if bypasses_journal => Plan::Segment,
             None if load.journal == JournalAccess::AfterAllocation => Plan::Wait(Wait::Allocation),
             None if load.journal == JournalAccess::AfterBacklog => Plan::Wait(Wait::Journal),
             None => Plan::Journal,
         }
     }
 
-    /// Whether a log that has `outstanding_bytes` at the end of a group flush should [linger](Linger). Only a direct
-    /// group flush is worth a wait.
-    pub(crate) fn should_linger(&self, outstanding_bytes: u64, bytes_per_s: u64) -> bool {
-        outstanding_bytes >= self.direct_bytes || bytes_per_s >= self.hot_bytes_per_s
+    /// Whether a log that has `unacknowledged_bytes` at the end of a group flush should [linger](Linger). Only a group
+    /// flush that bypasses the journal is worth a wait.
+    pub(crate) fn should_linger(&self, unacknowledged_bytes: u64, bytes_per_s: u64) -> bool {
+        unacknowledged_bytes >= self.journal_bypass_bytes || bytes_per_s >= self.hot_bytes_per_s
     }
 
     /// [`FlushPolicy::write_back_bytes`] in whole blocks.
@@ -161,14 +162,14 @@ pub(crate) struct Linger {
 }
 
 impl Linger {
-    /// A group flush has ended after `latency`. `outstanding_batches` were in it, or have arrived since.
-    pub(crate) fn after_flush(now: Mono, latency: Duration, outstanding_batches: usize) -> Linger {
-        Linger { expected_batches: outstanding_batches, deadline: now + (latency / 2).min(LINGER_MAX) }
+    /// A group flush has ended after `latency`. `unacknowledged_batches` were in it, or have arrived since.
+    pub(crate) fn after_flush(now: Mono, latency: Duration, unacknowledged_batches: usize) -> Linger {
+        Linger { expected_batches: unacknowledged_batches, deadline: now + (latency / 2).min(LINGER_MAX) }
     }
 
     /// The deadline, if it has not passed and fewer batches are waiting than expected.
-    pub(crate) fn waits_until(self, now: Mono, waiting_batches: impl FnOnce() -> usize) -> Option<Mono> {
-        (now < self.deadline && waiting_batches() < self.expected_batches).then_some(self.deadline)
+    pub(crate) fn waits_until(self, now: Mono, unsubmitted_batches: impl FnOnce() -> usize) -> Option<Mono> {
+        (now < self.deadline && unsubmitted_batches() < self.expected_batches).then_some(self.deadline)
     }
 }
 
@@ -230,7 +231,7 @@ mod tests {
 
     const SMALL: Load = Load {
         durability: Durability::Fsync,
-        waiting_bytes: KIB,
+        unsubmitted_bytes: KIB,
         is_flushing: false,
         bytes_per_s: 0,
         journal: JournalAccess::Open,
@@ -247,21 +248,21 @@ mod tests {
             (Load { durability: Durability::Interval { ms: 1000 }, ..SMALL }, Plan::Journal),
             (Load { is_flushing: true, ..SMALL }, Plan::Journal),
             (Load { is_cache_full: true, ..SMALL }, Plan::Journal),
-            (Load { waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
-            (Load { bytes_per_s: 40 << 20, ..SMALL }, Plan::Direct),
-            (Load { journal: closed, ..SMALL }, Plan::Direct),
+            (Load { unsubmitted_bytes: 64 * KIB, ..SMALL }, Plan::Segment),
+            (Load { bytes_per_s: 40 << 20, ..SMALL }, Plan::Segment),
+            (Load { journal: closed, ..SMALL }, Plan::Segment),
             (Load { journal: allocating, ..SMALL }, Plan::Wait(Wait::Allocation)),
-            (Load { journal: allocating, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
+            (Load { journal: allocating, unsubmitted_bytes: 64 * KIB, ..SMALL }, Plan::Segment),
             (Load { journal: JournalAccess::AfterBacklog, ..SMALL }, Plan::Wait(Wait::Journal)),
-            (Load { journal: JournalAccess::AfterBacklog, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
-            (Load { is_flushing: true, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Flush)),
+            (Load { journal: JournalAccess::AfterBacklog, unsubmitted_bytes: 64 * KIB, ..SMALL }, Plan::Segment),
+            (Load { is_flushing: true, unsubmitted_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Flush)),
             (Load { is_flushing: true, journal: closed, ..SMALL }, Plan::Wait(Wait::Flush)),
-            (Load { is_flushing: true, waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
-            (Load { lingers_until: Some(soon), waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Batches(soon))),
-            (Load { lingers_until: Some(soon), waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
-            (unflushed, Plan::Cache),
+            (Load { is_flushing: true, unsubmitted_bytes: 128 * KIB, ..SMALL }, Plan::Segment),
+            (Load { lingers_until: Some(soon), unsubmitted_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Batches(soon))),
+            (Load { lingers_until: Some(soon), unsubmitted_bytes: 128 * KIB, ..SMALL }, Plan::Segment),
+            (unflushed, Plan::PageCache),
             (Load { is_flushing: true, ..unflushed }, Plan::Wait(Wait::Flush)),
-            (Load { is_cache_full: true, waiting_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
+            (Load { is_cache_full: true, unsubmitted_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
         ] {
             assert_eq!(FlushPolicy::default().plan(&load), plan, "{load:?}");
         }

@@ -11,7 +11,7 @@ pub struct FlushStats {
     /// Group flushes that went to the journal.
     pub journaled: u64,
     /// Group flushes that were written to their segment.
-    pub direct: u64,
+    pub to_segment: u64,
     /// Group flushes that were written to the page cache.
     pub cached: u64,
     /// Waits for the log's previous group flush.
@@ -20,7 +20,7 @@ pub struct FlushStats {
     pub batch_waits: u64,
     /// Waits for a segment's space.
     pub allocation_waits: u64,
-    /// Waits for room in the journal's window.
+    /// Waits because too many bytes were in flight to the journal.
     pub journal_waits: u64,
     /// Waits for the page cache to be written back.
     pub write_back_waits: u64,
@@ -36,8 +36,8 @@ impl FlushStats {
     pub(crate) fn count(&mut self, plan: Plan) {
         *match plan {
             Plan::Journal => &mut self.journaled,
-            Plan::Direct => &mut self.direct,
-            Plan::Cache => &mut self.cached,
+            Plan::Segment => &mut self.to_segment,
+            Plan::PageCache => &mut self.cached,
             Plan::Wait(Wait::Flush) => &mut self.flush_waits,
             Plan::Wait(Wait::Batches(_)) => &mut self.batch_waits,
             Plan::Wait(Wait::Allocation) => &mut self.allocation_waits,

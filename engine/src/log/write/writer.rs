@@ -27,7 +27,7 @@ const PARALLEL_WRITE_BYTES_MIN: u64 = 64 << 10;
 
 /// Tracks a segment from its first append until it is sealed.
 ///
-/// For each group flush, the caller routes the appended bytes with [`Self::flush_directly`] or
+/// For each group flush, the caller routes the appended bytes with [`Self::route_to_segment`] or
 /// [`Self::submitted_to_journal`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] ask for, reports
 /// the completions, and reads the result from [`Self::advance_durable`].
 pub(crate) struct SegmentWriter {
@@ -44,8 +44,8 @@ pub(crate) struct SegmentWriter {
     /// futile.
     pub(crate) has_awaited_release: bool,
     /// The file is known to have no unused preallocated space.
-    pub(crate) is_trimmed: bool,
-    /// The file was trimmed while a check for a lost file was running, so that check may wrongly find it too short.
+    pub(crate) is_shrunk: bool,
+    /// The file was shrunk while a check for a lost file was running, so that check may wrongly find it too short.
     pub(crate) is_check_outdated: bool,
     /// The file is open for buffered writes instead of direct I/O.
     pub(crate) is_buffered: bool,
@@ -79,7 +79,7 @@ pub(crate) struct SegmentWriter {
     durable: BatchEnd,
     /// Bytes below this position are made durable by writing and flushing this file. Those above go to the journal, or are
     /// not planned yet.
-    direct_upto: u64,
+    segment_routed_upto: u64,
     /// Journaled bytes below this position are being written back to this file, without a flush.
     write_back_upto: u64,
     /// Bytes below this position must be flushed, whatever the log's durability setting.
@@ -152,7 +152,7 @@ impl SegmentWriter {
             resizing: Resizing::No,
             skips_preallocation: false,
             has_awaited_release: false,
-            is_trimmed: false,
+            is_shrunk: false,
             is_check_outdated: false,
             is_buffered: false,
             is_recycled: false,
@@ -170,7 +170,7 @@ impl SegmentWriter {
             is_unchecked: false,
             has_lost_file: false,
             durable: end,
-            direct_upto: at,
+            segment_routed_upto: at,
             write_back_upto: at,
             flush_upto: at,
             pinned_upto: at,
@@ -224,7 +224,7 @@ impl SegmentWriter {
     /// Whether no operation on the file is in flight: no write, flush, resize, open or creation.
     pub(crate) fn has_no_io_in_flight(&self) -> bool {
         let are_writes_finished = self.in_flight.iter().all(|write| write.state != WriteState::Pending);
-        let is_resizing = !matches!(self.resizing, Resizing::No | Resizing::AwaitsTrim);
+        let is_resizing = !matches!(self.resizing, Resizing::No | Resizing::AwaitsShrink);
         let is_being_created =
             !matches!(self.creation, CreationState::Absent | CreationState::Done | CreationState::Abandoned);
         are_writes_finished
@@ -234,7 +234,7 @@ impl SegmentWriter {
             && !matches!(self.file, WriterFile::Opening)
     }
 
-    pub(crate) fn has_unsubmitted(&self) -> bool {
+    pub(crate) fn has_bytes_to_write(&self) -> bool {
         self.submitted < self.appended
     }
 
@@ -249,10 +249,11 @@ impl SegmentWriter {
     /// Whether written bytes of a direct group flush await a flush that can start now.
     pub(crate) fn needs_sync(&self) -> bool {
         // A flush now would make nothing durable, and the write in flight needs another anyway.
-        let is_early =
-            !self.in_flight.is_empty() && self.written < self.direct_upto && self.written <= self.flushed_end();
-        let is_blocked = self.is_syncing || self.resizing == Resizing::Trimming;
-        self.synced < self.written.min(self.direct_upto) && !is_blocked && !is_early
+        let is_early = !self.in_flight.is_empty()
+            && self.written < self.segment_routed_upto
+            && self.written <= self.power_safe_end();
+        let is_blocked = self.is_syncing || self.resizing == Resizing::Shrinking;
+        self.synced < self.written.min(self.segment_routed_upto) && !is_blocked && !is_early
     }
 
     /// The position up to which the file is flushed.
@@ -261,22 +262,22 @@ impl SegmentWriter {
     }
 
     /// The appended bytes for which the flush policy has not yet chosen the journal or a direct write.
-    pub(crate) fn unplanned_bytes(&self) -> u64 {
-        self.appended - self.direct_upto.max(self.journal.submitted)
+    pub(crate) fn unrouted_bytes(&self) -> u64 {
+        self.appended - self.segment_routed_upto.max(self.journal.submitted)
     }
 
     /// The appended bytes that were submitted neither to this file nor to the journal.
-    pub(crate) fn waiting_bytes(&self) -> u64 {
+    pub(crate) fn unsubmitted_bytes(&self) -> u64 {
         self.appended - self.submitted.max(self.journal.submitted)
     }
 
-    pub(crate) fn waiting_batches(&self) -> usize {
-        self.batches_above(self.appended - self.waiting_bytes())
+    pub(crate) fn unsubmitted_batches(&self) -> usize {
+        self.batches_above(self.appended - self.unsubmitted_bytes())
     }
 
     /// The appended bytes that are not durable yet, whether submitted or not.
-    pub(crate) fn outstanding_bytes(&self, needs_flush: bool) -> u64 {
-        self.appended - self.durable_position(needs_flush)
+    pub(crate) fn non_durable_bytes(&self, needs_fsync: bool) -> u64 {
+        self.appended - self.durable_position(needs_fsync)
     }
 
     /// Bytes that were not durable at the last [`SegmentWriter::advance_durable`], or were appended since.
@@ -299,13 +300,13 @@ impl SegmentWriter {
     }
 
     /// Makes everything that was appended so far durable by writing and flushing this file.
-    pub(crate) fn flush_directly(&mut self) {
-        self.direct_upto = self.appended;
+    pub(crate) fn route_to_segment(&mut self) {
+        self.segment_routed_upto = self.appended;
     }
 
     /// Requests a flush of the written bytes, whatever the log's durability setting.
     pub(crate) fn request_flush(&mut self) {
-        self.flush_upto = self.flush_upto.max(self.written.min(self.direct_upto));
+        self.flush_upto = self.flush_upto.max(self.written.min(self.segment_routed_upto));
     }
 
     pub(crate) fn is_flush_requested(&self) -> bool {
@@ -313,8 +314,8 @@ impl SegmentWriter {
     }
 
     /// The position up to which this file will be written and flushed without a further request.
-    pub(crate) fn flushing_upto(&self, needs_flush: bool) -> u64 {
-        if needs_flush { self.direct_upto } else { self.flush_upto }
+    pub(crate) fn flushing_upto(&self, needs_fsync: bool) -> u64 {
+        if needs_fsync { self.segment_routed_upto } else { self.flush_upto }
     }
 
     /// Whether the appended bytes exceed the preallocated space.
@@ -322,13 +323,13 @@ impl SegmentWriter {
         self.appended > self.reserved
     }
 
-    pub(crate) fn is_trimming(&self) -> bool {
-        matches!(self.resizing, Resizing::AwaitsTrim | Resizing::Trimming)
+    pub(crate) fn is_shrinking(&self) -> bool {
+        matches!(self.resizing, Resizing::AwaitsShrink | Resizing::Shrinking)
     }
 
     /// Whether a group flush or a write-back has bytes that are not submitted yet.
     pub(crate) fn wants_write(&self) -> bool {
-        self.submitted < self.direct_upto.max(self.write_back_upto)
+        self.submitted < self.segment_routed_upto.max(self.write_back_upto)
     }
 
     /// Whether the segment has batches, and the creation of its file has not begun.
@@ -339,9 +340,9 @@ impl SegmentWriter {
     /// Whether its file is closed, and is needed for a write, a flush or an allocation.
     pub(crate) fn wants_open(&self) -> bool {
         let is_needed =
-            || self.wants_write() || (self.unplanned_bytes() > 0 && self.needs_allocation()) || self.needs_sync();
+            || self.wants_write() || (self.unrouted_bytes() > 0 && self.needs_allocation()) || self.needs_sync();
         self.is_file_closed()
-            && matches!(self.creation, CreationState::Unconfirmed | CreationState::Done)
+            && matches!(self.creation, CreationState::AwaitsCancellation | CreationState::Done)
             && is_needed()
     }
 
@@ -351,19 +352,20 @@ impl SegmentWriter {
 
     /// Whether an acknowledgement waits for I/O on this file, and not only for the journal.
     pub(crate) fn blocks_acknowledgement(&self) -> bool {
-        self.synced < self.direct_upto && (self.direct_upto > self.journal.submitted || self.journal.from > self.synced)
+        self.synced < self.segment_routed_upto
+            && (self.segment_routed_upto > self.journal.submitted || self.journal.from > self.synced)
     }
 
     /// The end of the bytes that survive a power failure: those flushed to this file, and the journaled ones that
     /// follow them without a gap.
-    fn flushed_end(&self) -> u64 {
+    fn power_safe_end(&self) -> u64 {
         if self.journal.from <= self.synced { self.synced.max(self.journal.durable) } else { self.synced }
     }
 
-    /// The end of the bytes that may be acknowledged. Without `needs_flush`, being written is enough.
-    fn durable_position(&self, needs_flush: bool) -> u64 {
-        match needs_flush {
-            true => self.flushed_end(),
+    /// The end of the bytes that may be acknowledged. Without `needs_fsync`, being written is enough.
+    fn durable_position(&self, needs_fsync: bool) -> u64 {
+        match needs_fsync {
+            true => self.power_safe_end(),
             false if self.journal.from <= self.written => self.written.max(self.journal.durable),
             false => self.written,
         }
@@ -371,14 +373,15 @@ impl SegmentWriter {
 
     /// The next write, if one may start now. Writes in flight never overlap in a block.
     pub(crate) fn next_write(&self, options: &WriteOptions) -> Option<WritePlan> {
-        let end = self.writable_end().min(self.direct_upto.max(self.write_back_upto));
-        if end <= self.submitted || self.in_flight.len() >= options.in_flight_max || self.is_trimming() {
+        let end = self.writable_end().min(self.segment_routed_upto.max(self.write_back_upto));
+        if end <= self.submitted || self.in_flight.len() >= options.in_flight_max || self.is_shrinking() {
             return None;
         }
 
         // After unflushed bytes, a flush of the whole file has to follow anyway, so a synced write would gain nothing.
-        let synced =
-            options.synced && self.submitted < self.direct_upto && (self.synced >= self.written || self.is_syncing);
+        let synced = options.synced
+            && self.submitted < self.segment_routed_upto
+            && (self.synced >= self.written || self.is_syncing);
         if !options.direct {
             let range = self.submitted..end.min(self.submitted + options.bytes_max);
             return Some(WritePlan { range, zero_terminator: false, synced });
@@ -456,10 +459,10 @@ impl SegmentWriter {
     }
 
     /// Advances the durable position past the completed writes and flushes, and returns the durable offset.
-    pub(crate) fn advance_durable(&mut self, needs_flush: bool) -> i64 {
+    pub(crate) fn advance_durable(&mut self, needs_fsync: bool) -> i64 {
         let upto = match self.creation {
             CreationState::Done if marks::planted!("engine: acknowledge before the write") => self.appended,
-            CreationState::Done => self.durable_position(needs_flush),
+            CreationState::Done => self.durable_position(needs_fsync),
             // Until the file exists durably, only a journal that has the segment from its first byte can restore it.
             _ if self.journal.from == 0 => self.journal.durable,
             _ => 0,

@@ -52,7 +52,7 @@ impl<S: Storage> Broker<S> {
                     AppendRefused::NoMemory => Shortage::Memory,
                     AppendRefused::Fenced | AppendRefused::Busy => return self.drop_unflushed(id, Offset(from), why),
                 };
-                StorageEvent::UnflushedDropped { id, from, shortage }
+                StorageEvent::NonDurableDropped { id, from, shortage }
             }
             StoreEvent::StartMoved { start, .. } => StorageEvent::LogStartAdvanced { id, start },
             StoreEvent::Sealed { .. } => StorageEvent::SegmentSealed { id, base: 0, end: 0 },

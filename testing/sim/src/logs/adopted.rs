@@ -364,7 +364,7 @@ fn turn(shard: &mut Shard, transactions: &mut Transactions, is_reading: bool) ->
                 shard.set().compact(id, CompactionTerms { upto: i64::MAX, last_batches: Vec::new(), aborted });
             }
             StorageEvent::Unwritable { .. }
-            | StorageEvent::UnflushedDropped { .. }
+            | StorageEvent::NonDurableDropped { .. }
             | StorageEvent::CorruptionFound { .. } => {
                 return Err(Violation::OutOfService { log: NAME.to_owned(), reason: format!("{event:?}") });
             }

@@ -240,7 +240,7 @@ impl Run {
                 Ok(())
             }
             // No bit is flipped here: what the scrub calls damaged was only busy.
-            StorageEvent::UnflushedDropped { .. }
+            StorageEvent::NonDurableDropped { .. }
             | StorageEvent::Unwritable { .. }
             | StorageEvent::CorruptionFound { .. }
             | StorageEvent::RelocationFailed { .. } => {

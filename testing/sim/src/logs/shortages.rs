@@ -178,7 +178,7 @@ impl World {
             StorageEvent::Durable { id, upto } => {
                 self.logs.get_mut(&id).map_or(Ok(()), |model| model.became_durable(upto))
             }
-            StorageEvent::UnflushedDropped { id, from, .. } => {
+            StorageEvent::NonDurableDropped { id, from, .. } => {
                 self.logs.get_mut(&id).map_or(Ok(()), |model| model.was_rejected(from))
             }
             StorageEvent::LogStartAdvanced { id, start } => {

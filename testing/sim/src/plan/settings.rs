@@ -180,12 +180,12 @@ fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
 /// The thresholds of the write path. Small ones bring every plan and every kind of write-back into a short run.
 pub(crate) fn flush_policy(seed: u64) -> FlushPolicy {
     let (rng, mut policy) = (&mut stream(seed, "commit policy"), FlushPolicy::default());
-    policy.direct_bytes = pick(rng, &[2 << 10, 16 << 10, policy.direct_bytes, u64::MAX]);
+    policy.journal_bypass_bytes = pick(rng, &[2 << 10, 16 << 10, policy.journal_bypass_bytes, u64::MAX]);
     policy.hot_bytes_per_s = pick(rng, &[200 << 10, policy.hot_bytes_per_s, u64::MAX]);
     policy.overlap_bytes = pick(rng, &[0, 0, policy.overlap_bytes]);
     policy.write_back_bytes = pick(rng, &[4 << 10, 32 << 10, policy.write_back_bytes]);
     policy.journal_initial_bytes = pick(rng, &[0, policy.journal_initial_bytes]);
-    policy.window_bytes = pick(rng, &[0, 8 << 10, policy.window_bytes]);
+    policy.journal_in_flight_bytes_max = pick(rng, &[0, 8 << 10, policy.journal_in_flight_bytes_max]);
     policy
 }
 

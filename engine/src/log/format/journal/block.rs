@@ -49,7 +49,7 @@ pub(crate) enum RecordKind {
     Creation,
     /// Cancels the creation record of its segment, because the file exists durably or the log is deleted. It has no
     /// contents.
-    Confirmation,
+    Cancellation,
 }
 
 /// What startup needs to create a segment whose directory entry may not have become durable.
@@ -195,7 +195,7 @@ impl RecordHeader {
         header[39] = match self.kind {
             RecordKind::Batches | RecordKind::Invalidation => 0,
             RecordKind::Creation => 1,
-            RecordKind::Confirmation => 2,
+            RecordKind::Cancellation => 2,
         };
         header
     }
@@ -219,7 +219,7 @@ impl RecordHeader {
             0 if bytes.is_empty() => RecordKind::Invalidation,
             0 => RecordKind::Batches,
             1 => RecordKind::Creation,
-            2 => RecordKind::Confirmation,
+            2 => RecordKind::Cancellation,
             _ => return None,
         };
         let header = RecordHeader {

@@ -53,7 +53,7 @@ pub(crate) struct IndexedBlock {
     pub(crate) controls: Vec<Control>,
 }
 
-/// A record that affects how others are replayed: an invalidation, a creation or a confirmation.
+/// A record that affects how others are replayed: an invalidation, a creation or a cancellation.
 #[derive(Debug)]
 pub(crate) struct Control {
     /// Its index among the records of its block.

@@ -25,7 +25,7 @@ pub(crate) struct LiveRecords<'a> {
     blocks: Vec<&'a IndexedBlock>,
     /// The last invalidation of each log.
     invalidations: HashMap<LogKey, Ordinal>,
-    /// The creation records that are neither confirmed nor invalidated, oldest first.
+    /// The creation records that are neither cancelled nor invalidated, oldest first.
     pub(crate) creations: Vec<(RecordHeader, Creation<'a>)>,
 }
 
@@ -105,7 +105,7 @@ pub(crate) fn salvage(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamag
 
 impl<'a> LiveRecords<'a> {
     fn of(path: &'a Path, blocks: Vec<&'a IndexedBlock>) -> Result<LiveRecords<'a>, JournalDamage> {
-        let (mut invalidations, mut creations, mut unconfirmed) = (HashMap::new(), Vec::new(), HashSet::new());
+        let (mut invalidations, mut creations, mut uncancelled) = (HashMap::new(), Vec::new(), HashSet::new());
         let segment_of = |header: &RecordHeader| (header.topic_id, header.partition, header.base);
         for &found in &blocks {
             for control in &found.controls {
@@ -121,16 +121,16 @@ impl<'a> LiveRecords<'a> {
                         let damage = JournalDamage { position: found.range.end, sequence: found.block.sequence };
                         let (creation, _) = Creation::decode(&control.front).ok_or(damage)?;
                         creations.push((ordinal, header, creation));
-                        unconfirmed.insert(segment_of(&header));
+                        uncancelled.insert(segment_of(&header));
                     }
-                    RecordKind::Confirmation => _ = unconfirmed.remove(&segment_of(&header)),
+                    RecordKind::Cancellation => _ = uncancelled.remove(&segment_of(&header)),
                 }
             }
         }
 
         let live = LiveRecords { path, blocks, invalidations, creations: Vec::new() };
         creations.retain(|(ordinal, header, _)| {
-            unconfirmed.contains(&segment_of(header)) && !live.is_invalidated(header, *ordinal)
+            uncancelled.contains(&segment_of(header)) && !live.is_invalidated(header, *ordinal)
         });
         Ok(LiveRecords {
             creations: creations.into_iter().map(|(_, header, creation)| (header, creation)).collect(),
@@ -182,7 +182,7 @@ impl<'a> LiveRecords<'a> {
                     let batches = match header.kind {
                         RecordKind::Batches => bytes,
                         RecordKind::Creation => Creation::decode(bytes)?.1,
-                        RecordKind::Invalidation | RecordKind::Confirmation => return None,
+                        RecordKind::Invalidation | RecordKind::Cancellation => return None,
                     };
                     (!self.is_invalidated(&header, (*sequence, index))).then_some((header, batches))
                 },

@@ -85,7 +85,7 @@ pub(crate) enum Action {
     /// [continue](Cleaner::resume).
     SwapFinished(Box<Pass>),
     /// The swap of the segment at `base` is half done, and only recovery can finish it.
-    Fence { base: i64, error: io::Error },
+    MarkUnwritable { base: i64, error: io::Error },
 }
 
 impl Cleaner {
@@ -210,7 +210,7 @@ impl Cleaner {
             Step::Failed(error) => self.fail_pass(cx, log, &error),
             Step::SwapFailed { base, error } => {
                 self.end_pass(log);
-                return Some(Action::Fence { base, error });
+                return Some(Action::MarkUnwritable { base, error });
             }
         }
         None

@@ -30,7 +30,7 @@ use std::sync::Arc;
 /// Why a log cannot be moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RelocateError {
-    /// The log is fenced, damaged or deleted.
+    /// The log is unwritable, damaged or deleted.
     #[error("the log is offline")]
     OutOfService,
     /// The destination is not one of the set's log directories.
@@ -76,7 +76,7 @@ pub(crate) enum SwitchAction {
     /// The log is now in this log directory. Detach it from the old one, then call [`Relocator::finish`].
     Reassign(PathBuf),
     /// It is unknown which directory has the log's name on disk. Only recovery can find out.
-    Fence(io::Error),
+    MarkUnwritable(io::Error),
 }
 
 impl Relocator {
@@ -107,7 +107,7 @@ impl Relocator {
 
     /// Moves the log to the log directory `to`, and cancels a move to any other.
     pub(crate) fn request(&mut self, cx: &mut Context<'_>, log: &mut Log, to: &Path) -> Result<(), RelocateError> {
-        if log.status.is_offline() || log.integrity.is_damaged() {
+        if log.status.is_unwritable_or_deleting() || log.integrity.is_damaged() {
             return Err(RelocateError::OutOfService);
         }
 
@@ -200,7 +200,7 @@ impl Relocator {
             Step::Switched(Err(SwitchError::Unknown(error))) => {
                 self.moves.remove(&log.id);
                 log.dir.may_have_duplicate = true;
-                Some(SwitchAction::Fence(error))
+                Some(SwitchAction::MarkUnwritable(error))
             }
             Step::Discarded => {
                 let next = match self.moves.remove(&log.id)?.into_next() {

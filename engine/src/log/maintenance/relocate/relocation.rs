@@ -173,7 +173,7 @@ impl Relocation {
         if self.is_busy || (cx.is_closing() && !is_switching) {
             return None;
         }
-        if log.status.is_fenced() {
+        if log.status.is_unwritable() {
             self.cancelled = Some(AfterCancel::Stay);
         } else if !log.status.is_stable() && !is_switching {
             return None;

@@ -39,7 +39,7 @@ impl Exchange {
         if let Some(id) = self.id.filter(|_| !self.is_cancelled.get()) {
             self.permit.set(Some(self.gate.acquire().await));
             let (offsets, next_epoch) =
-                (request.from..request.hole.offsets.end, request.hole.epoch_after.unwrap_or(-1));
+                (request.from..request.damaged_range.offsets.end, request.damaged_range.epoch_after.unwrap_or(-1));
             self.events.borrow_mut().push_back((id, RepairEvent::Wanted { offsets, next_epoch }));
             self.pending.replace(Some(request.clone()));
             drop(self.gate.acquire().await);

@@ -1,24 +1,24 @@
-//! Decides whether a replica's batches are the ones that a hole has lost. The replica may be stale, with other records
-//! at these offsets.
+//! Decides whether a replica's batches are the ones that a damaged range has lost. The replica may be stale, with other
+//! records at these offsets.
 //!
 //! An offset and a leader epoch identify one record. So a batch is accepted for the first of these reasons that
 //! applies:
 //!
 //! 1. The segment's index gives the same epoch for its offset.
-//! 2. The replica has a batch of the epoch that follows the hole, or this batch is one. Up to there, both logs are
-//!    copies of that epoch's leader. High watermarks would not show this: after an unclean election, replicas know
-//!    different records as committed.
+//! 2. The replica has a batch of the epoch that follows the damaged range, or this batch is one. Up to there, both logs
+//! are copies of that epoch's leader. High watermarks would not show this: after an unclean election, replicas know
+//! different records as committed.
 //! 3. Provisionally: the rebuilt segment will be checked against the chained checksum of its headers.
 
-use super::survey::{Expected, Hole};
+use super::survey::{DamagedRange, Expected};
 use records::batch::{BatchView, iter_batches};
 
-/// The unfilled rest of a hole.
+/// The unfilled rest of a damaged range.
 #[derive(Clone, Debug)]
 pub(crate) struct RepairFetch {
-    /// The first offset to fetch. The batch that contains it may begin lower, within the hole.
+    /// The first offset to fetch. The batch that contains it may begin lower, within the damaged range.
     pub(super) from: i64,
-    pub(super) hole: Hole,
+    pub(super) damaged_range: DamagedRange,
     pub(super) expected: Expected,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct RepairFetch {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Accepted {
     pub(super) batches: Vec<u8>,
-    /// The hole is filled up to this offset.
+    /// The damaged range is filled up to this offset.
     pub(super) end: i64,
     /// Some offsets have no record, so the replica has compacted them.
     pub(super) has_gaps: bool,
@@ -37,16 +37,16 @@ impl RepairFetch {
     /// Takes the longest usable prefix of `records`. `peer_epoch` is a leader epoch in the replica's log.
     pub(super) fn accept(&self, records: &[u8], peer_epoch: i32) -> Result<Accepted, String> {
         let mut accepted = Accepted { end: self.from, ..Accepted::default() };
-        let (mut hole, mut refusal) = (self.hole.clone(), "the response has no records".to_owned());
+        let (mut damaged_range, mut refusal) = (self.damaged_range.clone(), "the response has no records".to_owned());
         for batch in iter_batches(records).map_while(Result::ok) {
-            if accepted.end == hole.offsets.end {
+            if accepted.end == damaged_range.offsets.end {
                 break;
             }
-            if batch.base_offset() >= hole.offsets.end {
-                (accepted.end, accepted.has_gaps) = (hole.offsets.end, true);
+            if batch.base_offset() >= damaged_range.offsets.end {
+                (accepted.end, accepted.has_gaps) = (damaged_range.offsets.end, true);
                 break;
             }
-            match self.check(&hole, &batch, peer_epoch) {
+            match self.check(&damaged_range, &batch, peer_epoch) {
                 Ok(is_certain) => accepted.is_provisional |= !is_certain,
                 Err(reason) => {
                     refusal = format!("the batch at offset {} {reason}", batch.base_offset());
@@ -58,27 +58,34 @@ impl RepairFetch {
             accepted.has_gaps |= i64::from(batch.record_count()) < offsets;
             accepted.batches.extend_from_slice(batch.bytes());
             accepted.end = batch.next_offset();
-            (hole.offsets.start, hole.epoch_before) = (batch.next_offset(), Some(batch.leader_epoch()));
+            (damaged_range.offsets.start, damaged_range.epoch_before) =
+                (batch.next_offset(), Some(batch.leader_epoch()));
         }
         if accepted.end > self.from { Ok(accepted) } else { Err(refusal) }
     }
 
     /// `Ok(false)` accepts provisionally.
-    fn check(&self, hole: &Hole, batch: &BatchView<'_>, peer_epoch: i32) -> Result<bool, &'static str> {
+    fn check(
+        &self,
+        damaged_range: &DamagedRange,
+        batch: &BatchView<'_>,
+        peer_epoch: i32,
+    ) -> Result<bool, &'static str> {
         let (offset, epoch) = (batch.base_offset(), batch.leader_epoch());
         batch.check_crc().map_err(|_| "is corrupt")?;
-        if offset < hole.offsets.start || !(self.from.max(offset) + 1..=hole.offsets.end).contains(&batch.next_offset())
+        if offset < damaged_range.offsets.start
+            || !(self.from.max(offset) + 1..=damaged_range.offsets.end).contains(&batch.next_offset())
         {
             return Err("does not fit between the intact batches");
         }
 
         let indexed = self.expected.epoch_at(offset);
-        let (lowest, highest) = (indexed.or(hole.epoch_before), indexed.or(hole.epoch_after));
+        let (lowest, highest) = (indexed.or(damaged_range.epoch_before), indexed.or(damaged_range.epoch_after));
         if !(lowest.unwrap_or(-1)..=highest.unwrap_or(i32::MAX)).contains(&epoch) {
             return Err("has a different leader epoch");
         }
 
-        let is_certain = highest == Some(epoch) || hole.epoch_after == Some(peer_epoch);
+        let is_certain = highest == Some(epoch) || damaged_range.epoch_after == Some(peer_epoch);
         if is_certain || self.expected.has_proof_of(offset) {
             Ok(is_certain)
         } else {
@@ -92,13 +99,17 @@ mod tests {
     use super::*;
     use crate::log::format::filler::empty_batches;
 
-    fn hole_between(epoch_before: i32, epoch_after: i32, expected: Expected) -> RepairFetch {
-        let hole =
-            Hole { positions: 0..0, offsets: 10..20, epoch_before: Some(epoch_before), epoch_after: Some(epoch_after) };
-        RepairFetch { from: 10, hole, expected }
+    fn damaged_range_between(epoch_before: i32, epoch_after: i32, expected: Expected) -> RepairFetch {
+        let damaged_range = DamagedRange {
+            positions: 0..0,
+            offsets: 10..20,
+            epoch_before: Some(epoch_before),
+            epoch_after: Some(epoch_after),
+        };
+        RepairFetch { from: 10, damaged_range, expected }
     }
 
-    /// How far the hole is filled, and whether provisionally.
+    /// How far the damaged range is filled, and whether provisionally.
     fn filled(request: &RepairFetch, batches: &[(i64, i64, i32)], peer_epoch: i32) -> Option<(i64, bool)> {
         let records: Vec<u8> =
             batches.iter().flat_map(|&(base, end, epoch)| empty_batches(&(base..end), epoch)).collect();
@@ -107,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_stale_replicas_batches_are_refused() {
-        let within_an_epoch = hole_between(3, 3, Expected::default());
+        let within_an_epoch = damaged_range_between(3, 3, Expected::default());
         assert_eq!(filled(&within_an_epoch, &[(10, 15, 3), (15, 20, 3), (20, 25, 3)], 0), Some((20, false)));
         assert_eq!(filled(&within_an_epoch, &[(10, 15, 3), (15, 20, 4)], 99), Some((15, false)));
         for stale in [(10, 15, 2), (10, 15, 4), (9, 15, 3), (10, 21, 3)] {
@@ -116,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_with_a_leader_change_needs_evidence() {
+    fn a_damaged_range_with_a_leader_change_needs_evidence() {
         let tail = [(10, 15, 3), (15, 20, 3)];
-        assert_eq!(filled(&hole_between(3, 4, Expected::default()), &tail, 3), None);
-        assert_eq!(filled(&hole_between(3, 4, Expected::default()), &tail, 4), Some((20, false)));
+        assert_eq!(filled(&damaged_range_between(3, 4, Expected::default()), &tail, 3), None);
+        assert_eq!(filled(&damaged_range_between(3, 4, Expected::default()), &tail, 4), Some((20, false)));
 
         let checkpointed = Expected { proof: Some((30, 0)), ..Expected::default() };
-        assert_eq!(filled(&hole_between(3, 4, checkpointed.clone()), &tail, 0), Some((20, true)));
+        assert_eq!(filled(&damaged_range_between(3, 4, checkpointed.clone()), &tail, 0), Some((20, true)));
         let indexed = Expected { epochs: Some(vec![(3, 0), (4, 15)]), ..checkpointed };
-        assert_eq!(filled(&hole_between(3, 4, indexed), &tail, 99), Some((15, false)));
+        assert_eq!(filled(&damaged_range_between(3, 4, indexed), &tail, 99), Some((15, false)));
     }
 }

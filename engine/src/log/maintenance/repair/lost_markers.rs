@@ -3,9 +3,9 @@
 //! Without its marker, a transaction shares the outcome of its producer's next one, or blocks `read_committed`
 //! consumers forever.
 //!
-//! | A transaction that is open at the hole | The marker that it gets there |
+//! | A transaction that is open at the damaged range | The marker that it gets there |
 //! |---|---|
-//! | known to be aborted within the hole | ABORT, at the original offset |
+//! | known to be aborted within the damaged range | ABORT, at the original offset |
 //! | known to be aborted later, or still open | none |
 //! | known to be committed | COMMIT, unless one follows before its producer's next aborted or open transaction |
 //! | unknown | ABORT, unless the next marker is one, or its epoch shows that it ends this transaction (KIP-890) |
@@ -41,7 +41,7 @@ impl OpenTransactions {
     }
 }
 
-/// A transaction whose marker may have been in the hole.
+/// A transaction whose marker may have been in the damaged range.
 #[derive(Clone, Copy, Debug)]
 struct UncertainTransaction {
     producer_id: i64,
@@ -52,7 +52,7 @@ struct UncertainTransaction {
     likelihood: Likelihood,
 }
 
-/// How likely a marker is to be lost. A hole may have too few offsets for all uncertain ones.
+/// How likely a marker is to be lost. A damaged range may have too few offsets for all uncertain ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Likelihood {
     Certain,
@@ -61,8 +61,8 @@ enum Likelihood {
     Unlikely,
 }
 
-/// The markers for one hole. Pass it the batches after the hole until it [is decided](LostMarkers::is_decided) or the
-/// log ends.
+/// The markers for one damaged range. Pass it the batches after the damaged range until it [is
+/// decided](LostMarkers::is_decided) or the log ends.
 #[derive(Debug)]
 pub(super) struct LostMarkers {
     offsets: Range<i64>,
@@ -185,7 +185,7 @@ mod tests {
         Marker { is_commit, coordinator_epoch: 0 }.to_batch(7, epoch, 1)
     }
 
-    /// The markers for a hole at 10..20, where producer 7 has a transaction of epoch 3 open.
+    /// The markers for a damaged range at 10..20, where producer 7 has a transaction of epoch 3 open.
     fn markers(known: &KnownTransactions, later: &[Vec<u8>]) -> Vec<(i64, bool)> {
         let mut open = OpenTransactions::default();
         open.note(&BatchView::parse(&data(3)).unwrap().0);
@@ -212,7 +212,11 @@ mod tests {
         both.aborted[0].first = 12;
         assert_eq!(markers(&both, &[data(3), marker(COMMIT, 3)]), [(10, COMMIT), (15, ABORT)]);
         (both.aborted[0].first, both.aborted[0].last) = (22, 23);
-        assert_eq!(markers(&both, &[data(3), marker(COMMIT, 3)]), [(10, COMMIT)], "the ABORT is in a later hole");
+        assert_eq!(
+            markers(&both, &[data(3), marker(COMMIT, 3)]),
+            [(10, COMMIT)],
+            "the ABORT is in a later damaged range"
+        );
         assert_eq!(markers(&aborted(25), &[marker(ABORT, 3)]), []);
         assert_eq!(markers(&KnownTransactions { open: vec![(7, 0)], ..committed }, &[]), []);
     }

@@ -1,7 +1,7 @@
 //! Repairs corrupt or missing ranges of a log with batches from other replicas.
 //!
 //! ```text
-//!   damaged segment   | intact | ////// | intact | /// | intact |      survey: finds the holes
+//!   damaged segment   | intact | ////// | intact | /// | intact |      survey: finds the damaged ranges
 //!                         |        ^         |      ^       |          fetch:  validates a replica's batches
 //!   temporary file    | copied | fetched | copied | ... | copied |     rebuild: writes and verifies the new file
 //! ```

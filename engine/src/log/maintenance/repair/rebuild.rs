@@ -4,7 +4,7 @@ use super::exchange::Exchange;
 use super::fetch::{Accepted, RepairFetch};
 use super::lost_markers::OpenTransactions;
 use super::salvage::{self, Salvage};
-use super::survey::{Expected, Hole, Survey};
+use super::survey::{DamagedRange, Expected, Survey};
 use super::window::Window;
 use super::{RepairError, RepairPolicy};
 use crate::log::config::LogConfig;
@@ -78,7 +78,7 @@ impl SegmentRepair {
         let base = self.expected.offsets.start;
         let (mut window, survey) = self.survey(&io, throttle).await?;
         on_survey(survey.clone());
-        if survey.holes.is_empty() && self.target != Target::Start {
+        if survey.damaged_ranges.is_empty() && self.target != Target::Start {
             return Ok(None);
         }
 
@@ -103,7 +103,7 @@ impl SegmentRepair {
         Box::pin(rebuild.run(&survey)).await.map(Some)
     }
 
-    /// Opens the segment and finds its holes. Changes no file.
+    /// Opens the segment and finds its damaged ranges. Changes no file.
     pub(crate) async fn survey(&mut self, io: &Io, throttle: Throttle) -> Result<(Window, Survey), RepairError> {
         self.load_index(io).await?;
         let path = names::segment(&self.dir, self.expected.offsets.start);
@@ -155,8 +155,8 @@ struct Rebuild<'a> {
 impl Rebuild<'_> {
     async fn run(mut self, survey: &Survey) -> Result<Rebuilt, RepairError> {
         let job = self.files.job;
-        for hole in &survey.holes {
-            self.fill(hole, survey).await?;
+        for damaged_range in &survey.damaged_ranges {
+            self.fill(damaged_range, survey).await?;
         }
         self.copy_until(survey.index.bytes).await?;
 
@@ -184,22 +184,22 @@ impl Rebuild<'_> {
         Ok(rebuilt)
     }
 
-    async fn fill(&mut self, hole: &Hole, survey: &Survey) -> Result<(), RepairError> {
+    async fn fill(&mut self, damaged_range: &DamagedRange, survey: &Survey) -> Result<(), RepairError> {
         let job = self.files.job;
         let mut request = RepairFetch {
-            from: hole.offsets.start.max(job.log_start),
-            hole: hole.clone(),
+            from: damaged_range.offsets.start.max(job.log_start),
+            damaged_range: damaged_range.clone(),
             expected: job.expected.clone(),
         };
-        if job.target == Target::Start && hole.positions.start == 0 {
+        if job.target == Target::Start && damaged_range.positions.start == 0 {
             // The log start offset may be inside a batch.
-            request.hole.offsets.start = 0;
+            request.damaged_range.offsets.start = 0;
         }
-        let is_partly_deleted = request.from > hole.offsets.start;
+        let is_partly_deleted = request.from > damaged_range.offsets.start;
         self.has_skipped |= is_partly_deleted;
 
         let mut size = 0;
-        while request.from < hole.offsets.end {
+        while request.from < damaged_range.offsets.end {
             // Fetching comes first, so that nothing is written while no replica has the records.
             let Accepted { batches, end, has_gaps, is_provisional } = match &job.salvage {
                 Some(salvage) => Box::pin(self.fetch_or_give_up(salvage, &request)).await?,
@@ -209,23 +209,23 @@ impl Rebuild<'_> {
                 self.note_may_differ(end)?;
             }
             self.is_provisional |= is_provisional;
-            self.copy_until(hole.positions.start).await?;
+            self.copy_until(damaged_range.positions.start).await?;
             self.append_all(&batches).await?;
             size += batches.len() as u64;
-            (request.from, request.hole.offsets.start, request.hole.epoch_before) =
+            (request.from, request.damaged_range.offsets.start, request.damaged_range.epoch_before) =
                 (end, end, Some(self.files.last_epoch));
         }
 
-        // Only a hole before an intact batch has a known size.
-        if hole.positions.end <= survey.index.bytes
-            && !hole.positions.is_empty()
+        // Only a damaged range before an intact batch has a known size.
+        if damaged_range.positions.end <= survey.index.bytes
+            && !damaged_range.positions.is_empty()
             && !is_partly_deleted
-            && hole.positions.start + size != hole.positions.end
+            && damaged_range.positions.start + size != damaged_range.positions.end
         {
-            self.note_may_differ(hole.offsets.end)?;
+            self.note_may_differ(damaged_range.offsets.end)?;
         }
-        self.copy_until(hole.positions.start).await?;
-        self.position = hole.positions.end;
+        self.copy_until(damaged_range.positions.start).await?;
+        self.position = damaged_range.positions.end;
         self.files.rebuilt.fetched_bytes += size;
         Ok(())
     }
@@ -237,7 +237,7 @@ impl Rebuild<'_> {
             if !salvage.may_give_up(&lost) {
                 return Err(RepairError::NoCopy(lost.start));
             }
-            self.copy_until(request.hole.positions.start).await?;
+            self.copy_until(request.damaged_range.positions.start).await?;
             let filler = salvage.filler(&mut self.window, &self.open, (request, &lost), &accepted.batches).await?;
             self.append_all(&filler).await?;
             self.files.rebuilt.is_changed = true;
@@ -295,7 +295,8 @@ impl TemporaryFiles<'_> {
     async fn append(&mut self, batch: &BatchView<'_>, throttle: &mut Throttle) -> Result<(), RepairError> {
         let (job, io) = (self.job, self.rebuilt.io.clone());
 
-        // A hole can span many missing segments. Files for those get new names, and must not overlap the damaged file.
+        // A damaged range can span many missing segments. Files for those get new names, and must not overlap the
+        // damaged file.
         let size = self.output.as_ref().map_or(0, Output::bytes);
         let is_beyond_original =
             job.target != Target::Sealed && self.end >= self.intact_end && !job.expected.has_proof_of(self.end);
@@ -339,8 +340,8 @@ impl TemporaryFiles<'_> {
 }
 
 impl Rebuilt {
-    /// Gives the files their names, newest first, so that a crash never leaves a new hole. Indexes are removed, not
-    /// written.
+    /// Gives the files their names, newest first, so that a crash never leaves a new damaged range. Indexes are
+    /// removed, not written.
     pub(crate) async fn install(&mut self) -> io::Result<()> {
         let (io, dir) = (&self.io, &self.dir);
         while let Some(temporary) = self.temporary.last() {

@@ -81,7 +81,7 @@ pub(crate) enum Action {
     /// Install these files in a read-only log, recover it again with these hints, and call [`Repairer::end_pass`].
     Reopen(Rebuilt, Box<RecoverHints>),
     /// The segment at `base` is half replaced, and only recovery can find out which file it has.
-    Fence { base: i64, error: io::Error },
+    MarkUnwritable { base: i64, error: io::Error },
 }
 
 impl Drop for RepairPass {
@@ -222,9 +222,10 @@ impl Repairer {
                 finish_install(log, current.target, &rebuilt, has_index_files);
                 (Ok(()), Some(Action::Installed(rebuilt)))
             }
-            Step::Installed(rebuilt, Err(error)) => {
-                (Err(RepairError::of_io(&rebuilt.dir, &error)), Some(Action::Fence { base: current.base, error }))
-            }
+            Step::Installed(rebuilt, Err(error)) => (
+                Err(RepairError::of_io(&rebuilt.dir, &error)),
+                Some(Action::MarkUnwritable { base: current.base, error }),
+            ),
         };
         self.end_segment(cx, log.id, result);
         action

@@ -53,7 +53,7 @@ impl Salvage {
         Ok(open)
     }
 
-    /// The batches that stand for the offsets `lost` of a hole. `supplied` follows them.
+    /// The batches that stand for the offsets `lost` of a damaged range. `supplied` follows them.
     pub(super) async fn filler(
         &self,
         window: &mut Window,
@@ -61,21 +61,22 @@ impl Salvage {
         (request, lost): (&RepairFetch, &Range<i64>),
         supplied: &[u8],
     ) -> Result<Vec<u8>, RepairError> {
-        let (hole, size) = (&request.hole, request.hole.positions.end - request.hole.positions.start);
-        let is_one_data_batch =
-            size != MARKER_BYTES && window.claimed_size(hole.positions.start, lost).await? == Some(size as usize);
+        let (damaged_range, size) =
+            (&request.damaged_range, request.damaged_range.positions.end - request.damaged_range.positions.start);
+        let is_one_data_batch = size != MARKER_BYTES
+            && window.claimed_size(damaged_range.positions.start, lost).await? == Some(size as usize);
         let none = OpenTransactions::default();
         let mut markers = LostMarkers::new(lost.clone(), if is_one_data_batch { &none } else { open }, &self.known);
 
         let mut supplied = iter_batches(supplied).map_while(Result::ok).peekable();
-        // The next batch's leader epoch may have begun anywhere in the hole. If it seemed to begin later than it did, a
-        // follower would keep a diverged tail.
-        let epoch_after = supplied.peek().map(BatchView::leader_epoch).or(hole.epoch_after);
-        let epoch = epoch_after.max(hole.epoch_before).unwrap_or(0).max(0);
+        // The next batch's leader epoch may have begun anywhere in the damaged range. If it seemed to begin later than
+        // it did, a follower would keep a diverged tail.
+        let epoch_after = supplied.peek().map(BatchView::leader_epoch).or(damaged_range.epoch_after);
+        let epoch = epoch_after.max(damaged_range.epoch_before).unwrap_or(0).max(0);
         _ = supplied.try_for_each(|batch| markers.note_later(&batch));
         if !markers.is_decided() {
             let later = self.at..self.bases.len();
-            self.visit(window, later, hole.positions.end, &mut |batch| markers.note_later(batch)).await?;
+            self.visit(window, later, damaged_range.positions.end, &mut |batch| markers.note_later(batch)).await?;
         }
 
         let mut batches = markers.into_batches(&self.dir);
@@ -100,7 +101,8 @@ impl Salvage {
             }
         };
 
-        // A snapshot from within a hole need not agree with the new markers, from which the other replicas learn.
+        // A snapshot from within a damaged range need not agree with the new markers, from which the other replicas
+        // learn.
         for upto in
             self.snapshots.iter().filter(|upto| given_up.iter().any(|lost| (lost.start + 1..lost.end).contains(upto)))
         {
@@ -142,13 +144,13 @@ impl Salvage {
     }
 }
 
-/// The first batches of the hole that any replica has, and the offsets before them. A replica does not say where its
-/// own damage ends, so that is searched for: in doubling steps, then by bisection.
+/// The first batches of the damaged range that any replica has, and the offsets before them. A replica does not say
+/// where its own damage ends, so that is searched for: in doubling steps, then by bisection.
 pub(super) async fn fetch_next(
     exchange: &Exchange,
     request: &RepairFetch,
 ) -> Result<(Range<i64>, Accepted), RepairError> {
-    let end = request.hole.offsets.end;
+    let end = request.damaged_range.offsets.end;
     let (mut unknown, mut step, mut best) = (request.from..end, 0, Accepted { end, ..Accepted::default() });
     while !unknown.is_empty() {
         let from = unknown.start + step.min((unknown.end - unknown.start) / 2);

@@ -1,5 +1,5 @@
-//! Finds the holes in a damaged segment. Unlike recovery's scan, it continues past a destroyed header by searching for
-//! the next batch.
+//! Finds the damaged ranges in a damaged segment. Unlike recovery's scan, it continues past a destroyed header by
+//! searching for the next batch.
 
 use super::RepairError;
 use super::window::Window;
@@ -51,19 +51,19 @@ impl Expected {
 
 /// Everything between two intact batches.
 #[derive(Clone, Debug)]
-pub(crate) struct Hole {
+pub(crate) struct DamagedRange {
     pub(super) positions: Range<u64>,
     pub(super) offsets: Range<i64>,
     pub(super) epoch_before: Option<i32>,
     pub(super) epoch_after: Option<i32>,
 }
 
-/// A segment's intact batches and its holes.
+/// A segment's intact batches and its damaged ranges.
 #[derive(Clone)]
 pub(crate) struct Survey {
     /// Covers the intact batches, at their positions in the damaged file.
     pub(crate) index: SegmentIndex,
-    pub(crate) holes: Vec<Hole>,
+    pub(crate) damaged_ranges: Vec<DamagedRange>,
     last_epoch: Option<i32>,
     is_proven: bool,
 }
@@ -109,31 +109,35 @@ impl Survey {
         survey.add(pending, expected);
 
         let end = expected.offsets.end;
-        if survey.holes.is_empty() && survey.index.end_offset >= end && expected.proof.is_some() && !survey.is_proven {
+        if survey.damaged_ranges.is_empty()
+            && survey.index.end_offset >= end
+            && expected.proof.is_some()
+            && !survey.is_proven
+        {
             // No batch ends where the proof does, so any base offset may be wrong.
             survey = Survey::new(expected);
         }
         if survey.index.end_offset < end {
-            survey.add_hole(window.file_len(), end, expected.epoch_after);
+            survey.add_damaged_range(window.file_len(), end, expected.epoch_after);
         }
         Ok(survey)
     }
 
-    /// The holes, as readers have to avoid them.
+    /// The damaged ranges, as readers have to avoid them.
     pub(crate) fn damage(&self) -> Vec<Damage> {
-        let damage = |hole: &Hole| Damage {
-            position: hole.positions.start,
-            bytes: hole.positions.end - hole.positions.start,
-            base_offset: hole.offsets.start,
-            end_offset: hole.offsets.end,
-            reason: format!("the records up to offset {} are corrupt or missing", hole.offsets.end - 1),
+        let damage = |damaged_range: &DamagedRange| Damage {
+            position: damaged_range.positions.start,
+            bytes: damaged_range.positions.end - damaged_range.positions.start,
+            base_offset: damaged_range.offsets.start,
+            end_offset: damaged_range.offsets.end,
+            reason: format!("the records up to offset {} are corrupt or missing", damaged_range.offsets.end - 1),
         };
-        self.holes.iter().map(damage).collect()
+        self.damaged_ranges.iter().map(damage).collect()
     }
 
     fn new(expected: &Expected) -> Survey {
         let index = SegmentIndex::new(expected.offsets.start);
-        Survey { index, holes: Vec::new(), last_epoch: expected.epoch_before, is_proven: false }
+        Survey { index, damaged_ranges: Vec::new(), last_epoch: expected.epoch_before, is_proven: false }
     }
 
     fn is_followed_by(&self, pending: Option<&Candidate>, found: &Candidate, expected: &Expected) -> bool {
@@ -149,7 +153,7 @@ impl Survey {
     fn add(&mut self, batch: Option<Candidate>, expected: &Expected) {
         let Some(Candidate { position, size, header, max_timestamp }) = batch else { return };
         if position > self.index.bytes {
-            self.add_hole(position, header.base_offset, Some(header.leader_epoch));
+            self.add_damaged_range(position, header.base_offset, Some(header.leader_epoch));
             self.index.bytes = position;
         }
         let raw = header.encode();
@@ -159,17 +163,22 @@ impl Survey {
 
         let Some((end, header_crc)) = expected.proof.filter(|(end, _)| *end == self.index.end_offset) else { return };
         self.is_proven = header_crc == self.index.header_crc;
-        if !self.is_proven && self.holes.is_empty() {
+        if !self.is_proven && self.damaged_ranges.is_empty() {
             // A header is corrupt, and nothing shows which.
             let (positions, offsets) = (0..self.index.bytes, expected.offsets.start..end);
-            self.holes.push(Hole { positions, offsets, epoch_before: expected.epoch_before, epoch_after: None });
+            self.damaged_ranges.push(DamagedRange {
+                positions,
+                offsets,
+                epoch_before: expected.epoch_before,
+                epoch_after: None,
+            });
         }
     }
 
-    fn add_hole(&mut self, end_position: u64, end_offset: i64, epoch_after: Option<i32>) {
+    fn add_damaged_range(&mut self, end_position: u64, end_offset: i64, epoch_after: Option<i32>) {
         let (positions, offsets) = (self.index.bytes..end_position, self.index.end_offset..end_offset);
         assert!(positions.start <= positions.end && offsets.start <= offsets.end, "{positions:?}, {offsets:?}");
-        self.holes.push(Hole { positions, offsets, epoch_before: self.last_epoch, epoch_after });
+        self.damaged_ranges.push(DamagedRange { positions, offsets, epoch_before: self.last_epoch, epoch_after });
     }
 }
 

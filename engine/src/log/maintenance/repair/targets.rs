@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 /// Whether the log has damage that a repair pass can attempt.
 pub(crate) fn needs_repair(log: &Log, suspects: &SuspectSegments) -> bool {
-    let is_repairable = log.integrity.recovery_hints().is_some() || !log.status.is_fenced();
+    let is_repairable = log.integrity.recovery_hints().is_some() || !log.status.is_unwritable();
     is_repairable && next(log, suspects, 0).is_some()
 }
 
@@ -20,9 +20,11 @@ pub(crate) fn needs_repair(log: &Log, suspects: &SuspectSegments) -> bool {
 pub(crate) fn unreadable_offsets(log: &Log) -> Option<i64> {
     log.integrity.recovery_hints()?;
     let count = |segment: &Segment| -> Option<i64> {
-        let holes = segment.damage.borrow();
-        let are_exact = segment.has_exact_damage_bounds || holes.is_empty();
-        are_exact.then(|| holes.iter().map(|hole| hole.end_offset - hole.base_offset).sum())
+        let damaged_ranges = segment.damage.borrow();
+        let are_exact = segment.has_exact_damage_bounds || damaged_ranges.is_empty();
+        are_exact.then(|| {
+            damaged_ranges.iter().map(|damaged_range| damaged_range.end_offset - damaged_range.base_offset).sum()
+        })
     };
     log.segments.iter().map(count).sum()
 }
@@ -31,11 +33,12 @@ pub(crate) fn unreadable_offsets(log: &Log) -> Option<i64> {
 pub(crate) fn damaged_offsets(log: &Log, suspects: &SuspectSegments) -> Option<Vec<Range<i64>>> {
     let (start, mut ranges) = (log.offsets.local_start(), Vec::new());
     for segment in log.segments.iter().filter(|segment| segment.base < segment.end) {
-        let holes = segment.damage.borrow();
-        if !segment.has_exact_damage_bounds && (!holes.is_empty() || suspects.contains(log.id, segment.base)) {
+        let damaged_ranges = segment.damage.borrow();
+        if !segment.has_exact_damage_bounds && (!damaged_ranges.is_empty() || suspects.contains(log.id, segment.base)) {
             return None;
         }
-        let undeleted = holes.iter().map(|hole| hole.base_offset.max(start)..hole.end_offset);
+        let undeleted =
+            damaged_ranges.iter().map(|damaged_range| damaged_range.base_offset.max(start)..damaged_range.end_offset);
         ranges.extend(undeleted.filter(|offsets| !offsets.is_empty()));
     }
     Some(ranges)
@@ -105,18 +108,18 @@ fn first_epoch_from(log: &Log, at: usize) -> Option<i32> {
     })
 }
 
-/// Records the exact bounds of a segment's damage. Reads then reach the intact batches after a hole, which other
-/// replicas may need for their own repairs.
+/// Records the exact bounds of a segment's damage. Reads then reach the intact batches after a damaged range, which
+/// other replicas may need for their own repairs.
 pub(super) fn record_survey(log: &mut Log, survey: Survey) {
     let Some(at) = log.floor_segment(survey.index.base_offset) else { return };
     let is_read_only = log.integrity.is_damaged();
-    if is_read_only && survey.holes.is_empty() {
+    if is_read_only && survey.damaged_ranges.is_empty() {
         return;
     }
 
     let segment = &mut log.segments[at];
     segment.damage.replace(survey.damage());
-    segment.has_exact_damage_bounds = !survey.holes.is_empty();
+    segment.has_exact_damage_bounds = !survey.damaged_ranges.is_empty();
     if is_read_only && matches!(segment.index, SegmentIndexState::Memory(_)) {
         // Other replicas verify these batches by this log's leader epochs, and recovery saw none past a destroyed
         // header.

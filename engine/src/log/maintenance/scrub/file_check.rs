@@ -80,7 +80,7 @@ impl FileChecker {
         });
     }
 
-    /// Takes the result for the segment at `base`. After an error, the set must fence the log.
+    /// Takes the result for the segment at `base`. After an error, the set must mark the log unwritable.
     pub(crate) fn handle(&mut self, cx: &Context<'_>, log: &mut Log, base: i64, is_lost: bool) -> io::Result<()> {
         self.running -= 1;
         if !is_lost || log.status.is_deleting() {

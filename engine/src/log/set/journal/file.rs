@@ -89,7 +89,7 @@ impl LogSet {
         self.dirs.iter().for_each(|dir| dir.device.with(|state, _| state.journal.allows_creations = is_allowed));
     }
 
-    /// A group flush was written directly only because there is no journal. After enough of those, one is created.
+    /// A group flush went to its segment file only because there is no journal. After enough of those, one is created.
     pub(in crate::log::set) fn count_small_flush(&mut self, index: usize) {
         let (dir, now) = (&self.dirs[index], self.now);
         if dir.journal.status.phase != Phase::Absent {

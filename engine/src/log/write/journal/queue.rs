@@ -41,7 +41,7 @@ pub(crate) enum RecordTag {
     /// A record that invalidates the log's earlier records, as before a truncation.
     Invalidation(LogId),
     /// A record that cancels the log's creation record.
-    Confirmation(LogId),
+    Cancellation(LogId),
 }
 
 impl RecordGroup {
@@ -91,7 +91,7 @@ impl Record {
                 len: self.len as u64,
             },
             RecordKind::Invalidation => RecordTag::Invalidation(id),
-            RecordKind::Confirmation => RecordTag::Confirmation(id),
+            RecordKind::Cancellation => RecordTag::Cancellation(id),
         }
     }
 }

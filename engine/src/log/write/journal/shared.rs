@@ -78,7 +78,7 @@ struct Open {
     timer_owner: Option<Member>,
     /// Since when the ring has had no space for the next block.
     full_since: Option<Mono>,
-    /// The ring has been full for so long that logs flush directly, until it has space again.
+    /// The ring has been full for so long that logs write to their segments instead, until it has space again.
     is_bypassed: bool,
     /// Write-back has fallen behind since the journal last grew.
     is_write_back_late: bool,
@@ -98,7 +98,7 @@ struct InFlight {
 struct MemberState {
     completions: Vec<Completion>,
     /// The bytes of its records that have no completion yet.
-    outstanding_bytes: u64,
+    in_flight_bytes: u64,
     pins: PinSummary,
     has_left: bool,
 }
@@ -143,7 +143,7 @@ impl Journal {
                     phase: Phase::Open,
                     record_bytes_max,
                     takes_creations,
-                    room_bytes: 0,
+                    submittable_bytes: 0,
                     position,
                     bytes,
                     blocked_below,
@@ -152,14 +152,14 @@ impl Journal {
         }
     }
 
-    /// The status, with the bytes that the member may still submit: the unused part of the window, or the rest of its
-    /// fair share if that is more.
+    /// The status, with the bytes that the member may still submit: what is left of the limit on bytes in flight, or of
+    /// its fair share of that limit if that is more.
     pub(crate) fn status_for(&self, me: Member) -> Status {
-        let (window, own) = (self.policy.window_bytes, self.members[me.0].outstanding_bytes);
-        let others = self.members.iter().enumerate().filter(|(member, it)| *member != me.0 && it.outstanding_bytes > 0);
-        let (users, used) = others.fold((1, own), |(users, used), (_, it)| (users + 1, used + it.outstanding_bytes));
-        let room_bytes = window.saturating_sub(used).max((window / users).max(1).saturating_sub(own));
-        Status { room_bytes, ..self.status() }
+        let (limit, own) = (self.policy.journal_in_flight_bytes_max, self.members[me.0].in_flight_bytes);
+        let others = self.members.iter().enumerate().filter(|(member, it)| *member != me.0 && it.in_flight_bytes > 0);
+        let (users, used) = others.fold((1, own), |(users, used), (_, it)| (users + 1, used + it.in_flight_bytes));
+        let submittable_bytes = limit.saturating_sub(used).max((limit / users).max(1).saturating_sub(own));
+        Status { submittable_bytes, ..self.status() }
     }
 
     pub(crate) fn location(&self) -> Option<&Location> {
@@ -234,7 +234,7 @@ impl Journal {
         if group.is_empty() {
             return;
         }
-        self.members[me.0].outstanding_bytes += self.queue.append(me, group);
+        self.members[me.0].in_flight_bytes += self.queue.append(me, group);
         if self.status().record_bytes_max == 0 {
             self.reject_queued();
         }
@@ -434,8 +434,8 @@ impl Journal {
         })
     }
 
-    /// Rejects the queued batches, which their logs then flush directly. Invalidations and confirmations have no such
-    /// alternative, so they stay queued as long as the journal is open.
+    /// Rejects the queued batches, which their logs then write to their segments. Invalidations and cancellations have
+    /// no such alternative, so they stay queued as long as the journal is open.
     fn reject_queued(&mut self) {
         for (owner, tag) in self.queue.reject(matches!(self.state, State::Open(_))) {
             self.complete(owner, tag, None);
@@ -443,9 +443,9 @@ impl Journal {
     }
 
     fn complete(&mut self, owner: Member, tag: RecordTag, position: Option<u64>) {
-        let MemberState { completions, outstanding_bytes, .. } = &mut self.members[owner.0];
+        let MemberState { completions, in_flight_bytes, .. } = &mut self.members[owner.0];
         if let RecordTag::Batches { len, .. } = tag {
-            *outstanding_bytes -= len;
+            *in_flight_bytes -= len;
         }
         self.notified.extend(completions.is_empty().then_some(owner));
         completions.push(Completion { tag, position });

@@ -22,8 +22,8 @@ pub(crate) struct PinSummary {
     pub(crate) next_due: Option<u64>,
     /// The number of its logs that have pins.
     pub(crate) logs: usize,
-    /// One of these logs is fenced and never releases its pins, so the ring cannot wrap. The remaining space is kept
-    /// for invalidations.
+    /// One of these logs is unwritable and never releases its pins, so the ring cannot wrap. The remaining space is
+    /// kept for invalidations.
     pub(crate) is_stuck: bool,
 }
 
@@ -35,8 +35,9 @@ pub(crate) struct Status {
     /// The size of the largest record that the journal takes, or 0 if it takes none.
     pub(crate) record_bytes_max: u64,
     pub(crate) takes_creations: bool,
-    /// How much more of the [window](crate::log::write::policy::FlushPolicy::window_bytes) the shard may take.
-    pub(crate) room_bytes: u64,
+    /// The bytes that the shard may still submit under the [in-flight
+    /// limit](crate::log::write::policy::FlushPolicy::journal_in_flight_bytes_max).
+    pub(crate) submittable_bytes: u64,
     /// The ring position of the next block.
     pub(crate) position: u64,
     /// The size of the ring.
@@ -82,6 +83,6 @@ pub(crate) enum Step {
     Remove(Location),
     /// Call [`Journal::advance`](super::Journal::advance) again at this time.
     RetryAt(Mono),
-    /// Call [`Journal::fail`](super::Journal::fail): an invalidation or a confirmation would wait forever.
+    /// Call [`Journal::fail`](super::Journal::fail): an invalidation or a cancellation would wait forever.
     GiveUp,
 }

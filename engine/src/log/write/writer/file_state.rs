@@ -6,8 +6,8 @@ use std::rc::Rc;
 /// The progress of creating a segment's file. `LogSet` takes the steps.
 ///
 /// ```text
-///   Absent ─▶ Allocated ──────────────────────────▶ Done
-///                 └─▶ Journaled ─▶ Unconfirmed ─────┘
+///   Absent ─▶ Allocated ─────────────────────────────────▶ Done
+///                 └─▶ Journaled ─▶ AwaitsCancellation ─────┘
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CreationState {
@@ -17,9 +17,9 @@ pub(crate) enum CreationState {
     Allocated,
     /// As `Allocated`, and a creation record with the first batches was sent to the journal.
     Journaled,
-    /// The directory entry is durable, so the file may be written. Until the journal has a confirmation that cancels
-    /// the creation record, only the journal makes batches durable.
-    Unconfirmed,
+    /// The directory entry is durable, so the file may be written. Until the journal has a record that cancels the
+    /// creation record, only the journal makes batches durable.
+    AwaitsCancellation,
     /// The file exists durably.
     Done,
     /// The log failed or was deleted before the file was created.
@@ -34,8 +34,8 @@ pub(crate) enum Resizing {
     /// The disk is full, and the shards are releasing their preallocated space.
     AwaitsRelease,
     /// The file's preallocated space is released once its writes have completed.
-    AwaitsTrim,
-    Trimming,
+    AwaitsShrink,
+    Shrinking,
 }
 
 /// The file descriptor. An idle log closes it.

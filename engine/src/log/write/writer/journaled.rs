@@ -29,16 +29,16 @@ impl SegmentWriter {
         self.pinned_upto = self.pinned_upto.max(upto);
     }
 
-    /// The journal has rejected a record or failed to write it. All bytes that are not durable there are flushed
-    /// directly instead.
+    /// The journal has rejected a record or failed to write it. All bytes that are not durable there are routed to the
+    /// segment file instead.
     pub(crate) fn handle_journal_failure(&mut self) {
         self.journal.submitted = self.journal.durable;
-        self.flush_directly();
+        self.route_to_segment();
     }
 
     /// The bytes that are durable in the journal, and whose write-back to this file has not been requested.
     pub(crate) fn journal_only_range(&self) -> Range<u64> {
-        let from = self.submitted.max(self.direct_upto).max(self.write_back_upto);
+        let from = self.submitted.max(self.segment_routed_upto).max(self.write_back_upto);
         from..from.max(self.pinned_upto)
     }
 
@@ -50,12 +50,12 @@ impl SegmentWriter {
     /// Requests that all journaled bytes are written to this file and flushed, so that the journal can release them.
     pub(crate) fn flush_journaled(&mut self) {
         let end = self.journaled_end();
-        (self.direct_upto, self.flush_upto) = (self.direct_upto.max(end), self.flush_upto.max(end));
+        (self.segment_routed_upto, self.flush_upto) = (self.segment_routed_upto.max(end), self.flush_upto.max(end));
     }
 
     /// Whether [`SegmentWriter::flush_journaled`] would request anything that is not requested yet.
     pub(crate) fn needs_flush_request(&self) -> bool {
-        self.direct_upto.min(self.flush_upto) < self.journaled_end()
+        self.segment_routed_upto.min(self.flush_upto) < self.journaled_end()
     }
 
     pub(crate) fn is_writing_back(&self) -> bool {

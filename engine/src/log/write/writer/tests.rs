@@ -18,7 +18,7 @@ fn start(writer: &mut SegmentWriter) -> Option<Range<u64>> {
 }
 
 fn start_with(writer: &mut SegmentWriter, options: &WriteOptions) -> Option<Range<u64>> {
-    writer.flush_directly();
+    writer.route_to_segment();
     let plan = writer.next_write(options)?;
     writer.record_write_submitted(&plan, plan.range.end);
     Some(plan.range)
@@ -68,9 +68,9 @@ fn writes_after_a_failed_write_do_not_count() {
 }
 
 #[test]
-fn a_direct_write_is_durable_only_after_its_flush_and_the_confirmation() {
+fn a_segment_write_is_durable_only_after_its_fsync_and_the_cancellation_record() {
     let mut writer = writer(&[100]);
-    writer.creation = CreationState::Unconfirmed;
+    writer.creation = CreationState::AwaitsCancellation;
     let range = start(&mut writer).unwrap();
     writer.record_write_completed(&range);
     assert_eq!(writer.advance_durable(true), 0);
@@ -97,7 +97,7 @@ fn old_bytes_never_follow_the_end_of_a_recycled_file() {
     for (len, zero_terminator) in [(4096, true), (4096 - 60, true), (4096 - 61, false), (100, false)] {
         let mut writer = writer(&[len]);
         writer.is_recycled = true;
-        writer.flush_directly();
+        writer.route_to_segment();
         assert_eq!(writer.next_write(&OPTIONS).unwrap().zero_terminator, zero_terminator, "{len} bytes");
         writer.reserved = 4096;
         assert!(!writer.next_write(&OPTIONS).unwrap().zero_terminator, "nothing follows the end of the file");
@@ -130,11 +130,11 @@ fn a_synced_write_needs_a_flush_only_after_unflushed_bytes() {
 fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
     let mut writer = writer(&[100, 100, 100]);
     writer.submitted_to_journal(0..100);
-    assert_eq!(writer.unplanned_bytes(), 200);
+    assert_eq!(writer.unrouted_bytes(), 200);
     writer.handle_journal_flush(100);
     assert_eq!((writer.advance_durable(true), writer.wants_write()), (1, false));
-    writer.direct_upto = 200;
-    assert_eq!(writer.unplanned_bytes(), 100);
+    writer.segment_routed_upto = 200;
+    assert_eq!(writer.unrouted_bytes(), 100);
     writer.submitted_to_journal(200..300);
     writer.handle_journal_flush(300);
     assert_eq!(writer.advance_durable(true), 1, "the second batch is neither flushed nor journaled");
@@ -150,13 +150,13 @@ fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
 }
 
 #[test]
-fn a_rejected_journal_record_is_written_directly_even_if_later_ones_succeed() {
+fn a_rejected_journal_record_is_written_to_the_segment_even_if_later_ones_succeed() {
     let mut writer = writer(&[100, 100, 100]);
     [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.submitted_to_journal(range));
     writer.handle_journal_flush(100);
     writer.handle_journal_failure();
     writer.handle_journal_flush(300);
-    assert_eq!((writer.unplanned_bytes(), writer.advance_durable(true)), (0, 1));
+    assert_eq!((writer.unrouted_bytes(), writer.advance_durable(true)), (0, 1));
     assert!(writer.has_unflushed_journal_data() && writer.wants_write());
 }
 

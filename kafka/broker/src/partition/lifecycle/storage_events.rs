@@ -10,7 +10,7 @@ impl<S: Storage> Partitions<S> {
         match *event {
             StorageEvent::Durable { upto, .. } => self.handle_flushed(key, Offset(upto)),
             StorageEvent::Unwritable { .. } => self.handle_log_unwritable(now, key),
-            StorageEvent::UnflushedDropped { from, shortage, .. } => {
+            StorageEvent::NonDurableDropped { from, shortage, .. } => {
                 self.handle_unflushed_dropped(key, Offset(from), shortage.into())
             }
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),

@@ -1,7 +1,8 @@
 //! The event loop. A node runs one shard per core: a thread with its own connections, partitions and I/O driver.
 //!
-//! The transports, the broker and the logs are state machines that do no I/O themselves. One iteration of the loop, a
-//! *turn*, passes the driver's completions to them, and their new operations to the driver:
+//! The transports, the broker and the logs are state machines that never block. One iteration of the loop, a *turn*,
+//! passes the driver's completions to them. The broker does no I/O. The transports return their socket operations,
+//! which the loop submits. The logs submit their disk operations, and spawn their I/O tasks, themselves:
 //!
 //! ```text
 //!  completions                                                                   submissions
@@ -97,7 +98,8 @@ pub struct Shard {
     mailboxes: Mailboxes,
     lifecycle: Arc<Lifecycle>,
     phase: Phase,
-    /// The inputs that tasks and links have produced for the broker: disk reads, and responses from other nodes.
+    /// The inputs that tasks and outgoing connections have produced for the broker: disk reads, and responses from
+    /// other nodes.
     inbox: Inbox,
     to_main_thread: Box<dyn FnMut(MainThreadTask)>,
     /// The first log write that failed before clients could connect.

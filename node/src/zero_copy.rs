@@ -1,4 +1,4 @@
-//! Zero-copy receive for large Produce requests: the socket is read directly into the write buffer of the partition's
+//! Zero-copy receive for large Produce requests: the socket is read straight into the tail cache of the partition's
 //! log.
 //!
 //! The broker names the log, the log leases out space at the end of its buffer, and the transport receives into it. If

@@ -82,7 +82,7 @@ pub struct TcpTransport {
     budget: Budget,
     /// A graceful shutdown has started.
     is_stopping: bool,
-    /// Slots that [`ServerTransport::poll_op`] has to advance.
+    /// Slots of connections that may have a send, receive or close to start in [`ServerTransport::poll_op`].
     dirty: Vec<usize>,
     /// Slots that wait for the budget.
     paused: VecDeque<usize>,
@@ -105,6 +105,7 @@ pub struct TcpTransport {
     counters: TransportCounters,
     /// This shard's number, if connections can migrate.
     own_shard: Option<usize>,
+    /// Connections that are ready to migrate to another shard.
     leaving: VecDeque<Migration>,
     /// Connections with handshake bytes to process, oldest first.
     handshakes: VecDeque<ConnId>,
@@ -256,7 +257,10 @@ impl ServerTransport for TcpTransport {
     }
 
     fn receive_into(&mut self, conn: ConnId, at: usize, buffer: Buf) {
-        assert!(self.peek_large_frame(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
+        assert!(
+            self.peek_large_frame(conn).is_some_and(|(front, _)| at <= front.len()),
+            "the buffer starts within the received bytes"
+        );
         let Some(slot) = self.slot_of(conn) else { return };
         let Some(conn) = self.conns[slot].as_mut() else { return };
 
@@ -493,7 +497,7 @@ impl TcpTransport {
         if !conn.send_pending {
             let bufs = match conn.phase {
                 Phase::Open | Phase::Flushing if conn.tls.is_some() => {
-                    match tls::seal(conn, &mut self.spare_ciphertext) {
+                    match tls::encrypt_next_send(conn, &mut self.spare_ciphertext) {
                         Ok(bufs) => bufs,
                         Err(reason) => return self.abort(slot, reason),
                     }

@@ -105,11 +105,10 @@ impl Budget {
             && self.used_bytes + inbound.growth_bytes(true) < self.max_bytes.saturating_add(self.max_bytes / 2)
     }
 
-    /// Releases the right to overcommit if `channel` holds it. Call it when the channel's frame is complete or
-    /// abandoned.
+    /// Ends `channel`'s permission to exceed the budget, if [`Budget::may_receive`] has granted it. Call it when the
+    /// channel's frame is complete or abandoned.
     pub fn revoke_overcommit_permit(&mut self, channel: ConnId) {
-        self.overcommit_permit_holder =
-            self.overcommit_permit_holder.filter(|overcommit_permit_holder| *overcommit_permit_holder != channel);
+        self.overcommit_permit_holder = self.overcommit_permit_holder.filter(|holder| *holder != channel);
     }
 
     /// Whether paused channels may be able to read again.

@@ -18,7 +18,7 @@ use engine::time::Mono;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// The state of a channel's one large request: see [`Limits::is_large_ask`].
+/// The state of a channel's one request that may have a large response, such as a Fetch: see [`Limits::is_large_ask`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LargeRequest {
     /// None is in flight.
@@ -42,7 +42,7 @@ pub struct Channel {
     large: LargeRequest,
     /// Responses that are ready to send, in order.
     outbox: VecDeque<Slice>,
-    /// Small responses that follow `outbox`, and leave as one piece.
+    /// Small responses that follow `outbox`, and are sent as one buffer.
     coalesced: Vec<u8>,
     /// Bytes in `outbox`, `coalesced` and the send in flight.
     unsent_bytes: usize,
@@ -50,6 +50,7 @@ pub struct Channel {
     out_of_order_bytes: usize,
     /// When a check first saw unsent responses, since the last completed send.
     stalled_since: Option<Mono>,
+    /// No request is read or dispatched, as in Kafka's muted channel.
     is_muted: bool,
 }
 
@@ -146,7 +147,7 @@ impl Channel {
         // `is_large_ask` recognizes a request that may have a large response, such as a Fetch.
         if matches!(frame, ReceivedFrame::Frame(frame) if (limits.is_large_ask)(frame)) {
             if self.large != LargeRequest::Idle {
-                // This request waits for the previous large response. Only the newest request may pass it.
+                // This request waits for the previous large response. Only the newest request may overtake it.
                 let may_overtake =
                     |it: &ReceivedFrame| matches!(it, ReceivedFrame::Frame(frame) if (limits.may_overtake)(frame));
                 return self.queued.pop_back_if(|(_, last)| may_overtake(last));
@@ -205,7 +206,7 @@ impl Channel {
         self.release_in_order()
     }
 
-    /// As [`Channel::complete_request`], for
+    /// As [`Channel::complete_request`], for the small responses `frames` to the consecutive requests `seqs`. See
     /// [`ServerTransport::reply_copied`](crate::server::ServerTransport::reply_copied).
     pub fn reply_copied(&mut self, seqs: Range<u64>, frames: &[u8]) -> Option<String> {
         assert!(!seqs.is_empty(), "a response needs a request");
@@ -237,7 +238,7 @@ impl Channel {
             self.out_of_order_bytes -= bytes;
             match outcome {
                 RequestOutcome::Send(parts) => {
-                    self.seal_coalesced();
+                    self.queue_coalesced();
                     self.unsent_bytes += bytes;
                     self.outbox.extend(parts.into_iter().filter(|part| !part.is_empty()));
                 }
@@ -248,15 +249,16 @@ impl Channel {
         }
     }
 
+    /// Copies small responses into one buffer, so that a send needs few buffers.
     fn coalesce(&mut self, frames: &[u8]) {
         if self.coalesced.len() + frames.len() > COALESCED_BYTES_SOFT {
-            self.seal_coalesced();
+            self.queue_coalesced();
         }
         self.coalesced.extend_from_slice(frames);
         self.unsent_bytes += frames.len();
     }
 
-    fn seal_coalesced(&mut self) {
+    fn queue_coalesced(&mut self) {
         if !self.coalesced.is_empty() {
             self.outbox.push_back(Slice::from(std::mem::take(&mut self.coalesced)));
         }
@@ -265,7 +267,7 @@ impl Channel {
     /// The buffers for the next send: at most `pieces_max`, and no more once `bytes_soft` is reached. Empty if nothing
     /// is ready.
     pub fn next_send(&mut self, pieces_max: usize, bytes_soft: usize) -> Vec<Slice> {
-        self.seal_coalesced();
+        self.queue_coalesced();
 
         let mut bytes = 0;
         let fits = |part: &&Slice| {
@@ -374,12 +376,12 @@ mod tests {
             (vec![0, 1], 2, 20)
         );
         channel.complete_request(1, send("one"));
-        assert!(channel.next_send(9, 100).is_empty(), "it is not its turn");
+        assert!(channel.next_send(9, 100).is_empty(), "response 0 comes first");
         channel.complete_request(0, send("zero"));
         let sent: Vec<u8> = channel.next_send(9, 100).iter().flat_map(|part| part.to_vec()).collect();
         assert_eq!((&sent[..], dispatched(&mut channel, &limits)), (&b"zeroone"[..], vec![]));
         channel.sent(4);
-        assert!(dispatched(&mut channel, &limits).is_empty(), "the peer has not taken all");
+        assert!(dispatched(&mut channel, &limits).is_empty(), "the response is not fully sent");
         channel.sent(3);
         assert_eq!(dispatched(&mut channel, &limits), [2, 3]);
         assert!(!channel.all_completed());

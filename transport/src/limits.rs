@@ -61,12 +61,10 @@ pub const CONNECT_MS: u64 = 1_500;
 pub const RESPONSE_BYTES_MAX: usize = 320 << 20;
 
 const _: () = assert!(HEAD_MAX < STAGED_BYTES_MAX, "a head is not a large frame");
-const _: () = assert!(STALLED_MS < FRAME_GRACE_MS, "short memory makes less patient");
-const _: () = assert!(STAGED_BYTES_MAX < LARGE_FRAME_BYTES_MIN && GROWTH_FACTOR > 1, "rooms must grow");
-const _: () = assert!(
-    GROWTH_FACTOR * LARGE_FRAME_BYTES_MIN < LARGE_BUFFER_BYTES,
-    "earned room must be more than the ones before"
-);
+const _: () = assert!(STALLED_MS < FRAME_GRACE_MS, "the timeout is shorter under memory pressure");
+const _: () = assert!(STAGED_BYTES_MAX < LARGE_FRAME_BYTES_MIN && GROWTH_FACTOR > 1, "buffers must grow");
+const _: () =
+    assert!(GROWTH_FACTOR * LARGE_FRAME_BYTES_MIN < LARGE_BUFFER_BYTES, "a large buffer exceeds all earlier ones");
 
 /// The configurable limits of a transport.
 #[derive(Clone, Debug)]
@@ -88,8 +86,8 @@ pub struct Limits {
     /// Whether the newest request of a channel may be dispatched ahead of those that wait for a large response.
     /// Responses stay in request order.
     pub may_overtake: fn(&[u8]) -> bool,
-    /// Whether a request is finished with in the turn that dispatches it, so that it can stay in the receive buffer.
-    /// Other small requests are copied out.
+    /// Whether a request's bytes are released in the turn that dispatches it, so that it can stay in the receive
+    /// buffer. Other small requests are copied out.
     pub is_brief: fn(&[u8]) -> bool,
     /// The idle timeout, in milliseconds (`connections.max.idle.ms`).
     pub idle_ms: Option<u64>,

@@ -117,7 +117,7 @@ pub struct LogLimits {
 
 impl LogLimits {
     /// The maximum size of a journal that `shards` shards share, or `None` if it would be too small to use. Recovery
-    /// holds the journal in memory, so it is no larger than their write buffers.
+    /// holds the journal in memory, so it is no larger than the sum of their limits on unwritten bytes.
     pub(crate) fn journal(&self, shards: usize) -> Option<u64> {
         let buffers = self.unwritten_bytes_max.saturating_mul(shards) as u64;
         let bytes = self.journal_bytes.min(buffers).min(JOURNAL_BYTES_MAX) / JOURNAL_UNIT * JOURNAL_UNIT;

@@ -24,16 +24,23 @@
 //! Three paths cross these layers:
 //!
 //! * **Produce.** [`LogSet::append`] puts the batch into the tail cache. The flush policy sends it to the journal or
-//!   to the segment file, and [`StorageEvent::Durable`] follows the flush.
+//!   to the segment file, and [`StorageEvent::Durable`] follows once it is durable.
 //! * **Fetch.** [`LogSet::read`] serves recent batches from the tail cache. For older ones it returns a [`ReadPlan`],
 //!   which [`LogSet::read_disk`] executes.
 //! * **Follower truncation.** [`LogSet::truncate_suffix`] waits for the writes in flight, invalidates the log's journal
 //!   records, lowers the checkpoint, and then shortens the segments.
 //!
+//! Three words describe how far a batch has come:
+//!
+//! * *Written*: its write to the segment file has completed. A power failure may still lose it.
+//! * *Synced*: an fsync covers it. As in Kafka, a *flush* is that fsync.
+//! * *Durable*: it may be acknowledged, as the topic's [`Durability`] defines it. By default it is then synced, in its
+//!   segment or in the journal. With a weaker setting, being written is enough.
+//!
 //! A *native* log was written entirely by Ringlog, and an *adopted* one was created by Kafka. A segment is *sealed*
-//! once it is rolled, flushed, trimmed to its batches, and has an index file. A *fenced* log is read-only after an I/O
-//! error or corruption. A *group flush* makes batches durable on this disk, as in a database's group commit; it has
-//! nothing to do with the high watermark. *The set* is the [`LogSet`].
+//! once it is rolled, flushed, trimmed to its batches, and has an index file. An *unwritable* log refuses appends after
+//! an I/O error or corruption. *Direct* reads and writes use `O_DIRECT`. A *group flush* makes batches durable on this
+//! disk, as in a database's group commit; it has nothing to do with the high watermark. *The set* is the [`LogSet`].
 
 mod damage;
 mod limits;

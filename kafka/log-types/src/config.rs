@@ -3,11 +3,11 @@
 /// When an append counts as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Once it is flushed to the device.
+    /// Once an fsync covers it, in its segment or in the journal.
     Fsync,
-    /// Once it is written. A flush follows within the interval.
+    /// Once it is written. An fsync follows within the interval.
     Interval {
-        /// The longest time between a write and its flush, in milliseconds.
+        /// The longest time between a write and its fsync, in milliseconds.
         ms: u64,
     },
     /// Once it is in the page cache. It survives `kill -9`, but not a power loss.
@@ -45,7 +45,7 @@ pub struct LogConfig {
     pub segment_index_bytes: u32,
     /// When an append counts as durable.
     pub durability: Durability,
-    /// The delay between taking a file out of service and deleting it.
+    /// The delay between removing a file from its log and deleting it.
     pub file_delete_delay_ms: u64,
     /// Allocates a whole segment at its first append, instead of in steps that follow the write rate. The unused space
     /// is released when the segment is sealed.

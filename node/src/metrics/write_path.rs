@@ -11,6 +11,7 @@ type HistogramOf = fn(&Supplement) -> &LatencyHistogram;
 
 const PLANS: [(&str, Count<FlushStats>); 8] = [
     ("journal", |it| it.journaled),
+    // This label means that the journal was bypassed, with or without `O_DIRECT`.
     ("direct", |it| it.to_segment),
     ("cache", |it| it.cached),
     ("wait_commit", |it| it.flush_waits),

@@ -1,7 +1,7 @@
 //! Carries out the broker's effects: responses, messages to other shards, disk reads and cluster I/O. It also passes
 //! the logs' events back to the broker.
 //!
-//! Appends and truncations are not effects: the broker calls the store directly. Their disk I/O starts in
+//! Appends and truncations are not effects: the broker calls the store itself. Their disk I/O starts in
 //! `drive_logs`, and their completion reaches the broker as a log event.
 
 use super::Shard;
@@ -174,6 +174,7 @@ fn write_failure(event: &StorageEvent) -> Option<String> {
 fn log_storage_event(event: &StorageEvent) {
     match event {
         StorageEvent::Unwritable { error, .. } => {
+            // The log refuses appends, and its durable records stay readable. The message calls that "offline".
             marks::reached!("node: a log was fenced");
             tracing::error!("a partition is offline until a restart has verified it: {error}");
         }

@@ -11,7 +11,8 @@ use engine::log::{Read, ReadError};
 use std::rc::Rc;
 
 impl Shard {
-    /// Queues a read until there is memory for it. `may_be_empty` limits its wait.
+    /// Queues a read until there is memory for it. If it `may_be_empty`, it returns no records after a limited wait.
+    /// `ticket` identifies it to the broker.
     pub(super) fn queue_read(&mut self, ticket: u64, log: LogId, range: ReadRange, may_be_empty: bool) {
         let wait =
             if may_be_empty { WaitLimit::Until(self.io.now().plus_millis(MAX_WAIT_MS)) } else { WaitLimit::Endless };
@@ -20,7 +21,8 @@ impl Shard {
         let log_bytes = self.broker.store().logs.size_bytes(log);
         let mut disk_reads = self.disk_reads.borrow_mut();
         if self.broker.is_read_optional(ticket) {
-            // Its deadline is already due, so it does not wait either if compaction forces a retry.
+            // Its fetch already holds memory, so it must not wait for more. Its deadline is already due, so it does not
+            // wait either if compaction forces a retry.
             disk_reads.push_no_wait(DiskRead { wait: WaitLimit::Until(self.io.now()), ..read }, log_bytes);
         } else {
             disk_reads.push(read, log_bytes);
@@ -60,6 +62,7 @@ impl Shard {
         let result = match store.plan_read(log, range) {
             Read::Bytes(slices) => Ok(store::into_chunks(slices)),
             Read::End => Ok(Vec::new()),
+            // The records were deleted while the read waited. The fetch fails with OFFSET_OUT_OF_RANGE.
             Read::OutOfRange => Err(ReadFault::Gone),
             Read::Disk(plan) => {
                 let read = store.logs.read_disk(plan);
@@ -68,7 +71,8 @@ impl Shard {
                     let result = read.await;
                     disk_reads.borrow_mut().complete(cost_bytes);
 
-                    // The segment was replaced, truncated or deleted during the read, for example by compaction.
+                    // The engine's `Gone` only means a stale plan: the segment was replaced, truncated or deleted
+                    // during the read, for example by compaction. The records may still exist.
                     if let Err(ReadError::Gone) = result {
                         marks::reached!("node: a read met a segment that was replaced");
                         return disk_reads.borrow_mut().retry(request);
@@ -90,6 +94,7 @@ impl Shard {
         let (inbox, timestamp_retries) = (Rc::clone(&self.inbox), Rc::clone(&self.timestamp_retries));
         self.io.spawn(async move {
             let result = search.await;
+            // A segment changed during the search, so it is planned again.
             if let Err(ReadError::Gone) = result {
                 return timestamp_retries.borrow_mut().push((ticket, log, timestamp));
             }

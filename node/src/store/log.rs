@@ -168,7 +168,7 @@ impl EngineStore {
         self.logs.read(log, from, max_bytes, upto, at_least_one)
     }
 
-    /// Appends a batch that was received into the log's write buffer. It is copied only if other references to it
+    /// Appends a batch that was received into the log's tail cache. It is copied only if other references to it
     /// exist.
     fn append_in_place(
         &mut self,

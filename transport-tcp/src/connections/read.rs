@@ -46,6 +46,7 @@ impl TcpTransport {
     /// Decodes a receive buffer. Valid frames that precede an invalid length are still dispatched.
     pub(super) fn decode_buffer(&mut self, slot: usize, mut buf: Buf, now: Mono) -> Result<(), CloseReason> {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return Ok(()) };
+        // TLS handshakes are throttled only while established connections have traffic.
         self.receives_after_handshake += u64::from(conn.handshake_deadline().is_none());
         match &mut conn.tls {
             Some(tls) if tls.handshake_deadline.is_some() => {
@@ -97,6 +98,7 @@ impl TcpTransport {
         }
 
         self.budget.account(before, conn.channel.cost_bytes());
+        // A connection may exceed the budget only until the frame for which it was allowed to is complete.
         if count > 0 || !conn.channel.inbound.is_in_body() {
             self.budget.revoke_overcommit_permit(conn.id);
         }
@@ -112,9 +114,9 @@ impl TcpTransport {
     /// Reports the requests that can be dispatched now.
     pub(super) fn dispatch_requests(&mut self, slot: usize) {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
-        while let Some((seq, complete)) = conn.channel.next_frame(&self.limits) {
+        while let Some((seq, received)) = conn.channel.next_frame(&self.limits) {
             self.budget.on_dispatched();
-            self.events.push_back(match complete {
+            self.events.push_back(match received {
                 ReceivedFrame::Frame(frame) => Event::Frame { conn: conn.id, seq, frame },
                 // A zero-copy receive: `rest` is the caller's buffer.
                 ReceivedFrame::Placed { head, rest } => {

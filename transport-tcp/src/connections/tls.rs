@@ -82,7 +82,7 @@ impl TcpTransport {
 
 /// Encrypts the next send; empty if nothing is ready. It reuses the `spare_ciphertext` buffer unless that is far too
 /// large.
-pub(super) fn seal(conn: &mut Conn, spare_ciphertext: &mut Vec<u8>) -> Result<Vec<Slice>, CloseReason> {
+pub(super) fn encrypt_next_send(conn: &mut Conn, spare_ciphertext: &mut Vec<u8>) -> Result<Vec<Slice>, CloseReason> {
     let parts = conn.channel.next_send(SEND_PIECES_MAX, TLS_SEND_BYTES_SOFT);
     let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.has_words()) else {
         return Ok(Vec::new());

@@ -145,9 +145,9 @@ impl GlommioDriver {
     fn take_replies(&mut self) {
         while let Some(Reply { token, op, outcome, .. }) = self.disk_client.next() {
             let direct = &self.shared.devices.direct;
-            direct.set(direct.get() && !outcome.lost_direct);
+            direct.set(direct.get() && !outcome.is_direct_io_rejected);
             match outcome.opened {
-                Some(file) => self.starts.push(Start::Adopt(token, op, file, !outcome.lost_direct)),
+                Some(file) => self.starts.push(Start::Adopt(token, op, file, !outcome.is_direct_io_rejected)),
                 None => self.shared.complete(token, outcome.result, op),
             }
         }

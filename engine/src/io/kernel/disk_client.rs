@@ -3,7 +3,7 @@
 //!
 //! | Operation | Runs |
 //! |---|---|
-//! | Reads, direct writes, flushes, allocation | Side by side, because each waits for the device |
+//! | Reads, direct writes, flushes, allocation | Concurrently, because each waits for the device |
 //! | Writes to the page cache | Those of one turn in one task, because a wake-up costs more than the write |
 //! | Opening, closing, renaming, listing | In order, because they contend for the same directories |
 
@@ -45,7 +45,7 @@ struct Mailbox {
 }
 
 /// Jobs that run in order. `None` while no thread works on them.
-type Strand = Mutex<Option<VecDeque<Job>>>;
+type SerialQueue = Mutex<Option<VecDeque<Job>>>;
 
 /// Submits disk operations to the pools, and collects their results.
 pub(in crate::io) struct DiskClient {
@@ -53,7 +53,7 @@ pub(in crate::io) struct DiskClient {
     mailbox: Arc<Mailbox>,
     replies: Receiver<Reply>,
     /// By pool.
-    strands: Vec<Arc<Strand>>,
+    serial_queues: Vec<Arc<SerialQueue>>,
     /// By pool: the writes to the page cache since the last [`DiskClient::dispatch`].
     cached_writes: Vec<Vec<Job>>,
     /// Jobs whose reply has not been taken yet.
@@ -67,7 +67,7 @@ impl DiskClient {
         Ok(DiskClient {
             mailbox: Arc::new(Mailbox { replies: sender, waker }),
             replies,
-            strands: (0..pools.pool_count()).map(|_| Arc::default()).collect(),
+            serial_queues: (0..pools.pool_count()).map(|_| Arc::default()).collect(),
             cached_writes: (0..pools.pool_count()).map(|_| Vec::new()).collect(),
             pending: 0,
             pools,
@@ -83,9 +83,9 @@ impl DiskClient {
         self.pools.limits.per_ring
     }
 
-    /// Whether a group flush would start at once.
-    pub(in crate::io) fn has_room(&self, pool_id: PoolId) -> bool {
-        self.pools.has_room(pool_id)
+    /// Whether a write that an acknowledgement waits for would start at once.
+    pub(in crate::io) fn has_free_thread(&self, pool_id: PoolId) -> bool {
+        self.pools.has_free_thread(pool_id)
     }
 
     pub(in crate::io) fn serves_several_dirs(&self) -> bool {
@@ -125,13 +125,13 @@ impl DiskClient {
             | Op::Allocate { .. }
             | Op::SetLen { .. } => self.pools.run(pool_id, Priority::Other, move || mailbox.perform([job])),
             _ => {
-                let strand = Arc::clone(&self.strands[pool_id.0]);
-                let mut jobs = lock(&strand);
+                let serial_queue = Arc::clone(&self.serial_queues[pool_id.0]);
+                let mut jobs = lock(&serial_queue);
                 let is_running = jobs.is_some();
                 jobs.get_or_insert_default().push_back(job);
                 drop(jobs);
                 if !is_running {
-                    self.pools.run(pool_id, Priority::Other, move || mailbox.perform_all(&strand));
+                    self.pools.run(pool_id, Priority::Other, move || mailbox.perform_all(&serial_queue));
                 }
             }
         }
@@ -157,12 +157,12 @@ impl DiskClient {
     pub(in crate::io) fn reap(&mut self, files: &mut Files, direct: &mut bool, out: &mut Vec<OpCompletion>) {
         self.dispatch();
         while let Some(Reply { token, op, outcome, pool_id }) = self.next() {
-            *direct &= !outcome.lost_direct;
+            *direct &= !outcome.is_direct_io_rejected;
             let is_buffered = matches!(op, Op::Open { mode: OpenMode::Read | OpenMode::Write, .. });
             let result = match outcome.opened {
-                Some(file) => {
-                    outcome.result.map(|_| files.insert(file, pool_id, !is_buffered && !outcome.lost_direct).0)
-                }
+                Some(file) => outcome
+                    .result
+                    .map(|_| files.insert(file, pool_id, !is_buffered && !outcome.is_direct_io_rejected).0),
                 None => outcome.result,
             };
             out.push(OpCompletion { token, result, op });
@@ -186,7 +186,7 @@ impl Mailbox {
         for Job { token, mut op, pool_id, fd, file, syncs_writes } in jobs {
             debug_assert!(file.as_ref().is_none_or(|file| file.as_raw_fd() == fd));
             let outcome = match op {
-                Op::Close { .. } => Outcome { result: Ok(0), opened: None, lost_direct: false },
+                Op::Close { .. } => Outcome { result: Ok(0), opened: None, is_direct_io_rejected: false },
                 _ if syncs_writes => fs::perform_direct_write(&op, fd),
                 _ => fs::perform(&mut op, fd),
             };
@@ -197,9 +197,9 @@ impl Mailbox {
         self.waker.wake();
     }
 
-    fn perform_all(&self, strand: &Strand) {
+    fn perform_all(&self, serial_queue: &SerialQueue) {
         loop {
-            let mut jobs = lock(strand);
+            let mut jobs = lock(serial_queue);
             let Some(job) = jobs.as_mut().and_then(VecDeque::pop_front) else { return *jobs = None };
             drop(jobs);
             self.perform([job]);

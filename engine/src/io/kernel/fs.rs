@@ -15,27 +15,27 @@ pub(in crate::io) struct Outcome {
     /// The file that an [`Op::Open`] opened.
     pub(in crate::io) opened: Option<OwnedFd>,
     /// Direct I/O was rejected, and buffered I/O was used instead.
-    pub(in crate::io) lost_direct: bool,
+    pub(in crate::io) is_direct_io_rejected: bool,
 }
 
 /// Runs a disk op to completion. `fd` is the descriptor of the op's file, if it has one.
 pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Outcome {
-    let mut lost_direct = false;
+    let mut is_direct_io_rejected = false;
     let mut opened = None;
     let result = match op {
-        Op::Open { path, mode, len } => open(path, *mode, &mut lost_direct).and_then(|file| {
+        Op::Open { path, mode, len } => open(path, *mode, &mut is_direct_io_rejected).and_then(|file| {
             *len = file_len(file.as_raw_fd())?;
             opened = Some(file);
             Ok(0)
         }),
-        Op::Read { at, buf, .. } => read(fd, *at, buf, &mut lost_direct),
+        Op::Read { at, buf, .. } => read(fd, *at, buf, &mut is_direct_io_rejected),
         Op::ReadSmall { path, max, bytes } => read_small(path, *max).map(|read| {
             *bytes = read;
             0
         }),
-        Op::WriteV { at, bufs, .. } => write(fd, *at, bufs, 0, &mut lost_direct),
+        Op::WriteV { at, bufs, .. } => write(fd, *at, bufs, 0, &mut is_direct_io_rejected),
         Op::WriteSynced { at, bufs, .. } => {
-            write(fd, *at, bufs, 0, &mut lost_direct).and_then(|count| sync_data(fd).map(|_| count))
+            write(fd, *at, bufs, 0, &mut is_direct_io_rejected).and_then(|count| sync_data(fd).map(|_| count))
         }
         Op::SyncData { .. } => sync_data(fd),
         // SAFETY: a call without pointers on a descriptor that the driver holds open.
@@ -60,7 +60,7 @@ pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Outcome {
         }),
         other => unreachable!("{other:?} is not an op of the disk"),
     };
-    Outcome { result, opened, lost_direct }
+    Outcome { result, opened, is_direct_io_rejected }
 }
 
 /// The open file that a disk op names.
@@ -100,11 +100,11 @@ pub(in crate::io) fn perform_direct_write(op: &Op, fd: RawFd) -> Outcome {
         unreachable!("{op:?} is no write")
     };
     let flags = if matches!(op, Op::WriteSynced { .. }) { libc::RWF_DSYNC } else { 0 };
-    let mut lost_direct = false;
-    let result = write(fd, *at, bufs, flags, &mut lost_direct);
+    let mut is_direct_io_rejected = false;
+    let result = write(fd, *at, bufs, flags, &mut is_direct_io_rejected);
     // After a fallback to buffered I/O, the error may have come from the flush.
-    let result = result.map_err(|error| if lost_direct && flags != 0 { flush_failed(error) } else { error });
-    Outcome { result, opened: None, lost_direct }
+    let result = result.map_err(|error| if is_direct_io_rejected && flags != 0 { flush_failed(error) } else { error });
+    Outcome { result, opened: None, is_direct_io_rejected }
 }
 
 /// File systems that are known to make an RWF_DSYNC write durable before it completes.
@@ -150,7 +150,7 @@ fn c_path(path: &Path) -> io::Result<CString> {
     CString::new(path.as_os_str().as_bytes()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))
 }
 
-fn open(path: &Path, mode: OpenMode, lost_direct: &mut bool) -> io::Result<OwnedFd> {
+fn open(path: &Path, mode: OpenMode, is_direct_io_rejected: &mut bool) -> io::Result<OwnedFd> {
     let (flags, direct) = match mode {
         OpenMode::Read => (libc::O_RDONLY, 0),
         OpenMode::ReadDirect => (libc::O_RDONLY, libc::O_DIRECT),
@@ -161,7 +161,7 @@ fn open(path: &Path, mode: OpenMode, lost_direct: &mut bool) -> io::Result<Owned
     match open_with(path, flags | direct) {
         // A file system without direct I/O may have created the file before failing, so the retry omits O_EXCL.
         Err(error) if direct != 0 && error.raw_os_error() == Some(libc::EINVAL) => {
-            *lost_direct = true;
+            *is_direct_io_rejected = true;
             open_with(path, flags & !libc::O_EXCL)
         }
         result => result,
@@ -202,7 +202,7 @@ fn file_len(fd: RawFd) -> io::Result<u64> {
     Ok(stat.st_size as u64)
 }
 
-fn read(fd: RawFd, at: u64, buf: &mut Buf, lost_direct: &mut bool) -> io::Result<u32> {
+fn read(fd: RawFd, at: u64, buf: &mut Buf, is_direct_io_rejected: &mut bool) -> io::Result<u32> {
     let had = buf.len();
     while buf.spare_len() > 0 {
         let offset = (at + (buf.len() - had) as u64) as i64;
@@ -217,7 +217,9 @@ fn read(fd: RawFd, at: u64, buf: &mut Buf, lost_direct: &mut bool) -> io::Result
             // file.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) && buf.len() > had => break,
             // The device's block size is larger than `BLOCK`.
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) && disable_direct(fd)? => *lost_direct = true,
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) && disable_direct(fd)? => {
+                *is_direct_io_rejected = true
+            }
             Err(error) => return Err(error),
         }
     }
@@ -244,7 +246,7 @@ fn retry_call(mut call: impl FnMut() -> i32) -> io::Result<u32> {
     retry_on_eintr(|| done(call()))
 }
 
-fn write(fd: RawFd, at: u64, bufs: &[Slice], flags: i32, lost_direct: &mut bool) -> io::Result<u32> {
+fn write(fd: RawFd, at: u64, bufs: &[Slice], flags: i32, is_direct_io_rejected: &mut bool) -> io::Result<u32> {
     let (mut done, total) = (0, vectors::total(bufs));
     let mut iovecs = Vec::with_capacity(bufs.len());
     while done < total {
@@ -255,10 +257,12 @@ fn write(fd: RawFd, at: u64, bufs: &[Slice], flags: i32, lost_direct: &mut bool)
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(wrote) => done += wrote,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) && disable_direct(fd)? => *lost_direct = true,
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) && disable_direct(fd)? => {
+                *is_direct_io_rejected = true
+            }
             // Emulators such as qemu-user lack pwritev2. glibc then falls back only for a write without flags.
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) && flags == libc::RWF_DSYNC => {
-                let count = write(fd, at, bufs, 0, lost_direct)?;
+                let count = write(fd, at, bufs, 0, is_direct_io_rejected)?;
                 return sync_data(fd).map(|_| count);
             }
             Err(error) => return Err(error),

@@ -16,7 +16,7 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The shortest time slice that Linux grants.
 const SLICE_NS: u64 = 100_000;
 
-/// Threads for paths outside the log directories, if there are any.
+/// The most threads for all other paths, if the log directories have pools of their own.
 const OTHER_PATHS_THREADS: usize = 4;
 
 /// The limits for new drivers, and the pools of those that exist.
@@ -44,10 +44,12 @@ impl DiskThreads {
     }
 }
 
-/// Whether an acknowledgement waits for a task. A quarter of each pool is kept for those that do.
+/// The urgency of a task. A quarter of each pool is kept for the writes that acknowledgements usually wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
+    /// A write with its fsync, or the writes to the page cache of one turn.
     Flush,
+    /// Anything else, including a separate fsync.
     Other,
 }
 
@@ -73,6 +75,7 @@ struct Pool {
 struct State {
     /// By [`Priority`].
     queues: [VecDeque<Task>; 2],
+    /// The running tasks of [`Priority::Other`].
     others_running: usize,
     threads: Vec<JoinHandle<()>>,
     /// The most recently used is last, and is woken first. The others can then end.
@@ -109,8 +112,8 @@ impl Pools {
         PoolId(self.limits.dirs.iter().position(|dir| path.starts_with(dir)).unwrap_or(self.limits.dirs.len()))
     }
 
-    /// Whether a group flush would start at once.
-    pub(super) fn has_room(&self, pool_id: PoolId) -> bool {
+    /// Whether a task of [`Priority::Flush`] would start at once.
+    pub(super) fn has_free_thread(&self, pool_id: PoolId) -> bool {
         let pool = &self.pools[pool_id.0];
         let state = lock(&pool.state);
         !state.idle.is_empty() || (state.threads.len() < pool.threads_max && state.queues[0].is_empty())
@@ -266,7 +269,7 @@ mod tests {
     use std::sync::mpsc::channel;
 
     #[test]
-    fn a_hanging_disk_takes_a_bounded_number_of_threads_and_holds_up_nothing_else() {
+    fn a_hanging_disk_takes_a_bounded_number_of_threads_and_blocks_nothing_else() {
         let dirs = vec![PathBuf::from("/a"), PathBuf::from("/b")];
         let pools = Pools::start(DiskThreads { dirs, per_dir: 4, ..DiskThreads::DEFAULT }).unwrap();
         let [a, b] = ["/a/t-0", "/b/t-0"].map(|path| pools.pool_of(Path::new(path)));
@@ -287,7 +290,7 @@ mod tests {
         run(b, Priority::Other, "another disk");
         assert_eq!(started.recv(), Ok("another disk"));
         assert_eq!(lock(&pools.pools[a.0].state).threads.len(), 4);
-        assert!(!pools.has_room(a));
+        assert!(!pools.has_free_thread(a));
 
         drop(hang);
         assert_eq!(started.iter().take(47).count(), 47);

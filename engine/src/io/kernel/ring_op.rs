@@ -146,9 +146,9 @@ pub(in crate::io) enum Step {
     /// It is incomplete: resubmit it for the remainder.
     Again,
     /// Direct I/O was rejected and has been turned off: resubmit it.
-    LostDirect,
+    DirectIoRejected,
     /// The zero-copy send was rejected: resubmit it as an ordinary send.
-    LostZeroCopy,
+    ZeroCopyRejected,
     /// The kernel could not start a worker for a disk op, and did nothing. Run it on a disk thread.
     NoWorker,
 }
@@ -205,19 +205,20 @@ impl RingOp {
                 let message = self.scratch.message_header().for_send(datagrams, bufs, self.transferred, self.uses_gso);
                 Call::Send { message, flags: libc::MSG_NOSIGNAL as u32, zero_copy: false }
             }
-            other => unreachable!("{other:?} does not fly"),
+            other => unreachable!("{other:?} is not an io_uring operation"),
         }
     }
 
-    /// Handles a completion. `result` is the CQE's, and `picked` the provided buffer of a receive into `Any`.
-    pub(in crate::io) fn step(&mut self, result: i32, picked: Option<Buf>) -> Step {
+    /// Handles a completion. `result` is the CQE's, and `provided` is the buffer that the kernel chose for a receive
+    /// into `Any`.
+    pub(in crate::io) fn step(&mut self, result: i32, provided: Option<Buf>) -> Step {
         let step = match result {
-            0.. => self.on_progress(result as usize, picked),
+            0.. => self.on_progress(result as usize, provided),
             _ => self.failed(-result),
         };
 
         match step {
-            Step::Again | Step::LostDirect | Step::LostZeroCopy if self.cancelled => {
+            Step::Again | Step::DirectIoRejected | Step::ZeroCopyRejected if self.cancelled => {
                 Step::Finished(Err(io::ErrorKind::Interrupted.into()))
             }
             step => step,
@@ -239,7 +240,8 @@ impl RingOp {
             return Step::Finished(Err(flush_failed(io::Error::from_raw_os_error(code))));
         }
 
-        let is_direct = || fs::disable_direct(self.fd).unwrap_or(false);
+        // Called last in a guard below: it turns O_DIRECT off, and returns whether it was on.
+        let try_disable_direct = || fs::disable_direct(self.fd).unwrap_or(false);
         match (code, &self.op) {
             (libc::EINTR | libc::EAGAIN, _) => Step::Again,
             (libc::ENOBUFS, &Op::Recv { conn, into: RecvInto::Any }) => {
@@ -265,24 +267,24 @@ impl RingOp {
             // An unknown flag, an unsupported socket, or pages beyond the locked-memory limit.
             (libc::EINVAL | libc::EOPNOTSUPP | libc::ENOMEM | libc::ENOBUFS, Op::Send { .. }) if self.zero_copy => {
                 self.zero_copy = false;
-                Step::LostZeroCopy
+                Step::ZeroCopyRejected
             }
             // A direct read cannot continue at an unaligned position, so the previous short read was the end of the
             // file.
             (libc::EINVAL, Op::Read { .. }) if self.transferred > 0 => Step::Finished(Ok(count(self.transferred))),
             // The device's block size is larger than `BLOCK`, or the file system rejects direct I/O only on use.
-            (libc::EINVAL, Op::Read { .. } | Op::WriteV { .. } | Op::WriteSynced { .. }) if is_direct() => {
+            (libc::EINVAL, Op::Read { .. } | Op::WriteV { .. } | Op::WriteSynced { .. }) if try_disable_direct() => {
                 // With a buffered RWF_DSYNC write, a write error could not be told from a flush error.
                 if self.flush == Flush::InWrite && matches!(self.op, Op::WriteSynced { .. }) {
                     self.flush = Flush::AfterWrite;
                 }
-                Step::LostDirect
+                Step::DirectIoRejected
             }
             _ => Step::Finished(Err(io::Error::from_raw_os_error(code))),
         }
     }
 
-    fn on_progress(&mut self, bytes: usize, picked: Option<Buf>) -> Step {
+    fn on_progress(&mut self, bytes: usize, provided: Option<Buf>) -> Step {
         self.transferred += bytes;
         let complete = match &mut self.op {
             Op::Read { buf, .. } => {
@@ -305,7 +307,7 @@ impl RingOp {
                 *datagrams = self.scratch.message_header().parse_received(bytes).map(Box::new);
                 true
             }
-            Op::Recv { into, .. } => received(into, bytes, picked),
+            Op::Recv { into, .. } => received(into, bytes, provided),
             _ => true,
         };
 
@@ -333,10 +335,10 @@ fn recv(into: &mut RecvInto) -> Call {
 }
 
 /// Records `bytes` received bytes. Returns whether the receive is complete.
-fn received(into: &mut RecvInto, bytes: usize, picked: Option<Buf>) -> bool {
+fn received(into: &mut RecvInto, bytes: usize, provided: Option<Buf>) -> bool {
     match into {
         RecvInto::Any => {
-            if let Some(buf) = picked {
+            if let Some(buf) = provided {
                 BUFFERS_FILLED.set(BUFFERS_FILLED.get() + 1);
                 *into = RecvInto::Buf(buf);
             }

@@ -144,7 +144,7 @@ impl RingSockets {
             }
             Op::Connect { local, .. } => {
                 result?;
-                let Some(socket) = ring_op.socket.take() else { unreachable!("a connect flies with its socket") };
+                let Some(socket) = ring_op.socket.take() else { unreachable!("a connect in flight has its socket") };
                 socket::set_connection_options(&socket);
                 *local = socket::local(socket.as_raw_fd());
                 return Ok(self.insert(socket));

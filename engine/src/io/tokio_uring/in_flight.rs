@@ -62,7 +62,7 @@ pub(super) struct InFlight {
     #[expect(clippy::vec_box, reason = "the ops are already boxed, to keep their addresses stable")]
     pub(super) unstarted: Vec<Box<RingOp>>,
     /// A file fell back to buffered I/O.
-    pub(super) lost_direct: bool,
+    pub(super) is_direct_io_rejected: bool,
     provided: ProvidedBuffers,
     wakeups: Arc<Wakeups>,
     /// By slot. They are reused, because creating one allocates.
@@ -84,7 +84,7 @@ impl InFlight {
             cancelled_fds: Vec::new(),
             finished_ops: Vec::new(),
             unstarted: Vec::new(),
-            lost_direct: false,
+            is_direct_io_rejected: false,
             provided: ProvidedBuffers::new(),
             wakeups: Arc::default(),
             wakers: Vec::new(),
@@ -209,9 +209,9 @@ impl InFlight {
                 self.unstarted.push(ring_op);
                 None
             }
-            Step::Again | Step::LostZeroCopy => Some(ring_op),
-            Step::LostDirect => {
-                self.lost_direct = true;
+            Step::Again | Step::ZeroCopyRejected => Some(ring_op),
+            Step::DirectIoRejected => {
+                self.is_direct_io_rejected = true;
                 Some(ring_op)
             }
         }

@@ -150,7 +150,7 @@ impl TokioUringDriver {
         for ring_op in self.in_flight.unstarted.drain(..) {
             self.disk_client.submit(ring_op.token, ring_op.op, &mut self.files);
         }
-        self.common.caps.direct &= !self.in_flight.lost_direct;
+        self.common.caps.direct &= !self.in_flight.is_direct_io_rejected;
     }
 }
 

@@ -212,7 +212,7 @@ impl UringDriver {
             Route::Ring => true,
             // A hung disk has no free thread, and must not take the ring's workers from the other disks.
             Route::ThreadIfFree => {
-                !self.disk_client.serves_several_dirs() && !self.disk_client.has_room(self.files.pool_id(*file))
+                !self.disk_client.serves_several_dirs() && !self.disk_client.has_free_thread(self.files.pool_id(*file))
             }
             Route::Thread => false,
         };
@@ -278,11 +278,11 @@ impl UringDriver {
                     self.finish(slot, result);
                 }
             }
-            Step::LostDirect => {
+            Step::DirectIoRejected => {
                 self.common.caps.direct = false;
                 self.resume(slot);
             }
-            Step::LostZeroCopy => {
+            Step::ZeroCopyRejected => {
                 self.zero_copy.disable();
                 self.resume(slot);
             }

@@ -1,7 +1,7 @@
 //! Reads batches from segment files, in large aligned reads, and validates each before it is returned.
 //!
 //! `LogSet` makes a [`ReadPlan`] from the log's current state, and a task executes it without access to the log. The
-//! result is discarded if truncation, compaction or deletion has taken the segment out of service meanwhile.
+//! result is discarded if truncation, compaction or deletion has replaced or removed the segment meanwhile.
 //!
 //! An extent is the range of a segment file that one disk read has loaded.
 
@@ -176,7 +176,7 @@ impl DiskReader {
         Ok(Vec::new())
     }
 
-    /// Discards the result if the segment has gone out of service during the read, because its file may have been
+    /// Discards the result if the segment was replaced or removed during the read, because its file may have been
     /// rewritten. Reports a corrupt segment for repair.
     fn validate_result<T>(
         &self,
@@ -359,8 +359,8 @@ impl DiskReader {
         }
     }
 
-    /// Opens the segment's file. If it is missing although the segment is in service, the log may just have moved to
-    /// another log directory, so this retries until the segment is marked as out of service.
+    /// Opens the segment's file. If it is missing although the segment is live, the log may just have moved to
+    /// another log directory, so this retries until the segment is no longer live, or for a limited time.
     async fn open(&self, segment: &PlannedSegment, route: Route) -> io::Result<Rc<OpenFile>> {
         let mode = if route == Route::Direct { read_mode(&self.io) } else { OpenMode::Read };
         let mut pause_ms = 1;

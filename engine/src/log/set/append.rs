@@ -12,7 +12,8 @@ use records::batch::layout::HEADER_LEN;
 impl LogSet {
     /// Appends a copy of one validated batch, and writes the base offset and leader epoch into the copy.
     ///
-    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) or `NonDurableDropped` follows.
+    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) follows, or `NonDurableDropped`
+    /// after a resource shortage, or `Unwritable` after an I/O error, unless the log is truncated or deleted first.
     pub fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<AppendInfo, AppendError> {
         let summary = BatchSummary::from(&batch);
         self.check_append(id, &summary)?;

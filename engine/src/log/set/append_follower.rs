@@ -13,7 +13,8 @@ impl LogSet {
     /// Appends a copy of a batch with its own base offset and leader epoch, at or above the log end offset. The batch's
     /// checksum is verified; its records are not.
     ///
-    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) or `NonDurableDropped` follows.
+    /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) follows, or `NonDurableDropped`
+    /// after a resource shortage, or `Unwritable` after an I/O error, unless the log is truncated or deleted first.
     pub fn append_as_follower(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, FollowerAppendError> {
         let log = self.logs.get_mut(id).ok_or(AppendError::Deleted)?;
         log.status.check_appendable()?;

@@ -1,6 +1,8 @@
 //! Creates the files of new segments, through the states of [`CreationState`], and precreates a busy log's next file as
 //! a *spare file*, which the roll only has to rename.
 //!
+//! In error messages, the operation "name" is the step that makes the file durable under its name.
+//!
 //! A segment is written only once its file is durable under its name. Until then, small batches become durable in the
 //! journal, together with a *creation* record from which recovery can create the file. A *cancellation* record revokes
 //! that once the file is durable.

@@ -179,6 +179,7 @@ impl LogSet {
 
         // Journaled batches cannot be dropped, and their space was preallocated. A disk that refuses them is broken.
         if let Some(writer) = unfinished.filter(|_| written_end < log.offsets.durable()) {
+            // In the error message, "fill" is the write of journaled batches to their segment.
             let failure = IoFailure::new("fill", writer.base, io::ErrorKind::StorageFull.into());
             return self.mark_log_unwritable(log, &failure);
         }

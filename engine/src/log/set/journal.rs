@@ -29,8 +29,9 @@ use std::rc::Rc;
 pub(super) struct ShardJournal {
     /// This shard's last view of the shared journal.
     pub(super) status: Status,
+    /// The blocks that must not be overwritten, because their batches are not synced in their segments yet.
     pub(super) pins: Pins,
-    /// The next pump has something to submit or to report.
+    /// The next [`LogSet::pump`] has something to submit or to report.
     pub(super) is_changed: bool,
     pub(super) retry_at: Option<Mono>,
     /// Empty between pumps, and kept for its capacity.
@@ -113,7 +114,7 @@ impl ShardJournal {
         }
     }
 
-    /// Has the log queued again when the failed journal is removed, or turns out to stay.
+    /// Has the log queued again when the failed journal is removed, or its removal has become impossible.
     fn await_removal(&mut self, id: LogId) {
         if !self.awaiting_removal.contains(&id) {
             self.awaiting_removal.push(id);
@@ -205,7 +206,7 @@ impl LogSet {
         self.open_journal(index);
     }
 
-    /// Updates this shard's view of the journal, and flushes the logs whose pins are in its way.
+    /// Updates this shard's view of the journal, and flushes the logs whose pins keep it from reusing its space.
     pub(super) fn set_journal_status(&mut self, index: usize, status: Status) {
         let journal = &mut self.dirs[index].journal;
         let before = std::mem::replace(&mut journal.status, status);

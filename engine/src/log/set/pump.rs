@@ -1,4 +1,5 @@
-//! The log set's turn in the event loop: it handles finished tasks and expired timers, and processes each queued log.
+//! The log set's part of each event loop iteration, called a *pump*: it handles finished tasks and expired timers, and
+//! processes each queued log.
 
 use super::LogSet;
 use super::dirs::DirState;

@@ -1,7 +1,7 @@
 //! Truncates a log's suffix: for a follower that has diverged from its leader, or to drop unacknowledged batches after
-//! a full disk.
+//! a resource shortage, such as a full disk.
 //!
-//! 1. The log enters [`LogStatus::Truncating`], and its I/O completes.
+//! 1. The log enters [`LogStatus::Truncating`], and its I/O in flight completes.
 //! 2. Its journal records are invalidated, so that a replay cannot restore the suffix.
 //! 3. The suffix is dropped in memory, and a scan finds the batch boundary at which the log will end.
 //! 4. A checkpoint lowers the recovery point, so that recovery does not take the truncation for data loss.
@@ -101,8 +101,8 @@ impl LogSet {
     /// [`StorageEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
     /// inside a batch or in a gap.
     ///
-    /// A log that is unwritable, being deleted, or already dropping batches ignores the call, and reports no event for
-    /// it.
+    /// A log that is unwritable, being deleted, already truncating, or draining after a shortage ignores the call, and
+    /// reports no event for it.
     pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
         let Some(log) = self.logs.get_mut(id) else { return };
         if !log.status.is_stable() && !log.status.is_switching() {
@@ -134,15 +134,15 @@ impl LogSet {
         log.truncation.stray_dir.clone()
     }
 
-    /// Starts the log's pending truncation, once its files are settled and the journal cannot undo it.
+    /// Starts the log's pending truncation, once no I/O on its files is in flight and the journal cannot undo it.
     pub(super) fn try_start_truncation(&mut self, log: &mut Log, cause: TruncationCause) {
         // After a shortage, the unwritten batches are the very ones to remove.
         let is_written = cause != TruncationCause::Requested || log.writers.iter().all(SegmentWriter::is_written);
         if !log.is_quiescent() || !is_written {
             return;
         }
-        // A full truncation deletes by directory listing and rewrites the partition's checkpoint entry, so a deleted
-        // predecessor must be out of the way.
+        // A full truncation deletes by directory listing and rewrites the partition's checkpoint entry, so the deletion
+        // of an earlier log of this partition must have finished.
         let is_full = log.truncation.restart_at.is_some();
         if (is_full && self.deletions.has_predecessor(log)) || !self.invalidate_journal_records(log) {
             return;

@@ -1,9 +1,10 @@
-//! Writes batches from a log's tail cache to its segment files, flushes them, and advances the durable offset.
+//! Writes batches from a log's tail cache to its segment files, syncs them, and advances the durable offset.
 //!
 //! Each [`SegmentWriter`] decides which bytes to write next. This module submits that I/O, and handles its completions.
 //! `index` is the index of a writer in its log.
 //!
-//! A *group flush* is the write, and usually the flush, that makes a group of batches durable on this disk.
+//! A *group flush* is the write, and the fsync if the topic's `durability` requires one, that makes a group of batches
+//! durable on this disk.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -66,7 +67,7 @@ impl LogSet {
         }
     }
 
-    /// Flushes what a suspended log had written before the shortage.
+    /// Syncs what a suspended log had written before the shortage.
     pub(super) fn flush_written(&mut self, log: &mut Log) {
         for index in 0..log.writers.len() {
             if let Some(file) = open_file(&log.writers[index]) {
@@ -111,7 +112,7 @@ impl LogSet {
         }
     }
 
-    /// Flushes the writer's written bytes, if the log's durability setting calls for that now.
+    /// Submits an fsync of the writer's written bytes, if the log's durability setting calls for that now.
     fn submit_flush(&mut self, log: &mut Log, index: usize, file: FileId) {
         let writer = &mut log.writers[index];
         if !writer.needs_sync() {
@@ -186,7 +187,7 @@ impl LogSet {
         }
     }
 
-    /// The flush of the segment at `base`, which covers its first `upto` bytes, has completed.
+    /// The fsync of the segment at `base`, which covers its first `upto` bytes, has completed.
     pub(super) fn handle_flush(&mut self, id: LogId, base: i64, upto: u64, result: io::Result<u32>) {
         let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) else { return };
         match result {
@@ -206,8 +207,9 @@ impl LogSet {
         }
     }
 
-    /// Advances the durable offset over the batches whose group flushes have completed. The caller acknowledges them
-    /// when it gets the event.
+    /// Advances the durable offset over the batches whose group flushes have completed. Only [`Durability::Fsync`]
+    /// waits for the fsync; with the other settings, written batches are durable. The caller acknowledges them when it
+    /// gets the event.
     pub(super) fn publish_durable_offset(&mut self, log: &mut Log) {
         if log.status.is_unwritable_or_deleting() || log.status.is_truncating() {
             return;
@@ -229,7 +231,8 @@ impl LogSet {
         }
     }
 
-    /// Whether the writer should write to the page cache. A recycled file needs the zero terminators of direct writes.
+    /// Whether the writer should write to the page cache. A recycled file needs the blocks of zeros that only direct
+    /// writes add after the last batch.
     fn wants_page_cache(&self, log: &Log, index: usize) -> bool {
         log.uses_page_cache() && !log.writers[index].is_recycled && self.io.caps().direct
     }

@@ -1,11 +1,11 @@
-//! Writes back batches that were acknowledged before they were durable in their segment: those in the journal, or in
+//! Writes back batches that were acknowledged before they were synced in their segment: those in the journal, or in
 //! the page cache.
 //!
 //! | Batches | Action | When |
 //! |---|---|---|
 //! | In the journal | Write | They reach `write_back_bytes` |
 //! | In the journal | Write and flush | Once per flush period of the journal, or when the log is idle |
-//! | In the journal | Write and flush | They take half of the shard's write buffer; the log that is due next goes first |
+//! | In the journal | Write and flush | They take half of the limit on unwritten bytes; the log due next goes first |
 //! | In the page cache | Flush | Once per twice `write_back_bytes` |
 //!
 //! Each log has its own [phase](crate::log::write::policy::Stagger) in these periods, which spreads the work evenly.
@@ -137,7 +137,7 @@ impl LogSet {
         }
     }
 
-    /// `None` while journaled batches take less than half of the write buffer, and 1,000 at three quarters.
+    /// `None` while journaled batches take less than half of the limit on unwritten bytes, and 1,000 at three quarters.
     fn memory_urgency(&self) -> Option<u64> {
         let deferred: u64 = self.dirs.iter().map(|dir| dir.write_backs.deferred_bytes).sum();
         let quarter = (self.limits.unwritten_bytes_max as u64 / 4).max(1);

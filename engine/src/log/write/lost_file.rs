@@ -73,7 +73,7 @@ pub(crate) async fn restore(io: &Io, written: &OpenFile, path: &Path, index: &Se
     restored
 }
 
-/// The error with which a log that has lost a file goes offline.
+/// The error with which a log that has lost a file becomes unwritable.
 pub(crate) fn error() -> io::Error {
     let message = "the file was deleted, truncated or replaced while in use. To free space, use kafka-delete-records or retention";
     io::Error::new(io::ErrorKind::NotFound, message)

@@ -1,12 +1,23 @@
-//! The write state of one segment: which bytes to write next, which are written and flushed, and which offset is
+//! The write state of one segment: which bytes to write next, which are written and synced, and which offset is
 //! therefore durable. It does no I/O; `LogSet` submits the writes and reports their completions.
 //!
-//! All positions are byte positions in the segment file. "Synced" and "flushed" both mean durable in that file.
+//! All positions are byte positions in the segment file. *Synced* bytes are covered by an fsync of that file, which is
+//! also called a flush. *Durable* bytes may be acknowledged: they are synced here or in the journal, or merely written
+//! if the topic's `durability` requires no fsync.
 //!
 //! ```text
 //!   0         synced        written      submitted       appended        reserved
-//!   | flushed   | not flushed |  in flight  | tail cache only | preallocated |
+//!   |  synced   | not synced  |  in flight  | tail cache only | preallocated |
 //! ```
+//!
+//! An appended batch passes four stages. Each count below covers the bytes that have yet to pass its stage.
+//!
+//! | Stage | Count |
+//! |---|---|
+//! | The flush policy routes it to the journal or to this file | [`SegmentWriter::unrouted_bytes`] |
+//! | Its write to either is submitted | [`SegmentWriter::unsubmitted_bytes`] |
+//! | That I/O completes, and makes it durable | [`SegmentWriter::non_durable_bytes`] |
+//! | The durable offset is advanced, so that it is acknowledged | [`SegmentWriter::unacknowledged_bytes`] |
 
 mod file_state;
 mod journaled;
@@ -77,8 +88,8 @@ pub(crate) struct SegmentWriter {
     pub(crate) has_lost_file: bool,
     /// The end of the last durable batch.
     durable: BatchEnd,
-    /// Bytes below this position are made durable by writing and flushing this file. Those above go to the journal, or are
-    /// not planned yet.
+    /// Bytes below this position become durable through this file. Those above go to the journal, or are not routed
+    /// yet.
     segment_routed_upto: u64,
     /// Journaled bytes below this position are being written back to this file, without a flush.
     write_back_upto: u64,
@@ -106,7 +117,7 @@ struct InFlightWrite {
     range: Range<u64>,
     /// The write includes a block of zeros after the range.
     zero_terminator: bool,
-    /// The write includes a flush, so it is durable when it completes.
+    /// The write includes an fsync, so its bytes are synced when it completes.
     synced: bool,
     state: WriteState,
 }
@@ -141,7 +152,7 @@ pub(crate) struct WriteOptions {
 }
 
 impl SegmentWriter {
-    /// A writer for an existing segment that is written and flushed up to `end`.
+    /// A writer for an existing segment that is written and synced up to `end`.
     pub(crate) fn new(base: i64, end: BatchEnd) -> SegmentWriter {
         let at = end.position;
         SegmentWriter {
@@ -234,6 +245,7 @@ impl SegmentWriter {
             && !matches!(self.file, WriterFile::Opening)
     }
 
+    /// Whether any appended bytes, even journaled ones, have yet to be submitted to this file.
     pub(crate) fn has_bytes_to_write(&self) -> bool {
         self.submitted < self.appended
     }
@@ -246,7 +258,7 @@ impl SegmentWriter {
         self.synced == self.appended && self.is_created()
     }
 
-    /// Whether written bytes of a direct group flush await a flush that can start now.
+    /// Whether written bytes that were routed to this file await an fsync that can start now.
     pub(crate) fn needs_sync(&self) -> bool {
         // A flush now would make nothing durable, and the write in flight needs another anyway.
         let is_early = !self.in_flight.is_empty()
@@ -256,12 +268,12 @@ impl SegmentWriter {
         self.synced < self.written.min(self.segment_routed_upto) && !is_blocked && !is_early
     }
 
-    /// The position up to which the file is flushed.
+    /// The position up to which the file is synced.
     pub(crate) fn synced(&self) -> u64 {
         self.synced
     }
 
-    /// The appended bytes for which the flush policy has not yet chosen the journal or a direct write.
+    /// The appended bytes for which the flush policy has not yet chosen the journal or this file.
     pub(crate) fn unrouted_bytes(&self) -> u64 {
         self.appended - self.segment_routed_upto.max(self.journal.submitted)
     }
@@ -299,7 +311,8 @@ impl SegmentWriter {
         self.batch_ends.shrink_to_fit();
     }
 
-    /// Makes everything that was appended so far durable by writing and flushing this file.
+    /// Routes everything that was appended so far to this file instead of the journal. It starts no I/O, and the log's
+    /// durability setting decides whether an fsync follows the write.
     pub(crate) fn route_to_segment(&mut self) {
         self.segment_routed_upto = self.appended;
     }
@@ -356,7 +369,7 @@ impl SegmentWriter {
             && (self.segment_routed_upto > self.journal.submitted || self.journal.from > self.synced)
     }
 
-    /// The end of the bytes that survive a power failure: those flushed to this file, and the journaled ones that
+    /// The end of the bytes that survive a power failure: those synced in this file, and the journaled ones that
     /// follow them without a gap.
     fn power_safe_end(&self) -> u64 {
         if self.journal.from <= self.synced { self.synced.max(self.journal.durable) } else { self.synced }
@@ -378,7 +391,8 @@ impl SegmentWriter {
             return None;
         }
 
-        // After unflushed bytes, a flush of the whole file has to follow anyway, so a synced write would gain nothing.
+        // After bytes that are not synced, an fsync of the whole file has to follow anyway, so a synced write would
+        // gain nothing.
         let synced = options.synced
             && self.submitted < self.segment_routed_upto
             && (self.synced >= self.written || self.is_syncing);
@@ -446,13 +460,13 @@ impl SegmentWriter {
         write.state = state;
     }
 
-    /// Records the start of a flush, and returns the position up to which it covers the file.
+    /// Records the start of an fsync, and returns the position up to which it covers the file.
     pub(crate) fn begin_sync(&mut self) -> u64 {
         self.is_syncing = true;
         self.written
     }
 
-    /// Records the end of a flush. `upto` is the result of [`Self::begin_sync`], or `None` if the flush failed.
+    /// Records the end of an fsync. `upto` is the result of [`Self::begin_sync`], or `None` if the fsync failed.
     pub(crate) fn end_sync(&mut self, upto: Option<u64>) {
         self.is_syncing = false;
         self.synced = self.synced.max(upto.unwrap_or(0));

@@ -207,7 +207,7 @@ impl Relocator {
                     (to, Some(AfterCancel::Restart)) | (_, Some(AfterCancel::MoveTo(to))) => to,
                     (_, Some(AfterCancel::Stay) | None) => return None,
                 };
-                // A log that has gone offline meanwhile stays where it is.
+                // A log that has become unwritable or was deleted meanwhile stays where it is.
                 let _ = self.request(cx, log, &next);
                 None
             }

@@ -159,6 +159,7 @@ impl LogSet {
                 });
             }
             (Step::RetryAt(at), _) => dir.journal.retry_at = Some(at),
+            // Operators match on this message, in which "fenced" means unwritable.
             (Step::GiveUp, _) => dir.fail_journal(&io::Error::other("it is full, and holds records of a fenced log")),
         }
     }

@@ -19,7 +19,7 @@ struct Model {
     ring: Ring<Vec<LogEnd>>,
     file: Vec<u8>,
     /// The blocks in flight: sequence number, file offset and bytes.
-    flights: Vec<(u64, u64, Slice)>,
+    in_flight: Vec<(u64, u64, Slice)>,
     /// Bytes of each log that were given to the journal, are durable there, and are flushed in the segment.
     logs: [(u64, u64, u64); 3],
     /// The position of each log's oldest durable block that is not flushed.
@@ -29,7 +29,7 @@ struct Model {
 impl Model {
     fn new(seed: u64) -> Model {
         let (ring, file) = (Ring::new(2 * BYTES, BYTES), vec![0; 2 * BYTES as usize]);
-        Model { rng: Rng::new(seed), ring, file, flights: Vec::new(), logs: [(0, 0, 0); 3], pins: [None; 3] }
+        Model { rng: Rng::new(seed), ring, file, in_flight: Vec::new(), logs: [(0, 0, 0); 3], pins: [None; 3] }
     }
 
     fn step(&mut self) {
@@ -38,13 +38,13 @@ impl Model {
         }
         match self.rng.below(4) {
             0 | 1 => self.begin(),
-            2 if !self.flights.is_empty() => self.complete_write(),
+            2 if !self.in_flight.is_empty() => self.complete_write(),
             _ => self.flush(),
         }
     }
 
     fn begin(&mut self) {
-        if self.flights.len() == 3 {
+        if self.in_flight.len() == 3 {
             return;
         }
         let mut records = Vec::new();
@@ -82,7 +82,7 @@ impl Model {
         let block = Block { sequence, nonce: 77, needed: self.ring.needed(), durable: self.ring.durable() };
         let bytes = block.seal(records.iter().map(|(header, slices)| (*header, &slices[..])));
         self.ring.begin(at, bytes.len() as u64, log_ends);
-        self.flights.push((sequence, at, bytes));
+        self.in_flight.push((sequence, at, bytes));
     }
 
     fn undo(&mut self, log_ends: &[LogEnd], records: &[(RecordHeader, Vec<Slice>)]) {
@@ -92,8 +92,8 @@ impl Model {
     }
 
     fn complete_write(&mut self) {
-        let n = self.rng.below(self.flights.len() as u64) as usize;
-        let (sequence, at, bytes) = self.flights.remove(n);
+        let n = self.rng.below(self.in_flight.len() as u64) as usize;
+        let (sequence, at, bytes) = self.in_flight.remove(n);
         self.file[at as usize..at as usize + bytes.len()].copy_from_slice(&bytes);
         for (position, log_ends) in self.ring.completed(sequence) {
             for (n, upto) in log_ends {
@@ -113,7 +113,7 @@ impl Model {
     /// Simulates a power failure, in which each sector of a write in flight is either written or not.
     fn check(&mut self) {
         let mut left = self.file.clone();
-        for (_, at, bytes) in &self.flights {
+        for (_, at, bytes) in &self.in_flight {
             let keep = self.rng.below(3);
             for (n, sector) in bytes.chunks(512).enumerate() {
                 if keep == 1 || (keep == 2 && self.rng.coin()) {

@@ -36,7 +36,7 @@ pub(super) struct Ring<T> {
     durable_below: u64,
     /// The sequence number of the oldest needed block, as the durable blocks record it.
     durable_needed: u64,
-    flights: VecDeque<InFlightBlock<T>>,
+    in_flight: VecDeque<InFlightBlock<T>>,
 }
 
 #[derive(Default)]
@@ -81,7 +81,7 @@ impl<T: Default> Ring<T> {
             next_sequence: 1,
             durable_below: 1,
             durable_needed: 1,
-            flights: VecDeque::new(),
+            in_flight: VecDeque::new(),
         };
         ring.grow(bytes);
         ring
@@ -105,8 +105,8 @@ impl<T: Default> Ring<T> {
         self.position
     }
 
-    pub(super) fn flights(&self) -> impl ExactSizeIterator<Item = &T> {
-        self.flights.iter().map(|flight| &flight.payload)
+    pub(super) fn in_flight_blocks(&self) -> impl ExactSizeIterator<Item = &T> {
+        self.in_flight.iter().map(|block| &block.payload)
     }
 
     pub(super) fn next_sequence(&self) -> u64 {
@@ -120,7 +120,7 @@ impl<T: Default> Ring<T> {
 
     /// Releases the durable blocks before the position `oldest`, which no log pins any more.
     pub(super) fn release_below(&mut self, oldest: u64) {
-        let in_flight = self.flights.front().map_or(self.position, |flight| flight.position);
+        let in_flight = self.in_flight.front().map_or(self.position, |block| block.position);
         let released = oldest.min(in_flight);
         assert!(released >= self.released, "position {released} is needed, but {} was released", self.released);
         self.released = released;
@@ -156,7 +156,7 @@ impl<T: Default> Ring<T> {
         let is_free = end <= self.released || marks::planted!("engine: write the journal over what is needed");
         match (is_free, last < self.durable_needed) {
             (true, true) => Room::At(next as u64 * self.stride, self.block_max()),
-            (true, false) if self.at < self.region_bytes && self.flights.iter().all(|it| it.needed <= last) => {
+            (true, false) if self.at < self.region_bytes && self.in_flight.iter().all(|it| it.needed <= last) => {
                 Room::Marker(offset)
             }
             _ => Room::Full,
@@ -186,31 +186,31 @@ impl<T: Default> Ring<T> {
         self.position += len;
         (region.last, region.end) = (sequence, self.position);
         self.next_sequence += 1;
-        self.flights.push_back(InFlightBlock { sequence, needed, position, is_done: false, payload });
+        self.in_flight.push_back(InFlightBlock { sequence, needed, position, is_done: false, payload });
     }
 
     /// The write of block `sequence` has completed. Returns the blocks that are durable now, with their positions. A
     /// block is durable only with all before it, because replay ends at the first that is missing.
     pub(super) fn completed(&mut self, sequence: u64) -> Vec<(u64, T)> {
-        let flight = self.flights.iter_mut().find(|flight| flight.sequence == sequence);
-        let Some(flight) = flight else { panic!("block {sequence} of the journal was not in flight") };
-        flight.is_done = true;
+        let block = self.in_flight.iter_mut().find(|block| block.sequence == sequence);
+        let Some(block) = block else { panic!("block {sequence} of the journal was not in flight") };
+        block.is_done = true;
 
         let mut durable = Vec::new();
         if marks::planted!("engine: take a block of the journal for durable before those in front of it") {
-            durable.push((flight.position, std::mem::take(&mut flight.payload)));
+            durable.push((block.position, std::mem::take(&mut block.payload)));
         }
-        while let Some(flight) = self.flights.pop_front_if(|flight| flight.is_done) {
-            self.durable_below = flight.sequence + 1;
-            self.durable_needed = self.durable_needed.max(flight.needed);
-            durable.push((flight.position, flight.payload));
+        while let Some(block) = self.in_flight.pop_front_if(|block| block.is_done) {
+            self.durable_below = block.sequence + 1;
+            self.durable_needed = self.durable_needed.max(block.needed);
+            durable.push((block.position, block.payload));
         }
         durable
     }
 
     /// The journal has failed: the blocks in flight count as never written.
     pub(super) fn abandon(&mut self) -> impl Iterator<Item = T> {
-        self.flights.drain(..).map(|flight| flight.payload)
+        self.in_flight.drain(..).map(|block| block.payload)
     }
 }
 
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!((ring.completed(2), ring.durable()), (Vec::new(), 0));
         assert_eq!((ring.completed(1), ring.durable()), (vec![(0, 1), (BLOCK_BYTES, 2)], 2));
         assert_eq!(Vec::from_iter(ring.abandon()), [3]);
-        assert_eq!((ring.durable(), ring.flights().len()), (2, 0));
+        assert_eq!((ring.durable(), ring.in_flight_blocks().len()), (2, 0));
     }
 
     #[test]

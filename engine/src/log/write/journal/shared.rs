@@ -21,7 +21,7 @@ use crate::time::Mono;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The journal of one log directory. A method that takes `me` is called by that shard.
+/// The journal of one log directory. A *member* is a shard that uses it, and `me` is the calling one.
 ///
 /// In a turn, a shard [collects](Journal::collect) its completions, [reports](Journal::report) its pins,
 /// [submits](Journal::submit) new records, and performs the steps from [`Journal::advance`].
@@ -40,7 +40,7 @@ pub(crate) struct Journal {
 }
 
 enum State {
-    /// The file is created after `flushes_left` more small group flushes, and not before `retry_at`.
+    /// There is no file yet. It is created after `flushes_left` more small group flushes, and not before `retry_at`.
     Absent {
         file_bytes: u64,
         flushes_left: u32,
@@ -68,7 +68,9 @@ enum Removal {
 
 struct Open {
     location: Location,
+    /// A random number in every block, so that record data cannot pass for a block.
     nonce: u64,
+    /// The file may hold creation records.
     takes_creations: bool,
     ring: Ring<InFlight>,
     spacing: Spacing,
@@ -318,7 +320,7 @@ impl Journal {
     /// The member's shard has stopped. Unless it has [left](Journal::leave), its pins stay, and its writes will never
     /// be reported.
     pub(crate) fn abandon(&mut self, me: Member) {
-        let is_writing = |open: &Open| open.ring.flights().any(|block| block.writer == Some(me));
+        let is_writing = |open: &Open| open.ring.in_flight_blocks().any(|block| block.writer == Some(me));
         let is_waiting = self.queue.owners().any(|owner| owner == me);
         if is_waiting || matches!(&self.state, State::Open(open) if is_writing(open)) {
             self.fail();
@@ -336,6 +338,7 @@ impl Journal {
         self.notified.extend(self.queue.owners().next().filter(|owner| *owner != me));
     }
 
+    /// Whether some pin will never be released, because its log is unwritable or its shard has stopped.
     fn is_stuck(&self) -> bool {
         self.members.iter().any(|shard| shard.pins.is_stuck)
     }
@@ -345,11 +348,12 @@ impl Journal {
         let State::Open(open) = &mut self.state else { return None };
 
         // Small blocks go one at a time and are spaced out, so that more records share a flush. Large ones overlap.
-        let (flights, is_large) = (open.ring.flights().len(), self.queue.bytes() >= self.policy.overlap_bytes);
+        let (blocks_in_flight, is_large) =
+            (open.ring.in_flight_blocks().len(), self.queue.bytes() >= self.policy.overlap_bytes);
         let earliest = open.last_block_at + open.spacing.interval();
         open.timer_owner.take_if(|_| self.queue.is_empty());
         let first_len = match self.queue.first_block_len() {
-            _ if flights >= if is_large { JOURNAL_IN_FLIGHT } else { 1 } => return None,
+            _ if blocks_in_flight >= if is_large { JOURNAL_IN_FLIGHT } else { 1 } => return None,
             Some(_) if !is_large && now < earliest => {
                 return (*open.timer_owner.get_or_insert(me) == me).then_some(Step::RetryAt(earliest));
             }
@@ -361,6 +365,7 @@ impl Journal {
 
         let (offset, len_max) = match open.ring.room(first_len) {
             Room::At(offset, len_max) => (offset, len_max.min(JOURNAL_BLOCK_MAX)),
+            // An empty block must first record that the next region is no longer needed.
             Room::Marker(offset) => (offset, 0),
             Room::Full => return self.wait_for_space(now),
         };
@@ -383,13 +388,13 @@ impl Journal {
         Some(Step::Write(offset, block, group))
     }
 
-    /// Handles a full ring. Waiting for write-back is cheaper than a flush per log, but the wait is bounded, because
+    /// Handles a full ring. Waiting for write-back is cheaper than an fsync per log, but the wait is bounded, because
     /// one log that cannot be flushed must not stop all others.
     fn wait_for_space(&mut self, now: Mono) -> Option<Step> {
         let is_stuck = self.is_stuck();
         let State::Open(open) = &mut self.state else { return None };
         open.is_write_back_late = true;
-        if open.ring.flights().len() > 0 {
+        if open.ring.in_flight_blocks().len() > 0 {
             return None;
         }
         if is_stuck && !self.queue.is_empty() {
@@ -419,6 +424,7 @@ impl Journal {
             return None;
         }
 
+        // Write-back is late once the oldest pin has used half of the ring's slack.
         open.is_write_back_late |= oldest.is_some_and(|oldest| status.urgency(oldest) > 500);
         let logs: usize = self.members.iter().map(|shard| shard.pins.logs).sum();
         let wanted_period = logs as u64 * self.policy.write_back_period();

@@ -34,6 +34,7 @@ pub(crate) struct Status {
     pub(crate) phase: Phase,
     /// The size of the largest record that the journal takes, or 0 if it takes none.
     pub(crate) record_bytes_max: u64,
+    /// The journal accepts creation records.
     pub(crate) takes_creations: bool,
     /// The bytes that the shard may still submit under the [in-flight
     /// limit](crate::log::write::policy::FlushPolicy::journal_in_flight_bytes_max).
@@ -62,6 +63,7 @@ impl Status {
 /// The life cycle of the journal, as far as it matters to a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
+    /// There is no journal yet.
     #[default]
     Absent,
     Open,
@@ -69,6 +71,7 @@ pub(crate) enum Phase {
     Failing,
     /// The journal has failed, and cannot be removed.
     Failed,
+    /// There is no journal until a restart.
     Off,
 }
 

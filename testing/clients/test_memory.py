@@ -13,7 +13,7 @@ import servers
 import transactors
 from clusters import Cluster, Node
 from confluent_kafka import KafkaError, KafkaException, Producer
-from ours import wait_for
+from ours import ours, wait_for
 from watched import address_in, http, series
 
 pytestmark = pytest.mark.ours
@@ -138,6 +138,18 @@ def test_librdkafka_fails_at_once_without_memory_for_its_id_or_its_producer(smal
     producer, errors = Producer({**config, "enable.idempotence": True}), []
     producer.produce(TOPIC[0], b"v", partition=0, on_delivery=lambda error, _: errors.append(error and error.code()))
     assert (producer.flush(60), errors) == (0, [KafkaError.POLICY_VIOLATION])
+
+
+@pytest.mark.parametrize("exhaust", [fill_producers, fill_transactional_ids])
+def test_the_cluster_status_reports_refusals_at_a_limit(small, exhaust):
+    node, client = small
+
+    def causes():
+        status = ours("cluster", "status", "-b", node.address, "-o", "json", code=None)
+        return status.code, json.loads(status.out)["nodes"][0]["causes"]
+    assert causes()[1] == []
+    exhaust(client)
+    wait_for(lambda: causes() == (1, ["memory_limit"]), seconds=30)
 
 
 def test_the_log_names_the_remedy_for_a_limit(small):

@@ -95,6 +95,7 @@ pub(crate) struct Pool {
     used: Arc<AtomicUsize>,
     max: usize,
     warned_ms: Option<u64>,
+    refused_ms: Option<u64>,
 }
 
 impl Default for Pool {
@@ -108,7 +109,7 @@ impl Pool {
     pub(crate) const UNLIMITED: usize = usize::MAX / 4;
 
     pub(crate) fn new(max: usize) -> Self {
-        Pool { used: Arc::default(), max: max.min(Pool::UNLIMITED), warned_ms: None }
+        Pool { used: Arc::default(), max: max.min(Pool::UNLIMITED), warned_ms: None, refused_ms: None }
     }
 
     /// Counts together with every pool that is given the same counter. Call it before the first charge.
@@ -156,8 +157,14 @@ impl Pool {
         }
     }
 
-    /// True at most once a minute.
+    /// When a request last found no room.
+    pub(crate) fn refused_ms(&self) -> Option<u64> {
+        self.refused_ms
+    }
+
+    /// Records that a request has found no room. Returns true at most once a minute.
     pub(crate) fn should_warn(&mut self, now_ms: u64) -> bool {
+        self.refused_ms = Some(now_ms);
         let is_due = self.warned_ms.is_none_or(|warned| now_ms >= warned + WARNING_MS);
         if is_due {
             self.warned_ms = Some(now_ms);

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// A quota entity: a name for each entity type (user, client id or IP), where `None` is the default entity.
@@ -81,6 +81,8 @@ pub(crate) struct Meters {
     pub(crate) member_bytes: Arc<AtomicUsize>,
     /// The bytes that all shards have charged to `group.offsets.bytes.max`.
     pub(crate) offset_bytes: Arc<AtomicUsize>,
+    /// Until when the node reports that one of its shards has refused a client at a memory limit.
+    pub(crate) memory_limit_until_ms: AtomicU64,
 }
 
 /// Counts against `group.share.max.share.sessions` until it is dropped.
@@ -104,6 +106,7 @@ impl Meters {
             share_sessions: Arc::new(()),
             member_bytes: Arc::default(),
             offset_bytes: Arc::default(),
+            memory_limit_until_ms: AtomicU64::default(),
         }
     }
 

@@ -44,6 +44,8 @@ pub enum Sickness {
     NewerMetadata = 1024,
     /// It has no other clock to compare its own with.
     ClockUnconfirmed = 2048,
+    /// It has refused a client at a memory limit within the last minute.
+    MemoryLimit = 8192,
 }
 
 impl Sickness {
@@ -58,8 +60,8 @@ impl Sickness {
         Self::DiskSlow,
     ];
 
-    const WITHOUT_BIT: [Sickness; 4] =
-        [Self::ClockSkew, Self::ClockUnconfirmed, Self::NewerMetadata, Self::RecoveryUnfinished];
+    const WITHOUT_BIT: [Sickness; 5] =
+        [Self::ClockSkew, Self::ClockUnconfirmed, Self::NewerMetadata, Self::RecoveryUnfinished, Self::MemoryLimit];
 
     /// The features that name the causes that hold and have no bit.
     pub fn feature_names(holds: impl Fn(Sickness) -> bool) -> Vec<String> {
@@ -104,6 +106,7 @@ impl Sickness {
             Self::ClockUnconfirmed => "clock_unconfirmed",
             Self::RecoveryUnfinished => "recovery_unfinished",
             Self::NewerMetadata => "newer_metadata",
+            Self::MemoryLimit => "memory_limit",
         }
     }
 
@@ -126,6 +129,9 @@ impl Sickness {
             Self::NewerMetadata => {
                 "a node cannot join, because it has newer metadata than the recovered quorum (the active controller's log names it): \
                  repeat the recovery to use that metadata"
+            }
+            Self::MemoryLimit => {
+                "it has refused clients at a memory limit in the last minute (the node's log names the setting)"
             }
             Self::ClockUnconfirmed => {
                 "no other node confirms its clock, so it suspends time-based retention: start or unregister the other brokers"

@@ -84,6 +84,11 @@ impl Coordinator {
         self
     }
 
+    /// The memory of share groups, which is apart from that of other members.
+    pub(crate) fn share_pool(&self) -> &Pool {
+        &self.fx.share_memory.pool
+    }
+
     /// The memory of members, and that of offsets.
     pub(crate) fn pools(&self) -> [&Pool; 2] {
         [&self.fx.memory.pool, &self.fx.offset_memory]

@@ -1,7 +1,11 @@
-//! A shard's usage of each memory limit, for the metrics.
+//! A shard's usage of each memory limit, for the metrics, and its refusals, for the cluster status.
 
 use crate::memory::{MemoryLimit, MemoryUsage, Pool};
 use crate::{Broker, Storage};
+use std::sync::atomic::Ordering;
+
+/// The cluster status reports a refusal for so many milliseconds.
+const REFUSAL_REPORTED_MS: u64 = 60_000;
 
 impl<S: Storage> Broker<S> {
     /// This shard's usage of each memory limit. Shard 0 reports the group members and offsets of the whole node.
@@ -23,6 +27,32 @@ impl<S: Storage> Broker<S> {
             .into_iter()
             .filter(|(limit, _)| self.shard.0 == 0 || !matches!(limit, MemoryLimit::Members | MemoryLimit::Offsets));
         reported.map(|(limit, pool)| MemoryUsage { limit, used_bytes: pool.used(), max_bytes: pool.max() }).collect()
+    }
+
+    /// Shares this shard's latest refusal with the others, since a status request may arrive at any of them.
+    pub(super) fn publish_memory_refusals(&self) {
+        let groups = &self.coordinators.groups.coordinator;
+        let [members, offsets] = groups.pools();
+
+        // Fetch sessions and waiting fetches are left out: without memory for them, a consumer still gets its records.
+        let pools = [
+            members,
+            offsets,
+            groups.share_pool(),
+            &self.coordinators.transactions.coordinator.memory,
+            &self.coordinators.share_state.memory,
+            &self.partitions.producer_memory.pool,
+            &self.fetch_sessions.share_partition_memory,
+        ];
+        if let Some(refused_ms) = pools.into_iter().filter_map(Pool::refused_ms).max() {
+            let until_ms = &self.settings.security.meters.memory_limit_until_ms;
+            until_ms.fetch_max(refused_ms + REFUSAL_REPORTED_MS, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether any shard has recently refused a client at a memory limit.
+    pub(super) fn is_at_memory_limit(&self) -> bool {
+        self.now.mono_ms < self.settings.security.meters.memory_limit_until_ms.load(Ordering::Relaxed)
     }
 }
 

@@ -83,7 +83,7 @@ pub(crate) struct ShareCoordinator {
     prune_interval_ms: u64,
     updates_per_snapshot: u32,
     /// Holds the limit, beyond which no share partition is initialized. Each log counts its own entries.
-    memory: Pool,
+    pub(crate) memory: Pool,
     pub(crate) completed: Vec<(Job, StateResult)>,
 }
 

@@ -78,7 +78,10 @@ fn add_node_status<S: Storage>(
 ) {
     let is_authenticated =
         broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_authenticated(broker.now));
-    let has_fault = |cause: Sickness| broker.cluster.faults.has(&broker.image, cause);
+    let has_fault = |cause: Sickness| match cause {
+        Sickness::MemoryLimit => broker.is_at_memory_limit(),
+        _ => broker.cluster.faults.has(&broker.image, cause),
+    };
 
     // The private tagged field: whether this node has joined, whether it cannot reach a given peer, or its faults.
     response.ringlog = match &*body.client_software_name {

@@ -23,6 +23,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.advance_high_watermarks();
         self.partitions.schedule_repairs();
         self.cluster.faults.check_logs(&self.image, &self.partitions);
+        self.publish_memory_refusals();
         if self.image.health().dirs.iter().any(|dir| *dir != DirHealth::Healthy) {
             // Replicas may have been created in that directory, or moved away from it.
             self.partitions.apply_dir_health(&self.image);

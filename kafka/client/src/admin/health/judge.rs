@@ -277,6 +277,7 @@ impl Picture {
                     | Sickness::Duplicated
                     | Sickness::ClockSkew
                     | Sickness::ClockUnconfirmed
+                    | Sickness::MemoryLimit
             )
         };
         if let Some(cause) = node.and_then(|node| self.causes(node).into_iter().find(affects_all)) {

@@ -10,7 +10,7 @@ import test_cluster_faults as faults
 from clusters import CLUSTER_ID, LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
 from test_cluster_faults import VALUES
-from test_cluster_identity import create, snapshot, swap, waiting
+from test_cluster_identity import create, snapshot, swap, unclean, waiting
 from watched import series
 
 pytestmark = pytest.mark.ours
@@ -273,6 +273,27 @@ def test_a_new_metadata_disk_whose_first_start_fails_delays_no_partition(tmp_pat
         cluster.start()
         assert "stays offline" not in node.said()
         assert cluster.read("single") == {0: VALUES}
+
+
+@pytest.mark.full
+def test_a_restored_partition_directory_of_the_last_leader_names_the_election_that_resolves_it(tmp_path):
+    _, follower, leader = nodes = [Node(tmp_path, 9, "controller"), Node(tmp_path, 1, "broker"), Node(tmp_path, 3, "broker")]
+    with Cluster(nodes, LONG_SESSIONS) as cluster:
+        create(cluster.start(), "t", [3, 1])
+        copy = snapshot(leader, tmp_path / "copy")
+        assert cluster.write("t", [b"last"]) == []
+        cluster.settled("t")
+        cluster.stop(1, 3)
+        shutil.rmtree(leader.data / "t-0")
+        (copy / "t-0").rename(leader.data / "t-0")
+        cluster.start()
+
+        advice = "it waits for its damaged or missing log on node 3"
+        wait_for(lambda: any(advice in it["why"] for it in follower.status().get("unhealthy_partitions", [])), seconds=60)
+        assert "--election-type unclean" in ours("skip-corrupt", "t-0", "-b", follower.address).err
+
+        wait_for(lambda: unclean(follower).out.startswith(b"Successfully"), seconds=60)
+        assert cluster.read("t") == {0: [*VALUES, b"last"]}
 
 
 def test_a_log_directory_that_vanishes_under_its_broker_goes_offline_and_returns_whole(tmp_path):

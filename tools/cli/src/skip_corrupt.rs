@@ -54,10 +54,14 @@ pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
     let brokers = state.replicas.iter().zip(&replicas).filter(|(_, replica)| needs_skip(replica));
     let brokers = Vec::from_iter(brokers.map(|(id, _)| *id));
     if brokers.is_empty() {
-        return Ok(writeln!(
-            io.out,
-            "{name} loses nothing: each corrupt batch is intact on another replica, which repairs it."
-        )?);
+        writeln!(io.out, "{name} loses nothing: each corrupt batch is intact on another replica, which repairs it.")?;
+        if state.leader.is_none() {
+            io.notice(
+                "if it stays offline, the repair cannot rule out that the other replica has diverged: see what \
+                 `ringlog kafka-leader-election --election-type unclean` would lose with --dry-run",
+            );
+        }
+        return Ok(());
     }
 
     if args.dry_run {

@@ -246,10 +246,17 @@ impl Picture {
             };
             let (nodes, ids) = (plural(heirs.len()), joined(&heirs, ","));
             let is_healthy = |id: &i32| self.nodes.get(id).is_some_and(|node| self.ailment(node).is_none());
+            let is_damaged =
+                |id: &i32| self.nodes.get(id).is_some_and(|node| node.sickness.contains(&Sickness::ReplicaDamaged));
             let effect = if heirs.iter().all(|id| is_healthy(id) && partition.offline.contains(id)) {
                 format!(
                     "it waits for the log directory that had its records on node{nodes} {ids}: restart with that directory, or \
                      give them up with kafka-leader-election --election-type unclean"
+                )
+            } else if heirs.iter().all(|id| is_damaged(id) && partition.offline.contains(id)) {
+                format!(
+                    "it waits for its damaged or missing log on node{nodes} {ids}: if no replica repairs that, restore its files, or \
+                     see what kafka-leader-election --election-type unclean would lose with --dry-run"
                 )
             } else {
                 format!("only node{nodes} {ids} can lead without loss{why}")

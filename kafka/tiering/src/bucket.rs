@@ -1,0 +1,79 @@
+//! The interface to an object store. Each call is one attempt: the service adds deadlines and retries.
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use std::ops::Range;
+
+/// A call in progress. Dropping it abandons the call, which may still take effect.
+pub type Call<T> = LocalBoxFuture<'static, Result<T, BucketError>>;
+
+/// An object store. Keys are relative to the configured URL, and use `/` as their separator.
+pub trait Bucket {
+    /// Stores an object atomically, if `condition` holds.
+    fn put(&self, key: &str, body: Bytes, condition: Condition) -> Call<Version>;
+
+    /// Reads an object, or a non-empty range of its bytes.
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Call<Object>;
+
+    /// Lists all objects below `directory`, which ends with `/`, in any order.
+    fn list(&self, directory: &str) -> Call<Vec<Listed>>;
+
+    /// Deletes up to 1,000 objects. A key that does not exist is no error.
+    fn delete(&self, keys: Vec<String>) -> Call<()>;
+}
+
+/// What must be true of a key for a write to take effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// Nothing.
+    None,
+    /// The key does not exist.
+    Absent,
+    /// The key has this version. Some stores also accept the write if the key does not exist.
+    Unchanged(Version),
+}
+
+/// Identifies the contents of a key, for [`Condition::Unchanged`]. Only the store interprets it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Version {
+    /// The entity tag, on which S3 and Azure condition writes.
+    pub etag: Option<String>,
+    /// The generation, on which Google Cloud Storage does.
+    pub generation: Option<String>,
+}
+
+/// The result of [`Bucket::get`].
+#[derive(Clone, Debug)]
+pub struct Object {
+    /// What the store returned. It is unverified, and may be short.
+    pub bytes: Vec<u8>,
+    /// The version of the whole object.
+    pub version: Version,
+}
+
+/// An entry of [`Bucket::list`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// The whole key, including the listed directory.
+    pub key: String,
+    /// The object's size.
+    pub size_bytes: u64,
+}
+
+/// Why a call failed. No message contains a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BucketError {
+    /// A write's condition did not hold, or it raced with another write. The other write may be an earlier attempt of
+    /// the same one.
+    #[error("the condition of the write did not hold")]
+    ConditionFailed,
+    /// The key does not exist, although the bucket does.
+    #[error("the object does not exist")]
+    Missing,
+    /// The store refuses until the operator acts: wrong credentials, missing permissions, or no such bucket.
+    #[error("{0}")]
+    Refused(String),
+    /// A timeout, a broken connection or an error of the store. A write may or may not have taken effect.
+    #[error("{0}")]
+    Unknown(String),
+}

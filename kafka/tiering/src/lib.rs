@@ -1,0 +1,9 @@
+//! Tiered storage (KIP-405): the formats in a bucket, and the procedures that read and change them.
+//!
+//! The crate has no I/O, clock or threads of its own. Its host supplies a [`bucket::Bucket`] and a [`clock::Clock`],
+//! so the simulator runs the same code as the node. `README.md` explains the design.
+
+pub mod bucket;
+pub mod clock;
+pub mod request;
+pub mod summary;

@@ -5,5 +5,9 @@
 
 pub mod bucket;
 pub mod clock;
+pub mod counters;
+pub mod keys;
+pub mod memory;
 pub mod request;
+pub mod service;
 pub mod summary;

@@ -1,0 +1,43 @@
+//! The names of objects. A reader takes an extent's key from the manifest, and never derives it.
+
+use crate::request::{RemotePartition, RemoteTopic};
+
+/// `<cluster id>/<topic name>-<topic id in hex>/`
+pub fn topic_directory(topic: &RemoteTopic) -> String {
+    format!("{}/{}-{:032x}/", topic.cluster_id, topic.name, u128::from_be_bytes(topic.id))
+}
+
+/// `<topic directory><partition index>/`
+pub fn partition_directory(partition: &RemotePartition) -> String {
+    format!("{}{}/", topic_directory(&partition.topic), partition.index)
+}
+
+/// The key of a partition's manifest.
+pub fn manifest(partition: &RemotePartition) -> String {
+    format!("{}manifest", partition_directory(partition))
+}
+
+/// The key of a new extent. The epoch is that of the leader that uploads it.
+pub fn extent(partition: &RemotePartition, base_offset: i64, leader_epoch: i32, random: u64) -> String {
+    format!("{}{base_offset:020}-{leader_epoch}-{random:016x}.extent", partition_directory(partition))
+}
+
+/// The key of a new manifest page.
+pub fn page(partition: &RemotePartition, base_offset: i64, leader_epoch: i32, random: u64) -> String {
+    format!("{}{base_offset:020}-{leader_epoch}-{random:016x}.page", partition_directory(partition))
+}
+
+/// The key of an object that tests conditional writes. Each probe has its own, so that nodes do not disturb each other.
+pub fn probe(cluster_id: &str, random: u64) -> String {
+    format!("{cluster_id}/probe-{random:016x}")
+}
+
+/// The epoch of the leader that uploaded an extent or a page; `None` for any other key.
+pub fn writer_epoch(key: &str) -> Option<i32> {
+    let name = key.rsplit('/').next()?;
+    let stem = name.strip_suffix(".extent").or_else(|| name.strip_suffix(".page"))?;
+    let (base_offset, rest) = stem.split_once('-')?;
+    let (epoch, random) = rest.rsplit_once('-')?;
+    let is_ours = base_offset.parse::<u64>().is_ok() && u64::from_str_radix(random, 16).is_ok();
+    epoch.parse().ok().filter(|_| is_ours)
+}

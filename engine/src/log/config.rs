@@ -27,7 +27,8 @@ impl LogName {
 pub enum RetentionHold {
     /// Other replicas may still need the records.
     Replication,
-    /// The records are not yet copied to remote storage.
+    /// The records are not yet copied to remote storage. While this hold is set, retention is local retention: it
+    /// rolls an expired active segment so that it can be uploaded, and no future timestamp keeps a sealed one.
     Upload,
 }
 
@@ -53,6 +54,15 @@ impl RetentionHolds {
             RetentionHold::Replication => self.replication = from,
             RetentionHold::Upload => self.upload = from,
         }
+    }
+
+    /// Whether the log's older records may be in remote storage.
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.upload != Offset::MAX
+    }
+
+    pub(crate) fn replication(&self) -> Offset {
+        self.replication
     }
 
     /// Retention may delete only records below this offset.

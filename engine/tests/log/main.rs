@@ -28,5 +28,6 @@ mod settings;
 mod shortage;
 mod shutdown;
 mod swaps;
+mod tiered;
 mod timestamps;
 mod write_path;

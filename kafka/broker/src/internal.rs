@@ -14,7 +14,7 @@ pub use crate::store::dirs::{DirChoice, DirStorage, FutureReplica, LogLocation};
 pub use crate::store::interface::{Native, Storage};
 pub use crate::store::log::{LogStorage, NewLog};
 pub use crate::store::repair::RepairStorage;
-pub use log_types::{BatchMetadata, LogBounds};
+pub use log_types::{BatchMetadata, LogBounds, SegmentInfo};
 
 // The items below belong to public modules, where `pub` would offer them to users. So they are forwarded, not re-exported.
 

@@ -57,6 +57,16 @@ pub enum StorageEvent {
         /// The log.
         id: LogId,
     },
+    /// Retention would have deleted a segment, but for the upload hold. The event follows each such retention check.
+    UploadHoldReached {
+        /// The log.
+        id: LogId,
+    },
+    /// The latest remote state that the owner has written is durable.
+    RemoteStateDurable {
+        /// The log.
+        id: LogId,
+    },
     /// A requested truncation is complete and durable. A log start offset above the new end was lowered to it.
     Truncated {
         /// The log.
@@ -113,6 +123,8 @@ impl StorageEvent {
         | Self::LogStartAdvanced { id, .. }
         | Self::SegmentSealed { id, .. }
         | Self::CompactionDue { id, .. }
+        | Self::UploadHoldReached { id, .. }
+        | Self::RemoteStateDurable { id, .. }
         | Self::Truncated { id, .. }
         | Self::CorruptionFound { id, .. }
         | Self::Relocated { id, .. }
@@ -132,6 +144,8 @@ impl StorageEvent {
             | Self::LogStartAdvanced { .. }
             | Self::SegmentSealed { .. }
             | Self::CompactionDue { .. }
+            | Self::UploadHoldReached { .. }
+            | Self::RemoteStateDurable { .. }
             | Self::Truncated { .. }
             | Self::DirRenamed { .. } => true,
             // Damage without offsets is in a derived file, such as an index.

@@ -10,6 +10,7 @@ mod event;
 mod ids;
 mod offsets;
 mod repair;
+mod segment;
 mod shortage;
 
 pub use batches::{Append, BatchMetadata, ReadRange};
@@ -20,4 +21,5 @@ pub use event::StorageEvent;
 pub use ids::{LeaderEpoch, LogId, Offset};
 pub use offsets::{LogBounds, LogOffsets};
 pub use repair::{KnownTransactions, RepairError, RepairEvent, RepairPolicy};
+pub use segment::SegmentInfo;
 pub use shortage::Shortage;

@@ -3,7 +3,7 @@
 use super::convert::append_refused;
 use super::{EngineChunk, EngineStore, into_chunks};
 use broker::config::CleanerSettings;
-use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog};
+use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog, SegmentInfo};
 use broker::store::{AppendRefused, FollowerAppendRefused, ReadRange, StoreRead};
 use engine::internal::RetentionHold;
 use engine::log::{Append, CompactionTerms, FollowerAppendError, LeasedAppend, LogConfig, LogId, Read};
@@ -138,6 +138,26 @@ impl LogStorage<Native> for EngineStore {
 
     fn set_replication_hold(&mut self, log: LogId, offset: i64) {
         self.logs.set_retention_hold(log, RetentionHold::Replication, offset);
+    }
+
+    fn set_upload_hold(&mut self, log: LogId, offset: Option<i64>) {
+        self.logs.set_retention_hold(log, RetentionHold::Upload, offset.unwrap_or(i64::MAX));
+    }
+
+    fn write_remote_state(&mut self, log: LogId, bytes: Vec<u8>) {
+        self.logs.write_remote_state(log, bytes);
+    }
+
+    fn remote_state(&self, log: LogId) -> Option<&[u8]> {
+        self.logs.remote_state(log)
+    }
+
+    fn describe_segments(&self, log: LogId) -> Vec<SegmentInfo> {
+        self.logs.describe_segments(log)
+    }
+
+    fn leader_epochs(&self, log: LogId) -> Vec<(i32, i64)> {
+        self.logs.epochs(log).map_or_else(Vec::new, |epochs| epochs.entries().to_vec())
     }
 
     fn compact(&mut self, log: LogId, terms: CompactionTerms) {

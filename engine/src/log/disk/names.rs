@@ -60,6 +60,8 @@ pub(crate) const FUTURE_SUFFIX: &str = "-future";
 pub(crate) const COMPACTED: &str = "ringlog.compacted";
 /// Marks a log in which a segment may start with an offset gap, and then have further ones.
 pub(crate) const GAPS: &str = "ringlog.gaps";
+/// What a tiered log's owner knows of its records in remote storage.
+pub(crate) const REMOTE_STATE: &str = "ringlog.remote";
 /// Marks an adopted log that has been scanned in full.
 pub(crate) const CHECKED: &str = "ringlog.checked";
 /// An obsolete list of transactions, which are in the snapshots.
@@ -90,6 +92,8 @@ pub(crate) enum FileKind {
     Compacted,
     /// [`GAPS`].
     Gaps,
+    /// [`REMOTE_STATE`].
+    RemoteState,
     /// [`CHECKED`].
     Checked,
     /// A temporary or deleted file, which startup removes.
@@ -117,6 +121,7 @@ impl FileKind {
             MOVED => return FileKind::Moved,
             COMPACTED => return FileKind::Compacted,
             GAPS => return FileKind::Gaps,
+            REMOTE_STATE => return FileKind::RemoteState,
             CHECKED => return FileKind::Checked,
             TRANSACTIONS => return FileKind::Leftover,
             KAFKA_EPOCHS => return FileKind::KafkaEpochs,

@@ -35,17 +35,19 @@ pub(crate) enum Kind {
     Copy = 6,
     /// A log's cleaner checkpoint.
     Compaction = 7,
+    /// A tiered log's remote state.
+    RemoteState = 8,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 6] =
-        [Kind::Index, Kind::Snapshot, Kind::Checkpoint, Kind::Topic, Kind::Copy, Kind::Compaction];
+    pub(crate) const ALL: [Kind; 7] =
+        [Kind::Index, Kind::Snapshot, Kind::Checkpoint, Kind::Topic, Kind::Copy, Kind::Compaction, Kind::RemoteState];
 
     /// The version that is written; all from [`VERSION_OLDEST`] on are read.
     pub(crate) fn version(self) -> u16 {
         match self {
             Kind::Index | Kind::Checkpoint => 2,
-            Kind::Snapshot | Kind::Topic | Kind::Copy | Kind::Compaction => 1,
+            Kind::Snapshot | Kind::Topic | Kind::Copy | Kind::Compaction | Kind::RemoteState => 1,
         }
     }
 }

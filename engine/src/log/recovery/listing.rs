@@ -7,6 +7,7 @@ use crate::log::dirs::recover_hints::RecoverHints;
 use crate::log::disk::file_ops;
 use crate::log::disk::names::FileKind;
 use crate::log::format::cleaner_checkpoint::CleanerCheckpoint;
+use crate::log::format::envelope::{self, Kind};
 use crate::log::format::epochs::Epochs;
 use crate::log::kafka::checksum_files::TopicSeal;
 use crate::log::kafka::text_files;
@@ -30,6 +31,8 @@ pub(super) struct Listing {
     /// Ringlog wrote the whole log.
     pub(super) is_written_by_ringlog: bool,
     pub(super) cleaner_checkpoint: Option<CleanerCheckpoint>,
+    /// The payload of `ringlog.remote`, if that is valid.
+    pub(super) remote_state: Option<Vec<u8>>,
     /// It has `ringlog.gaps`.
     pub(super) has_gaps_file: bool,
     /// It has `ringlog.checked`.
@@ -81,6 +84,9 @@ impl Listing {
                     let epochs = read_text(io, &path).await?.as_deref().and_then(text_files::leader_epochs);
                     listing.kafka_epochs = epochs.unwrap_or_default();
                 }
+                FileKind::RemoteState => {
+                    listing.remote_state = load_remote_state(io, path, &mut listing.report).await?
+                }
                 FileKind::Gaps => listing.has_gaps_file = true,
                 FileKind::Origin => listing.is_written_by_ringlog = true,
                 FileKind::Index(base) => indexes.push((base, path)),
@@ -105,6 +111,13 @@ impl Listing {
         listing.snapshots.sort_unstable();
         Ok(listing)
     }
+}
+
+/// Returns `None` for a corrupt file. The log's owner then reads the state from remote storage.
+async fn load_remote_state(io: &Io, path: PathBuf, report: &mut Vec<Repair>) -> io::Result<Option<Vec<u8>>> {
+    let file = file_ops::read_whole(io, &path, STATE_BYTES_MAX).await?;
+    let state = envelope::decode(Kind::RemoteState, &file).map(<[u8]>::to_vec);
+    Ok(state.map_err(|error| report.push(Repair::rebuild(path, format!("{error}: the bucket is asked instead")))).ok())
 }
 
 /// Removes the indexes that have no segment. One could be mistaken for the index of a later segment with the same base

@@ -34,7 +34,7 @@ use crate::log::format::envelope::{self, Kind};
 use crate::log::format::epochs::Epochs;
 use crate::log::format::index::SegmentIndex;
 use crate::log::limits::STATE_BYTES_MAX;
-use crate::log::state::{Integrity, Log, LogStatus, Offsets, Segment, SegmentIndexState, Snapshots};
+use crate::log::state::{Integrity, Log, LogStatus, Offsets, RemoteState, Segment, SegmentIndexState, Snapshots};
 use crate::log::write::writer::{BatchEnd, SegmentWriter};
 use crate::shard::Io;
 use crate::time::Wall;
@@ -100,6 +100,7 @@ pub struct RecoveredLog {
     found: Vec<RecoveredSegment>,
     partial_block: Vec<u8>,
     snapshots: Vec<i64>,
+    remote_state: Option<Vec<u8>>,
     is_written_by_ringlog: bool,
     unreadable: bool,
     is_linked: bool,
@@ -224,6 +225,7 @@ async fn attempt_recovery(
         found: opened.found,
         partial_block: opened.partial_block,
         snapshots,
+        remote_state: listing.remote_state.take(),
         is_written_by_ringlog: listing.is_written_by_ringlog && listing.uid.is_some(),
         unreadable: false,
         is_linked: hints.is_linked,
@@ -323,6 +325,7 @@ impl RecoveredLog {
             found: Vec::new(),
             partial_block: Vec::new(),
             snapshots: Vec::new(),
+            remote_state: None,
             is_written_by_ringlog: false,
             unreadable: true,
             is_linked: false,
@@ -366,6 +369,7 @@ impl RecoveredLog {
         log.epochs = self.epochs;
         (log.dir.exists, log.dir.is_adopted, log.dir.is_symlink) = (true, !self.is_written_by_ringlog, self.is_linked);
         log.snapshots = Snapshots::recovered(self.snapshots);
+        log.remote_state = self.remote_state.map(|bytes| Box::new(RemoteState::recovered(bytes)));
         log.cleaner_checkpoint = CleanerCheckpoint { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
         if self.read_only {
             log.status = LogStatus::Unwritable;

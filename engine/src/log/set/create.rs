@@ -75,6 +75,11 @@ impl LogSet {
     pub(super) fn allocate_segment(&mut self, log: &mut Log) {
         let Some(at) = first_uncreated(log).filter(|at| log.writers[*at].wants_file()) else { return };
 
+        // That write is creating the directory.
+        if !log.dir.exists && log.remote_state.as_ref().is_some_and(|state| state.is_writing()) {
+            return;
+        }
+
         // Recovery of an adopted log accepts any gap. It would take the lost end of the previous segment for one, and a
         // follower would never fetch those records again.
         let may_hide_loss = log.dir.is_adopted && log.replication.has_followed;

@@ -31,6 +31,7 @@ mod ops;
 mod preallocate;
 mod pump;
 mod read;
+mod remote_state;
 mod repair;
 mod retention;
 mod seal;
@@ -53,12 +54,13 @@ use crate::log::format::epochs::Epochs;
 use crate::log::format::filler::is_filler;
 use crate::log::maintenance::{Jobs, Runtime};
 use crate::log::recovery::RecoveredLog;
-use crate::log::state::{Log, Logs, RunQueue};
+use crate::log::state::{Log, Logs, RunQueue, Segment};
 use crate::log::write::policy::FlushPolicy;
 use crate::log::write::stats::FlushStats;
 use crate::shard::{Io, Semaphore};
 use crate::time::{Mono, Wall};
 use dirs::{DirState, Dirs};
+use log_types::SegmentInfo;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -244,6 +246,20 @@ impl LogSet {
     pub fn segments(&self, id: LogId) -> Vec<(i64, i64, u64)> {
         let segments = self.logs.get(id).into_iter().flat_map(|log| &log.segments);
         segments.map(|segment| (segment.base, segment.end, segment.bytes)).collect()
+    }
+
+    /// Describes each segment, oldest first.
+    #[doc(hidden)]
+    pub fn describe_segments(&self, id: LogId) -> Vec<SegmentInfo> {
+        let Some(log) = self.logs.get(id) else { return Vec::new() };
+        let describe = |(at, segment): (usize, &Segment)| SegmentInfo {
+            base: segment.base,
+            end: segment.end,
+            size_bytes: segment.bytes,
+            max_timestamp: segment.max_timestamp,
+            is_active: at + 1 == log.segments.len(),
+        };
+        log.segments.iter().enumerate().map(describe).collect()
     }
 
     /// The base offset and largest timestamp (in milliseconds, or -1) of each segment, oldest first.

@@ -80,6 +80,7 @@ impl LogSet {
         }
         self.publish_durable_offset(&mut log);
         self.start_snapshot(&mut log);
+        self.start_remote_state_write(&mut log);
         self.dirs[log.dir.log_dir].account_write_back(&mut log);
         log.offsets.assert_order(&log.name.dir);
         self.logs.put_back(log);

@@ -7,8 +7,9 @@ use super::tasks::LogOutcome;
 use crate::log::config::{LogId, RetentionHold};
 use crate::log::disk::checkpoint_writer::SharedCheckpoint;
 use crate::log::disk::file_ops;
+use crate::log::event::StorageEvent;
 use crate::log::limits::SHORTAGE_RETRY_MS;
-use crate::log::maintenance::retention::{Candidate, choose};
+use crate::log::maintenance::retention::{Candidate, Choice, choose};
 use crate::log::maintenance::segment_removal::{Removed, SegmentRemoval};
 use crate::log::state::{Log, ObsoleteSegment, Segment};
 use crate::mem;
@@ -59,13 +60,21 @@ impl LogSet {
     /// Advances the log start offset over expired segments. Returns whether the log has segments to delete.
     fn apply_retention(&mut self, id: LogId) -> bool {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return false };
-        let deletable_end = log.offsets.durable().min(log.retention.holds.lowest().0);
-        let candidate = |segment: &Segment| Candidate {
-            bytes: segment.bytes,
-            max_timestamp: segment.max_timestamp,
-            is_deletable: segment.end <= deletable_end,
-        };
-        let choice = choose(&Vec::from_iter(log.segments.iter().map(candidate)), self.wall, &log.config);
+        let holds = log.retention.holds;
+        let choice = choose_below(log, holds.lowest(), self.wall);
+
+        // Only sealed segments are uploaded, and the owner checks on an upload only once it holds retention up.
+        if holds.is_tiered() {
+            let due = choose_below(log, holds.replication(), self.wall);
+            if due.remove > choice.remove {
+                self.events.push_back(StorageEvent::UploadHoldReached { id });
+            }
+            if due.roll && !choice.roll && log.status.is_online() {
+                log.roll(self.wall);
+                self.run_queue.push(log);
+            }
+        }
+
         if choice.remove == 0 {
             warn_of_future_timestamp(log, self.wall);
             // An earlier check may have skipped a segment that compaction was replacing.
@@ -164,6 +173,22 @@ impl LogSet {
     }
 }
 
+/// What retention deletes of the durable segments that end at or below `hold`.
+fn choose_below(log: &Log, hold: Offset, wall: Wall) -> Choice {
+    let deletable_end = log.offsets.durable().min(hold.0);
+    let candidate = |segment: &Segment| {
+        // Deleting an uploaded segment loses nothing, so one whose age is unknown counts as old.
+        let has_known_age = (0..=wall.0.saturating_add(CLOCK_SKEW_MS)).contains(&segment.max_timestamp);
+        let counts_as_old = log.retention.holds.is_tiered() && segment.is_sealed && !has_known_age;
+        Candidate {
+            bytes: segment.bytes,
+            max_timestamp: if counts_as_old { 0 } else { segment.max_timestamp },
+            is_deletable: segment.end <= deletable_end,
+        }
+    };
+    choose(&Vec::from_iter(log.segments.iter().map(candidate)), wall, &log.config)
+}
+
 /// Whether the log's oldest segment is sealed and below the log start offset. The active segment always stays.
 fn is_oldest_obsolete(log: &Log) -> bool {
     log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.offsets.local_start()
@@ -171,7 +196,7 @@ fn is_oldest_obsolete(log: &Log) -> bool {
 
 /// A timestamp in the future keeps its segment, and all later ones, from expiring. Warns once for each such segment.
 fn warn_of_future_timestamp(log: &mut Log, wall: Wall) {
-    let expires_by_time = log.config.delete_policy && log.config.retention_ms >= 0;
+    let expires_by_time = log.config.delete_policy && log.config.retention_ms >= 0 && !log.retention.holds.is_tiered();
     let Some(oldest) = log.segments.front().filter(|_| expires_by_time) else { return };
     let ahead_ms = oldest.max_timestamp.saturating_sub(wall.0);
     if ahead_ms > CLOCK_SKEW_MS && log.retention.warned_segment != Some(oldest.base) {

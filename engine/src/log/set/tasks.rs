@@ -90,6 +90,11 @@ pub(super) enum LogOutcome {
     SnapshotWritten {
         retry: Option<Snapshot>,
     },
+    /// A write of the remote state file has ended.
+    RemoteStateWritten {
+        bytes: Vec<u8>,
+        result: io::Result<()>,
+    },
     /// A read-only log was recovered again after a repair.
     Reopened(Box<Result<RecoveredLog, RecoverError>>),
     /// A deleted log's directory has its `-delete` or `-stray` name.
@@ -220,6 +225,7 @@ impl LogSet {
             LogOutcome::Probed(result) => self.handle_probe(id, result),
             LogOutcome::SegmentsRemoved(removed) => self.handle_segments_removed(id, removed),
             LogOutcome::SnapshotWritten { retry } => self.handle_snapshot_written(id, retry),
+            LogOutcome::RemoteStateWritten { bytes, result } => self.handle_remote_state_written(id, bytes, result),
             LogOutcome::Reopened(result) => self.handle_reopened(id, *result),
             LogOutcome::DirRenamed(result) => self.handle_dir_renamed(id, result),
             LogOutcome::Deleted => self.handle_deleted(id),

@@ -9,6 +9,7 @@ mod offsets;
 mod parts;
 mod read;
 mod recovery_point;
+mod remote_state;
 mod run_queue;
 mod segment;
 mod snapshots;
@@ -21,6 +22,7 @@ pub(crate) use parts::{
     Activity, Integrity, LogJournal, LogWriteBack, ObsoleteSegment, ObsoleteSegments, PartitionDir, PendingTruncation,
     Replication, Retention, SealRetries,
 };
+pub(crate) use remote_state::RemoteState;
 pub(crate) use run_queue::RunQueue;
 pub(crate) use segment::{Segment, SegmentIndexState};
 pub(crate) use snapshots::{Snapshot, Snapshots};
@@ -72,6 +74,8 @@ pub(crate) struct Log {
     pub(crate) write_back: LogWriteBack,
     pub(crate) activity: Activity,
     pub(crate) snapshots: Snapshots,
+    /// Only a tiered log has one.
+    pub(crate) remote_state: Option<Box<RemoteState>>,
 
     pub(crate) retention: Retention,
     /// The contents of `ringlog.compacted`, except that a truncation lowers the first dirty offset here first.
@@ -119,6 +123,7 @@ impl Log {
             write_back: LogWriteBack::default(),
             activity: Activity::default(),
             snapshots: Snapshots::default(),
+            remote_state: None,
             retention: Retention::default(),
             cleaner_checkpoint: CleanerCheckpoint::default(),
             replacing: None,
@@ -137,6 +142,7 @@ impl Log {
         recovered.replication = self.replication;
         recovered.retention.holds = self.retention.holds;
         recovered.activity.last_used = self.activity.last_used;
+        recovered.remote_state = self.remote_state.take();
         recovered.tasks = self.tasks;
         recovered.is_queued = self.is_queued;
         *self = recovered;

@@ -12,7 +12,7 @@ use crate::store::repair::RepairStorage;
 use crate::store::{AppendRefused, FollowerAppendRefused, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead};
 use log_types::{
     Append, BatchMetadata, CompactionTerms, KnownTransactions, LogBounds, LogConfig, LogId, ReadRange, RepairEvent,
-    RepairPolicy,
+    RepairPolicy, SegmentInfo,
 };
 use protocol::batch::BatchView;
 use protocol::strays::Label;
@@ -155,6 +155,29 @@ impl<T: Store> LogStorage for T {
     fn set_replication_hold(&mut self, log: LogId, offset: i64) {
         forward!(self.native_storage_mut(), LogStorage::set_replication_hold(log, offset));
         Store::retain_from(self, log, offset)
+    }
+
+    fn set_upload_hold(&mut self, log: LogId, offset: Option<i64>) {
+        forward!(self.native_storage_mut(), LogStorage::set_upload_hold(log, offset));
+    }
+
+    fn write_remote_state(&mut self, log: LogId, bytes: Vec<u8>) {
+        forward!(self.native_storage_mut(), LogStorage::write_remote_state(log, bytes));
+    }
+
+    fn remote_state(&self, log: LogId) -> Option<&[u8]> {
+        forward!(self.native_storage(), LogStorage::remote_state(log));
+        None
+    }
+
+    fn describe_segments(&self, log: LogId) -> Vec<SegmentInfo> {
+        forward!(self.native_storage(), LogStorage::describe_segments(log));
+        Vec::new()
+    }
+
+    fn leader_epochs(&self, log: LogId) -> Vec<(i32, i64)> {
+        forward!(self.native_storage(), LogStorage::leader_epochs(log));
+        Vec::new()
     }
 
     fn compact(&mut self, log: LogId, terms: CompactionTerms) {

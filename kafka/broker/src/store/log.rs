@@ -3,7 +3,9 @@
 use super::dirs::DirChoice;
 use super::interface::Chunk;
 use crate::config::CleanerSettings;
-use log_types::{Append, BatchMetadata, CompactionTerms, LogBounds, LogConfig, LogId, ReadRange, Shortage};
+use log_types::{
+    Append, BatchMetadata, CompactionTerms, LogBounds, LogConfig, LogId, ReadRange, SegmentInfo, Shortage,
+};
 use protocol::batch::BatchView;
 
 /// The logs of one shard.
@@ -113,6 +115,26 @@ pub trait LogStorage<Impl = ()> {
 
     /// Keeps retention from deleting the records at and above `offset`, which replication still needs.
     fn set_replication_hold(&mut self, log: LogId, offset: i64);
+
+    // Tiered storage
+
+    /// With an offset, the log's retention is local retention, and deletes nothing at or above it.
+    /// [`StorageEvent::UploadHoldReached`](super::StorageEvent::UploadHoldReached) reports when only that keeps a
+    /// segment. A log opens without a hold.
+    fn set_upload_hold(&mut self, log: LogId, offset: Option<i64>);
+
+    /// Atomically replaces the log's remote state, which survives truncations and moves. Empty `bytes` delete it.
+    /// [`StorageEvent::RemoteStateDurable`](super::StorageEvent::RemoteStateDurable) follows the latest call.
+    fn write_remote_state(&mut self, log: LogId, bytes: Vec<u8>);
+
+    /// The log's durable remote state, unless it has none or recovery found it corrupt.
+    fn remote_state(&self, log: LogId) -> Option<&[u8]>;
+
+    /// Describes each segment, oldest first.
+    fn describe_segments(&self, log: LogId) -> Vec<SegmentInfo>;
+
+    /// The leader epochs of the local log, with their start offsets, in order.
+    fn leader_epochs(&self, log: LogId) -> Vec<(i32, i64)>;
 
     // Compaction
 

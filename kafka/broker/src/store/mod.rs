@@ -16,7 +16,7 @@ pub use interface::Chunk;
 pub(crate) use interface::Storage;
 pub use log::{AppendRefused, FollowerAppendRefused, StoreRead};
 pub(crate) use log::{LogStorage, NewLog};
-pub(crate) use log_types::{BatchMetadata, LogConfig};
+pub(crate) use log_types::{BatchMetadata, LogConfig, SegmentInfo};
 pub use log_types::{
     CompactionTerms, Durability, KnownTransactions, LogId, LogOffsets, ReadRange, RepairError, RepairEvent,
     RepairPolicy, StorageEvent,

@@ -158,8 +158,9 @@ impl FinalizeJob {
         for &(base, bytes) in &self.incomplete {
             trim_and_flush(io, &names::segment(&self.future_dir, base), bytes).await?;
         }
-        copy_small(io, &self.from.join(names::COMPACTED), &self.future_dir.join(names::COMPACTED), STATE_BYTES_MAX)
-            .await?;
+        for name in [names::COMPACTED, names::REMOTE_STATE] {
+            copy_small(io, &self.from.join(name), &self.future_dir.join(name), STATE_BYTES_MAX).await?;
+        }
         if has_gaps(io, &self.from).await? && !marks::planted!("engine: move a log without the word of its gaps") {
             gaps::create_gaps_file(io, &self.future_dir).await?;
         }

@@ -95,6 +95,7 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
         | FileKind::Snapshot(_)
         | FileKind::Compacted
         | FileKind::Gaps
+        | FileKind::RemoteState
         | FileKind::Checked
         | FileKind::Moved => Some(1),
         FileKind::Leftover if names::is_temporary(name) => Some(1),

@@ -1,0 +1,81 @@
+//! What tiered storage needs of the engine: retention that waits for uploads, and the remote state file. If this breaks,
+//! a segment is deleted before it is uploaded, or a replica forgets the records that only the bucket has.
+
+use crate::rig::{Rig, limits, new_log, small};
+use engine::internal::RetentionHold;
+use engine::io::sim::SimWorld;
+use engine::log::{LogConfig, LogId, LogLimits, StorageEvent};
+
+const CHECK_MS: u64 = 100;
+
+fn expiring_log() -> (SimWorld, Rig, LogId) {
+    let config = LogConfig { retention_ms: 1, ..small() };
+    let (world, mut rig, id) = new_log(1, config, LogLimits { retention_check_ms: CHECK_MS, ..limits() });
+    rig.set().set_retention_hold(id, RetentionHold::Upload, 0);
+    (world, rig, id)
+}
+
+fn store(rig: &mut Rig, id: LogId, bytes: &[u8]) {
+    rig.set().write_remote_state(id, bytes.to_vec());
+    rig.until("the remote state", |rig| rig.set().remote_state(id).unwrap_or_default() == bytes);
+}
+
+#[test]
+fn an_expired_active_segment_is_rolled_but_stays_until_it_is_uploaded() {
+    let (_world, mut rig, id) = expiring_log();
+    rig.append_at(id, 3, 100, 1).unwrap();
+    rig.until_event("the hold", |event| *event == StorageEvent::UploadHoldReached { id });
+    rig.pass(3 * CHECK_MS);
+    let segments = Vec::from_iter(rig.set().describe_segments(id).iter().map(|it| (it.base, it.end, it.is_active)));
+    assert_eq!(segments, [(0, 3, false), (3, 3, true)]);
+
+    rig.set().set_retention_hold(id, RetentionHold::Upload, 3);
+    rig.pass(2 * CHECK_MS);
+    assert_eq!(rig.set().offsets(id).start, 3);
+}
+
+#[test]
+fn a_future_timestamp_keeps_no_uploaded_segment() {
+    let (_world, mut rig, id) = expiring_log();
+    while rig.set().describe_segments(id).len() < 2 {
+        rig.append_at(id, 1, 4000, i64::MAX / 2).unwrap();
+        rig.until_durable(id);
+    }
+    let uploaded_end = rig.set().describe_segments(id)[0].end;
+    rig.set().set_retention_hold(id, RetentionHold::Upload, uploaded_end);
+    rig.pass(3 * CHECK_MS);
+    assert_eq!(rig.set().offsets(id).start, uploaded_end);
+}
+
+#[test]
+fn the_remote_state_of_an_empty_log_survives_a_full_truncation_and_a_power_failure() {
+    let (world, mut rig, id) = new_log(1, small(), limits());
+    rig.set().write_remote_state(id, b"superseded".to_vec());
+    store(&mut rig, id, b"state");
+    rig.until_event("its acknowledgement", |event| *event == StorageEvent::RemoteStateDurable { id });
+    rig.set().truncate_fully_and_start_at(id, 500).unwrap();
+    rig.until_truncated();
+
+    let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
+    assert_eq!(rig.set().offsets(id).start, 500);
+    assert_eq!(rig.set().remote_state(id), Some(&b"state"[..]));
+
+    store(&mut rig, id, b"");
+    let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
+    assert_eq!(rig.set().remote_state(id), None);
+}
+
+#[test]
+fn a_first_append_may_coincide_with_the_first_remote_state() {
+    for turns in 0..12 {
+        let (world, mut rig, id) = new_log(turns, small(), limits());
+        rig.set().write_remote_state(id, b"state".to_vec());
+        rig.turns(turns);
+        rig.write(id, 1, 100);
+        rig.until("the remote state", |rig| rig.set().remote_state(id).is_some());
+
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
+        assert_eq!(rig.read_all(id), [(0, 0)], "{turns} turns");
+        assert_eq!(rig.set().remote_state(id), Some(&b"state"[..]), "{turns} turns");
+    }
+}

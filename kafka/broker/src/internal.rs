@@ -25,6 +25,8 @@ use crate::{config, controller, metadata};
 pub const HOST_DEFAULT_PREFIX: &str = config::broker::HOST_DEFAULT_PREFIX;
 pub const REGION_LOCAL_PRINCIPALS: &str = config::region::LOCAL_PRINCIPALS;
 pub const REGION_REPLICATE: &str = config::region::REPLICATE;
+pub const REMOTE_STORAGE_URL: &str = config::remote::URL;
+pub const EVER_TIERED: &str = config::remote::EVER_TIERED;
 pub const EXTERNAL_JOURNALS_SINCE: i16 = features::EXTERNAL_JOURNALS_SINCE;
 pub const JOURNALED_CREATION_SINCE: i16 = features::JOURNALED_CREATION_SINCE;
 

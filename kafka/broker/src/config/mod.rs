@@ -14,6 +14,7 @@ pub mod group;
 pub mod layers;
 pub mod legacy_clients;
 pub(crate) mod region;
+pub(crate) mod remote;
 pub mod resource;
 pub mod topic;
 pub mod topic_settings;

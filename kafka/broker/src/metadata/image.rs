@@ -14,6 +14,7 @@ mod history;
 mod id;
 mod members;
 mod records;
+mod remote;
 mod shards;
 
 use super::quorum::QuorumState;

@@ -1,6 +1,7 @@
 //! What a newer image changes for the partitions.
 
 use super::{MetadataImage, TopicImage};
+use crate::config::remote::EVER_TIERED;
 use crate::config::topic::{COMPRESSION_VALIDATE, MAX_DECOMPRESSED_MESSAGE_BYTES};
 use crate::io::ShardId;
 use protocol::Uuid;
@@ -69,8 +70,15 @@ pub(super) fn changed_topics<'a>(
 }
 
 /// The overrides that are not among a topic's typed settings.
-fn untyped_overrides(topic: &TopicImage) -> [Option<&String>; 2] {
-    [MAX_DECOMPRESSED_MESSAGE_BYTES.name, COMPRESSION_VALIDATE].map(|key| topic.overrides.get(key))
+fn untyped_overrides(topic: &TopicImage) -> [Option<&String>; 5] {
+    [
+        MAX_DECOMPRESSED_MESSAGE_BYTES.name,
+        COMPRESSION_VALIDATE,
+        EVER_TIERED,
+        "remote.copy.lag.bytes",
+        "remote.copy.lag.ms",
+    ]
+    .map(|key| topic.overrides.get(key))
 }
 
 /// `is_wanted` gets an image that has the partition.

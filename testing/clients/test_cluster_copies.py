@@ -314,6 +314,22 @@ def test_a_log_directory_that_vanishes_under_its_broker_goes_offline_and_returns
         assert cluster.read("single") == {0: VALUES}
 
 
+def test_a_single_node_starts_on_its_log_directory_that_had_vanished(tmp_path):
+    node = Node(tmp_path, 1)
+    with Cluster([node], LONG_SESSIONS) as cluster:
+        create(cluster.start(), "single", [1])
+        original = node.data.rename(tmp_path / "original")
+        node.data.mkdir(exist_ok=True)
+        node.says("its log directory was unmounted, moved or deleted")
+        assert not (node.data / "__cluster_metadata-0").exists()
+
+        node.terminate()
+        shutil.rmtree(node.data)
+        original.rename(node.data)
+        node.start().ready()
+        assert cluster.read("single") == {0: VALUES}
+
+
 @pytest.mark.full
 def test_a_first_node_that_is_formatted_again_does_not_stay_a_second_cluster(tmp_path):
     first, *others = nodes = [Node(tmp_path, n) for n in (1, 2, 3)]

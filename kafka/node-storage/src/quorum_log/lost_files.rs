@@ -3,9 +3,9 @@
 //! Such a job reaches every node, so no copy may be left to fetch. The committed metadata is in memory, though. Appends move to a new
 //! segment, and the broker replaces everything before it by a snapshot.
 
-use super::QuorumLog;
 use super::inspect::StateFile;
 use super::segment::Segment;
+use super::{FLUSHED, QuorumLog};
 use crate::metadata_log;
 use engine::io::{Op, OpenMode};
 use engine::log::Shortage;
@@ -67,6 +67,12 @@ impl QuorumLog {
         if lost.is_empty() || marks::planted!("quorum: overlook deleted files") {
             return Ok(false);
         }
+
+        // A log restored in an empty mount point would accept changes that the original lacks, and no other voter could supply them.
+        if self.is_only_voter() && self.is_log_dir_gone().await {
+            return Err(io::Error::other("its log directory was unmounted, moved or deleted"));
+        }
+
         if !std::mem::replace(&mut self.has_lost_files, true) {
             tracing::error!(
                 "{}: {} deleted or truncated while the node runs. The metadata log is restored from memory. Keep cleanup jobs and log \
@@ -93,6 +99,17 @@ impl QuorumLog {
         }
         self.sync_dir().await?;
         Ok(true)
+    }
+
+    /// Whether more than the metadata log's own directory has disappeared. An I/O error is no evidence of that.
+    async fn is_log_dir_gone(&self) -> bool {
+        match super::open(&self.io, self.dir.parent().unwrap_or(&self.dir).join(FLUSHED), OpenMode::Read).await {
+            Ok(file) => {
+                self.io.detach(Op::Close { file });
+                false
+            }
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
     }
 
     /// Whether a lost file was found since the last call, so that a snapshot has to replace the log.

@@ -252,7 +252,7 @@ impl<S: Storage> Broker<S> {
         self.finish_input();
     }
 
-    /// Handles an event of this shard's storage, such as a completed flush. Pass only those that
+    /// Handles an event of this shard's storage, such as a new durable offset. Pass only those that
     /// [affect a partition](StorageEvent::affects_partition).
     pub fn handle_storage_event(&mut self, event: &StorageEvent, now: Now) {
         self.begin_input(now);
@@ -382,8 +382,13 @@ impl<S: Storage> Broker<S> {
         self.deliver_append_results();
         self.resume_admin_requests();
 
-        // `drive_transactions` also routes the partitions' queued results, such as those of a Produce request.
-        while self.drive_transactions() || (self.shares.is_some() && self.drive_shares()) {
+        // Route the partitions' queued results, such as those of a Produce request. They may give the transaction coordinator and
+        // the share partitions work, which may in turn queue more results.
+        loop {
+            self.drain_partitions();
+            if !(self.drive_transactions() || (self.shares.is_some() && self.drive_shares())) {
+                break;
+            }
             self.deliver_append_results();
         }
 

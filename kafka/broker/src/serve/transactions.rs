@@ -152,10 +152,7 @@ impl<S: Storage> Broker<S> {
 
     /// Passes verifications to the coordinator, and performs its outputs. Returns whether there were any. It runs at
     /// the end of an input, so that one record covers all partitions of a request.
-    ///
-    /// It first routes all outputs of the partitions. The Produce path relies on that.
     pub(super) fn drive_transactions(&mut self) -> bool {
-        self.drain_partitions();
         (!self.coordinators.transactions.verifications.is_empty()
             || self.coordinators.transactions.coordinator.may_have_output())
             && self.route_txn_outputs()

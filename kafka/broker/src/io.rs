@@ -84,7 +84,8 @@ pub enum ReadFault {
     Corrupt(String),
     /// The device or file system returned an error.
     Io(String),
-    /// The records were removed meanwhile: by retention, by a truncation, or with their log.
+    /// The offset is out of range now: retention, a truncation or the deletion of the log has removed its records. A client gets
+    /// OFFSET_OUT_OF_RANGE.
     Gone,
 }
 

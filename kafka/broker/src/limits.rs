@@ -81,11 +81,11 @@ pub(crate) const REPLAY_RETRY_MS: u64 = 1_000;
 /// must not be retried forever.
 pub(crate) const REPLAY_RETRIES_MAX: u32 = 300;
 
-/// Milliseconds after which an append that is blocked on memory is retried, unless a flush frees memory earlier.
+/// Milliseconds after which an append for which storage was busy is retried, unless a storage event comes earlier.
 pub(crate) const BLOCKED_APPEND_RETRY_MS: u64 = 2;
 
-/// The minimum time that a produce waits for its flush, in milliseconds, regardless of its timeout. In Kafka, an append
-/// to a single replica does not wait, so clients may use a timeout that is shorter than a flush.
+/// The minimum time that a produce waits to become durable, in milliseconds, regardless of its timeout. In Kafka, an append
+/// to a single replica does not wait, so clients may use a timeout that is shorter than an fsync.
 pub const PRODUCE_WAIT_MIN_MS: u64 = 5_000;
 
 /// Finished Produce entries that a shard keeps for reuse. A typical one takes 500 bytes.

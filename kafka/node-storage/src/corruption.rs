@@ -4,7 +4,7 @@ use broker::partition::snapshot;
 use engine::internal::accept_corruption;
 use engine::log::{KnownTransactions, read_snapshot};
 use engine::shard::Io;
-use protocol::strays::{Cause, Label};
+use protocol::strays::{Cause, StrayReason};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -20,6 +20,6 @@ pub async fn accept(io: &Io, dir: &Path, topic_id: [u8; 16], partition: i32) -> 
         let open = transactions.open().map(|(producer_id, open)| (producer_id, open.first)).collect();
         Some(KnownTransactions { upto, aborted: transactions.aborted().collect(), open })
     });
-    let label = Label { cause: Cause::Skipped, offset: 0 }.to_bytes();
+    let label = StrayReason { cause: Cause::Skipped, offset: 0 }.to_bytes();
     accept_corruption(io, dir, (topic_id, partition), known.unwrap_or_default(), label).await
 }

@@ -8,7 +8,7 @@ use engine::internal::{LogKey, StrayLabel};
 use engine::log::{self, DataDir, DataDirError};
 use engine::shard::Io;
 use protocol::Uuid;
-use protocol::strays::{Cause, Label};
+use protocol::strays::{Cause, StrayReason};
 use std::path::Path;
 
 /// The node that a log directory belongs to.
@@ -42,7 +42,7 @@ async fn read_metadata(io: &Io, home: &Path) -> Option<MetadataImage> {
 /// The topic name and label of the log's stray directory. `None` if the log was deleted or reassigned.
 fn stray_of(image: Option<&MetadataImage>, node_id: Option<i32>, log: LogKey) -> Option<(LogKey, String, StrayLabel)> {
     let (topic_id, index) = log;
-    let label = |cause| Label { cause, offset: 0 }.to_bytes();
+    let label = |cause| StrayReason { cause, offset: 0 }.to_bytes();
     let Some(image) = image else { return Some((log, log::base64_url(&topic_id), label(Cause::Unknown))) };
 
     let topic = image.topic_by_id(Uuid(topic_id))?;

@@ -1,6 +1,6 @@
 //! Ringlog's extension for stray directories, in which brokers keep the records that they have set aside.
 //!
-//! A directory is named `TOPIC-PARTITION.ID-stray`. The first ten of the id's sixteen bytes are a [`Label`], which records why.
+//! A directory is named `TOPIC-PARTITION.ID-stray`. The first ten of the id's sixteen bytes are its *label*, an encoded [`StrayReason`].
 //!
 //! Brokers list and delete them through a DescribeConfigs resource of the private type [`RESOURCE_TYPE`](crate::region::RESOURCE_TYPE).
 //! A request without keys lists them, and each entry name of the response is a [`Stray`]. A request with a key deletes that path.
@@ -61,17 +61,17 @@ impl fmt::Display for Cause {
     }
 }
 
-/// What a directory's name says about its records.
+/// Why a stray directory was created, and from which offset on. Its name records this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Label {
+pub struct StrayReason {
     /// Why they were set aside.
     pub cause: Cause,
     /// The first offset that this applies to. The directory may also have earlier records.
     pub offset: i64,
 }
 
-impl Label {
-    /// The first bytes of the id. An offset that does not fit is stored as 0.
+impl StrayReason {
+    /// The label: the first bytes of the id. An offset that does not fit is stored as 0.
     pub fn to_bytes(self) -> [u8; 10] {
         let offset = if (0..=OFFSET_MAX).contains(&self.offset) { self.offset } else { 0 };
         let mut bytes = [0; 10];
@@ -81,11 +81,11 @@ impl Label {
         bytes
     }
 
-    fn of_id(id: u128) -> Label {
+    fn of_id(id: u128) -> StrayReason {
         let bytes = id.to_be_bytes();
         match Cause::ALL.get(usize::from(bytes[3])).filter(|_| bytes.starts_with(&MAGIC)) {
-            Some(&(cause, _)) => Label { cause, offset: (id >> 48) as i64 & OFFSET_MAX },
-            None => Label::default(),
+            Some(&(cause, _)) => StrayReason { cause, offset: (id >> 48) as i64 & OFFSET_MAX },
+            None => StrayReason::default(),
         }
     }
 }
@@ -103,7 +103,7 @@ pub struct Stray {
     /// Its partition.
     pub partition: i32,
     /// Why it exists.
-    pub label: Label,
+    pub label: StrayReason,
 }
 
 impl Stray {
@@ -111,7 +111,7 @@ impl Stray {
     pub fn new(path: &str, bytes: u64) -> Option<Stray> {
         let (log, id) = path.rsplit('/').next()?.strip_suffix("-stray")?.rsplit_once('.')?;
         let (topic, partition) = log.rsplit_once('-')?;
-        let label = u128::from_str_radix(id, 16).map(Label::of_id).unwrap_or_default();
+        let label = u128::from_str_radix(id, 16).map(StrayReason::of_id).unwrap_or_default();
         Some(Stray { path: path.to_owned(), bytes, topic: topic.to_owned(), partition: partition.parse().ok()?, label })
     }
 
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn a_label_survives_in_a_directory_name() {
         for (cause, _) in Cause::ALL {
-            let label = Label { cause, offset: OFFSET_MAX - 5 };
+            let label = StrayReason { cause, offset: OFFSET_MAX - 5 };
             let digits = label.to_bytes().map(|byte| format!("{byte:02x}")).concat();
             let stray = Stray::new(&format!("/var/my logs/a.b-c-12.{digits}ffffffffffff-stray"), 7).unwrap();
             assert_eq!((stray.topic.as_str(), stray.partition, stray.label), ("a.b-c", 12, label));
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn other_names_have_no_label() {
         let stray = Stray::new("t-0.0123450500000000000089abcdef0123-stray", 7).unwrap();
-        assert_eq!((stray.label, stray.hides_records()), (Label::default(), false));
+        assert_eq!((stray.label, stray.hides_records()), (StrayReason::default(), false));
         for path in ["/data/t-0", "/data/t-0.01-delete", "/data/t-0.01-stray/..", "/data/t.01-stray"] {
             assert_eq!(Stray::new(path, 0), None, "{path}");
         }

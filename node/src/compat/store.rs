@@ -173,7 +173,7 @@ impl Store for EngineStore {
     }
 
     fn is_fenced(&self, log: LogId) -> bool {
-        LogStorage::<Native>::is_fenced(self, log)
+        LogStorage::<Native>::is_unwritable(self, log)
     }
 
     fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<Mem> {

@@ -20,7 +20,7 @@ impl Shard {
 
         let log_bytes = self.broker.store().logs.size_bytes(log);
         let mut disk_reads = self.disk_reads.borrow_mut();
-        if self.broker.is_read_optional(ticket) {
+        if self.broker.must_not_wait_for_memory(ticket) {
             // Its fetch already holds memory, so it must not wait for more. Its deadline is already due, so it does not
             // wait either if compaction forces a retry.
             disk_reads.push_no_wait(DiskRead { wait: WaitLimit::Until(self.io.now()), ..read }, log_bytes);

@@ -5,7 +5,7 @@ use super::EngineStore;
 use broker::internal::{DirChoice, DirStorage, FutureReplica, LogLocation, Native};
 use broker::log_dirs::DirId;
 use broker::store::{LogId, MoveRefused};
-use protocol::strays::Label;
+use protocol::strays::StrayReason;
 use std::path::{Path, PathBuf};
 
 /// A directory of `log.dirs`, as one shard sees it.
@@ -129,7 +129,7 @@ impl DirStorage<Native> for EngineStore {
         self.logs.keep_truncated(log).map(|stray| stray.display().to_string())
     }
 
-    fn set_stray_label(&mut self, log: LogId, label: Label) {
-        self.logs.label_strays(log, label.to_bytes());
+    fn set_stray_reason(&mut self, log: LogId, reason: StrayReason) {
+        self.logs.label_strays(log, reason.to_bytes());
     }
 }

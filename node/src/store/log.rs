@@ -42,7 +42,7 @@ impl LogStorage<Native> for EngineStore {
         self.logs.delete(log);
     }
 
-    fn is_fenced(&self, log: LogId) -> bool {
+    fn is_unwritable(&self, log: LogId) -> bool {
         self.logs.is_unwritable(log)
     }
 

@@ -60,7 +60,7 @@ pub(crate) enum Channel {
     DeadLetters,
     /// Probes of the neighbouring brokers.
     Probes,
-    /// A follower's requests that the leader responds to without waiting, such as flush acknowledgements.
+    /// A follower's requests that the leader responds to without waiting, such as reports of its durable offsets.
     Acknowledgements,
     /// Transaction verification requests, from partition leaders to transaction coordinators.
     Verifications,

@@ -5,7 +5,8 @@
 
 use crate::partition::producers::{BatchSequence, Producers};
 use crate::partition::request::{
-    FetchClient, FetchParams, FetchResult, PartitionRequest, PartitionResponse, ProduceParams, ReplyTo, TxnVerification,
+    FetchClient, FetchHint, FetchParams, FetchResult, PartitionRequest, PartitionResponse, ProduceParams, ReplyTo,
+    TxnVerification,
 };
 use crate::partition::transactions::Transactions;
 use in_partition::ask::{Ask, Enlisting, FetchAsk, Fetched, Fetcher, PartTicket, ProduceAsk, Tell};
@@ -328,8 +329,21 @@ convert_structs!(FetchAsk, FetchParams, {
 convert_structs!(Fetched<C>, FetchResult, {
     code: code, high_watermark: high_watermark, last_stable_offset: last_stable_offset, log_start: log_start,
     diverging: diverging_epoch, aborted: aborted, is_inherited: may_need_recompression,
-    preferred_replica: preferred_replica, is_urgent: is_urgent, pieces: chunks
+    preferred_replica: hint, is_urgent: is_urgent, pieces: chunks
 });
+
+/// The released form does not tell the two kinds of hint apart. They are encoded alike.
+impl From<Option<i32>> for FetchHint {
+    fn from(preferred_replica: Option<i32>) -> Self {
+        preferred_replica.map_or(FetchHint::None, FetchHint::PreferredReplica)
+    }
+}
+
+impl From<FetchHint> for Option<i32> {
+    fn from(hint: FetchHint) -> Self {
+        hint.encode()
+    }
+}
 
 impl<C> From<ProduceAsk<C>> for ProduceParams<C> {
     #[inline]

@@ -41,6 +41,12 @@ impl<S: Storage> Broker<S> {
     }
 
     #[doc(hidden)]
+    #[deprecated(note = "use `Broker::must_not_wait_for_memory`")]
+    pub fn is_read_optional(&self, ticket: u64) -> bool {
+        self.must_not_wait_for_memory(ticket)
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `Broker::is_isolated`")]
     pub fn is_stranded(&self) -> bool {
         self.is_isolated()

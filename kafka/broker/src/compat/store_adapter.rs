@@ -15,7 +15,7 @@ use log_types::{
     RepairPolicy, SegmentInfo,
 };
 use protocol::batch::BatchView;
-use protocol::strays::Label;
+use protocol::strays::StrayReason;
 use std::ops::Range;
 
 /// Returns the result of this call on the native storage, if the store has one. The store's type decides that, so the
@@ -61,8 +61,8 @@ impl<T: Store> LogStorage for T {
         Store::delete(self, log)
     }
 
-    fn is_fenced(&self, log: LogId) -> bool {
-        forward!(self.native_storage(), LogStorage::is_fenced(log));
+    fn is_unwritable(&self, log: LogId) -> bool {
+        forward!(self.native_storage(), LogStorage::is_unwritable(log));
         Store::is_fenced(self, log)
     }
 
@@ -323,7 +323,7 @@ impl<T: Store> DirStorage for T {
         Store::keep_truncated(self, log)
     }
 
-    fn set_stray_label(&mut self, log: LogId, label: Label) {
-        forward!(self.native_storage_mut(), DirStorage::set_stray_label(log, label));
+    fn set_stray_reason(&mut self, log: LogId, reason: StrayReason) {
+        forward!(self.native_storage_mut(), DirStorage::set_stray_reason(log, reason));
     }
 }

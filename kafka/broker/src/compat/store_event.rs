@@ -50,7 +50,7 @@ impl<S: Storage> Broker<S> {
                     AppendRefused::Full => Shortage::Room,
                     AppendRefused::NoFiles => Shortage::Files,
                     AppendRefused::NoMemory => Shortage::Memory,
-                    AppendRefused::Fenced | AppendRefused::Busy => return self.drop_unflushed(id, Offset(from), why),
+                    AppendRefused::Fenced | AppendRefused::Busy => return self.drop_non_durable(id, Offset(from), why),
                 };
                 StorageEvent::NonDurableDropped { id, from, shortage }
             }
@@ -68,9 +68,9 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Handles dropped records whose cause is not a [`Shortage`], so that producers still get its message.
-    fn drop_unflushed(&mut self, log: LogId, log_end: Offset, cause: AppendRefused) {
+    fn drop_non_durable(&mut self, log: LogId, log_end: Offset, cause: AppendRefused) {
         let Some(key) = self.partitions.key_of(log) else { return };
-        self.partitions.handle_unflushed_dropped(key, log_end, cause);
+        self.partitions.handle_records_dropped(key, log_end, cause);
         self.drain_partitions();
         self.retry_blocked();
     }

@@ -30,9 +30,9 @@ pub(crate) enum FetchSender {
     Consumer {
         rack: Box<str>,
     },
-    /// An observer's bulk queue (`replication::wan`).
+    /// An observer's fetcher for busy partitions, a *bulk queue* (`replication::wan`).
     Observer,
-    /// An observer's quiet queue.
+    /// An observer's fetcher for partitions with little traffic, its *quiet queue*.
     QuietObserver,
     /// A follower, or a replica that fetches for a repair.
     Replica {
@@ -58,7 +58,7 @@ impl FetchSender {
     }
 
     /// Whether the sender is a broker: a follower or an observer.
-    pub(crate) fn is_node(&self) -> bool {
+    pub(crate) fn is_replica(&self) -> bool {
         matches!(self, FetchSender::Replica { .. } | FetchSender::Observer | FetchSender::QuietObserver)
     }
 
@@ -73,6 +73,7 @@ impl FetchSender {
         let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let this_broker = image.settings().node_id;
         match *self {
+            // To the partition an observer is a consumer: it reads only committed records, and acknowledges nothing.
             FetchSender::LeaderOnlyConsumer | FetchSender::Observer | FetchSender::QuietObserver => {
                 Ok(FetchClient::LeaderOnlyConsumer)
             }
@@ -95,7 +96,7 @@ impl FetchSender {
                 id,
                 broker_epoch,
                 partition_epoch: position.partition_epoch.0,
-                flushed: position.flushed_offset.0,
+                flushed: position.durable_offset.0,
                 log_start: position.log_start_offset.0,
                 high_watermark: position.high_watermark.0,
                 may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),

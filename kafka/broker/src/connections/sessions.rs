@@ -176,7 +176,8 @@ impl Sessions {
         }
         session.charge.resize(bytes);
 
-        // The heartbeat follows the unwatch commands from above, so it does not count for partitions whose position has changed.
+        // A heartbeat tells the owners of the idle partitions that the follower has fetched. It follows the unwatch commands from
+        // above, so it does not count for partitions whose position has changed.
         if let FetchSender::Replica { .. } = requester.sender {
             session.idle.heartbeat(now_ms, &mut self.outbox);
         }

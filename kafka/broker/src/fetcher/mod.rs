@@ -6,9 +6,11 @@
 //!
 //! | Source | Fetches in flight | How the follower acknowledges |
 //! |---|---|---|
-//! | A Kafka leader | One, sent only after everything is flushed | By the next fetch offset |
-//! | A Ringlog leader | Several while records arrive | By the tagged field `FlushedOffset`, also in extra fetches that request no records |
+//! | A Kafka leader | One, sent only once the whole log is durable | By the next fetch offset |
+//! | A Ringlog leader | Several while records arrive | By its durable offset in the tagged field `FlushedOffset`, also in extra fetches that request no records |
 //! | A leader in the primary region | As many as `replication::wan` allows | Not at all: this broker is an observer there |
+//!
+//! A partition's *position* is its entry in a Fetch request: the fetch offset, the epochs and the durable offset.
 //!
 //! `assign` gives each partition a fetcher, `plan` decides what a fetcher may request, `send` sends it, and `response` handles the result.
 
@@ -38,7 +40,7 @@ use protocol::messages::fetch::PartitionData;
 use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse};
 use protocol::{ErrorCode, VersionRange};
 use rustc_hash::FxHashMap;
-use send::{FetchRound, FlushAcks};
+use send::{DurableAcks, FetchRound};
 use state::Fetcher;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -52,8 +54,8 @@ type Context<'a> = crate::cluster::context::Context<'a, FetchCall>;
 pub(crate) enum FetchCall {
     /// A fetch for records.
     Fetch { fetcher: FetcherKey, sent_ms: u64 },
-    /// A fetch that requests no records, and only reports flushed offsets.
-    FlushAck { leader: i32, positions: Positions },
+    /// A fetch that requests no records, and only acknowledges what has become durable.
+    DurableAck { leader: i32, positions: Positions },
     /// A ListOffsets request for the leader's log start offsets, after fetches from these positions got OFFSET_OUT_OF_RANGE.
     LogStartOffsets(Positions),
     /// An ApiVersions request that makes a Ringlog leader complete the delayed fetches ahead of it.
@@ -73,10 +75,11 @@ pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
     /// The inverse of all `Fetcher::partitions`.
     by_partition: FxHashMap<PartitionKey, FetcherKey>,
+    /// Which of a leader's `num.replica.fetchers` fetchers each partition uses.
     numbers: FetcherNumbers,
-    /// For each leader in the primary region.
+    /// For each leader in the primary region: which WAN queue each partition uses, and how much each queue may request.
     schedulers: HashMap<i32, Scheduler>,
-    flush_acks: FlushAcks,
+    durable_acks: DurableAcks,
     /// The leaders that lack the inter-broker listener. Each has been logged once.
     without_listener: BTreeSet<i32>,
     /// The partitions that may belong to another fetcher now.
@@ -95,7 +98,7 @@ impl Fetchers {
         self.by_key.iter().any(|((_, channel), fetcher)| {
             matches!(channel, Channel::InSync(_))
                 && !fetcher.partitions.is_empty()
-                && fetcher.unanswered_since_ms.is_some_and(|ms| now_ms >= ms + for_ms)
+                && fetcher.awaiting_response_since_ms.is_some_and(|ms| now_ms >= ms + for_ms)
         })
     }
 
@@ -126,9 +129,9 @@ impl Fetchers {
                 }
                 _ => self.handle_fetch_failure(fetcher, cluster, cx.now.mono_ms),
             },
-            FetchCall::FlushAck { leader, positions } => {
-                self.flush_acks.handle_completion(leader);
-                response::handle_flush_ack(partitions, &positions, outcome);
+            FetchCall::DurableAck { leader, positions } => {
+                self.durable_acks.handle_completion(leader);
+                response::handle_durable_ack(partitions, &positions, outcome);
             }
             FetchCall::LogStartOffsets(positions) => {
                 response::handle_log_start_offsets(cx.image, partitions, &positions, outcome);
@@ -139,7 +142,7 @@ impl Fetchers {
         }
     }
 
-    /// Sends the fetches and flush acknowledgements that are due. `primary` is the region that this one follows, if any.
+    /// Sends the fetches and acknowledgements that are due. `primary` is the region that this one follows, if any.
     pub(crate) fn drive(
         &mut self,
         cx: &mut Context<'_>,
@@ -164,11 +167,11 @@ impl Fetchers {
             let (leader, channel) = key;
             match channel.queue() {
                 Some(queue) => round.fetch_from_region(key, fetcher, queue, self.schedulers.get(&leader)),
-                None if round.is_ringlog(leader) => round.fetch_from_ringlog(key, fetcher, &mut self.flush_acks),
+                None if round.is_ringlog(leader) => round.fetch_from_ringlog(key, fetcher, &mut self.durable_acks),
                 None => round.fetch_from_kafka(key, fetcher),
             }
         }
-        round.send_flush_acks(&mut self.flush_acks);
+        round.send_durable_acks(&mut self.durable_acks);
     }
 }
 

@@ -119,9 +119,9 @@ impl FetchPlan {
         if self.source == Source::Region(Queue::Quiet) { QUIET_RACK } else { "" }
     }
 
-    /// Adjusts a replica's position for the source. Returns false if no fetch may be sent until the replica has flushed.
+    /// Adjusts a replica's position for the source. Returns false if no fetch may be sent until the replica's whole log is durable.
     pub(super) fn adapt(&self, position: &mut FetchPartition) -> bool {
-        let is_flushed = position.flushed_offset >= position.fetch_offset;
+        let is_durable = position.flushed_offset >= position.fetch_offset;
         position.partition_max_bytes = self.partition_bytes_max;
 
         // Only a Ringlog leader of this cluster uses these tagged fields.
@@ -133,7 +133,7 @@ impl FetchPlan {
         }
 
         // Kafka takes the fetch offset as the acknowledgement of all records below it.
-        self.source != Source::Kafka || is_flushed
+        self.source != Source::Kafka || is_durable
     }
 }
 
@@ -179,8 +179,8 @@ mod tests {
     }
 
     #[test]
-    fn only_kafka_waits_for_the_flush_and_only_ringlog_gets_the_flushed_offset() {
-        // Whether it may be sent, flushed offset, partition epoch, and bytes.
+    fn only_kafka_waits_for_a_durable_log_and_only_ringlog_gets_the_durable_offset() {
+        // Whether it may be sent, durable offset, partition epoch, and bytes.
         for (source, flushed_offset, expected) in [
             (Source::Kafka, 10, (true, -1, -1, MIB)),
             (Source::Kafka, 9, (false, -1, -1, MIB)),

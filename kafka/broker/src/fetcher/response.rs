@@ -32,7 +32,7 @@ impl Fetchers {
     ) {
         let Some(fetcher) = self.by_key.get_mut(&fetcher_key) else { return };
         fetcher.session.handle_response(response.session_id);
-        (fetcher.backoff_ms, fetcher.unanswered_since_ms) = (0, None);
+        (fetcher.backoff_ms, fetcher.awaiting_response_since_ms) = (0, None);
 
         let region_queue = channel.queue();
         if region_queue.is_some() {
@@ -105,8 +105,8 @@ impl Fetchers {
     }
 }
 
-/// Applies the high watermarks and log start offsets in the response to a flush acknowledgement.
-pub(super) fn handle_flush_ack(
+/// Applies the high watermarks and log start offsets in the response to a [`FetchCall::DurableAck`].
+pub(super) fn handle_durable_ack(
     partitions: &mut Partitions<impl Storage>,
     positions: &Positions,
     outcome: &Outcome<impl Chunk>,

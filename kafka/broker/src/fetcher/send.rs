@@ -22,16 +22,16 @@ use protocol::messages::fetch::ReplicaState;
 use raft::Address;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The flushes that have to be reported to Ringlog leaders.
+/// The durable offsets that have to be reported to Ringlog leaders.
 #[derive(Debug, Default)]
-pub(super) struct FlushAcks {
-    /// For each leader: its address, and the partitions that have flushed more than it knows.
+pub(super) struct DurableAcks {
+    /// For each leader: its address, and the partitions whose durable offsets may be higher than it knows.
     unsent: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
-    /// The leaders with an acknowledgement in flight. Further flushes are batched until it completes.
+    /// The leaders with an acknowledgement in flight. Further ones are batched until it completes.
     in_flight: BTreeSet<i32>,
 }
 
-impl FlushAcks {
+impl DurableAcks {
     /// The acknowledgement in flight has ended. If it failed it is not resent, because the next fetch has the same offsets.
     pub(super) fn handle_completion(&mut self, leader: i32) {
         self.in_flight.remove(&leader);
@@ -44,7 +44,7 @@ pub(super) struct FetchRound<'a, 'cx, S: Storage> {
     partitions: &'a mut Partitions<S>,
     timer: &'a mut Timer,
     throttle: &'a Throttle,
-    /// The replicas that have progressed since the last round, such as by a flush, a finished truncation or a higher log start offset.
+    /// The replicas that have progressed since the last round, such as by a truncation, or a higher durable or log start offset.
     progressed: &'a BTreeSet<PartitionKey>,
     config: FetchConfig,
     this_replica: ReplicaState,
@@ -89,19 +89,19 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         }
     }
 
-    /// Fetches from a Ringlog leader, with pipelining, and queues the acknowledgements of new flushes.
-    pub(super) fn fetch_from_ringlog(&mut self, key: FetcherKey, fetcher: &mut Fetcher, acks: &mut FlushAcks) {
+    /// Fetches from a Ringlog leader, with pipelining, and queues the acknowledgements of newly durable records.
+    pub(super) fn fetch_from_ringlog(&mut self, key: FetcherKey, fetcher: &mut Fetcher, acks: &mut DurableAcks) {
         let (leader, channel) = key;
         let plan = self.local_plan(Source::Ringlog, channel);
         if self.is_ready_to_start(channel, fetcher) {
-            // The leader reads this fetch at once, so its flushed offsets are the acknowledgement.
+            // The leader reads this fetch at once, so its durable offsets are the acknowledgement.
             return self.send_fetches(key, fetcher, &plan);
         }
         if fetcher.can_pipeline(plan.in_flight_max) {
             self.send_fetches(key, fetcher, &plan);
         }
 
-        // The leader reads a pipelined fetch only after those ahead of it, so flushes are also reported on a separate connection.
+        // The leader reads a pipelined fetch only after those ahead of it, so durable offsets are also reported on a separate connection.
         for partition in self.progressed.iter().filter(|partition| fetcher.partitions.contains_key(partition)) {
             let first = || (fetcher.leader_address.clone(), BTreeSet::new());
             acks.unsent.entry(leader).or_insert_with(first).1.insert(*partition);
@@ -135,9 +135,9 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         self.interrupt_if_outdated(channel, fetcher, &plan);
     }
 
-    /// Sends each Ringlog leader one fetch with the new flushed offsets, unless the previous one is still in flight. It requests no
+    /// Sends each Ringlog leader one fetch with the new durable offsets, unless the previous one is still in flight. It requests no
     /// records, and does not wait.
-    pub(super) fn send_flush_acks(&mut self, acks: &mut FlushAcks) {
+    pub(super) fn send_durable_acks(&mut self, acks: &mut DurableAcks) {
         let deadline_ms = self.timer.now_ms + self.config.timeout_ms();
         for (leader, (address, keys)) in acks.unsent.extract_if(.., |leader, _| acks.in_flight.insert(*leader)) {
             let positions: Positions =
@@ -147,7 +147,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
                 topics: fetch_topics(positions.iter().cloned()),
                 ..FetchRequest::default()
             };
-            let purpose = FetchCall::FlushAck { leader, positions };
+            let purpose = FetchCall::DurableAck { leader, positions };
             self.cx.links.call(&address, Channel::Acknowledgements, fetch_call(request), purpose, deadline_ms);
         }
     }
@@ -173,10 +173,10 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             return;
         }
 
-        // Two consecutive fetches are never abandoned, or frequent changes could keep any from being answered.
+        // Two consecutive fetches are never abandoned, or frequent changes could keep any from getting a response.
         let may_abandon = plan.source == Source::Kafka && fetcher.pipeline != Pipeline::Interrupted;
         fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_LONG_POLL_AFTER_MS);
-        fetcher.unanswered_since_ms.get_or_insert(now_ms);
+        fetcher.awaiting_response_since_ms.get_or_insert(now_ms);
 
         // If a position has changed, the fetches in flight are outdated, and delay the new ones.
         let is_current = is_first || fetcher.session.expects_desired_positions();

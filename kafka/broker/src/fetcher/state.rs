@@ -44,7 +44,7 @@ pub(super) struct Fetcher {
     /// From when the fetch in flight to a Kafka leader may be abandoned if it is outdated. `None` if it may not.
     pub(super) abandon_from_ms: Option<u64>,
     /// When the first fetch since the last response was sent.
-    pub(super) unanswered_since_ms: Option<u64>,
+    pub(super) awaiting_response_since_ms: Option<u64>,
 }
 
 impl Fetcher {

@@ -23,8 +23,8 @@
 //!
 //! | Term | Meaning |
 //! |---|---|
-//! | durable, flushed | On this replica's disk, as the topic's `durability` defines it. *Committed* is below the high watermark |
-//! | fenced log | Storage's term for a log that accepts no appends after an I/O error. It is unrelated to epochs |
+//! | durable | Stored on this replica as the topic's `durability` requires: fsynced by default, otherwise only written. *Committed* is below the high watermark |
+//! | unwritable | A log that accepts no appends after an I/O error or corruption. Its durable records are still read |
 //! | replica check | The periodic pass that shrinks and expands ISRs, like Kafka's `isr-expiration` task, and reports to the controller |
 //! | set aside | Moved to a `-stray` directory instead of being deleted |
 //! | salvage | Giving up the unreadable batches of a log that has won an unclean election (`repair/salvage.rs`) |
@@ -153,7 +153,7 @@ pub(crate) struct Partitions<S: Storage> {
     /// Led partitions with appends in this turn. While there are any, [`Partitions::next_deadline`] is due, so the turn
     /// ends with a tick that calls [`Partitions::wake_followers`]. The followers thus get all those appends together.
     followers_to_wake: BTreeSet<PartitionKey>,
-    /// Followers that have flushed or truncated their logs, so that their next fetches are due. The next
+    /// Followers whose offsets or health have changed, so that their next fetches or acknowledgements are due. The next
     /// tick passes this set to `Fetchers::drive`.
     pub(crate) progressed_followers: BTreeSet<PartitionKey>,
     /// An ISR or a replica has changed, so the periodic replica check (`cluster/replica_check.rs`) should run now.

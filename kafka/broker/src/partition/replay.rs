@@ -69,7 +69,7 @@ impl<S: Storage> Partitions<S> {
         {
             return partition.purgatory.await_commit(Offset(offsets.high_watermark().0 + 1), Waiter::Replay(owner));
         }
-        if health == Health::Offline {
+        if health == Health::LoadFailed {
             let fault = ReadFault::Io("its log could not be read at the start".to_owned());
             return self.outputs.push_back(PartitionOutput::ReplayDone(owner, Err(fault)));
         }

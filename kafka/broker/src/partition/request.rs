@@ -5,12 +5,13 @@
 
 use super::PartitionKey;
 use super::producers::ActiveProducer;
-use crate::io::ShardId;
+use crate::io::{LeaderEpoch, ShardId};
 use crate::log_dirs::DirId;
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::batch::{AbortedTransaction, Marker};
+use protocol::messages::fetch::PartitionData;
 use std::sync::Arc;
 
 pub use crate::replication::leader::ReplicaFetch;
@@ -245,8 +246,7 @@ pub(crate) struct FetchResult<C> {
     pub(crate) aborted: Vec<AbortedTransaction>,
     /// The records may predate this process, so they may include lz4 batches that [need recompression](super::legacy::recompress).
     pub(crate) may_need_recompression: bool,
-    /// The broker that the consumer should fetch from instead.
-    pub(crate) preferred_replica: Option<i32>,
+    pub(crate) hint: FetchHint,
     /// The client needs this result now, even without records: it has a newer high watermark for a follower, or a redirection.
     pub(crate) is_urgent: bool,
     /// Whole record batches.
@@ -271,7 +271,7 @@ impl<C: Chunk> FetchResult<C> {
             diverging_epoch: None,
             aborted: Vec::new(),
             may_need_recompression: false,
-            preferred_replica: None,
+            hint: FetchHint::None,
             is_urgent: false,
             chunks: Vec::new(),
         }
@@ -280,6 +280,32 @@ impl<C: Chunk> FetchResult<C> {
     /// The size of the records.
     pub(crate) fn size_bytes(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.len()).sum()
+    }
+}
+
+/// What a fetch result tells the client besides offsets and records. On the wire, both kinds use the field `PreferredReadReplica`,
+/// for which Kafka's followers have no use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FetchHint {
+    None,
+    /// For a consumer: the broker that it should fetch from instead (KIP-392).
+    PreferredReplica(i32),
+    /// For a replica: the leader epoch in which unreadable batches were last dropped from this log (`repair/salvage.rs`).
+    DataLossEpoch(LeaderEpoch),
+}
+
+impl FetchHint {
+    /// The value of `PreferredReadReplica`, if the hint sets one.
+    pub(crate) fn encode(self) -> Option<i32> {
+        match self {
+            FetchHint::None => None,
+            FetchHint::PreferredReplica(value) | FetchHint::DataLossEpoch(LeaderEpoch(value)) => Some(value),
+        }
+    }
+
+    /// The data loss epoch in the response to a replica's fetch. Kafka and older releases send none.
+    pub(crate) fn decode_data_loss_epoch(response: &PartitionData<'_>) -> Option<LeaderEpoch> {
+        (response.preferred_read_replica >= 0).then_some(LeaderEpoch(response.preferred_read_replica))
     }
 }
 

@@ -20,7 +20,7 @@ pub struct ReplicaFetch {
     pub broker_epoch: i64,
     /// The partition epoch that the follower knew, or -1. In a later epoch its log may have been replaced by an empty one.
     pub partition_epoch: i32,
-    /// The offset up to which the follower has flushed its log. This is its acknowledgement.
+    /// The follower's durable offset, which is its acknowledgement. Whether that implies an fsync depends on the topic's `durability`.
     pub flushed: i64,
     /// The follower's log start offset.
     pub log_start: i64,
@@ -40,11 +40,11 @@ struct FollowerProgress {
     /// The follower is in the proposed ISR. The controller may have accepted that already, so it counts as a member (Kafka's
     /// maximal ISR).
     is_proposed: bool,
-    /// The follower's last fetch, with the highest flushed offset that its process has reported.
+    /// The follower's last fetch, with the highest durable offset that its process has reported.
     last_fetch: Option<ReplicaFetch>,
     /// When the follower last fetched, became a follower, or joined the ISR.
     last_fetch_ms: u64,
-    /// The last time at which the leader's log end offset was no higher than what the follower has flushed by now. Lag is measured
+    /// The last time at which the leader's log end offset was no higher than the follower's current durable offset. Lag is measured
     /// from this time.
     last_caught_up_ms: u64,
     catch_up_target: Option<CatchUpTarget>,
@@ -58,7 +58,7 @@ struct FollowerProgress {
     eligible_since_ms: Option<u64>,
 }
 
-/// The leader's log end offset at the time of a fetch. A follower that has flushed up to it counts as caught up as of that time.
+/// The leader's log end offset at the time of a fetch. A follower that is durable up to there counts as caught up as of that time.
 #[derive(Clone, Copy, Debug)]
 struct CatchUpTarget {
     log_end: Offset,
@@ -85,17 +85,17 @@ pub(crate) struct Leader {
 
 impl FollowerProgress {
     /// The offset that the follower has acknowledged; -1 before its first fetch.
-    fn flushed_offset(&self) -> Offset {
+    fn durable_offset(&self) -> Offset {
         Offset(self.last_fetch.map_or(-1, |fetch| fetch.flushed))
     }
 
-    /// Whether the follower may be proposed for the ISR. It must have flushed up to `required`.
+    /// Whether the follower may be proposed for the ISR. Its log must be durable up to `required`.
     fn may_join(&self, required: Offset, partition_epoch: PartitionEpoch, now_ms: u64) -> bool {
         // A fetch from an earlier partition epoch may describe a log that has been replaced since.
         let is_stale = self.last_fetch.is_some_and(|fetch| (0..partition_epoch.0).contains(&fetch.partition_epoch));
         (!is_stale || marks::planted!("leader: propose a follower by what its earlier log had"))
             && now_ms < self.proposable_until_ms
-            && (self.flushed_offset() >= required || marks::planted!("leader: propose a follower that is behind"))
+            && (self.durable_offset() >= required || marks::planted!("leader: propose a follower that is behind"))
     }
 
     /// Raises the offsets in `fetch` to those in `last`, so that an overtaken fetch does not set the follower's progress back.
@@ -111,9 +111,9 @@ impl FollowerProgress {
     /// Records when the follower was last caught up, judging by its last fetch. Under constant load a follower is never at the log
     /// end, so reaching an earlier log end counts as well.
     fn update_caught_up_time(&mut self, log_end: Offset, now_ms: u64) {
-        let flushed = self.flushed_offset();
-        let reached = self.catch_up_target.take_if(|target| target.log_end <= flushed);
-        let caught_up_ms = if flushed >= log_end { Some(now_ms) } else { reached.map(|target| target.at_ms) };
+        let durable = self.durable_offset();
+        let reached = self.catch_up_target.take_if(|target| target.log_end <= durable);
+        let caught_up_ms = if durable >= log_end { Some(now_ms) } else { reached.map(|target| target.at_ms) };
         if let Some(caught_up_ms) = caught_up_ms {
             self.last_caught_up_ms = caught_up_ms;
             self.joining_until_ms = caught_up_ms + ISR_JOIN_WINDOW_MS;
@@ -198,11 +198,11 @@ impl Leader {
         format!("{} replica(s) are in sync, and min.insync.replicas is {}", self.isr_count(), self.min_isr)
     }
 
-    /// The offset to which the high watermark may advance: the lowest flushed offset among the leader, the ISR, and the followers that
+    /// The offset to which the high watermark may advance: the lowest durable offset among the leader, the ISR, and the followers that
     /// are joining it. `None` under min ISR, where the high watermark does not advance.
-    pub(crate) fn committed_offset(&self, leader_flushed: Offset, now_ms: u64) -> Option<Offset> {
-        let leader_flushed =
-            if marks::planted!("leader: commit before its own flush") { Offset(i64::MAX) } else { leader_flushed };
+    pub(crate) fn committed_offset(&self, leader_durable: Offset, now_ms: u64) -> Option<Offset> {
+        let leader_durable =
+            if marks::planted!("leader: commit before its own flush") { Offset(i64::MAX) } else { leader_durable };
         let is_awaited = |follower: &&FollowerProgress| {
             follower.is_in_isr
                 || ((follower.is_proposed || now_ms < follower.joining_until_ms)
@@ -210,8 +210,8 @@ impl Leader {
         };
 
         (self.has_min_isr() || marks::planted!("leader: commit with too few in sync")).then(|| {
-            let flushed = self.followers.iter().filter(is_awaited).map(FollowerProgress::flushed_offset);
-            flushed.fold(leader_flushed, Offset::min)
+            let durable = self.followers.iter().filter(is_awaited).map(FollowerProgress::durable_offset);
+            durable.fold(leader_durable, Offset::min)
         })
     }
 
@@ -238,7 +238,7 @@ impl Leader {
         let follower = self.followers.iter_mut().find(|it| it.id == fetch.id).ok_or(ErrorCode::UnknownLeaderEpoch)?;
         follower.last_fetch_ms = now_ms;
 
-        // Only flushed records count as acknowledged, and only as far as the logs are known to match.
+        // Only durable records count as acknowledged, and only as far as the logs are known to match.
         fetch.flushed = if marks::planted!("leader: take what is fetched for flushed") {
             fetch_offset.0
         } else {
@@ -362,7 +362,7 @@ impl Leader {
         if self.proposal.is_none() {
             let (required, is_recovering) = (self.offset_to_join(high_watermark), self.is_recovering);
             let belongs_in_isr = |it: &FollowerProgress| match it.is_in_isr {
-                true => it.flushed_offset() >= log_end || !(it.is_unreachable || it.is_lagging(lag_ms_max, now_ms)),
+                true => it.durable_offset() >= log_end || !(it.is_unreachable || it.is_lagging(lag_ms_max, now_ms)),
                 false => !is_recovering && it.may_join(required, self.partition_epoch, now_ms),
             };
             // A recovering leader proposes even an unchanged ISR, because the request also reports it as recovered.
@@ -388,7 +388,7 @@ impl Leader {
         self.followers.iter_mut().for_each(|follower| follower.is_proposed = false);
     }
 
-    /// The offset that a follower must have flushed to join the ISR. A new leader's high watermark may be behind its predecessor's.
+    /// The durable offset that a follower needs to join the ISR. A new leader's high watermark may be behind its predecessor's.
     fn offset_to_join(&self, high_watermark: Offset) -> Offset {
         high_watermark.max(self.epoch_start_offset)
     }
@@ -417,18 +417,18 @@ mod tests {
         leader.update_assignment(&state, 1, 0);
     }
 
-    fn fetch(leader: &mut Leader, partition_epoch: i32, flushed: i64) {
+    fn fetch(leader: &mut Leader, partition_epoch: i32, durable: i64) {
         let fetch = ReplicaFetch {
             id: 2,
             broker_epoch: 9,
             partition_epoch,
-            flushed,
+            flushed: durable,
             log_start: 0,
             high_watermark: 0,
             may_join: true,
             is_throttled: false,
         };
-        leader.record_fetch(fetch, Offset(flushed), Offset(100), 0).unwrap();
+        leader.record_fetch(fetch, Offset(durable), Offset(100), 0).unwrap();
     }
 
     #[test]

@@ -27,7 +27,7 @@ struct Entry {
     desired: Option<FetchPartition>,
     /// The position that the leader has from the last request.
     sent: Option<FetchPartition>,
-    /// The position from which the next response was read. Only its [`fetch_point`] is kept up to date.
+    /// The position from which the next response was read. Only its [`offset_and_epochs`] is kept up to date.
     expected: Option<FetchPartition>,
     /// The sequence number of the request with which the partition [joined](FetchSessionHandler::join) the pipeline; otherwise 0.
     joined_at: u64,
@@ -35,7 +35,8 @@ struct Entry {
 
 impl Entry {
     fn expects_desired_position(&self) -> bool {
-        self.joined_at == UNSENT || self.desired.as_ref().map(fetch_point) == self.expected.as_ref().map(fetch_point)
+        self.joined_at == UNSENT
+            || self.desired.as_ref().map(offset_and_epochs) == self.expected.as_ref().map(offset_and_epochs)
     }
 }
 
@@ -102,7 +103,7 @@ impl FetchSessionHandler {
         self.in_flight > 0 && self.last_joined_at > self.ended_count + 1
     }
 
-    /// Whether the partition has joined after the request that was answered last.
+    /// Whether the partition has joined after the request that has ended last.
     pub(crate) fn is_joining(&self, key: &PartitionKey) -> bool {
         self.entries.get(key).is_some_and(|entry| entry.joined_at > self.ended_count)
     }
@@ -260,7 +261,7 @@ pub(crate) fn has_error_or_divergence(data: &PartitionData<'_>) -> bool {
 }
 
 /// The fields of a position that decide which records the response has: current leader epoch, fetch offset and last fetched epoch.
-pub(crate) fn fetch_point(position: &FetchPartition) -> (LeaderEpoch, Offset, LeaderEpoch) {
+pub(crate) fn offset_and_epochs(position: &FetchPartition) -> (LeaderEpoch, Offset, LeaderEpoch) {
     let FetchPartition { current_leader_epoch, fetch_offset, last_fetched_epoch, .. } = *position;
     (LeaderEpoch(current_leader_epoch), Offset(fetch_offset), LeaderEpoch(last_fetched_epoch))
 }

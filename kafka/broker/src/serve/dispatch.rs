@@ -28,7 +28,7 @@ impl<S: Storage> Broker<S> {
 
         let (decoded, size) = (connection.header_cache.decode(bytes), bytes.len());
 
-        // A follower's next request ends the long poll of its previous fetch.
+        // A follower's next request ends the delay of its previous fetch.
         if let Some(request_id) = connection.follower_wait.interrupt(seq)
             && self.pending_requests.expire(request_id)
         {

@@ -67,7 +67,8 @@ pub enum Input<C: Chunk> {
     ReadDone {
         /// The effect's ticket.
         ticket: u64,
-        /// Whole batches, of which the first contains the requested offset. Empty at the end of the log.
+        /// Whole batches, of which the first contains the requested offset. Empty if the range has no batch, if the
+        /// first one exceeds its limit, or if a read that `may_be_empty` got no memory in time.
         result: Result<Vec<C>, ReadFault>,
     },
     /// The result of [`Effect::FindTime`].

@@ -78,9 +78,9 @@ impl<S: Storage> Broker<S> {
             // A client that is behind may have got nothing because the response was full. Its watch would fire at once, and it could lose
             // its turn in the meantime.
             let IdlePartition { partition, position, sent } = candidate;
-            let (fetch_offset, flushed_offset) = (position.fetch_offset.0, position.flushed_offset.0);
+            let (fetch_offset, durable_offset) = (position.fetch_offset.0, position.durable_offset.0);
             let is_at_end = match idle_fetch.params.client {
-                FetchClient::Follower(_) => flushed_offset >= sent.high_watermark.max(fetch_offset),
+                FetchClient::Follower(_) => durable_offset >= sent.high_watermark.max(fetch_offset),
                 _ if idle_fetch.params.read_committed => fetch_offset >= sent.last_stable_offset,
                 _ => fetch_offset >= sent.high_watermark,
             };
@@ -121,7 +121,8 @@ impl<S: Storage> Broker<S> {
             self.pending_requests.add_fetch_slot(request_id, (woken.partition, woken.position), woken.sent, owner);
         }
 
-        // Local joins and failures can complete a fetch, so they come last. Otherwise a Join could follow the UnwatchFetch of its fetch.
+        // Local joins and failures can complete a fetch, so they come last. Otherwise a `Join` could follow the
+        // `CancelDelayedFetch` of its fetch.
         let local = joins.remove_entry(&self.shard);
         for (owner, joins) in joins.into_iter().chain(local) {
             self.send_idle(owner, Body::Join(joins));

@@ -16,10 +16,10 @@ use protocol::Uuid;
 use protocol::batch::iter_batches;
 
 impl<S: Storage> Broker<S> {
-    /// Whether the [`Effect::ReadDisk`] with this ticket follows another read of the same fetch on this shard. Such a
-    /// read must return nothing rather than wait for memory, which its own fetch may hold.
-    pub fn is_read_optional(&self, ticket: u64) -> bool {
-        self.partitions.is_read_optional(ticket)
+    /// Whether the [`Effect::ReadDisk`] with this ticket must return nothing rather than wait for memory. That is so if
+    /// it follows another read of the same fetch on this shard, which may hold that memory.
+    pub fn must_not_wait_for_memory(&self, ticket: u64) -> bool {
+        self.partitions.must_not_wait_for_memory(ticket)
     }
 
     /// Adds a log that recovery found. Call it for each of this shard's logs before [`Broker::start`].
@@ -75,7 +75,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Not inlined: an append that waits for its flush produces no output, so the Produce path rarely gets here.
+    /// Not inlined: an append that waits to become durable produces no output, so the Produce path rarely gets here.
     #[inline(never)]
     fn route_partition_outputs(&mut self) {
         self.drain_acknowledged();
@@ -139,7 +139,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Passes a storage event, such as a completed flush, to its partition.
+    /// Passes a storage event, such as a new durable offset, to its partition.
     pub(crate) fn dispatch_storage_event(&mut self, event: &StorageEvent) {
         let Some(key) = self.partitions.key_of(event.log()) else { return };
 
@@ -150,7 +150,7 @@ impl<S: Storage> Broker<S> {
         self.retry_blocked();
     }
 
-    /// Retries the appends that storage had no memory for, and the replays whose reads failed.
+    /// Retries the appends for which storage was busy, and the replays whose reads failed.
     pub(crate) fn retry_blocked(&mut self) {
         self.partitions.retry_replays(self.now);
         self.partitions.retry_blocked_appends(self.now);

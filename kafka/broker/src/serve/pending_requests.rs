@@ -165,12 +165,12 @@ impl<C: Chunk> PendingRequests<C> {
             // quadratic.
             return false;
         }
-        pending.missing == 0 && self.is_complete(reply_to.request_id)
+        pending.missing == 0 && self.check_complete(reply_to.request_id)
     }
 
     /// Called when all slots are filled. Returns whether the request should complete now. A fetch may wait for more
     /// bytes, and a follower's is queued for [`PendingRequests::pop_ready`].
-    fn is_complete(&mut self, id: u64) -> bool {
+    fn check_complete(&mut self, id: u64) -> bool {
         let Some(pending) = self.by_id.get(&id) else { return false };
         debug_assert_eq!(pending.missing, 0);
         let RequestKind::Fetch(fetch) = &pending.kind else { return true };
@@ -236,9 +236,9 @@ impl<C: Chunk> PendingRequests<C> {
         let unchanged =
             FetchResult { high_watermark, last_stable_offset, log_start, ..FetchResult::failed(ErrorCode::None) };
         pending.slots.push(Some(PartitionResponse::Fetch(unchanged)));
-        fetch.positions.push((partition, position));
-        if let Some(owner) = owner.filter(|owner| !fetch.watching_shards.contains(owner)) {
-            fetch.watching_shards.push(owner);
+        fetch.fetch_partitions.push((partition, position));
+        if let Some(owner) = owner.filter(|owner| !fetch.delaying_shards.contains(owner)) {
+            fetch.delaying_shards.push(owner);
         }
     }
 }
@@ -328,7 +328,7 @@ impl<S: Storage> Broker<S> {
 
         let id = self.pending_requests.insert(pending);
         self.send_to_owners(id, parts.requests);
-        if missing == 0 && self.pending_requests.is_complete(id) {
+        if missing == 0 && self.pending_requests.check_complete(id) {
             self.complete_request(id);
         }
 
@@ -436,7 +436,7 @@ impl<S: Storage> Broker<S> {
         let Some(pending) = self.pending_requests.remove(id) else { return };
         match &pending.kind {
             RequestKind::Fetch(fetch) => {
-                self.unwatch_partitions(id, fetch);
+                self.cancel_delayed_fetch(id, fetch);
                 api::k01_fetch::finish(self, &pending, fetch);
             }
             RequestKind::ListOffsets => api::k02_list_offsets::finish(self, &pending),
@@ -449,12 +449,13 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Tells the owners of a delayed fetch's partitions that it no longer waits for new records.
-    fn unwatch_partitions(&mut self, id: u64, fetch: &api::k01_fetch::DelayedFetch) {
-        for &owner in &fetch.watching_shards {
+    fn cancel_delayed_fetch(&mut self, id: u64, fetch: &api::k01_fetch::DelayedFetch) {
+        for &owner in &fetch.delaying_shards {
             if owner == self.shard {
                 self.partitions.cancel_delayed_fetch(self.shard, id);
             } else {
-                self.effects.push_back(Effect::Send { to: owner, msg: ShardMessage::UnwatchFetch { request_id: id } });
+                self.effects
+                    .push_back(Effect::Send { to: owner, msg: ShardMessage::CancelDelayedFetch { request_id: id } });
             }
         }
     }
@@ -465,7 +466,7 @@ impl<S: Storage> Broker<S> {
             if let Some(pending) = self.pending_requests.remove(id)
                 && let RequestKind::Fetch(fetch) = &pending.kind
             {
-                self.unwatch_partitions(id, fetch);
+                self.cancel_delayed_fetch(id, fetch);
             }
         }
     }

@@ -35,8 +35,8 @@ pub enum ShardMessage<C: Chunk> {
     PartitionRequests { request_id: u64, parts: Vec<RoutedRequest<C>> },
     /// The results of such parts, possibly of several requests.
     PartitionResponses { parts: Vec<RoutedResponse<C>> },
-    /// A delayed fetch has completed, so the receiver stops watching partitions for it.
-    UnwatchFetch { request_id: u64 },
+    /// A delayed fetch has completed, so the receiver removes it from its partitions' purgatories.
+    CancelDelayedFetch { request_id: u64 },
     /// Watches the idle partitions of fetch sessions, or reports their changes.
     IdleFetch(IdleMessage),
     /// A step of a ShareFetch or ShareAcknowledge request.
@@ -126,7 +126,7 @@ impl<S: Storage> Broker<S> {
                     self.handle_partition_response(from, reply_to, response);
                 }
             }
-            ShardMessage::UnwatchFetch { request_id } => self.partitions.cancel_delayed_fetch(from, request_id),
+            ShardMessage::CancelDelayedFetch { request_id } => self.partitions.cancel_delayed_fetch(from, request_id),
             ShardMessage::Share(payload) => self.handle_share_message(from, *payload.0),
             ShardMessage::IdleFetch(message) => self.handle_idle_message(from, message),
             ShardMessage::GroupQuery { reply_to, query } => {

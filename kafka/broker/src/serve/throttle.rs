@@ -224,7 +224,7 @@ fn is_exempt<C: Chunk>(request: &Request<C>) -> bool {
         }
         ApiKey::Fetch => request
             .body(FetchRequest::decode)
-            .is_ok_and(|it| crate::connections::sender::FetchSender::of(&it, request.header.version).is_node()),
+            .is_ok_and(|it| crate::connections::sender::FetchSender::of(&it, request.header.version).is_replica()),
         _ => false,
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::log_dirs::DirId;
 use log_types::LogId;
-use protocol::strays::Label;
+use protocol::strays::StrayReason;
 
 /// The log directories, as one shard uses them.
 pub trait DirStorage<Impl = ()> {
@@ -42,8 +42,8 @@ pub trait DirStorage<Impl = ()> {
     /// directory, or `None` if the truncation removes nothing.
     fn preserve_truncated(&mut self, log: LogId) -> Option<String>;
 
-    /// Sets the cause and offset that this log's future stray directories are labelled with.
-    fn set_stray_label(&mut self, log: LogId, label: Label);
+    /// Sets the reason that the names of this log's future stray directories record.
+    fn set_stray_reason(&mut self, log: LogId, reason: StrayReason);
 }
 
 /// The log directory for a new log.

@@ -18,7 +18,7 @@ pub trait LogStorage<Impl = ()> {
     /// Creates an empty log. Its directory and first segment appear with the first write.
     ///
     /// If a checkpoint shows that an earlier run acknowledged records of this partition and its directory is gone, the
-    /// log is fenced instead, unless [`forget_lost_log`](Self::forget_lost_log) was called.
+    /// log is unwritable instead, unless [`forget_lost_log`](Self::forget_lost_log) was called.
     fn create(&mut self, log: &NewLog) -> LogId;
 
     /// Accepts that the log which an earlier run had for this partition is gone, so that it can be created empty.
@@ -31,15 +31,15 @@ pub trait LogStorage<Impl = ()> {
     /// Applies a changed topic configuration.
     fn set_config(&mut self, log: LogId, config: &LogConfig);
 
-    /// Declares that other nodes may have replicas of the log, so that damage is repaired from them instead of fencing
-    /// it.
+    /// Declares that other nodes may have replicas of the log, so that damage is repaired from them instead of making
+    /// it unwritable.
     fn mark_replicated(&mut self, log: LogId);
 
     /// Closes the log and deletes its files in the background. [`StorageEvent::DirRenamed`](super::StorageEvent::DirRenamed) follows.
     fn delete(&mut self, log: LogId);
 
-    /// Whether the log is offline after an I/O error or corruption, and so rejects appends.
-    fn is_fenced(&self, log: LogId) -> bool;
+    /// Whether the log rejects appends after an I/O error or corruption.
+    fn is_unwritable(&self, log: LogId) -> bool;
 
     // Appends
 
@@ -186,11 +186,11 @@ pub enum StoreRead<C> {
 
 /// Why storage rejected an append or a truncation. The log is unchanged. Producers receive the message.
 ///
-/// It narrows the engine's `AppendError`: to a client a deleted log is just offline, and the messages name the broker.
+/// It narrows the engine's `AppendError`: to a client a deleted log is just unwritable, and the messages name the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefused {
-    /// The log is offline after a failed write or flush, until a restart has verified it. This is unrelated to fencing
-    /// by epoch.
+    /// The log is unwritable after an I/O error or corruption, until a repair or a restart has verified it. Despite the
+    /// name, this has nothing to do with epochs.
     #[error("the replica is offline; the broker's log has the cause")]
     Fenced,
     /// The disk is full. Appends resume once there is space.
@@ -202,7 +202,8 @@ pub enum AppendRefused {
     /// The system is out of memory. Appends resume once it has some.
     #[error("the broker's system is short of memory")]
     NoMemory,
-    /// The shard's write buffers are full, or the log is being truncated. Retry in a later iteration of the event loop.
+    /// The shard's write buffers are full, the log is being truncated, or it is switching to its copy in another log
+    /// directory. Retry in a later iteration of the event loop.
     #[error("the memory budget is exhausted")]
     Busy,
 }

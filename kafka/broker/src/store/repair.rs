@@ -42,7 +42,7 @@ pub trait RepairStorage<Impl = ()> {
     /// Starts a repair pass in the background. It ends with [`RepairEvent::Ended`].
     fn start_repair(&mut self, log: LogId, policy: RepairPolicy);
 
-    /// Like [`start_repair`](Self::start_repair), but a log that has been fenced since startup discards the batches
+    /// Like [`start_repair`](Self::start_repair), but a log that has been unwritable since startup discards the batches
     /// that are not supplied.
     fn start_salvage(&mut self, log: LogId, known: KnownTransactions);
 

@@ -67,7 +67,7 @@ pub(super) struct Log {
     offsets: LogOffsets,
     /// Reads below this offset need a disk read.
     cold_below: i64,
-    fenced: bool,
+    is_unwritable: bool,
     pub(super) snapshot: Option<(i64, Vec<u8>)>,
     /// `upto` and `last_batches` of the latest compaction request.
     pub(super) compaction: Option<(i64, Vec<i64>)>,
@@ -119,7 +119,7 @@ impl Memory {
     /// Makes all appended records durable.
     pub fn flush(&mut self) {
         for (id, log) in &mut self.logs {
-            if log.offsets.durable < log.offsets.end && !log.fenced {
+            if log.offsets.durable < log.offsets.end && !log.is_unwritable {
                 log.offsets.durable = log.offsets.end;
                 self.events.push(StoreEvent::Durable { log: *id, upto: log.offsets.end });
             }
@@ -128,7 +128,7 @@ impl Memory {
 
     /// Whether a log has records that [`Memory::flush`] would make durable.
     pub fn is_dirty(&self) -> bool {
-        self.logs.values().any(|log| log.offsets.durable < log.offsets.end && !log.fenced)
+        self.logs.values().any(|log| log.offsets.durable < log.offsets.end && !log.is_unwritable)
     }
 
     /// Takes the pending events.
@@ -145,10 +145,10 @@ impl Memory {
         self.events.push(StoreEvent::Rejected { log, from, why: AppendRefused::Full });
     }
 
-    /// Takes the log offline, as an I/O error does.
+    /// Makes the log unwritable, as an I/O error does.
     pub fn fence(&mut self, log: LogId) {
         if let Some(found) = self.logs.get_mut(&log) {
-            found.fenced = true;
+            found.is_unwritable = true;
             self.events.push(StoreEvent::Fenced { log });
         }
     }
@@ -242,7 +242,7 @@ impl Memory {
             log.batches.retain(|batch| batch.base < durable);
             log.offsets.end = durable;
             log.cold_below = durable;
-            log.fenced = false;
+            log.is_unwritable = false;
         }
         self.logs.retain(|_, log| !log.is_renamed);
         self.logs.values_mut().for_each(|log| log.deleted = false);
@@ -315,7 +315,7 @@ impl Store for Memory {
             batches: Vec::new(),
             offsets: LogOffsets::default(),
             cold_below: 0,
-            fenced: spec.home == DirChoice::Offline,
+            is_unwritable: spec.home == DirChoice::Offline,
             snapshot: None,
             compaction: None,
             deleted: false,
@@ -349,7 +349,7 @@ impl Store for Memory {
 
     fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
         let Some(log) = self.logs.get_mut(&id) else { return Err(AppendRefused::Fenced) };
-        if log.fenced {
+        if log.is_unwritable {
             return Err(AppendRefused::Fenced);
         }
         if self.full {
@@ -406,7 +406,7 @@ impl Store for Memory {
     fn retain_from(&mut self, _: LogId, _: i64) {}
 
     fn is_fenced(&self, log: LogId) -> bool {
-        self.logs[&log].fenced
+        self.logs[&log].is_unwritable
     }
 
     fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<MemoryChunk> {
@@ -469,7 +469,7 @@ impl Store for Memory {
     }
 
     fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused> {
-        let log = self.logs.get_mut(&log).filter(|log| !log.fenced).ok_or(MoveRefused)?;
+        let log = self.logs.get_mut(&log).filter(|log| !log.is_unwritable).ok_or(MoveRefused)?;
         let is_move = log.location.dir != Some(to);
         let end = log.offsets.start;
         log.location.future = is_move.then_some(FutureReplica { dir: to, size_bytes: 0, end });

@@ -1,6 +1,6 @@
 //! Lists and deletes the [stray directories](protocol::strays) of a broker.
 
-pub use protocol::strays::{Cause, Label, Stray};
+pub use protocol::strays::{Cause, Stray, StrayReason};
 
 use crate::admin::configs::resource::describe_request;
 use crate::{Client, Error};

@@ -9,7 +9,7 @@ use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress;
 use crate::table::{Table, or_dash};
 use clap::{Args, Subcommand};
-use client::admin::strays::{self, Cause, Label, Stray};
+use client::admin::strays::{self, Cause, Stray, StrayReason};
 use client::text::{escaped, joined};
 use serde_json::{Value, json};
 
@@ -141,7 +141,7 @@ fn delete(args: &DeleteArgs, io: &mut Io<'_>) -> Outcome {
 
 /// What a directory holds, and whether that may be the only copy of committed records.
 fn judge(stray: &Stray, cluster: &Cluster) -> (String, bool) {
-    let Label { cause, offset } = stray.label;
+    let StrayReason { cause, offset } = stray.label;
     let contents = match cause {
         _ if stray.bytes == 0 => return ("no records".to_owned(), false),
         Cause::Reassigned | Cause::Replaced => "an old copy of a replica".to_owned(),

@@ -47,8 +47,8 @@ pub(crate) struct FetchPosition {
     pub(crate) last_fetched_epoch: LeaderEpoch,
     /// The partition epoch that a follower knows.
     pub(crate) partition_epoch: PartitionEpoch,
-    /// The offset up to which a follower has flushed its log; at most `fetch_offset`.
-    pub(crate) flushed_offset: Offset,
+    /// The offset up to which a follower's log is durable; at most `fetch_offset`.
+    pub(crate) durable_offset: Offset,
     /// A follower's log start offset.
     pub(crate) log_start_offset: Offset,
     /// The high watermark that a follower knows.
@@ -57,10 +57,10 @@ pub(crate) struct FetchPosition {
 
 impl FetchPosition {
     pub(crate) fn of(request: &FetchPartition) -> FetchPosition {
-        // A Kafka follower sends no flushed offset. Its fetch offset is its acknowledgement.
-        let flushed_offset = match request.flushed_offset {
+        // A Kafka follower does not send Ringlog's tagged field `FlushedOffset`. Its fetch offset is its acknowledgement.
+        let durable_offset = match request.flushed_offset {
             ..0 => request.fetch_offset,
-            flushed => flushed.min(request.fetch_offset),
+            durable => durable.min(request.fetch_offset),
         };
         FetchPosition {
             fetch_offset: Offset(request.fetch_offset),
@@ -68,7 +68,7 @@ impl FetchPosition {
             current_leader_epoch: LeaderEpoch(request.current_leader_epoch),
             last_fetched_epoch: LeaderEpoch(request.last_fetched_epoch),
             partition_epoch: PartitionEpoch(request.partition_epoch),
-            flushed_offset: Offset(flushed_offset),
+            durable_offset: Offset(durable_offset),
             log_start_offset: Offset(request.log_start_offset),
             high_watermark: Offset(request.high_watermark),
         }

@@ -68,7 +68,7 @@ impl Session {
         Session {
             epoch: next_epoch(INITIAL_EPOCH),
             uses_topic_ids: matches!(first_topic, TopicRef::Id(_)),
-            is_privileged: sender.is_node(),
+            is_privileged: sender.is_replica(),
             created_ms: now_ms,
             last_used_ms: now_ms,
             requester: None,

@@ -12,7 +12,7 @@ const START: FetchPosition = FetchPosition {
     current_leader_epoch: LeaderEpoch::NONE,
     last_fetched_epoch: LeaderEpoch::NONE,
     partition_epoch: PartitionEpoch(-1),
-    flushed_offset: Offset(0),
+    durable_offset: Offset(0),
     log_start_offset: Offset(0),
     high_watermark: Offset(0),
 };

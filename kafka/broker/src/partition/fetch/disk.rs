@@ -20,8 +20,8 @@ pub(in crate::partition) enum DiskRead<C> {
         params: FetchParams,
         /// Complete except for its records.
         result: FetchResult<C>,
-        /// See [`Broker::is_read_optional`](crate::Broker::is_read_optional).
-        is_optional: bool,
+        /// See [`Broker::must_not_wait_for_memory`](crate::Broker::must_not_wait_for_memory).
+        must_not_wait_for_memory: bool,
     },
     ListOffsets {
         reply_to: ReplyTo,
@@ -101,9 +101,9 @@ impl<S: Storage> Partitions<S> {
         self.outputs.push_back(PartitionOutput::FindTime { ticket, log, timestamp });
     }
 
-    /// See [`Broker::is_read_optional`](crate::Broker::is_read_optional).
-    pub(crate) fn is_read_optional(&self, ticket: u64) -> bool {
-        matches!(self.disk_reads.in_flight.get(&ticket), Some(DiskRead::Fetch { is_optional: true, .. }))
+    /// See [`Broker::must_not_wait_for_memory`](crate::Broker::must_not_wait_for_memory).
+    pub(crate) fn must_not_wait_for_memory(&self, ticket: u64) -> bool {
+        matches!(self.disk_reads.in_flight.get(&ticket), Some(DiskRead::Fetch { must_not_wait_for_memory: true, .. }))
     }
 
     /// Handles the completion of [`PartitionOutput::ReadDisk`].

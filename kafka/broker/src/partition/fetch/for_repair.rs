@@ -4,7 +4,7 @@ use super::read::{LogRead, check_can_serve, read_range};
 use crate::io::Offset;
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
-use crate::partition::request::{FetchParams, FetchResult};
+use crate::partition::request::{FetchHint, FetchParams, FetchResult};
 use crate::store::{ReadRange, Storage};
 use protocol::ErrorCode;
 
@@ -16,7 +16,6 @@ use protocol::ErrorCode;
 /// |---|---|
 /// | diverging epoch | The highest epoch up to the requested one, with its end offset |
 /// | last stable offset | The log end offset |
-/// | preferred replica | The leader epoch in which unreadable batches were last dropped (`repair/salvage.rs`) |
 /// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted |
 pub(super) fn read_for_repair<S: Storage>(
     store: &mut S,
@@ -26,7 +25,7 @@ pub(super) fn read_for_repair<S: Storage>(
     check_can_serve(partition, params)?;
     let (offsets, offset) = (&partition.offsets, Offset(params.offset));
 
-    // The error is retriable if this replica may yet have the offset: after a flush, or after its own repair.
+    // The error is retriable if this replica may yet have the offset: once it is durable, or after its own repair.
     let may_extend_log = partition.status.health() == Health::Unwritable && partition.repair.may_succeed();
     let is_pending = offset >= offsets.durable() && (offset < offsets.log_end() || may_extend_log);
     // Only a replica that verifies this log before copying it (`repair/source_check.rs`) sends a leader epoch.
@@ -48,7 +47,7 @@ pub(super) fn read_for_repair<S: Storage>(
         last_stable_offset: offsets.log_end().0,
         log_start,
         diverging_epoch: store.end_offset_for_epoch(partition.log, params.last_fetched_epoch),
-        preferred_replica: partition.repair.data_loss_epoch().map(|epoch| epoch.0),
+        hint: partition.repair.data_loss_epoch().map_or(FetchHint::None, FetchHint::DataLossEpoch),
         ..FetchResult::failed(ErrorCode::None)
     };
     let range = ReadRange {

@@ -113,7 +113,8 @@ impl<S: Storage> Partitions<S> {
                 self.respond(reply_to, PartitionResponse::Fetch(result));
             }
             Ok(LogRead::NeedsDisk(log, range, result)) => {
-                let is_optional = budget.has_disk_read;
+                // The read could wait for memory that an earlier read of this fetch holds until the response is sent.
+                let must_not_wait_for_memory = budget.has_disk_read;
                 // A read that failed last time will probably fail again, so it must not use up the other partitions' budget.
                 if !self.table.get(&key).is_some_and(|partition| partition.disk.has_read_failed()) {
                     budget.has_disk_read = true;
@@ -123,7 +124,7 @@ impl<S: Storage> Partitions<S> {
                 self.start_disk_read(
                     log,
                     range,
-                    DiskRead::Fetch { reply_to, key, params: *params, result, is_optional },
+                    DiskRead::Fetch { reply_to, key, params: *params, result, must_not_wait_for_memory },
                 );
             }
             Err(code) => {
@@ -142,8 +143,8 @@ impl<S: Storage> Partitions<S> {
         mut result: FetchResult<S::Chunk>,
         read: Result<Vec<S::Chunk>, ReadFault>,
     ) {
-        // An empty read was abandoned for lack of memory, and says nothing about the disk.
         let has_failed = matches!(read, Err(ReadFault::Io(_) | ReadFault::Corrupt(_)));
+        // An empty result says nothing about the disk, because the read may have been abandoned for lack of memory.
         if !read.as_ref().is_ok_and(Vec::is_empty)
             && let Some(partition) = self.table.get_mut(&key)
         {

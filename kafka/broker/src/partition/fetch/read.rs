@@ -3,7 +3,7 @@
 use super::FetchBudget;
 use crate::io::Offset;
 use crate::partition::replica::Partition;
-use crate::partition::request::{FetchClient, FetchParams, FetchResult, SentOffsets};
+use crate::partition::request::{FetchClient, FetchHint, FetchParams, FetchResult, SentOffsets};
 use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
@@ -41,11 +41,11 @@ pub(super) fn read_records<S: Storage>(
     if let FetchClient::Consumer { preferred_replica: Some(id) } = params.client
         && partition.status.as_leader().is_some_and(|leader| leader.follower_has_offset(id, offset))
     {
-        return Ok(LogRead::Done(FetchResult { preferred_replica: Some(id), is_urgent: true, ..result }));
+        return Ok(LogRead::Done(FetchResult { hint: FetchHint::PreferredReplica(id), is_urgent: true, ..result }));
     }
 
     // The first batch of a response may exceed the limits (KIP-74). A follower whose limit is 0 gets none:
-    // it only acknowledges a flush, is over the replication quota, or has a full disk.
+    // it only reports its durable offset, is over the replication quota, or has a full disk.
     let wants_no_records = params.is_from_follower() && params.bytes_max == 0;
     let range = ReadRange {
         from: params.offset,
@@ -135,6 +135,7 @@ fn result_without_records<S: Storage>(
 ) -> FetchResult<S::Chunk> {
     let (offsets, is_follower) = (&partition.offsets, params.is_from_follower());
     let Offset(high_watermark) = offsets.high_watermark();
+    let data_loss_epoch = partition.repair.data_loss_epoch().filter(|_| is_follower);
     let publishes_early = marks::planted!("broker: publish the watermark early");
     FetchResult {
         code: ErrorCode::None,
@@ -145,9 +146,7 @@ fn result_without_records<S: Storage>(
         diverging_epoch: diverging_epoch(store, partition, params),
         aborted: Vec::new(),
         may_need_recompression: Offset(params.offset) < offsets.recovered_end() && !is_follower,
-        // Followers have no other use for this field, so it carries the data loss epoch: the leader epoch in which unreadable
-        // batches were last dropped from this log (`repair/salvage.rs`).
-        preferred_replica: partition.repair.data_loss_epoch().filter(|_| is_follower).map(|epoch| epoch.0),
+        hint: data_loss_epoch.map_or(FetchHint::None, FetchHint::DataLossEpoch),
         is_urgent: matches!(params.client, FetchClient::Follower(fetch) if fetch.high_watermark < high_watermark),
         chunks: Vec::new(),
     }

@@ -45,7 +45,7 @@ impl<S: Storage> Partitions<S> {
             None => Err(self.not_open_error()),
             // An offline directory may hold a future log from an earlier run, and there must not be two.
             Some(_) if self.settings.log_dirs.iter().any(|dir| dir.is_offline) => Err(ErrorCode::KafkaStorageError),
-            Some(partition) => partition.check_online().map(|()| partition.log),
+            Some(partition) => partition.check_loaded().map(|()| partition.log),
         };
         let result = log.and_then(|log| self.store.move_log(log, dir).map_err(|_| ErrorCode::KafkaStorageError));
         self.respond(reply_to, PartitionResponse::AlterReplicaLogDir(result));

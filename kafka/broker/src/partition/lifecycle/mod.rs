@@ -37,17 +37,17 @@ impl<S: Storage> Partitions<S> {
             self.table.announce(key);
         }
         let recovered = self.recovered.take_log(&key);
-        let (log, is_offline) = match &recovered {
+        let (log, has_load_failed) = match &recovered {
             Some(recovered) => {
                 self.store.set_config(recovered.log, &new_log.config);
-                (recovered.log, recovered.is_offline)
+                (recovered.log, recovered.has_load_failed)
             }
             None => (self.store.create(new_log), new_log.dir == DirChoice::Offline),
         };
 
-        let health = if is_offline {
-            Health::Offline
-        } else if self.store.is_fenced(log) {
+        let health = if has_load_failed {
+            Health::LoadFailed
+        } else if self.store.is_unwritable(log) {
             Health::Unwritable
         } else {
             Health::Healthy
@@ -118,13 +118,13 @@ impl<S: Storage> Partitions<S> {
     /// Closes a replica and keeps its log as a stray directory. The caller opens the partition again, with a new log.
     pub(crate) fn set_aside_replica(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get(&key) else { return };
-        let label = partition.stray_label(&self.store, Cause::Replaced, Offset(0));
+        let reason = partition.stray_reason(&self.store, Cause::Replaced, Offset(0));
         self.repairs.begin_replacement(key, partition.status.health());
         self.recovered.mark_partial_copy(key);
         self.needs_checkpoint = true;
 
         if let Some(log) = self.close(key) {
-            self.keep_as_stray(log, label);
+            self.keep_as_stray(log, reason);
         }
     }
 
@@ -146,9 +146,9 @@ impl<S: Storage> Partitions<S> {
             "was reassigned before its log was compared with the leader's"
         };
         tracing::warn!("{}-{} {reason}; the directory is kept, and ends in -stray", partition.name, key.index);
-        let label = partition.stray_label(&self.store, Cause::Reassigned, Offset(0));
+        let reason = partition.stray_reason(&self.store, Cause::Reassigned, Offset(0));
         if let Some(log) = self.close(key) {
-            self.keep_as_stray(log, label);
+            self.keep_as_stray(log, reason);
         }
     }
 

@@ -44,7 +44,8 @@ pub(super) struct UnopenedLog {
     pub(super) producers: Producers,
     /// The offset of the snapshot from which `producers` was loaded.
     pub(super) snapshot_offset: Option<Offset>,
-    pub(super) is_offline: bool,
+    /// The log or its producer state could not be read.
+    pub(super) has_load_failed: bool,
 }
 
 /// One partition's entries in the checkpoint.
@@ -120,7 +121,7 @@ impl<S: Storage> Partitions<S> {
         let unopened = UnopenedLog {
             log: *log,
             topic: topic.clone(),
-            is_offline: producers.is_err(),
+            has_load_failed: producers.is_err(),
             producers: producers.unwrap_or_default(),
             snapshot_offset: snapshot.as_ref().map(|(offset, _)| Offset(*offset)),
         };
@@ -130,7 +131,7 @@ impl<S: Storage> Partitions<S> {
     /// Adds a log that recovery found but could not read.
     pub(crate) fn add_unreadable_log(&mut self, log: LogId, topic: &str, key: PartitionKey) {
         let (topic, producers) = (topic.to_owned(), Producers::default());
-        self.add_unopened_log(key, UnopenedLog { log, topic, producers, snapshot_offset: None, is_offline: true });
+        self.add_unopened_log(key, UnopenedLog { log, topic, producers, snapshot_offset: None, has_load_failed: true });
     }
 
     /// Whether recovery found a log for a partition that is not open yet.

@@ -8,10 +8,10 @@ use crate::store::{CompactionTerms, Storage, StorageEvent};
 impl<S: Storage> Partitions<S> {
     pub(crate) fn handle_storage_event(&mut self, now: Now, key: PartitionKey, event: &StorageEvent) {
         match *event {
-            StorageEvent::Durable { upto, .. } => self.handle_flushed(key, Offset(upto)),
+            StorageEvent::Durable { upto, .. } => self.handle_durable(key, Offset(upto)),
             StorageEvent::Unwritable { .. } => self.handle_log_unwritable(now, key),
             StorageEvent::NonDurableDropped { from, shortage, .. } => {
-                self.handle_unflushed_dropped(key, Offset(from), shortage.into())
+                self.handle_records_dropped(key, Offset(from), shortage.into())
             }
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StorageEvent::SegmentSealed { .. } => self.snapshot_producers(key),
@@ -36,8 +36,8 @@ impl<S: Storage> Partitions<S> {
         if !self.permits_expiry {
             return;
         }
-        // The aborted transactions of an offline log are unknown.
-        let Some(partition) = self.table.get_mut(&key).filter(|it| it.status.health() != Health::Offline) else {
+        // The aborted transactions of a log that failed to load are unknown.
+        let Some(partition) = self.table.get_mut(&key).filter(|it| it.status.health() != Health::LoadFailed) else {
             return;
         };
 
@@ -82,13 +82,13 @@ impl<S: Storage> Partitions<S> {
         let (durable, log_end) = (partition.offsets.durable(), partition.offsets.log_end());
         if partition.snapshots.written() == Some(log_end)
             || partition.status.is_truncating()
-            || partition.status.health() == Health::Offline
+            || partition.status.health() == Health::LoadFailed
         {
             return;
         }
 
         partition.snapshots.take(&partition.producers, log_end);
-        // Otherwise the next flush writes it.
+        // Otherwise `handle_durable` writes it.
         if log_end <= durable {
             partition.snapshots.write_if_durable(&mut self.store, partition.log, durable);
         }

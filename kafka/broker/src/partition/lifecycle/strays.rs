@@ -1,4 +1,4 @@
-//! Decides which logs become [stray directories](protocol::strays), and with which label.
+//! Decides which logs become [stray directories](protocol::strays), and for which recorded reason.
 //!
 //! At startup these are the recovered logs that the metadata does not assign to this broker. A topic's deletion is durable in the
 //! metadata before any directory is touched, so a crash may leave its directories behind. To recognize them, the image remembers the
@@ -11,7 +11,7 @@ use crate::metadata::recovery::recoveries_since;
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::{LogId, Storage};
-use protocol::strays::{Cause, Label};
+use protocol::strays::{Cause, StrayReason};
 
 impl<S: Storage> Partitions<S> {
     /// Deletes the logs of deleted topics, and those that a reassignment has safely replaced. Other unassigned logs are set aside,
@@ -72,10 +72,10 @@ impl<S: Storage> Partitions<S> {
             None => (format!(": the cluster has no topic of the id {id}"), Cause::UnknownTopic),
         };
         tracing::warn!("{name}-{index}{reason}; the directory is kept, and ends in -stray");
-        self.keep_as_stray(log, Label { cause, offset: 0 });
+        self.keep_as_stray(log, StrayReason { cause, offset: 0 });
     }
 
-    /// Gives an open partition the election history that [`Partition::stray_label`] needs.
+    /// Gives an open partition the election history that [`Partition::stray_reason`] needs.
     pub(crate) fn apply_election_history(&mut self, image: &MetadataImage, key: PartitionKey) {
         if self.has_peers
             && let Some(partition) = self.table.get_mut(&key)
@@ -84,17 +84,17 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Takes a log out of service, and keeps its directory.
-    pub(super) fn keep_as_stray(&mut self, log: LogId, label: Label) {
-        self.store.set_stray_label(log, label);
+    /// Closes a log, and keeps its files in a stray directory.
+    pub(super) fn keep_as_stray(&mut self, log: LogId, reason: StrayReason) {
+        self.store.set_stray_reason(log, reason);
         self.store.rename_to_stray(log);
     }
 }
 
 impl<C> Partition<C> {
-    /// The label for setting the records from `offset` on aside. `cause` applies only if every election since this log was current
+    /// The reason for setting the records from `offset` on aside. `cause` applies only if every election since this log was current
     /// is known to have been clean. Otherwise the records may exist nowhere else.
-    pub(in crate::partition) fn stray_label(&self, store: &impl Storage, cause: Cause, offset: Offset) -> Label {
+    pub(in crate::partition) fn stray_reason(&self, store: &impl Storage, cause: Cause, offset: Offset) -> StrayReason {
         let epoch = self.last_epoch(store).max(self.status.matched_epoch());
         let is_ahead = epoch > self.metadata.leader_epoch();
         let cause = if cause.hides_records() || self.metadata.has_unclean_election_after(epoch) || is_ahead {
@@ -104,6 +104,6 @@ impl<C> Partition<C> {
         } else {
             Cause::Unknown
         };
-        self.repair.loss().unwrap_or(Label { cause, offset: offset.0 })
+        self.repair.loss().unwrap_or(StrayReason { cause, offset: offset.0 })
     }
 }

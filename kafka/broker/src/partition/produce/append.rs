@@ -85,7 +85,7 @@ impl<S: Storage> Partitions<S> {
             return Err(overtaking_error());
         }
 
-        // The followers' delayed fetches get the batch without waiting for the leader's flush.
+        // The followers' delayed fetches get the batch before it is durable on the leader.
         if partition.metadata.is_replicated() {
             self.followers_to_wake.insert(key);
         }
@@ -168,7 +168,7 @@ impl<C> Partition<C> {
     #[inline(always)]
     pub(in crate::partition) fn check_can_append(&self, acks: Acks) -> Result<(), ProduceError> {
         let leader = self.leader()?;
-        self.check_online()?;
+        self.check_loaded()?;
         if acks == Acks::All && !leader.has_min_isr() {
             return Err(ProduceError::new(ErrorCode::NotEnoughReplicas, leader.min_isr_error_message()));
         }

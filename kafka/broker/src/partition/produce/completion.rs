@@ -1,4 +1,4 @@
-//! Completes or fails the operations in a partition's purgatory, as storage flushes their records or loses them.
+//! Completes or fails the operations in a partition's purgatory, as their records become durable or are lost.
 //!
 //! The high watermark, for which `acks=all` waits, advances in `replication/high_watermark.rs`.
 
@@ -28,7 +28,7 @@ impl AppendQueues {
                 self.acknowledged.push_back((reply_to, result));
             }
             Acks::Leader if end > partition.offsets.durable() => {
-                partition.purgatory.await_flush(end, Waiter::Produce(reply_to, result));
+                partition.purgatory.await_durable(end, Waiter::Produce(reply_to, result));
             }
             Acks::All if end > partition.offsets.high_watermark() => {
                 partition.purgatory.await_commit(end, Waiter::Produce(reply_to, result));
@@ -58,8 +58,8 @@ impl<S: Storage> Partitions<S> {
         self.appends.acknowledged.pop_front()
     }
 
-    /// Storage has flushed the log up to `durable`.
-    pub(in crate::partition) fn handle_flushed(&mut self, key: PartitionKey, durable: Offset) {
+    /// The log is durable up to `durable`, as the topic's `durability` defines it.
+    pub(in crate::partition) fn handle_durable(&mut self, key: PartitionKey, durable: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         if durable <= partition.offsets.durable() {
             return;
@@ -68,20 +68,20 @@ impl<S: Storage> Partitions<S> {
         partition.disk.clear_append_failure();
         partition.snapshots.write_if_durable(&mut self.store, partition.log, durable);
 
-        // A follower acknowledges the flush with its next fetch, which `Fetchers::drive` sends.
+        // A follower reports its new durable offset in a fetch, which `Fetchers::drive` sends.
         if !partition.status.is_leader() {
             self.progressed_followers.insert(key);
         }
-        for waiter in self.appends.acknowledge_produces(partition.purgatory.drain_flushed(durable)) {
+        for waiter in self.appends.acknowledge_produces(partition.purgatory.drain_durable(durable)) {
             self.complete_waiter(key, waiter);
         }
         self.maybe_advance_high_watermark(key);
     }
 
     /// Storage lacked a resource to write the records from `log_end` on, and has dropped them. None of them was acknowledged.
-    pub(crate) fn handle_unflushed_dropped(&mut self, key: PartitionKey, log_end: Offset, cause: AppendRefused) {
+    pub(crate) fn handle_records_dropped(&mut self, key: PartitionKey, log_end: Offset, cause: AppendRefused) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        partition.offsets.drop_unflushed(log_end);
+        partition.offsets.drop_non_durable(log_end);
         partition.truncate_derived_state(log_end);
 
         if !partition.status.is_leader() {
@@ -90,7 +90,7 @@ impl<S: Storage> Partitions<S> {
             self.progressed_followers.insert(key);
         } else if partition.metadata.is_replicated() && !marks::planted!("leader: go on after storage dropped records")
         {
-            // Followers fetch records before the leader has flushed them, so they may have these.
+            // Followers fetch records before they are durable on the leader, so they may have these.
             partition.status.step_down();
             self.needs_replica_check = true;
         }
@@ -117,7 +117,7 @@ impl<S: Storage> Partitions<S> {
         self.retry_blocked_appends_of(now, key);
     }
 
-    /// Completes a waiter whose records are flushed or committed, as it required.
+    /// Completes a waiter whose records are durable or committed, as it required.
     pub(in crate::partition) fn complete_waiter(&mut self, key: PartitionKey, waiter: Waiter) {
         match waiter {
             Waiter::Produce(reply_to, result) => self.appends.acknowledged.push_back((reply_to, result)),

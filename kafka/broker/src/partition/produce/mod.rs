@@ -1,8 +1,8 @@
 //! The Produce path on a partition's leader.
 //!
-//! 1. [`Partitions::produce`] admits the request. It may wait here, for memory or for [transaction verification](txn_verification).
+//! 1. [`Partitions::produce`] admits the request. It may wait here, for busy storage or for [transaction verification](txn_verification).
 //! 2. [`append`] checks the partition, [validates](validate) the batch, assigns its offsets and hands it to storage.
-//! 3. The request then waits in the partition's purgatory. [`completion`] acknowledges it when storage has flushed the batch
+//! 3. The request then waits in the partition's purgatory. [`completion`] acknowledges it when the batch is durable
 //!    (`acks=1`), or when the high watermark has passed it (`acks=all`).
 //!
 //! Coordinators' [records](internal), [transaction markers](txn_markers) and [mirrored batches](mirror) share these steps.
@@ -31,7 +31,7 @@ use std::collections::{BTreeSet, VecDeque};
 /// The appends of one shard that wait to be retried or reported.
 #[derive(Debug, Default)]
 pub(super) struct AppendQueues {
-    /// The partitions that have appends blocked on memory.
+    /// The partitions that have [blocked](Attempt::Blocked) appends.
     blocked: BTreeSet<PartitionKey>,
     /// Successful produces. They bypass `Partitions::outputs`, whose entries are three times as large.
     acknowledged: VecDeque<(ReplyTo, ProduceResult)>,
@@ -58,7 +58,7 @@ impl AppendQueues {
 pub(super) enum Attempt {
     /// The response is sent, or waits in the purgatory.
     Done,
-    /// Storage has no memory now. The append must be retried.
+    /// Storage is [busy](AppendRefused::Busy), or there is no memory to convert a legacy message set. The append must be retried.
     Blocked,
 }
 
@@ -116,7 +116,7 @@ impl<S: Storage> Partitions<S> {
         is_ready.then_some(partition.log)
     }
 
-    /// Retries the appends for which storage had no memory.
+    /// Retries the [blocked](Attempt::Blocked) appends.
     pub(crate) fn retry_blocked_appends(&mut self, now: Now) {
         for key in std::mem::take(&mut self.appends.blocked) {
             self.retry_blocked_appends_of(now, key);
@@ -153,7 +153,7 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Returns the append if storage has no memory for it.
+    /// Returns the append if it is [blocked](Attempt::Blocked).
     fn attempt_append(
         &mut self,
         now: Now,

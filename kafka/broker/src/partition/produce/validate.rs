@@ -132,9 +132,9 @@ pub(crate) fn validate<'a>(
         return Err(ProduceError::new(ErrorCode::RecordListTooLarge, message));
     }
 
-    let sequenced = batch_sequence(&batch);
-    if let Some(sequenced) = &sequenced
-        && let Some(original) = producers.check(sequenced).map_err(|error| sequence_error(&error))?
+    let sequence = batch_sequence(&batch);
+    if let Some(sequence) = &sequence
+        && let Some(original) = producers.check(sequence).map_err(|error| sequence_error(&error))?
     {
         return Ok(Validation::Duplicate(original));
     }
@@ -146,7 +146,7 @@ pub(crate) fn validate<'a>(
         last_offset_delta: batch.last_offset_delta(),
         max_timestamp: if rules.log_append_time { now_ms } else { valid.max_timestamp },
         append_time_ms,
-        sequenced,
+        sequenced: sequence,
         is_transactional: batch.is_transactional(),
     }))
 }

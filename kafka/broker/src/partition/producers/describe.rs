@@ -7,7 +7,7 @@ use crate::store::Storage;
 
 impl<S: Storage> Partitions<S> {
     pub(in crate::partition) fn describe_producers(&mut self, reply_to: ReplyTo, key: PartitionKey) {
-        let result = self.partition(&key).and_then(|it| it.check_online().map(|()| it.producers.active().collect()));
+        let result = self.partition(&key).and_then(|it| it.check_loaded().map(|()| it.producers.active().collect()));
         self.respond(reply_to, PartitionResponse::DescribeProducers(result));
     }
 

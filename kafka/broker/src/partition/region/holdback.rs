@@ -81,7 +81,7 @@ impl<S: Storage> Partitions<S> {
 
         // What was released in another role may have been truncated since.
         if (stored.is_some(), round.is_some()) != (old.stored.is_some(), old.round.is_some()) {
-            self.table.update_all(|partition| partition.region.reset_compaction_holdback());
+            self.table.update_all(|partition| partition.region.reset_removal_limit());
         }
         let has_risen = [(old.stored, stored), (old.round, round)].iter().any(|(old, new)| old.is_some() && new > old);
         self.region.baselines =
@@ -112,7 +112,7 @@ impl<S: Storage> Partitions<S> {
             return offset;
         }
 
-        let released = partition.region.compaction_holdback.advance(offset, baselines, self.now_ms);
+        let released = partition.region.removal_limit.advance(offset, baselines, self.now_ms);
         if released < offset {
             let held = self.region.held_deletions.entry(key).or_default();
             *held = (partition.metadata.leader_epoch(), offset).max(*held);
@@ -153,7 +153,7 @@ impl<C> Partition<C> {
             && (INTERNAL_TOPICS.contains(&&*self.name) || self.producers.has_transactions())
             && !marks::planted!("region: compact what the follower lacks")
         {
-            end = self.region.compaction_holdback.advance(end, baselines, now_ms);
+            end = self.region.removal_limit.advance(end, baselines, now_ms);
         }
 
         if !self.metadata.has_followed_region() || marks::planted!("region: compact what a failover may revoke") {
@@ -166,7 +166,7 @@ impl<C> Partition<C> {
             let held_ms = SET_ASIDE_MS.min(self.rules.delete_retention_ms.unsigned_abs());
             if now_ms < since_ms + held_ms { end.min(first) } else { end }
         } else if baselines.stored.is_some() && (is_shadow_name(&self.name) || self.producers.has_transactions()) {
-            self.region.compaction_holdback.advance(end, baselines, now_ms)
+            self.region.removal_limit.advance(end, baselines, now_ms)
         } else {
             end
         }

@@ -47,7 +47,8 @@ impl ShardRegion {
 #[derive(Debug, Default)]
 pub(crate) struct RegionState {
     access: Access,
-    compaction_holdback: Holdback,
+    /// How far compaction and DeleteRecords may go without removing records that a region failover may need (`holdback.rs`).
+    removal_limit: Holdback,
     /// The first offset that a failover has revoked, and since when compaction has spared it, in monotonic milliseconds.
     revoked: Option<(Offset, u64)>,
 }
@@ -90,9 +91,9 @@ impl RegionState {
         self.observer().is_some_and(|observer| observer.is_frozen)
     }
 
-    /// The offsets that were released for compaction may no longer refer to the same records.
-    pub(super) fn reset_compaction_holdback(&mut self) {
-        self.compaction_holdback = Holdback::default();
+    /// Forgets how far compaction and DeleteRecords may go, because those offsets may no longer refer to the same records.
+    pub(super) fn reset_removal_limit(&mut self) {
+        self.removal_limit = Holdback::default();
     }
 }
 

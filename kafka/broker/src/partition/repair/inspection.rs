@@ -71,7 +71,7 @@ impl<S: Storage> Partitions<S> {
         let log = partition.log;
         if partition.repair.inspection.as_ref().is_some_and(|inspection| inspection.stage == Stage::Verifying) {
             match self.store.is_verification_done(log) {
-                _ if self.store.is_fenced(log) => self.start_inspection_passes(key),
+                _ if self.store.is_unwritable(log) => self.start_inspection_passes(key),
                 Some(true) => self.start_inspection_passes(key),
                 Some(false) => {}
                 None => self.store.start_verification(log),
@@ -138,7 +138,7 @@ impl<S: Storage> Partitions<S> {
                 repair.retry_now();
                 Stage::Repairing
             }
-            None if partition.status.health() >= Health::OutOfService || self.store.is_fenced(partition.log) => {
+            None if partition.status.health() >= Health::LogDirOffline || self.store.is_unwritable(partition.log) => {
                 let error = "the replica is out of service for another cause, which the broker's log names";
                 Stage::Ended(Some(error.to_owned()))
             }

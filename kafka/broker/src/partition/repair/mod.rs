@@ -28,7 +28,7 @@ use crate::store::Storage;
 use inspection::Inspection;
 use peer_compaction::PendingCompaction;
 use protocol::messages::fetch::PartitionData;
-use protocol::strays::Label;
+use protocol::strays::StrayReason;
 use salvage::Salvage;
 use source_check::{SourceCheck, SourceCheckQueue};
 use std::collections::BTreeSet;
@@ -65,7 +65,7 @@ pub(crate) struct RepairState {
     /// A reassignment waits for this replica to verify its log.
     is_awaited_by_reassignment: bool,
     /// This log has records that its leader lacks, and is about to be set aside under this label.
-    loss: Option<Label>,
+    loss: Option<StrayReason>,
 }
 
 impl RepairState {
@@ -89,11 +89,11 @@ impl RepairState {
         self.progress.iter_mut().for_each(|repair| repair.retry_now());
     }
 
-    pub(super) fn record_loss(&mut self, label: Label) {
-        self.loss = Some(label);
+    pub(super) fn record_loss(&mut self, reason: StrayReason) {
+        self.loss = Some(reason);
     }
 
-    pub(super) fn loss(&self) -> Option<Label> {
+    pub(super) fn loss(&self) -> Option<StrayReason> {
         self.loss
     }
 
@@ -111,7 +111,7 @@ impl RepairState {
 pub(super) struct ShardRepairs {
     /// The partitions that have a [`Repair`].
     scheduled: BTreeSet<PartitionKey>,
-    /// The partitions whose logs were offline when they were opened, or have been fenced. Some may be repaired by now.
+    /// The partitions whose logs have failed to load, or have become unwritable. Some may be repaired by now.
     unusable: BTreeSet<PartitionKey>,
     /// The damaged replicas that were replaced since the process started. Each is replaced only once, so that a bad disk does not
     /// fill up with stray directories.
@@ -160,7 +160,7 @@ impl<S: Storage> Partitions<S> {
         !self.repairs.scheduled.is_empty()
     }
 
-    /// Whether the only replica of some partition is unwritable or offline. It stays the leader, so the metadata does not show that.
+    /// Whether the only replica of some partition is unwritable, or worse. It stays the leader, so the metadata does not show that.
     pub(crate) fn has_unusable_sole_replica(&self) -> bool {
         let mut replicas = self.repairs.unusable.iter().filter_map(|key| self.table.get(key));
         replicas.any(|it| !it.metadata.is_replicated() && it.status.health() >= Health::Unwritable)

@@ -8,13 +8,14 @@ use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::lifecycle::{RecoveredLog, recover_producers};
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
+use crate::partition::request::FetchHint;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::repair::{MissingRange, PeerFailure, Repair, Status};
 use crate::store::{RepairError, RepairEvent, RepairPolicy, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
 use protocol::messages::fetch::PartitionData;
-use protocol::strays::{Cause, Label};
+use protocol::strays::{Cause, StrayReason};
 
 /// The longest backoff of a salvage. The partition is offline until it has succeeded.
 const SALVAGE_RETRY_MS_MAX: u64 = 10_000;
@@ -120,7 +121,7 @@ impl<S: Storage> Partitions<S> {
         let forgotten_end = first_dirty.max(partition.offsets.log_start().0).min(range.offsets.end);
         let own_epoch =
             partition.last_epoch(&self.store).max(partition.repair.data_loss_epoch().unwrap_or(LeaderEpoch::NONE));
-        let is_peer_salvaged = LeaderEpoch(response.preferred_read_replica) > own_epoch;
+        let is_peer_salvaged = FetchHint::decode_data_loss_epoch(response).is_some_and(|epoch| epoch > own_epoch);
 
         let result = if is_peer_salvaged && partition.status.health() == Health::Unwritable {
             Err("its log has been salvaged, so this replica has to be copied again".to_owned())
@@ -198,7 +199,7 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Storage has run recovery on a fenced log again, and may have found records that the damage had hidden.
+    /// Storage has run recovery on an unwritable log again, and may have found records that the damage had hidden.
     fn handle_log_reopened(
         &mut self,
         now: Now,
@@ -218,7 +219,7 @@ impl<S: Storage> Partitions<S> {
         partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
         partition.snapshots.handle_recovery(found.snapshot.map(|(offset, _)| Offset(offset)));
         partition.status.handle_recovery(partition.offsets.log_end());
-        if !self.store.is_fenced(log) {
+        if !self.store.is_unwritable(log) {
             partition.status.mark_writable();
         }
     }
@@ -232,10 +233,10 @@ impl<S: Storage> Partitions<S> {
 fn start_pass<S: Storage>(store: &mut S, partition: &mut Partition<S::Chunk>, may_replace: bool) {
     let log = partition.log;
     if partition.is_salvage_enabled() {
-        store.set_stray_label(log, Label { cause: Cause::Salvaged, offset: 0 });
+        store.set_stray_reason(log, StrayReason { cause: Cause::Salvaged, offset: 0 });
         store.start_salvage(log, partition.known_transactions());
     } else if let Some((known, accepted)) = partition.pending_skip() {
-        store.set_stray_label(log, Label { cause: Cause::Skipped, offset: 0 });
+        store.set_stray_reason(log, StrayReason { cause: Cause::Skipped, offset: 0 });
         store.skip_damage(log, known, accepted);
     } else if partition.repair.status() == Some(Status::Failed) && !may_replace {
         // This is the last resort, because logs that Kafka or an older release has compacted may not be safe to mix.

@@ -8,7 +8,7 @@ const MOVE_GAP_MS: u64 = 600_000;
 pub(crate) struct DiskState {
     /// The log directory has only its reserve left.
     is_full: bool,
-    /// Storage refused the last append for lack of space, file descriptors or memory.
+    /// Storage has refused an append for any reason but being busy, or has dropped records that it could not write.
     has_append_failed: bool,
     /// The last read from disk failed.
     has_read_failed: bool,
@@ -50,7 +50,7 @@ impl DiskState {
         !std::mem::replace(&mut self.has_append_failed, true)
     }
 
-    /// A flush has succeeded, or the replica has left the ISR and so has nothing to report.
+    /// More records have become durable, or the replica has left the ISR and so has nothing to report.
     #[inline]
     pub(crate) fn clear_append_failure(&mut self) {
         self.has_append_failed = false;

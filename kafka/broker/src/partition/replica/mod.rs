@@ -12,7 +12,7 @@ use super::produce::validate::AppendRules;
 use super::producers::Producers;
 use super::region::RegionState;
 use super::repair::RepairState;
-use super::replication::reports::HandoverRequests;
+use super::replication::reports::HandoverRateLimit;
 use crate::counters::Appended;
 use crate::io::{LeaderEpoch, Offset};
 use crate::replication::leader::Leader;
@@ -43,7 +43,8 @@ pub(crate) struct Partition<C> {
     pub(super) snapshots: ProducerSnapshots,
     pub(super) purgatory: Purgatory<C>,
     pub(super) disk: DiskState,
-    pub(super) handover: HandoverRequests,
+    /// Limits how often this replica asks the controller to move its leadership to another.
+    pub(super) handover_rate_limit: HandoverRateLimit,
     pub(super) repair: RepairState,
     pub(super) region: RegionState,
     /// What producers have appended, for metrics.
@@ -71,7 +72,7 @@ impl<C> Partition<C> {
             snapshots: ProducerSnapshots::default(),
             purgatory: Purgatory::new(),
             disk: DiskState::default(),
-            handover: HandoverRequests::default(),
+            handover_rate_limit: HandoverRateLimit::default(),
             repair: RepairState::default(),
             region: RegionState::default(),
             appended: Appended::default(),
@@ -93,15 +94,15 @@ impl<C> Partition<C> {
         }
     }
 
-    /// Fails if the contents of the log are unknown.
+    /// Fails if the log could not be loaded, so that its contents are unknown.
     #[inline]
-    pub(super) fn check_online(&self) -> Result<(), ErrorCode> {
-        if self.status.health() == Health::Offline { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
+    pub(super) fn check_loaded(&self) -> Result<(), ErrorCode> {
+        if self.status.health() == Health::LoadFailed { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
     }
 
-    /// Checks that the log is online, and that a request's current leader epoch is ours or -1 (KIP-320).
+    /// Checks that the log was loaded, and that a request's current leader epoch is ours or -1 (KIP-320).
     pub(super) fn check_epoch(&self, current_epoch: i32) -> Result<(), ErrorCode> {
-        self.check_online()?;
+        self.check_loaded()?;
         match LeaderEpoch(current_epoch) {
             LeaderEpoch::NONE => Ok(()),
             older if older < self.metadata.leader_epoch() => Err(ErrorCode::FencedLeaderEpoch),
@@ -163,7 +164,7 @@ impl<C> Partition<C> {
 
     /// Discards the state that was derived from the batches at and above `log_end`, which storage has removed.
     pub(super) fn truncate_derived_state(&mut self, log_end: Offset) {
-        self.region.reset_compaction_holdback();
+        self.region.reset_removal_limit();
         self.producers.truncate_to(log_end.0);
         self.snapshots.truncate_to(log_end);
     }

@@ -3,9 +3,11 @@
 //! ```text
 //!  missing start   log start   local start   high watermark   durable    log end
 //!        |             |            |               |            |          |
-//!        | files lost  | remote     | committed     | flushed    | only in  |
-//!        | (rare)      | (none yet) |               |            | memory   |
+//!        | files lost  | remote     | committed     | durable    | not yet  |
+//!        | (rare)      | (none yet) |               |            | durable  |
 //! ```
+//!
+//! *Durable* means fsynced, unless the topic's `durability` asks only for a completed write.
 //!
 //! Two orders always hold, and debug builds assert them after every change:
 //! `log_start <= local_start`, and `high_watermark <= durable <= log_end`.
@@ -112,7 +114,7 @@ impl ReplicaOffsets {
         self.check_order();
     }
 
-    /// Storage has flushed the records below `durable`.
+    /// The records below `durable` have become durable.
     #[inline]
     pub(crate) fn advance_durable(&mut self, durable: Offset) {
         debug_assert!(durable > self.durable, "the durable offset falls to {durable}: {self:?}");
@@ -136,7 +138,7 @@ impl ReplicaOffsets {
     }
 
     /// Storage could not write the records from `log_end` on, and has dropped them. None of them was durable.
-    pub(crate) fn drop_unflushed(&mut self, log_end: Offset) {
+    pub(crate) fn drop_non_durable(&mut self, log_end: Offset) {
         // `log_end` is lower only if storage has combined this with a requested truncation. Its next event then reports that
         // truncation, and all offsets are reloaded.
         self.log_end = log_end.max(self.durable);
@@ -209,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_appended_flushed_committed_and_deleted() {
+    fn a_record_is_appended_made_durable_committed_and_deleted() {
         let mut offsets = ReplicaOffsets::new(bounds(0, 0, 0), Offset(0));
         offsets.advance_log_end(Offset(40));
         offsets.advance_durable(Offset(30));
@@ -218,14 +220,14 @@ mod tests {
         offsets.advance_log_start(Offset(5));
         assert_eq!(values(&offsets), [10, 10, 20, 30, 40]);
 
-        offsets.drop_unflushed(Offset(30));
+        offsets.drop_non_durable(Offset(30));
         assert_eq!(values(&offsets), [10, 10, 20, 30, 30]);
     }
 
     #[test]
     fn a_failed_write_during_a_truncation_keeps_the_order() {
         let mut offsets = ReplicaOffsets::new(bounds(0, 30, 40), Offset(25));
-        offsets.drop_unflushed(Offset(20));
+        offsets.drop_non_durable(Offset(20));
         assert_eq!(values(&offsets), [0, 0, 25, 30, 30]);
         offsets.reload(bounds(0, 20, 20));
         assert_eq!(values(&offsets), [0, 0, 20, 20, 20]);
@@ -245,7 +247,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "not durable here")]
-    fn unflushed_records_cannot_be_committed() {
+    fn non_durable_records_cannot_be_committed() {
         ReplicaOffsets::new(bounds(0, 10, 20), Offset(0)).advance_high_watermark(Offset(11));
     }
 }

@@ -1,6 +1,4 @@
 //! The operations that wait at one partition, like the delayed operations in Kafka's purgatories.
-//!
-//! Their timeouts are not here. They belong to the pending requests in `serve`, which ignore a response that comes too late.
 
 use crate::io::Offset;
 use crate::partition::fetch::idle::IdleWatch;
@@ -13,7 +11,7 @@ use crate::partition::request::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-/// An operation that waits for records in the log to be flushed or committed.
+/// An operation that waits for records in the log to be durable or committed.
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     /// A Produce request, with the result that it gets on success.
@@ -27,7 +25,7 @@ pub(crate) enum Waiter {
     ListOffsets(ReplyTo, ListOffsetsParams, Offset),
 }
 
-/// An append that is not in the log yet, because it waits for memory or for transaction verification.
+/// An append that is not in the log yet, because storage is busy, or its transaction is being verified.
 #[derive(Clone, Debug)]
 pub(crate) enum QueuedAppend<C> {
     Produce(ReplyTo, ProduceParams<C>),
@@ -49,13 +47,18 @@ pub(crate) struct AbortedOperations<C> {
 #[derive(Debug, Default)]
 struct WaitQueue(VecDeque<(Offset, Waiter)>);
 
+/// The operations that wait at one partition.
+///
+/// It has no timers. A timeout applies to a whole request, whose partitions may be on several shards, and only the shard with the
+/// connection can respond. So the deadlines are there, one per request, in `serve::pending_produces` and `serve::pending_requests`.
+/// A fetch that times out is cancelled here. Any other operation stays until it completes or fails, and its late result is ignored.
 #[derive(Debug)]
 pub(crate) struct Purgatory<C> {
     /// Waiters for the high watermark, such as `acks=all` produces.
     awaiting_commit: WaitQueue,
-    /// Waiters for the local flush: `acks=1` produces.
-    awaiting_flush: WaitQueue,
-    /// Appends for which storage had no memory, in order of arrival. Later appends queue behind them.
+    /// Waiters for this replica's durable offset: `acks=1` produces.
+    awaiting_durable: WaitQueue,
+    /// Appends for which storage was busy, in order of arrival. Later appends queue behind them.
     blocked_appends: VecDeque<QueuedAppend<C>>,
     verifications: PendingVerifications<C>,
     /// Fetches that wait for more records.
@@ -70,7 +73,7 @@ impl<C> Purgatory<C> {
     pub(crate) fn new() -> Self {
         Purgatory {
             awaiting_commit: WaitQueue::default(),
-            awaiting_flush: WaitQueue::default(),
+            awaiting_durable: WaitQueue::default(),
             blocked_appends: VecDeque::new(),
             verifications: PendingVerifications::new(),
             delayed_fetches: BTreeMap::new(),
@@ -91,7 +94,7 @@ impl<C> Purgatory<C> {
         }
     }
 
-    // Waiters for a flush or a commit.
+    // Waiters for the durable offset or the high watermark.
 
     /// Adds a waiter for the high watermark to reach `end`.
     #[inline(always)]
@@ -101,8 +104,8 @@ impl<C> Purgatory<C> {
 
     /// Adds a waiter for the durable offset to reach `end`.
     #[inline(always)]
-    pub(crate) fn await_flush(&mut self, end: Offset, waiter: Waiter) {
-        self.awaiting_flush.insert(end, waiter);
+    pub(crate) fn await_durable(&mut self, end: Offset, waiter: Waiter) {
+        self.awaiting_durable.insert(end, waiter);
     }
 
     #[inline]
@@ -116,8 +119,8 @@ impl<C> Purgatory<C> {
     }
 
     #[inline]
-    pub(crate) fn drain_flushed(&mut self, durable: Offset) -> impl Iterator<Item = Waiter> {
-        self.awaiting_flush.drain_up_to(durable)
+    pub(crate) fn drain_durable(&mut self, durable: Offset) -> impl Iterator<Item = Waiter> {
+        self.awaiting_durable.drain_up_to(durable)
     }
 
     pub(crate) fn take_waiters(&mut self) -> Vec<Waiter> {
@@ -127,7 +130,7 @@ impl<C> Purgatory<C> {
     /// Removes the waiters for records at or above `offset`.
     pub(crate) fn take_waiters_above(&mut self, offset: Offset) -> Vec<Waiter> {
         let above = |queue: &mut WaitQueue| queue.0.split_off(queue.0.partition_point(|(end, _)| *end <= offset));
-        let waiters = above(&mut self.awaiting_commit).into_iter().chain(above(&mut self.awaiting_flush));
+        let waiters = above(&mut self.awaiting_commit).into_iter().chain(above(&mut self.awaiting_durable));
         waiters.map(|(_, waiter)| waiter).collect()
     }
 

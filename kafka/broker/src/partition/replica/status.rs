@@ -1,5 +1,4 @@
-//! The states of a replica. It has four independent dimensions, each an enum: a leader can be damaged, and a follower can be elected
-//! while its log is being truncated.
+//! The states of a replica, in four dimensions. [`ReplicaStatus`] says how they combine.
 //!
 //! **[`Role`]** follows the metadata. A replica opens as a follower, and each new leader epoch restarts it in one of the first two.
 //!
@@ -7,11 +6,11 @@
 //! Follower <--- new leader epoch ---> Leader --- storage dropped replicated records ---> SteppingDown
 //! ```
 //!
-//! **[`Health`]** only gets worse, in the order of its variants, except through a repair. `Offline` is set only when the replica opens.
+//! **[`Health`]** only gets worse, in the order of its variants, except through a repair. `LoadFailed` is set only when the replica opens.
 //! Beyond `Unwritable` there is no way back: the replica is replaced, or waits for a restart.
 //!
 //! ```text
-//! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsRecopy ---> OutOfService      (a fault may skip steps)
+//! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsRecopy ---> LogDirOffline      (a fault may skip steps)
 //! repairs:  Healthy <--- Damaged <--- Unwritable
 //! ```
 //!
@@ -20,7 +19,7 @@
 //! **[`Completeness`]** becomes `Verified` when the replica is in the ISR, and `Unverified` whenever its log is recovered from disk.
 //!
 //! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Unwritable`.
-//! For a partition's only replica, `is_serving` ignores the health. If that is `Offline`, requests still get KAFKA_STORAGE_ERROR.
+//! For a partition's only replica, `is_serving` ignores the health. If that is `LoadFailed`, requests still get KAFKA_STORAGE_ERROR.
 //!
 //! Transient disk conditions are in [`DiskState`](super::disk::DiskState). The progress of a repair, and an observer's
 //! state, are other fields of [`Partition`](super::Partition).
@@ -43,21 +42,33 @@ pub(crate) enum Role {
 }
 
 /// The condition of the replica's log, from best to worst.
+///
+/// The engine has its own `LogStatus`, which the broker learns only from storage's events and refusals:
+///
+/// | `LogStatus` | In the broker |
+/// |---|---|
+/// | `Unwritable` | `Health::Unwritable` or worse, once `StorageEvent::Unwritable` has arrived |
+/// | `Truncating`, at the broker's request | [`LogActivity::Truncating`]; any health |
+/// | `Draining`, `Suspended`, or `Truncating` after a shortage | Appends fail, which [`DiskState`](super::disk::DiskState) records; any health |
+/// | `Switching` | Appends are blocked and retried; any health |
+/// | `Deleting` | The replica is closed |
+/// | `Online` | Any health: `Damaged` logs accept appends, and the last three variants are the broker's own verdicts |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Healthy,
     /// Some records are unreadable. The replica keeps serving while it is [repaired](crate::partition::repair).
     Damaged,
-    /// Storage has fenced the log: it accepts no appends after an I/O error or corruption, and acknowledged records may
-    /// be missing. The log must be repaired, or replaced by a new copy of the leader's.
+    /// The log accepts no appends after an I/O error or corruption, and acknowledged records may be missing.
+    /// It must be repaired, or replaced by a new copy of the leader's.
     Unwritable,
     /// The log is readable, but replication cannot resume from it, so it must be replaced. It is moved to a `-stray` directory
     /// ("set aside") rather than deleted, because it may be the only copy besides the leader's.
     NeedsRecopy,
-    /// Its log directory has failed, so it is neither repaired nor replaced.
-    OutOfService,
-    /// The log could not be read at startup. Its contents are unknown, which is not the same as empty.
-    Offline,
+    /// Its log directory has failed while the broker was running: Kafka's offline replica. It is neither repaired nor replaced.
+    LogDirOffline,
+    /// The log, its producer state or its log directory could not be read at startup. Its contents are unknown, which is not the
+    /// same as empty.
+    LoadFailed,
 }
 
 /// Whether the log's offsets are final.
@@ -81,7 +92,16 @@ pub(crate) enum Completeness {
     },
 }
 
-/// The state of one replica; see the module comment.
+/// The state of one replica. The module comment has each dimension's transitions.
+///
+/// No value of one dimension rules out a value of another, because the controller, the disk and the leader change them independently.
+/// A follower can be elected while it truncates, a log can fail during its truncation, and a replica of any health stays the leader
+/// and in the ISR until the metadata says otherwise. Only transitions are restricted, and the methods assert that:
+///
+/// - A replica opens as an `Unverified` follower that is not truncating, and is `Healthy`, `Unwritable` or `LoadFailed`.
+/// - It never becomes `LoadFailed` later.
+/// - No truncation begins while it is truncating or stepping down.
+/// - Only an `Unwritable` log is recovered again and becomes `Damaged`, and only a `Damaged` one becomes `Healthy`.
 #[derive(Debug)]
 pub(crate) struct ReplicaStatus {
     role: Role,
@@ -95,6 +115,11 @@ pub(crate) struct ReplicaStatus {
 impl ReplicaStatus {
     /// The status of a replica that was just opened.
     pub(crate) fn new(health: Health, completeness: Completeness) -> Self {
+        debug_assert!(
+            matches!(health, Health::Healthy | Health::Unwritable | Health::LoadFailed),
+            "opened as {health:?}"
+        );
+        debug_assert!(completeness != Completeness::Verified, "only ISR membership verifies a log");
         ReplicaStatus {
             role: Role::Follower(Follower::default()),
             health,
@@ -215,7 +240,10 @@ impl ReplicaStatus {
 
     /// Storage has accepted a truncation request.
     pub(crate) fn begin_truncation(&mut self) {
-        debug_assert!(!self.is_truncating(), "a truncating replica handles no fetch responses");
+        debug_assert!(
+            !self.is_truncating() && !self.is_stepping_down(),
+            "only a serving replica handles fetch responses"
+        );
         self.activity = LogActivity::Truncating;
     }
 
@@ -230,7 +258,7 @@ impl ReplicaStatus {
 
     /// Lowers the health to `health`. Returns false if it was no better than that.
     pub(crate) fn degrade(&mut self, health: Health) -> bool {
-        debug_assert!(health != Health::Offline, "a log is offline from the start or not at all");
+        debug_assert!(health != Health::LoadFailed, "a log is loaded only when its replica opens");
         let is_worse = health > self.health;
         self.health = self.health.max(health);
         is_worse
@@ -238,6 +266,7 @@ impl ReplicaStatus {
 
     /// A repair has run recovery on the unwritable log again, which now ends at `log_end`.
     pub(crate) fn handle_recovery(&mut self, log_end: Offset) {
+        debug_assert_eq!(self.health, Health::Unwritable);
         // The same fault may have hit the end of the log, where it looks like a torn write.
         self.completeness = Completeness::Unverified { is_suspect: true, is_partial_copy: self.is_partial_copy() };
         if let Some(leader) = self.as_leader_mut() {
@@ -310,7 +339,7 @@ mod tests {
         status.finish_repair();
         assert_eq!(status.health(), Health::Healthy);
 
-        assert!(!ReplicaStatus::new(Health::Offline, RECOVERED).degrade(Health::OutOfService));
+        assert!(!ReplicaStatus::new(Health::LoadFailed, RECOVERED).degrade(Health::LogDirOffline));
     }
 
     #[test]

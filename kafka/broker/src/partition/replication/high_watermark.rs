@@ -7,8 +7,8 @@ use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::Storage;
 
 impl<S: Storage> Partitions<S> {
-    /// Advances the high watermark as far as possible. On a leader that is the lowest flushed offset in the ISR. On a follower it
-    /// is the leader's high watermark, as far as the follower has flushed.
+    /// Advances the high watermark as far as possible. On a leader that is the lowest durable offset in the ISR. On a follower it
+    /// is the leader's high watermark, as far as the follower's own log is durable.
     pub(in crate::partition) fn maybe_advance_high_watermark(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key).filter(|partition| partition.is_serving()) else { return };
         let durable = partition.offsets.durable();

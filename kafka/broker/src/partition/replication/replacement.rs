@@ -1,4 +1,4 @@
-//! Takes an unhealthy replica out of service, and decides when its log is replaced by a new copy of the leader's.
+//! Lowers a replica's health, and decides when its log is replaced by a new copy of the leader's.
 //!
 //! The replica is first assigned to the *lost* directory (KIP-858), which makes the controller remove it from the ISR. Its log is
 //! replaced only once the metadata shows that another replica leads, and that this one cannot be elected.
@@ -72,7 +72,7 @@ impl<S: Storage> Partitions<S> {
             Health::Damaged if is_needed_in_isr() => false,
             Health::Damaged | Health::Unwritable => !self.repairs.was_replaced(key),
             Health::NeedsRecopy => true,
-            Health::Healthy | Health::OutOfService | Health::Offline => false,
+            Health::Healthy | Health::LogDirOffline | Health::LoadFailed => false,
         }
     }
 

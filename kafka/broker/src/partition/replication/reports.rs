@@ -19,7 +19,7 @@ const RESIGNATION_INTERVAL_MS: u64 = 600_000;
 
 /// Limits how often a replica asks to give up leadership.
 #[derive(Debug, Default)]
-pub(crate) struct HandoverRequests {
+pub(crate) struct HandoverRateLimit {
     /// To a follower in the ISR.
     handover: LastRequest,
     /// While the leader was alone in the ISR.
@@ -63,7 +63,7 @@ impl<S: Storage> Partitions<S> {
                 self.table.get_mut(&key).into_iter().for_each(|partition| partition.disk.update_full(is_full));
             }
             if health == Some(DirHealth::Failed) {
-                self.degrade(key, Health::OutOfService);
+                self.degrade(key, Health::LogDirOffline);
             }
         }
     }
@@ -85,6 +85,7 @@ impl<S: Storage> Partitions<S> {
             }
 
             let is_in_isr = state.isr.contains(&me);
+            // The ISR has `min.insync.replicas` members without this replica.
             let is_spare = state.isr.len() - usize::from(is_in_isr) >= topic.min_isr(state);
             if partition.disk.is_full() && is_spare && !is_in_isr {
                 partition.disk.stay_out_of_isr();
@@ -137,7 +138,7 @@ fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>, image: &Met
     let condition = if image.health().has(DirHealth::Hanging) {
         // The election must not wait for this broker to be unfenced.
         Condition::Unavailable
-    } else if partition.is_serving() && partition.status.health() != Health::Offline {
+    } else if partition.is_serving() && partition.status.health() != Health::LoadFailed {
         partition.status.condition()
     } else if unreadable.is_some() {
         Condition::Damaged
@@ -162,8 +163,8 @@ fn hands_over_damaged<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
         return false;
     }
     let epoch = partition.metadata.leader_epoch();
-    partition.handover.handover.try_start(epoch, HANDOVER_INTERVAL_MS, now_ms);
-    partition.handover.handover.is_active(epoch)
+    partition.handover_rate_limit.handover.try_start(epoch, HANDOVER_INTERVAL_MS, now_ms);
+    partition.handover_rate_limit.handover.is_active(epoch)
 }
 
 /// Whether a leader that no follower fetches from requests a handover. Followers that stay in the ISR, or eligible, can reach the
@@ -177,7 +178,7 @@ fn hands_over_unreachable<C>(
     cluster: &ClusterSettings,
 ) -> bool {
     let (for_ms, epoch) = (cluster.peer_timeout_ms(), partition.metadata.leader_epoch());
-    let HandoverRequests { handover, resignation } = &mut partition.handover;
+    let HandoverRateLimit { handover, resignation } = &mut partition.handover_rate_limit;
     let (request, interval_ms) = match partition.status.as_leader() {
         Some(leader) if leader.is_isr_silent(for_ms, now_ms) => (handover, HANDOVER_INTERVAL_MS),
         Some(leader) if leader.is_isolated(for_ms, now_ms) => (resignation, RESIGNATION_INTERVAL_MS),

@@ -21,7 +21,7 @@
 //! | OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH | an idempotent producer's sequence number or epoch is wrong |
 //! | POLICY_VIOLATION | a producer's batch for a mirrored topic, or a batch of `ringlog mirror` for any other topic |
 //! | OFFSET_OUT_OF_RANGE, FENCED_LEADER_EPOCH, CLUSTER_AUTHORIZATION_FAILED | batches of `ringlog mirror`: see `partition::produce::mirror` |
-//! | KAFKA_STORAGE_ERROR | the disk is full, or the log was fenced after an I/O error |
+//! | KAFKA_STORAGE_ERROR | the disk is full, or the log is unwritable after an I/O error |
 //! | NOT_LEADER_OR_FOLLOWER | this broker is not the leader; or the batch would overtake a rejected one |
 //! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the partition is or falls under min ISR; or the transaction coordinator does not respond |
 //! | REQUEST_TIMED_OUT | the records are not durable within `timeout_ms`; they may become durable later |
@@ -93,6 +93,7 @@ pub(crate) fn log_for_in_place_receive<S: Storage>(
     index: i32,
     bytes: usize,
 ) -> Option<LogId> {
+    // The request is authorized again once it has arrived, and only that goes to the audit log.
     let access = broker.access_of(client, ApiKey::Produce).quietly();
     let topic = match topic {
         TopicRef::Name(name) => access.topic_ref(name),

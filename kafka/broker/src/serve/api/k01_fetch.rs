@@ -8,7 +8,7 @@
 //! lists the aborted transactions. Records are sent from the log's memory without a copy. An empty record set is never null.
 //!
 //! With fewer than `min_bytes`, the fetch is delayed for up to `max_wait_ms`, and appends wake it. An error in any partition completes
-//! it, except an unknown topic or partition beside known ones: a consumer with a manual assignment keeps requesting that.
+//! it, except a consumer's unknown or unauthorized partition beside others: with a manual assignment it keeps requesting that.
 //! An incremental fetch (from version 7, KIP-227) reads and returns only the partitions that changed. Batches of earlier releases that
 //! Kafka's consumers cannot read are recompressed (`partition::legacy::recompress`).
 //!
@@ -69,13 +69,13 @@ fn start<S: Storage>(
 ) -> Result<(), ErrorCode> {
     let (origin, version, now_ms) = (request.origin, request.header.version, broker.now.mono_ms);
     let sender = FetchSender::of(body, version);
-    let is_replica = sender.is_node();
+    let is_replica = sender.is_replica();
 
     // An unauthorized replica must not touch any session. `split` fails each of its partitions.
     let is_unauthorized = is_replica
         && (!broker.settings.has_inter_broker_listener() || broker.access(request).as_node().cluster().is_err());
-    let (session, positions) = if is_unauthorized {
-        (SessionUse::None, session::listed_positions(body, version))
+    let (session, fetch_partitions) = if is_unauthorized {
+        (SessionUse::None, session::listed_partitions(body, version))
     } else {
         session::resolve(broker, &request.client, body, version)?
     };
@@ -85,10 +85,12 @@ fn start<S: Storage>(
         bytes_max = bytes_max.min(broker.connections.fetch_bytes_max(&broker.image, broker.now, origin.conn));
     }
 
-    // A delayed fetch holds memory for each partition. That of consumers is limited.
+    // `continues` is Ringlog's tagged field for a pipelined fetch, which reads on from where the previous response ends.
     let is_interrupted = is_replica && !register_replica_fetch(broker, origin, body.continues);
     let wants_delay = body.max_wait_ms > 0 && !is_interrupted;
-    let charged_partitions = if wants_delay && !is_replica { positions.len() } else { 0 };
+
+    // A delayed fetch holds memory for each partition. That of consumers is limited.
+    let charged_partitions = if wants_delay && !is_replica { fetch_partitions.len() } else { 0 };
     let memory = broker.response_memory.charge_delayed_fetch(charged_partitions, now_ms);
     let may_delay = wants_delay && memory.is_some();
     let bytes_min = if may_delay { (body.min_bytes.max(0).unsigned_abs() as usize).min(bytes_max) } else { 0 };
@@ -101,9 +103,9 @@ fn start<S: Storage>(
         bytes_min,
         bytes_max,
         session,
-        positions,
+        fetch_partitions,
         absent_slots: Vec::new(),
-        watching_shards: SmallVec::new(),
+        delaying_shards: SmallVec::new(),
         is_expired: !may_delay,
         retries_left: legacy::RETRIES_MAX,
         mute_if_empty_ms: if memory.is_some() { 0 } else { body.max_wait_ms.min(UNDELAYED_MUTE_MS.into()) as u8 },

@@ -7,12 +7,13 @@ use crate::io::{LeaderEpoch, Now, Offset};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN};
 use crate::metadata::region;
 use crate::partition::replica::Partition;
+use crate::partition::request::FetchHint;
 use crate::store::{FollowerAppendRefused, Storage};
 use protocol::ErrorCode;
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use protocol::messages::fetch::PartitionData;
-use protocol::strays::{Cause, Label};
+use protocol::strays::{Cause, StrayReason};
 
 /// A batch of a fetch response, with what the follower needs to know both before and after its append.
 struct FetchedBatch<'a> {
@@ -21,8 +22,8 @@ struct FetchedBatch<'a> {
     producer_batch: Option<ProducerBatch>,
     /// The batch starts below the leader's high watermark.
     is_committed: bool,
-    /// The result of [`is_fresh_copy`] before the append. Such a log has no old records that a missed tombstone or a revocation
-    /// could concern.
+    /// The result of [`is_fresh_copy`] before the append. Such a log has no old records that a missed tombstone or a failover
+    /// abort could concern.
     is_log_fresh: bool,
 }
 
@@ -167,9 +168,7 @@ fn check_data_loss_epoch<C>(
     response: &PartitionData<'_>,
     last_epoch: LeaderEpoch,
 ) -> Result<(), FollowerError> {
-    // The leader sends its data loss epoch in a field that followers do not otherwise use. Kafka and older releases send none.
-    let leader_data_loss_epoch =
-        (response.preferred_read_replica >= 0).then_some(LeaderEpoch(response.preferred_read_replica));
+    let leader_data_loss_epoch = FetchHint::decode_data_loss_epoch(response);
     let is_comparable = partition.region.observer().is_none()
         && (leader_data_loss_epoch.is_some() || partition.metadata.supports_replica_reports());
     if !is_comparable || partition.adopt_data_loss_epoch(leader_data_loss_epoch, last_epoch) {
@@ -182,7 +181,7 @@ fn check_data_loss_epoch<C>(
         partition.name,
         response.partition_index
     );
-    partition.repair.record_loss(Label { cause: Cause::Salvaged, offset: 0 });
+    partition.repair.record_loss(StrayReason { cause: Cause::Salvaged, offset: 0 });
     Err(FollowerError::NeedsRecopy)
 }
 

@@ -27,12 +27,12 @@ use crate::partition::replica::status::{Health, Role};
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::report::Condition;
-use crate::replication::session::{fetch_point, has_error_or_divergence};
+use crate::replication::session::{has_error_or_divergence, offset_and_epochs};
 use crate::store::{AppendRefused, FollowerAppendRefused, Storage};
 use decide::ResponseKind;
 use protocol::ErrorCode;
 use protocol::messages::fetch::{FetchPartition, PartitionData};
-use protocol::strays::{Cause, Label};
+use protocol::strays::{Cause, StrayReason};
 
 /// Why a fetch response could not be applied in full.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +85,7 @@ impl<S: Storage> Partitions<S> {
             // A fetch with an outdated partition epoch does not get the follower into the ISR.
             partition_epoch: if partition.disk.stays_out_of_isr() { 0 } else { partition.metadata.partition_epoch().0 },
             fetch_offset: offsets.log_end().max(follower.min_fetch_offset()).0,
+            // Ringlog's tagged field for the durable offset. It acknowledges records in place of the fetch offset.
             flushed_offset: offsets.durable().max(follower.min_fetch_offset()).0,
             last_fetched_epoch: last_fetched_epoch.0,
             log_start_offset: offsets.log_start().min(checkpointed_start).0,
@@ -133,12 +134,12 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Adopts the high watermark and log start offset of a response in `leader_epoch`. The response shows that the two logs match
-    /// below `verified_end`.
+    /// below `matching_end`.
     pub(crate) fn apply_leader_offsets(
         &mut self,
         key: PartitionKey,
         leader_epoch: LeaderEpoch,
-        verified_end: Offset,
+        matching_end: Offset,
         response: &PartitionData<'_>,
     ) {
         let Some(partition) = self.table.get_mut(&key) else { return };
@@ -148,9 +149,9 @@ impl<S: Storage> Partitions<S> {
         let Some(follower) = partition.status.as_follower_mut().filter(|_| !has_error_or_divergence(response)) else {
             return;
         };
-        follower.record_high_watermark(Offset(response.high_watermark), verified_end.min(partition.offsets.log_end()));
+        follower.record_high_watermark(Offset(response.high_watermark), matching_end.min(partition.offsets.log_end()));
 
-        // The log start offset never passes records that are uncommitted or unflushed here.
+        // The log start offset never passes records that are uncommitted or not durable here.
         let leader_start = Offset(response.log_start_offset);
         let log_start = leader_start.min(follower.committed_offset(partition.offsets.durable()));
         if log_start > partition.offsets.log_start() {
@@ -165,7 +166,8 @@ impl<S: Storage> Partitions<S> {
     /// Whether the follower would send the same offsets and epochs now.
     fn is_current_fetch(&self, key: &PartitionKey, request: &FetchPartition) -> bool {
         let ignoring_backoff = &mut Timer { now_ms: u64::MAX, wake_ms: 0 };
-        self.next_fetch(key, ignoring_backoff).is_some_and(|next| fetch_point(&next) == fetch_point(request))
+        self.next_fetch(key, ignoring_backoff)
+            .is_some_and(|next| offset_and_epochs(&next) == offset_and_epochs(request))
     }
 
     /// After an error, backs off, or gives the log up if replication cannot resume from it.
@@ -184,11 +186,11 @@ impl<S: Storage> Partitions<S> {
                     key.index,
                     high_watermark - 1
                 );
-                partition.repair.record_loss(Label { cause: Cause::Lost, offset: from });
+                partition.repair.record_loss(StrayReason { cause: Cause::Lost, offset: from });
                 self.counters.records_set_aside += high_watermark.abs_diff(from);
                 self.degrade(key, Health::NeedsRecopy);
             }
-            // Storage frees memory as it flushes, so this is no failure.
+            // This is no failure: storage frees memory as its writes complete, and a move pauses appends only briefly.
             Err(FollowerError::Storage(FollowerAppendRefused::Log(AppendRefused::Busy))) => follower.pause(self.now_ms),
             Err(error) => {
                 if follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms) {
@@ -211,7 +213,7 @@ fn apply_to_log<S: Storage>(
     now: Now,
     records_set_aside: &mut u64,
 ) -> Result<(), FollowerError> {
-    assert!(partition.is_serving(), "{}: a replica that is out of service fetches nothing", partition.name);
+    assert!(partition.is_serving(), "{}: a replica that is not serving fetches nothing", partition.name);
     let last_epoch = partition.last_epoch(store);
     let source_epoch = partition.region.observer().and_then(|observer| observer.source_epoch());
     let diverging_epoch = (LeaderEpoch(response.diverging_epoch.epoch), Offset(response.diverging_epoch.end_offset));

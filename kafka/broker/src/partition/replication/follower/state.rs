@@ -37,7 +37,7 @@ impl Follower {
         Follower::starting_at(self.min_fetch_offset)
     }
 
-    /// The offset to which this replica's high watermark may advance, if its log is flushed up to `durable`.
+    /// The offset to which this replica's high watermark may advance, if its log is durable up to `durable`.
     pub(crate) fn committed_offset(&self, durable: Offset) -> Offset {
         self.committed.min(durable)
     }
@@ -66,11 +66,11 @@ impl Follower {
         self.backoff_until_ms
     }
 
-    /// The leader has sent its high watermark, and the two logs match below `verified_end`.
-    pub(super) fn record_high_watermark(&mut self, high_watermark: Offset, verified_end: Offset) {
+    /// The leader has sent its high watermark, and the two logs match below `matching_end`.
+    pub(super) fn record_high_watermark(&mut self, high_watermark: Offset, matching_end: Offset) {
         self.has_reached_leader = true;
         self.leader_high_watermark = self.leader_high_watermark.max(high_watermark);
-        self.committed = self.committed.max(high_watermark.min(verified_end));
+        self.committed = self.committed.max(high_watermark.min(matching_end));
     }
 
     /// The leader has returned OFFSET_OUT_OF_RANGE with this log start offset, which is normally -1.

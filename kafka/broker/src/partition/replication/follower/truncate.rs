@@ -192,8 +192,8 @@ fn preserve_tail<S: Storage>(
 ) -> u64 {
     let (from, log_end) = (from.max(partition.offsets.local_start()), partition.offsets.log_end());
     let cause = if from < partition.offsets.high_watermark() { Cause::Lost } else { Cause::Uncommitted };
-    let label = partition.stray_label(store, cause, from);
-    store.set_stray_label(partition.log, label);
+    let reason = partition.stray_reason(store, cause, from);
+    store.set_stray_reason(partition.log, reason);
 
     let Some(directory) = (from < log_end).then(|| store.preserve_truncated(partition.log)).flatten() else { return 0 };
     tracing::warn!(

@@ -28,11 +28,11 @@ pub(crate) struct DelayedFetch {
     pub(super) bytes_max: usize,
     pub(super) session: SessionUse,
     /// The partition and fetch position of each slot.
-    pub(crate) positions: Vec<(TopicPartition, FetchPosition)>,
-    /// The slots of a consumer's unknown or unauthorized partitions, in ascending order.
+    pub(crate) fetch_partitions: Vec<(TopicPartition, FetchPosition)>,
+    /// The slots of a consumer's *absent* partitions, which are unknown or unauthorized, in ascending order.
     pub(super) absent_slots: Vec<usize>,
-    /// The shards that may be watching partitions for this fetch. They are notified when it ends.
-    pub(crate) watching_shards: SmallVec<[ShardId; 8]>,
+    /// The shards in whose purgatories this fetch may be waiting. They cancel it when it ends.
+    pub(crate) delaying_shards: SmallVec<[ShardId; 8]>,
     /// The fetch no longer waits for new records, only for the reads that are in progress.
     pub(crate) is_expired: bool,
     /// How often the fetch of a legacy client may still be [retried](super::legacy) at later offsets.
@@ -92,7 +92,7 @@ impl DelayedFetch {
     pub(super) fn fits_session(&self) -> bool {
         let is_too_long = |topic: &TopicRef| matches!(topic, TopicRef::Name(name) if name.len() > TOPIC_NAME_BYTES_MAX);
         self.absent_slots.len() <= SESSION_ABSENT_PARTITIONS_MAX
-            && !self.positions.iter().any(|((topic, _), _)| is_too_long(topic))
+            && !self.fetch_partitions.iter().any(|((topic, _), _)| is_too_long(topic))
     }
 }
 

@@ -31,9 +31,9 @@ pub(super) fn down_convert_all<S: Storage>(
     records: &[Vec<S::Chunk>],
 ) -> Conversion<S::Chunk> {
     let (store, settings) = (broker.partitions.store_mut(), &broker.settings);
-    let (mut converted, mut positions) = (Vec::with_capacity(results.len()), fetch.positions.clone());
+    let (mut converted, mut fetch_partitions) = (Vec::with_capacity(results.len()), fetch.fetch_partitions.clone());
     let mut has_skipped = false;
-    for (((_, position), result), chunks) in positions.iter_mut().zip(results).zip(records) {
+    for (((_, position), result), chunks) in fetch_partitions.iter_mut().zip(results).zip(records) {
         match down_convert(store, settings, fetch.version, position.fetch_offset.0, position.bytes_max, result, chunks)
         {
             DownConverted::Done(result) => converted.push(result),
@@ -51,9 +51,9 @@ pub(super) fn down_convert_all<S: Storage>(
     Conversion::Retry(Box::new(DelayedFetch {
         sender: FetchSender::LeaderOnlyConsumer,
         is_replica: false,
-        positions,
+        fetch_partitions,
         absent_slots: Vec::new(),
-        watching_shards: SmallVec::new(),
+        delaying_shards: SmallVec::new(),
         retries_left: fetch.retries_left - 1,
         _memory: None,
         ..*fetch

@@ -11,13 +11,13 @@ use smallvec::smallvec;
 /// For the quiet queue: only the partitions that catch up within both size limits, smallest first. There is no exception for the first
 /// batch, which could occupy the stream for seconds. The follower sees which partitions are still behind, and moves them to bulk queues.
 pub(super) fn select_quiet<C: Chunk>(
-    positions: &[(TopicPartition, FetchPosition)],
+    fetch_partitions: &[(TopicPartition, FetchPosition)],
     results: &[&FetchResult<C>],
     bytes_max: usize,
 ) -> SelectedRecords<C> {
     let sizes = results.iter().enumerate().map(|(slot, result)| (result.size_bytes(), slot));
     let mut candidates = Vec::from_iter(sizes.filter(|&(bytes, slot)| {
-        let (position, result) = (&positions[slot].1, results[slot]);
+        let (position, result) = (&fetch_partitions[slot].1, results[slot]);
         (1..=position.bytes_max.max(0) as usize).contains(&bytes) && !is_behind(position, result, &result.chunks)
     }));
     candidates.sort_unstable();
@@ -37,12 +37,12 @@ pub(super) fn select_quiet<C: Chunk>(
 /// For a bulk queue: keeps only one backlogged partition per response. Otherwise one with small batches would get the remainder of every
 /// response, out of turn. This does not apply to a partition whose own limit keeps it from filling a response.
 pub(super) fn trim_bulk<C: Chunk>(
-    positions: &[(TopicPartition, FetchPosition)],
+    fetch_partitions: &[(TopicPartition, FetchPosition)],
     results: &[&FetchResult<C>],
     bytes_max: usize,
     records: &mut [Vec<C>],
 ) {
-    let backlogged = positions.iter().zip(results).zip(records).filter(|(((_, position), result), chunks)| {
+    let backlogged = fetch_partitions.iter().zip(results).zip(records).filter(|(((_, position), result), chunks)| {
         !chunks.is_empty() && position.bytes_max.max(0) as usize >= bytes_max && is_behind(position, result, chunks)
     });
     backlogged.skip(1).for_each(|(_, chunks)| chunks.clear());
@@ -51,11 +51,11 @@ pub(super) fn trim_bulk<C: Chunk>(
 /// Charges each partition of a bulk queue for the records that it is sent.
 pub(super) fn charge_fair_queue<C: Chunk>(
     queue: &mut FairQueue,
-    positions: &[(TopicPartition, FetchPosition)],
+    fetch_partitions: &[(TopicPartition, FetchPosition)],
     results: &[&FetchResult<C>],
     records: &[Vec<C>],
 ) {
-    queue.charge(positions.iter().zip(results).zip(records).map(|(((partition, position), result), chunks)| {
+    queue.charge(fetch_partitions.iter().zip(results).zip(records).map(|(((partition, position), result), chunks)| {
         (partition, size_bytes(chunks), is_behind(position, result, chunks))
     }));
 }

@@ -57,7 +57,7 @@ pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, request: &PendingReques
         Err(code) => return respond_with_error(broker, origin, header, code),
     };
     if let Some(queue) = broker.fetch_sessions.get_mut(session_id).and_then(|session| session.fair_queue.as_mut()) {
-        observer::charge_fair_queue(queue, &fetch.positions, &results, &records);
+        observer::charge_fair_queue(queue, &fetch.fetch_partitions, &results, &records);
     }
 
     let is_empty = records.iter().all(Vec::is_empty);
@@ -100,11 +100,11 @@ fn select_records<C: Chunk>(
     quota_bytes: usize,
 ) -> SelectedRecords<C> {
     let mut records = match fetch.sender {
-        FetchSender::QuietObserver => observer::select_quiet(&fetch.positions, results, fetch.bytes_max),
+        FetchSender::QuietObserver => observer::select_quiet(&fetch.fetch_partitions, results, fetch.bytes_max),
         _ => select_within(results, fetch.bytes_max.min(quota_bytes)),
     };
     if matches!(fetch.sender, FetchSender::Observer) {
-        observer::trim_bulk(&fetch.positions, results, fetch.bytes_max, &mut records);
+        observer::trim_bulk(&fetch.fetch_partitions, results, fetch.bytes_max, &mut records);
     }
 
     // A consumer without any quota left does not even get the first batch.
@@ -210,7 +210,7 @@ fn partition_data<C: Chunk>(
         log_start_offset: result.log_start,
         diverging_epoch: diverging_epoch.unwrap_or_default(),
         aborted_transactions: (fetch.read_committed || code != ErrorCode::None).then(|| aborted.collect()),
-        preferred_read_replica: result.preferred_replica.unwrap_or(-1),
+        preferred_read_replica: result.hint.encode().unwrap_or(-1),
         // The encoder leaves a gap for the records, and `Broker::respond_with` fills it with the chunks of this slot.
         records: Records::External { tag: slot as u32, len: bytes as u32 },
         ..PartitionData::default()

@@ -39,7 +39,7 @@ pub(super) fn resolve<S: Storage>(
     version: i16,
 ) -> Result<(SessionUse, Vec<(TopicPartition, FetchPosition)>), ErrorCode> {
     let (id, epoch) = (body.session_id, body.session_epoch);
-    let listed = listed_positions(body, version);
+    let listed = listed_partitions(body, version);
 
     // A full fetch closes the session that it names.
     if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
@@ -76,13 +76,14 @@ pub(super) fn resolve<S: Storage>(
 }
 
 /// The partitions that the request lists.
-pub(super) fn listed_positions(body: &FetchRequest<'_>, version: i16) -> Vec<(TopicPartition, FetchPosition)> {
-    let mut positions = Vec::with_capacity(body.topics.iter().map(|topic| topic.partitions.len()).sum());
+pub(super) fn listed_partitions(body: &FetchRequest<'_>, version: i16) -> Vec<(TopicPartition, FetchPosition)> {
+    let mut fetch_partitions = Vec::with_capacity(body.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &body.topics {
         let topic_ref = topic_ref(&topic.topic, topic.topic_id, version);
-        positions.extend(topic.partitions.iter().map(|it| ((topic_ref.clone(), it.partition), FetchPosition::of(it))));
+        fetch_partitions
+            .extend(topic.partitions.iter().map(|it| ((topic_ref.clone(), it.partition), FetchPosition::of(it))));
     }
-    positions
+    fetch_partitions
 }
 
 /// Records in the session what the response will have. Returns the response's session id and, for an incremental fetch, whether each slot
@@ -93,15 +94,16 @@ pub(super) fn record_response<S: Storage>(
     results: &[&FetchResult<S::Chunk>],
     records: &[Vec<S::Chunk>],
 ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
-    let outcomes = fetch.positions.iter().zip(results).zip(records).map(|(((partition, position), result), chunks)| {
-        let outcome = FetchOutcome {
-            offsets: SentOffsets::of(result),
-            has_records: !chunks.is_empty(),
-            records_end: chunks.last().filter(|_| fetch.is_replica).and_then(|chunk| end_of_batches(chunk)),
-            must_respond: result.ends_wait(),
-        };
-        (partition.clone(), *position, outcome)
-    });
+    let outcomes =
+        fetch.fetch_partitions.iter().zip(results).zip(records).map(|(((partition, position), result), chunks)| {
+            let outcome = FetchOutcome {
+                offsets: SentOffsets::of(result),
+                has_records: !chunks.is_empty(),
+                records_end: chunks.last().filter(|_| fetch.is_replica).and_then(|chunk| end_of_batches(chunk)),
+                must_respond: result.ends_wait(),
+            };
+            (partition.clone(), *position, outcome)
+        });
 
     match fetch.session {
         SessionUse::None => Ok((0, None)),

@@ -24,7 +24,7 @@ pub(super) fn by_partition<S: Storage>(
     let mut split = SplitRequest::new();
     let mut previous: Option<&TopicRef> = None;
     let mut topic = Err(ErrorCode::UnknownTopicOrPartition);
-    for ((topic_ref, index), position) in &fetch.positions {
+    for ((topic_ref, index), position) in &fetch.fetch_partitions {
         if previous != Some(topic_ref) {
             previous = Some(topic_ref);
             topic = topic_ref.authorize(&access);
@@ -41,8 +41,8 @@ pub(super) fn by_partition<S: Storage>(
         };
         match routed {
             Ok(((owner, key), params)) => {
-                if fetch.bytes_min > 0 && !fetch.watching_shards.contains(&owner) {
-                    fetch.watching_shards.push(owner);
+                if fetch.bytes_min > 0 && !fetch.delaying_shards.contains(&owner) {
+                    fetch.delaying_shards.push(owner);
                 }
                 split.add_request(owner, key, PartitionRequest::Fetch(params));
             }

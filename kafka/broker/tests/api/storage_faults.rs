@@ -20,7 +20,7 @@ fn a_full_disk_refuses_and_heals() {
 }
 
 #[test]
-fn a_fenced_log_fails_who_waits_and_who_comes_and_keeps_readers() {
+fn an_unwritable_log_fails_waiting_and_new_produces_and_still_serves_fetches() {
     for (mut world, conn, id) in worlds_with_topic(2) {
         let set = records(NOW_MS, &["a"]);
         produce(&mut world, conn, &[("t", 0, &set), ("t", 1, &set)]);

@@ -6,8 +6,8 @@
 //!
 //! 1. The segment's index gives the same epoch for its offset.
 //! 2. The replica has a batch of the epoch that follows the damaged range, or this batch is one. Up to there, both logs
-//! are copies of that epoch's leader. High watermarks would not show this: after an unclean election, replicas know
-//! different records as committed.
+//!    are copies of that epoch's leader. High watermarks would not show this: after an unclean election, replicas know
+//!    different records as committed.
 //! 3. Provisionally: the rebuilt segment will be checked against the chained checksum of its headers.
 
 use super::survey::{DamagedRange, Expected};

@@ -7,6 +7,7 @@ use super::{Level, Notice, RawConfig, console};
 use broker::config::broker::{self as table, Standing};
 use broker::config::topic;
 use broker::config::value::words_of;
+use broker::internal::REMOTE_STORAGE_URL;
 use broker::metadata::region;
 use broker::settings::ClusterSettings;
 use security::ListenerSecurity;
@@ -76,6 +77,9 @@ const OF_BROKERS: &[&str] = &[
     "transaction.max.",
     "transactional.id.",
 ];
+
+/// Prefixes of the keys that a broker reads only if it has a bucket.
+const OF_TIERING: &[&str] = &["follower.fetch.last.tiered.", "log.local.retention.", "log.remote.", "remote."];
 
 /// Prefixes of the keys that only a controller reads.
 const OF_CONTROLLERS: &[&str] =
@@ -160,6 +164,14 @@ impl Node<'_> {
 
         let number = value.parse::<u64>().unwrap_or(0);
         let is_among = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(prefix));
+        let is_default = table::find(key).is_some_and(|known| known.default == Some(value));
+        if is_among(OF_TIERING)
+            && !is_default
+            && self.cluster.is_none_or(|it| it.is_broker)
+            && !self.raw.is_set(REMOTE_STORAGE_URL)
+        {
+            return Some(format!("tiered storage needs {REMOTE_STORAGE_URL}"));
+        }
         let Some(cluster) = self.cluster else {
             let counts_replicas = matches!(
                 key,

@@ -5,10 +5,15 @@ use super::{
     ConfigError, Level, Notice, RawConfig, console, expected, is_tls_or_sasl_key, listener_security, listeners,
 };
 use broker::config::broker::{self as table, Standing};
+use broker::config::value::boolean;
+use broker::internal::REMOTE_STORAGE_URL;
+
+const TIERING_ENABLED: &str = "remote.log.storage.system.enable";
 
 impl RawConfig {
     /// Checks every setting. Unknown keys are kept, so that DescribeConfigs lists them.
     pub(super) fn validate(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
+        self.validate_tiering(notices)?;
         let plaintext = listeners::are_plaintext(self) && !console::has_tls(self);
         for (key, (value, place)) in &self.settings {
             let mut notify = |level, text: String| {
@@ -61,6 +66,25 @@ impl RawConfig {
                 }
                 Ok(Standing::Unknown) => notify(Level::Warning, format!("unknown and ignored{}", hint())),
             }
+        }
+        Ok(())
+    }
+
+    /// Kafka's switch for tiered storage needs a bucket, for which Kafka's plug-in is no substitute.
+    fn validate_tiering(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
+        let is_enabled = self.value(TIERING_ENABLED).and_then(|value| boolean(value.trim()));
+        match (is_enabled, self.is_set(REMOTE_STORAGE_URL)) {
+            (Some(true), false) => {
+                let why = format!(
+                    "tiered storage needs {REMOTE_STORAGE_URL}, which replaces remote.log.storage.manager.class.name. \
+                     If a topic of Kafka has remote.storage.enable=true, copy the cluster with `ringlog mirror`; \
+                     otherwise set the URL or remove this setting"
+                );
+                return Err(self.refused(TIERING_ENABLED, why));
+            }
+            (Some(false), true) => notices
+                .push(self.warning(TIERING_ENABLED, format!("no effect: {REMOTE_STORAGE_URL} enables tiered storage"))),
+            _ => {}
         }
         Ok(())
     }

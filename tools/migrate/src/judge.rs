@@ -107,8 +107,10 @@ fn of_tiers(survey: &Survey) -> Vec<Failure> {
     let is_tiered = |topic: &Topic| {
         topic.own.get("remote.storage.enable").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"))
     };
-    let tiered = named_topics(survey, is_tiered).map(|topics| {
-        Failure::failed(format!("these topics have records in tiered storage, which Ringlog does not read: {topics}"))
+    // Ringlog's own tiered topics need ringlog.version, which keeps Kafka out.
+    let is_of_kafka = level(survey, RINGLOG_VERSION) < 2;
+    let tiered = named_topics(survey, is_tiered).filter(|_| is_of_kafka).map(|topics| {
+        Failure::failed(format!("these topics have records in Kafka's tiered storage, which Ringlog does not read: {topics}"))
             .hint("`ringlog mirror` copies them whole. remote.storage.enable=false with remote.log.delete.on.disable=true DELETES those records")
     });
     Vec::from_iter(tiered)
@@ -124,6 +126,10 @@ fn of_brokers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
             let why = match keys::judge(key, value) {
                 Ok(Standing::Refused(why)) => why,
                 _ if is_kerberos => "Ringlog has no Kerberos",
+                _ if key == "remote.log.storage.system.enable" && value.trim().eq_ignore_ascii_case("true") => {
+                    "Ringlog cannot use Kafka's tiered storage. If a topic has remote.storage.enable=true, copy the \
+                     cluster with `ringlog mirror`; otherwise remove this setting"
+                }
                 _ => continue,
             };
             refused.entry(format!("{key}={value}: {why}")).or_default().push(id.to_string());

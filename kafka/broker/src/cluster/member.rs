@@ -148,10 +148,8 @@ impl Member {
                 security_protocol: settings.security.protocol(&listener.name) as i16,
             }
         });
-        let features = features::registered().map(|(name, min, max)| broker_registration::Feature {
-            name: name.into(),
-            min_supported_version: min,
-            max_supported_version: max,
+        let features = features::registered_by_broker(&settings.statics).map(|(name, min, max)| {
+            broker_registration::Feature { name: name.into(), min_supported_version: min, max_supported_version: max }
         });
         let request = BrokerRegistrationRequest {
             broker_id,

@@ -1,19 +1,19 @@
 //! Kafka's topics with tiered storage, which a node must not take over.
 //!
-//! It cannot read the remote segments, so it would start each log at its first local one. Kafka adopts that log start offset, from
+//! It cannot read Kafka's remote segments, even if it has a bucket, so it would start each log at its first local one. Kafka adopts that log start offset, from
 //! a leader or after a hand-back, and then deletes the remote segments.
 
+use crate::config::remote;
 use crate::controller::plan::listed;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::RINGLOG_REPLICATION;
 
-/// The names of the tiered topics.
+/// The names of the topics that use Kafka's tiered storage. Those that use Ringlog's are not among them.
 ///
 /// That includes those with `remote.log.copy.disable=true`, whose remote segments stay. Kafka lets `remote.storage.enable` become
 /// false only together with deleting them.
 pub fn topics(image: &MetadataImage) -> Vec<String> {
-    let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
-    let tiered = image.topics().filter(|topic| topic.overrides.get("remote.storage.enable").is_some_and(is_true));
+    let tiered = image.topics().filter(|it| remote::is_requested(&it.overrides) && !remote::is_tiered(&it.overrides));
     tiered.map(|topic| topic.name.to_string()).collect()
 }
 
@@ -23,7 +23,7 @@ pub fn refuse(topics: &[String]) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "these topics of Kafka use tiered storage, which Ringlog does not read, so their older records would be lost: {}. \
+        "these topics of Kafka use tiered storage, in a format that Ringlog does not read, so their older records would be lost: {}. \
          Keep Kafka running with tiered storage, and copy the cluster with `ringlog mirror`; see docs/mirror.md",
         listed(topics)
     ))
@@ -48,6 +48,16 @@ mod tests {
     use crate::metadata::{features, record};
     use protocol::Uuid;
     use protocol::messages::RegisterBrokerRecord;
+
+    #[test]
+    fn ringlogs_own_tiered_topics_pass() {
+        let mut image = MetadataImage::default();
+        image.apply(&record::topic("orders", Uuid([7; 16]))).expect("it fits");
+        for (key, expected) in [(remote::ENABLE, 1), (remote::EVER_TIERED, 0)] {
+            image.apply(&record::config(ResourceType::Topic, "orders", key, Some("true"))).expect("it fits");
+            assert_eq!(topics(&image).len(), expected);
+        }
+    }
 
     #[test]
     fn only_a_first_join_to_kafka_brokers_is_refused() {

@@ -83,8 +83,7 @@ pub fn validate(name: &str, value: &str) -> Result<(), InvalidValue> {
         let message = format!("Unknown topic config name: {name}");
         return Err(InvalidValue::saying(name, value, message, "this is not a topic config"));
     };
-    check(name, key.kind, key.rule, value)?;
-    refuse_what_is_not_there(name, value)
+    check(name, key.kind, key.rule, value)
 }
 
 /// Checks a broker's value by the rule of the topic key that inherits it, which may be stricter.
@@ -99,15 +98,6 @@ pub fn validate_inherited(broker_key: &str, value: &str) -> Result<(), InvalidVa
 pub(crate) fn needs_tiered_storage(name: &str, value: &str) -> bool {
     ["local.retention.", "remote.copy.", "remote.log."].iter().any(|prefix| name.starts_with(prefix))
         && find(name).is_some_and(|key| key.default != value)
-}
-
-/// Tiered storage would move data; taking the setting without acting on it would mislead.
-fn refuse_what_is_not_there(name: &str, value: &str) -> Result<(), InvalidValue> {
-    if name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
-        let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
-        return Err(InvalidValue::saying(name, value, message, "only false is allowed"));
-    }
-    Ok(())
 }
 
 const fn same(key: &'static str) -> Synonym {
@@ -259,7 +249,7 @@ pub const KEYS: &[TopicKey] = &[
     key("remote.log.delete.on.disable", Kind::Boolean, Rule::Any, "false")
         .about("Whether turning tiered storage off deletes what it had stored."),
     key("remote.storage.enable", Kind::Boolean, Rule::Any, "false")
-        .about("Tiered storage is not supported: only false is accepted."),
+        .about("Whether sealed segments are uploaded to the bucket that remote.log.storage.url names."),
     key("retention.bytes", Kind::Long, Rule::Any, "-1")
         .inherits(&[same("log.retention.bytes")])
         .about("Size that a partition may reach before its oldest segments are deleted; -1 sets no limit."),
@@ -359,7 +349,7 @@ mod tests {
             ("max.message.bytes", "9999999999"),
             ("min.cleanable.dirty.ratio", "1.5"),
             ("durability", "maybe"),
-            ("remote.storage.enable", "true"),
+            ("remote.storage.enable", "yes"),
             ("message.format.version", "3.0"),
             ("no.such.key", "1"),
         ] {

@@ -279,3 +279,5 @@ mod feature_tests;
 mod placement_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tiered_tests;

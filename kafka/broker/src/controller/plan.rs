@@ -22,6 +22,7 @@ mod reports;
 pub(crate) mod single_node;
 mod summary;
 mod takeover;
+mod tiered;
 mod upgrade;
 
 pub use configs::{How, Target};
@@ -40,7 +41,7 @@ use super::random::Random;
 use super::sessions::Sessions;
 use crate::config::resource::ResourceType;
 use crate::config::value::boolean;
-use crate::config::{InvalidValue, Values};
+use crate::config::{InvalidValue, Values, remote};
 use crate::metadata::ensemble;
 use crate::metadata::record::{self, Record};
 use crate::metadata::{
@@ -206,6 +207,10 @@ impl Plan {
         let mut configs = internal::defaults(&self.image, &new.name);
         configs.extend(new.configs.clone());
         internal::check(&self.image, &new.name, &configs)?;
+        let is_tiered = remote::is_requested(&configs);
+        if is_tiered {
+            self.check_enabling_tiering(&new.name, &configs)?;
+        }
         let assignments = self.assign(&new.layout)?;
         self.check_leaders(&assignments)?;
         self.check_not_leaving(assignments.iter().flatten())?;
@@ -214,11 +219,19 @@ impl Plan {
         self.push(record::topic(&new.name, id));
         self.push_partitions(id, 0, assignments);
         self.push_configs(ResourceType::Topic, &new.name, &Values::new(), &configs);
+        if is_tiered {
+            self.mark_as_tiered(&new.name, id);
+        }
         Ok(self.existing(id))
     }
 
     /// Plans the end of a topic.
     pub fn delete_topic(&mut self, topic: &TopicImage) -> Result<(), Rejection> {
+        self.delete_topic_at(topic, -1)
+    }
+
+    /// The same, with the wall-clock time that the pending deletion of a tiered topic records.
+    pub(crate) fn delete_topic_at(&mut self, topic: &TopicImage, now_ms: i64) -> Result<(), Rejection> {
         if &*topic.name == OFFSETS_TOPIC {
             // Kafka has no such guard, and there a script that deletes every listed topic also erases all committed offsets.
             let enabled = self.image.layers().broker_value("offsets.topic.delete.enable");
@@ -234,6 +247,7 @@ impl Plan {
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         self.drop_job_of(&topic.name);
+        self.record_remote_deletion(topic, now_ms);
         self.push(record::remove_topic(topic.id));
         Ok(())
     }

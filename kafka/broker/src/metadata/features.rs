@@ -1,6 +1,7 @@
 //! The feature levels (KIP-584) that a node of a cluster has. Which are in force is in the image.
 
 use super::record::{METADATA_VERSION, METADATA_VERSIONS};
+use crate::config::{Values, remote};
 use protocol::messages::metadata_records::BrokerFeature;
 
 /// Eligible leader replicas (KIP-966).
@@ -24,6 +25,8 @@ pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
 pub(crate) const RINGLOG_REPORTS: &str = "ringlog.replica.reports";
 /// Ours, and never in force: a node whose ApiVersions name it takes links over QUIC.
 pub const RINGLOG_QUIC: &str = "ringlog.quic";
+/// Ours, and never in force: a broker that registers with it has a bucket for tiered storage.
+pub(crate) const RINGLOG_BUCKET: &str = "ringlog.bucket";
 /// Ours. Level 1 ends the option of a rollback to release 19c43844, and allows the formats which that release misreads.
 /// Level 2 does the same for release 0.3.
 pub const RINGLOG_VERSION: &str = "ringlog.version";
@@ -32,6 +35,8 @@ pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 2);
 pub(crate) const EXTERNAL_JOURNALS_SINCE: i16 = 2;
 /// The first in which a journal may hold the creation of logs and segments.
 pub(crate) const JOURNALED_CREATION_SINCE: i16 = 2;
+/// The first in which topics may use tiered storage.
+pub(crate) const TIERED_STORAGE_SINCE: i16 = 2;
 /// A cluster-wide default that the controller sets from an upgrade until [`RINGLOG_VERSION`] is finalized.
 pub const UPGRADE_PENDING: &str = "ringlog.upgrade.pending";
 
@@ -90,9 +95,20 @@ pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
     finalizable().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1), (RINGLOG_REPORTS, 0, 1)])
 }
 
-/// The same as a broker's registration record has them.
+/// What a broker with these static settings registers with.
+pub(crate) fn registered_by_broker(statics: &Values) -> impl Iterator<Item = (&'static str, i16, i16)> + use<> {
+    registered().chain(remote::has_bucket(statics).then_some((RINGLOG_BUCKET, 0, 1)))
+}
+
+/// Those of a broker without a bucket, as its registration record has them.
+#[cfg(test)]
 pub(crate) fn of_broker() -> impl Iterator<Item = BrokerFeature<'static>> {
-    registered().map(|(name, min, max)| BrokerFeature {
+    of_broker_with(&Values::new())
+}
+
+/// [`registered_by_broker`], as a registration record has them.
+pub(crate) fn of_broker_with(statics: &Values) -> impl Iterator<Item = BrokerFeature<'static>> + use<> {
+    registered_by_broker(statics).map(|(name, min, max)| BrokerFeature {
         name: name.into(),
         min_supported_version: min,
         max_supported_version: max,

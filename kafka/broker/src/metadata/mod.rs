@@ -19,6 +19,7 @@ pub mod record;
 pub(crate) mod recovery;
 pub mod region;
 pub mod released;
+pub(crate) mod remote_deletion;
 pub mod replay;
 pub(crate) mod shadow;
 pub mod snapshot;

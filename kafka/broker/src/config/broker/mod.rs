@@ -223,8 +223,10 @@ fn judge_others(name: &str) -> Standing {
         Standing::Used
     } else if !of_listener.is_empty() {
         Standing::Notice("per-listener settings have no effect yet")
-    } else if name.starts_with("rsm.config.") || name.starts_with("rlmm.config.") {
-        Standing::Notice(why::TIERED)
+    } else if name.starts_with("rsm.config.") {
+        Standing::Notice(why::REMOTE_PLUGIN)
+    } else if name.starts_with("rlmm.config.") {
+        Standing::Notice(why::MANIFESTS)
     } else if let Some(replaced) = history::find(name) {
         Standing::Historic(replaced)
     } else {

@@ -65,18 +65,18 @@ fn every_expected_key_is_there_once() {
         assert_eq!(keys().filter(|key| key.name == name).count(), 1, "{name}");
     }
     assert_eq!(GOLDEN.split_whitespace().count(), 195);
-    assert_eq!(keys().count(), 423, "Kafka 4.4.0's public keys and ours");
+    assert_eq!(keys().count(), 434, "Kafka 4.4.0's public keys and ours");
     let mut names: Vec<&str> = keys().map(|key| key.name).collect();
     names.sort_unstable();
     names.dedup();
-    assert_eq!(names.len(), 423, "no key twice");
+    assert_eq!(names.len(), 434, "no key twice");
 }
 
 #[test]
 fn every_synonym_of_a_topic_key_is_a_broker_key() {
     for synonym in topic::KEYS.iter().flat_map(|key| key.synonyms) {
         let key = find(synonym.key);
-        assert!(key.is_some_and(|key| matches!(key.fate, Fate::Used | Fate::Notice(why::TIERED))), "{}", synonym.key);
+        assert!(key.is_some_and(|key| key.fate == Fate::Used), "{}", synonym.key);
     }
 }
 
@@ -118,7 +118,7 @@ fn standings() {
         ("listener.name.out.oauthbearer.sasl.oauthbearer.header.urlencode", "true", Standing::Notice(why::CLIENTS)),
         ("sasl.mechanisms", "PLAIN", Standing::Refused(why::NO_SUCH_PROTECTION)),
         ("authorizer.class.name", "", Standing::Used),
-        ("remote.log.storage.system.enable", "true", Standing::Refused(why::NO_TIER)),
+        ("remote.log.storage.manager.class.name", "org.example.S3", Standing::Notice(why::REMOTE_PLUGIN)),
         ("remote.log.storage.system.enable", "false", Standing::Used),
         ("create.topic.policy.class.name", "org.example.P", Standing::Refused(why::NO_POLICY)),
         ("config.providers", "file", Standing::Used),

@@ -9,6 +9,7 @@ pub(super) const EARLY: &str = "all listeners open together, once the node can s
 pub(super) const HELD: &str = "a request waits at the coordinator until the transaction before it is complete";
 pub(super) const JAVA_TLS: &str = "it is for Java's TLS";
 pub(super) const KERBEROS: &str = "GSSAPI is not supported";
+pub(super) const MANIFESTS: &str = "the metadata of tiered storage is in the bucket, not in a topic";
 pub(super) const METADATA: &str = "the metadata log has its own sizes";
 pub(super) const METRICS: &str = "metrics are built in and need no Java classes";
 // `ringlog migrate plan` prints the NO_ reasons to standard output, so their text is released.
@@ -18,21 +19,23 @@ pub(super) const NO_CLASS: &str =
 pub(super) const NO_POLICY: &str = "Java policy classes cannot be loaded, and ignoring one would allow what it forbids";
 pub(super) const NO_SUCH_PROTECTION: &str =
     "there is no such TLS or SASL setting, and ignoring it might weaken security";
-pub(super) const NO_TIER: &str = "tiered storage is not supported. If a topic has remote.storage.enable=true, copy the cluster with `ringlog mirror`; \
-     otherwise remove this setting";
 pub(super) const OFFSETS: &str = "offsets are written through the same log as everything else";
 pub(super) const OWN_LOGINS: &str = "a node refreshes its token after 75% of its lifetime";
 pub(super) const PEERS: &str = "nodes use built-in sizes and timeouts";
 pub(super) const PURGATORY: &str = "waiting requests are kept without purgatories";
 pub(super) const QUORUM: &str = "controllers use built-in sizes and timeouts";
 pub(super) const RECOVERY: &str = "checkpoints and recovery follow the engine's own schedule";
+pub(super) const REMOTE_FETCHES: &str = "a fetch waits for tiered storage as long as its own fetch.max.wait.ms allows";
+pub(super) const REMOTE_MEMORY: &str =
+    "reads from tiered storage are cached in memory, and limited by the memory budget";
+pub(super) const REMOTE_PLUGIN: &str = "tiered storage needs no plug-in; remote.log.storage.url names the bucket";
+pub(super) const REMOTE_RATES: &str = "tiered storage is throttled at a steady rate, without a window";
 pub(super) const SCOPES: &str = "authorization uses only the token's subject";
 pub(super) const SHARE_APPENDS: &str = "share state is appended at once and uncompressed; the log groups the flushes";
 pub(super) const STEADY: &str = "replicas are copied at a steady rate, without a window";
 pub(super) const SWEEP: &str = "expired tokens are removed when one is created";
 pub(super) const SYSTEM: &str = "the kernel tunes it automatically";
 pub(super) const THREADS: &str = "every core runs one shard, so there are no thread pools to size";
-pub(super) const TIERED: &str = "tiered storage is not supported";
 pub(super) const TOPOLOGY_PLUGIN: &str = "Java classes cannot be loaded, so topology descriptions are not stored";
 pub(super) const UNSTABLE: &str = "only stable versions are served";
 pub(super) const WARMUP: &str = "warm-up tasks are never assigned, as in Kafka 4.4";

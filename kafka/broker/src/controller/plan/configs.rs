@@ -11,7 +11,7 @@ use crate::config::broker::dynamic::{self, Whose};
 use crate::config::client_metrics::{self, Fault};
 use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
-use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, topic};
+use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, remote, topic};
 use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, region};
@@ -61,7 +61,7 @@ impl Plan {
         check_name(target)?;
         let (kind, name) = target.resource();
         let before = self.image.configs(kind, &name).cloned().unwrap_or_default();
-        let after = match how {
+        let mut after = match how {
             How::Replace(values) if *target == Target::AllBrokers => {
                 let mut after = before.clone();
                 after.retain(|key, _| is_cluster_state(key));
@@ -72,7 +72,17 @@ impl Plan {
             How::Steps(steps) => alter::apply(&before, steps, &KeysOf { target, image: &self.image })
                 .map_err(|error| not_a_list(target, &error))?,
         };
-        let checked = self.check_configs(target, &before, &after);
+        if let Some(mark) = before.get(remote::EVER_TIERED) {
+            after.entry(remote::EVER_TIERED.to_owned()).or_insert_with(|| mark.clone());
+        }
+
+        let starts_tiering = kind == ResourceType::Topic && starts_tiering(how, &before, &after);
+        let checked = self.check_configs(target, &before, &after).and_then(|()| match target {
+            Target::Topic(_) if starts_tiering => self.check_enabling_tiering(&name, &after),
+            Target::Topic(_) if remote::is_tiered(&before) => self.check_tiered_change(&before, &after),
+            Target::Broker(_) | Target::AllBrokers => self.check_tiering_defaults(target, &before, &after),
+            Target::Topic(_) | Target::Group(_) | Target::ClientMetrics(_) => Ok(()),
+        });
         if !marks::planted!("broker: record an alteration that is refused") {
             checked.clone()?;
         }
@@ -82,6 +92,9 @@ impl Plan {
         }
         let job = self.image.job();
         self.push_configs(kind, &name, &before, &after);
+        if let Some(id) = self.image.topic(&name).map(|topic| topic.id).filter(|_| starts_tiering) {
+            self.mark_as_tiered(&name, id);
+        }
         self.follow_submission(job.as_ref());
         let is_about_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
         if config_changes(&before, &after).any(|(key, _)| is_about_elections(key)) {
@@ -161,12 +174,23 @@ impl Plan {
             if marks::planted!("broker: record half of an alteration") && key > "d" {
                 continue;
             }
-            if kind == ResourceType::Topic && value.is_some_and(|value| topic::needs_tiered_storage(key, value)) {
-                self.warn(format!("topic {name}: {key} has no effect, since tiered storage is not supported"));
+            let needs_tiering = value.is_some_and(|value| topic::needs_tiered_storage(key, value));
+            if kind == ResourceType::Topic
+                && needs_tiering
+                && !remote::is_requested(after)
+                && !remote::is_tiered(before)
+            {
+                self.warn(format!("topic {name}: {key} has no effect without remote.storage.enable=true"));
             }
             self.push(record::config(kind, name, key, value));
         }
     }
+}
+
+/// Whether a topic's alteration enables tiered storage. A value that is stored without effect must be set again by name.
+fn starts_tiering(how: &How, before: &Values, after: &Values) -> bool {
+    let is_named = matches!(how, How::Steps(steps) if steps.iter().any(|step| step.key == remote::ENABLE));
+    remote::is_requested(after) && !remote::is_tiered(before) && (is_named || !remote::is_requested(before))
 }
 
 /// Whether a cluster-wide key holds the cluster's own state. A tool that replaces all configs does not mean to delete those.

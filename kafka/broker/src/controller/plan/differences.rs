@@ -2,6 +2,7 @@
 //! what they have; the operator is told Kafka's values once, with the command that takes them.
 
 use super::inherited::{self, Dropped};
+use crate::config::remote::EVER_TIERED;
 use crate::config::value::words_of;
 use crate::config::{Values, broker, topic};
 use crate::metadata::MetadataImage;
@@ -41,7 +42,8 @@ fn between(here: &Values, there: &Values) -> Difference {
     let policy = there.get("cleanup.policy").map_or("delete", String::as_str);
     let deletes = words_of(policy).any(|word| word == "delete");
     // Without deletion a limit is without effect, and without it here it would take effect before the policy does.
-    let matters = |key: &str| key != "durability" && (deletes || !key.starts_with("retention."));
+    let matters =
+        |key: &str| !["durability", EVER_TIERED].contains(&key) && (deletes || !key.starts_with("retention."));
     let unset: Vec<String> = here.keys().filter(|key| !there.contains_key(*key) && matters(key)).cloned().collect();
     let now = |key: &String| {
         let default = topic::find(key).map_or("", |known| known.default);

@@ -1,10 +1,12 @@
 //! Feature levels: those that a cluster begins with, and changes of them.
 
 use super::{Plan, Rejection};
+use crate::config::remote;
 use crate::config::resource::ResourceType;
 use crate::controller::elect::Election;
 use crate::metadata::features::{
     self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, KRAFT_VERSION, RECORD_CHANGES, RINGLOG_VERSION,
+    TIERED_STORAGE_SINCE,
 };
 use crate::metadata::record::{self, METADATA_VERSION, METADATA_VERSIONS};
 use protocol::ErrorCode;
@@ -46,6 +48,13 @@ impl Plan {
                 if level > 0 || (name == GROUP_VERSION && self.image.metadata_version() >= GROUPS_SINCE) {
                     self.push_level(name, level);
                 }
+            }
+
+            // A new cluster with a bucket has nothing to roll back to. Rebuilt metadata may have tiered topics already.
+            let is_new_with_bucket =
+                self.image.topic_count() == 0 && remote::has_bucket(&self.image.settings().statics);
+            if is_new_with_bucket || self.image.topics().any(|topic| remote::is_tiered(&topic.overrides)) {
+                self.push_level(RINGLOG_VERSION, TIERED_STORAGE_SINCE);
             }
             self.add_kafkas_first_users();
         }
@@ -120,6 +129,10 @@ impl Plan {
 
     /// Checks that a supported level can be reached from the current one.
     fn check_move(&self, name: &str, level: i16, direction: Direction) -> Result<(), String> {
+        if let Some(reason) = self.tiering_prevents_level(level).filter(|_| name == RINGLOG_VERSION) {
+            return Err(reason);
+        }
+
         let reason = if level < self.level(name) && direction == Direction::Upgrade {
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe \
              downgrade."
@@ -151,6 +164,9 @@ impl Plan {
         self.push(record::feature(name, level));
         if name == RINGLOG_VERSION {
             self.follow_ringlog_version();
+        }
+        if name == RINGLOG_VERSION && level < TIERED_STORAGE_SINCE {
+            self.forget_tiered_topics();
         }
         if name == ELR_VERSION && level > 0 {
             self.pin_min_isr();

@@ -4,7 +4,7 @@
 use crate::config::broker::dynamic::{self, Whose};
 use crate::config::broker::{Standing, judge};
 use crate::config::resource::ResourceType;
-use crate::config::{Layers, Values, client_metrics, group, topic};
+use crate::config::{Layers, Values, client_metrics, group, remote, topic};
 use crate::metadata::MetadataImage;
 use crate::metadata::record::{self, Record};
 use crate::settings::BrokerSettings;
@@ -41,7 +41,14 @@ impl Dropped {
 
 /// What a topic of Kafka's gets here of its own settings.
 pub(super) fn of_topic(kafka: &MetadataImage, name: &str, dropped: &mut Dropped) -> Values {
-    dropped.keep_valid(kafka.configs(ResourceType::Topic, name), |key, value| topic::validate(key, value).is_ok())
+    // Tiered storage carries over only if it is Ringlog's own, as in a rebuild of the metadata.
+    let values = kafka.configs(ResourceType::Topic, name);
+    let has_kafka_tier = values.is_some_and(|values| remote::is_requested(values) && !remote::is_tiered(values));
+    dropped.keep_valid(values, |key, value| match key {
+        remote::EVER_TIERED => true,
+        remote::ENABLE if has_kafka_tier => false,
+        _ => topic::validate(key, value).is_ok(),
+    })
 }
 
 /// What was set for one broker, or for all where `broker` is empty. Values are not shown: some are secrets.

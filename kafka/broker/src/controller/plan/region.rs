@@ -2,7 +2,7 @@
 
 use super::{Plan, Rejection, configs};
 use crate::config::resource::ResourceType;
-use crate::config::{Values, topic};
+use crate::config::{Values, remote, topic};
 use crate::controller::producer_ids;
 use crate::metadata::record::{self, Record};
 use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole};
@@ -56,7 +56,7 @@ impl Plan {
         let here = self.image.topic_by_id(there.id).cloned();
         let (have, before) =
             here.as_ref().map(|it| (it.partitions.len(), Values::clone(&it.overrides))).unwrap_or_default();
-        let is_copied = |key: &String| !LOCAL_KEYS.contains(&key.as_str());
+        let is_copied = |key: &String| !LOCAL_KEYS.contains(&key.as_str()) && key != remote::EVER_TIERED;
         let after: Values = match settings {
             None if here.is_none() => return Ok(()),
             None => before.clone(),
@@ -92,6 +92,7 @@ impl Plan {
         }
         // Before the partitions, which would otherwise begin with the wrong policy.
         self.push_configs(ResourceType::Topic, there.name, &before, &after);
+        self.follow_primary_tiering(there.id, &before);
         self.push_partitions(there.id, have, assignments);
         Ok(())
     }

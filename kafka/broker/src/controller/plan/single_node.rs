@@ -152,7 +152,7 @@ pub fn shared_image(private: MetadataImage) -> Option<MetadataImage> {
 
     // Features that were inherited from Kafka have had no effect here, and no new node could register with them.
     let mut plan = Plan::new(private.clone().with_quorum(quorum));
-    for (name, _) in private.levels().filter(|(name, level)| !features::has(features::SUPPORTED, name, *level)) {
+    for (name, _) in private.levels().filter(|(name, level)| !features::has(features::finalizable(), name, *level)) {
         plan.push(record::feature(name, 0));
     }
     if private.metadata_version() >= ELR_SINCE {
@@ -194,7 +194,7 @@ pub(crate) fn registration(image: &MetadataImage) -> RegisterBrokerRecord<'stati
     RegisterBrokerRecord {
         broker_id: settings.node_id,
         end_points: end_points.collect(),
-        features: features::of_broker().collect(),
+        features: features::of_broker_with(&settings.statics).collect(),
         rack: settings.rack.clone().map(Into::into),
         fenced: false,
         log_dirs: directories.map(|(_, id)| *id).collect(),

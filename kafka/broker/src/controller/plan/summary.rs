@@ -2,11 +2,12 @@
 
 use super::Plan;
 use crate::config::broker;
+use crate::config::remote::EVER_TIERED;
 use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
 use crate::controller::generations;
-use crate::metadata::MetadataImage;
 use crate::metadata::record::Record;
+use crate::metadata::{MetadataImage, remote_deletion};
 use protocol::messages::{ClientQuotaRecord, ConfigRecord};
 use security::acl::Acl;
 use security::printable;
@@ -31,8 +32,10 @@ impl Plan {
     }
 
     fn sentence(&self, before: &MetadataImage, records: &[Record]) -> Option<String> {
-        let configs =
-            records.iter().filter_map(|record| if let Record::Config(it) = record { Some(setting(it)) } else { None });
+        let configs = records.iter().filter_map(|record| match record {
+            Record::Config(it) if it.name != EVER_TIERED => Some(setting(it)),
+            _ => None,
+        });
         let configs = Vec::from_iter(configs).join(", ");
 
         Some(match records.first()? {
@@ -55,6 +58,7 @@ impl Plan {
             }
             // The controller lists duplicates while it refuses their registration, which requests no change.
             Record::Config(it) if records.len() == 1 && it.name == protocol::duplicate::KEY => return None,
+            Record::Config(_) if configs.is_empty() => return None,
             Record::Config(it) => format!("Changed the configuration of {}: {configs}", resource(it)?),
             Record::AccessControlEntry(it) => format!("Created ACL {}", acl(self.image.clients().acls.get(it.id)?)),
             Record::RemoveAccessControlEntry(it) => format!("Deleted ACL {}", acl(before.clients().acls.get(it.id)?)),
@@ -72,7 +76,11 @@ fn resource(record: &ConfigRecord<'_>) -> Option<String> {
     let name = printable(&record.resource_name);
     Some(match ResourceType::of(record.resource_type)? {
         ResourceType::Topic => format!("topic {name}"),
-        ResourceType::Broker if record.resource_name == generations::RESOURCE => return None,
+        ResourceType::Broker
+            if [generations::RESOURCE, remote_deletion::RESOURCE].contains(&&*record.resource_name) =>
+        {
+            return None;
+        }
         ResourceType::Broker if name.is_empty() => "all brokers".to_owned(),
         ResourceType::Broker | ResourceType::BrokerLogger => format!("broker {name}"),
         ResourceType::ClientMetrics => format!("client metrics subscription {name}"),

@@ -1,7 +1,17 @@
 //! What the image says about tiered storage.
 
 use super::{MetadataImage, TopicImage};
-use crate::config::remote::{RemoteSettings, RemoteTopicConfig};
+use crate::config::remote::{self, EVER_TIERED, RemoteSettings, RemoteTopicConfig};
+use crate::metadata::features::RINGLOG_BUCKET;
+use protocol::Uuid;
+
+impl TopicImage {
+    /// The topic's id in the bucket. It is the topic id, except in a follower region, which may delete its copy of a
+    /// topic and re-create it with the same topic id.
+    pub(crate) fn remote_id(&self) -> Uuid {
+        self.overrides.get(EVER_TIERED).and_then(|id| id.parse().ok()).unwrap_or(self.id)
+    }
+}
 
 impl MetadataImage {
     /// A topic's tiered storage settings. They are parsed on each call.
@@ -12,5 +22,14 @@ impl MetadataImage {
     /// This broker's tiered storage settings. They are parsed on each call.
     pub(crate) fn remote_settings(&self) -> RemoteSettings {
         RemoteSettings::resolve(self.layers())
+    }
+
+    /// Whether a broker has a bucket.
+    pub(crate) fn has_bucket(&self, id: i32) -> bool {
+        // This node's registration may still be that of its previous process.
+        if id == self.settings.node_id && self.settings.cluster().is_broker {
+            return remote::has_bucket(&self.settings.statics);
+        }
+        self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == RINGLOG_BUCKET))
     }
 }

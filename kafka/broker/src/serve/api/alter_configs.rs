@@ -6,7 +6,7 @@ use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::{How, Plan, Rejection, Target};
 use crate::loggers::{LoggerError, Loggers};
-use crate::metadata::{MetadataImage, region};
+use crate::metadata::{MetadataImage, region, remote_deletion};
 use crate::request::{Disconnect, Request};
 use crate::settings::BrokerSettings;
 use crate::store::Chunk;
@@ -59,6 +59,19 @@ pub(crate) fn plan(planning: &Planning<'_>, resources: &[Resource<'_>], mode: Mo
         let (kind, name) = (resource.resource_type, &*resource.resource_name);
         if occurrences.get(&(kind, name)) != Some(&1) {
             return Err(invalid("Each resource must appear at most once."));
+        }
+
+        // Brokers report completed deletions this way. They need not have the ALTER_CONFIGS permission.
+        if kind == ResourceType::Broker as i8
+            && name.parse::<i32>().is_ok_and(|id| id.to_string() == remote_deletion::RESOURCE)
+        {
+            if !planning.access.may_on_cluster(acl::Operation::ClusterAction) {
+                return Err(ErrorCode::ClusterAuthorizationFailed.into());
+            }
+            return match parse_changes(resource, mode)? {
+                How::Steps(steps) => plan.complete_remote_deletions(&steps),
+                How::Replace(_) => Err(invalid(format!("Node id must not be negative, but it is: {name}"))),
+            };
         }
         planning.access.configs(kind, name)?;
 

@@ -2,6 +2,7 @@
 //! configured value.
 
 use crate::config::broker::{self, HOST_DEFAULT_PREFIX, dynamic};
+use crate::config::remote::{self, SYSTEM_ENABLE};
 use crate::controller::limits::SNAPSHOT_EVERY_BYTES;
 use crate::metadata::{MetadataImage, ensemble};
 use crate::settings::ClusterSettings;
@@ -24,6 +25,7 @@ pub(super) fn default(image: &MetadataImage, name: &str) -> Option<String> {
         }
         "metadata.log.max.record.bytes.between.snapshots" => Some(SNAPSHOT_EVERY_BYTES.to_string()),
         FETCHERS => Some(cluster.default_fetchers().to_string()),
+        SYSTEM_ENABLE => Some(remote::has_bucket(&settings.statics).to_string()),
         "process.roles" => Some("broker,controller".to_owned()),
         "share.coordinator.state.topic.replication.factor" => {
             Some(settings.offsets_topic_replication_factor.min(3).to_string())
@@ -35,11 +37,12 @@ pub(super) fn default(image: &MetadataImage, name: &str) -> Option<String> {
     own.or_else(|| Some(broker::find(name)?.default?.to_owned()))
 }
 
-/// The effective value of a key that is set, if it has a cap.
+/// The effective value of a key that is set, if it has a cap or another key overrides it.
 pub(super) fn capped(image: &MetadataImage, name: &str) -> Option<String> {
     match name {
         HEARTBEAT => Some(ClusterSettings::new(&image.settings().statics).heartbeat_interval_ms.to_string()),
         FETCHERS => Some(image.settings().cluster().fetchers_from(image.layers(), true).to_string()),
+        SYSTEM_ENABLE => default(image, name),
         CONNECTIONS => Some(connections_max(image)?.to_string()),
         _ => None,
     }

@@ -6,7 +6,7 @@
 //!
 //! KIPs: 4, 464 (defaults), 525 (configuration in the response from version 5 on), 516 (topic id from 7 on).
 //!
-//! Deviations: `remote.storage.enable=true` is refused until there is tiered storage.
+//! Deviations: `remote.storage.enable=true` needs a bucket on every broker, and `ringlog.version` 2.
 
 use super::config_entries::{Describe, is_wanted};
 use super::controller_request::{Change, Planning, invalid, unique_topics};

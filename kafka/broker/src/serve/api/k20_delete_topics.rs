@@ -95,7 +95,7 @@ fn plan(
                 (
                     Some(found),
                     allowed
-                        .and_then(|()| plan.delete_topic(found))
+                        .and_then(|()| plan.delete_topic_at(found, planning.now.wall_ms))
                         .inspect(|()| mutations.count(found.partitions.len())),
                 )
             }

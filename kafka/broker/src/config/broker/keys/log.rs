@@ -3,7 +3,7 @@
 use super::{BrokerKey, boolean, int, list, long, string};
 use crate::config::DurabilityClass;
 use crate::config::broker::Scope::{Broker, Cluster, Fixed};
-use crate::config::broker::why::{RECOVERY, TIERED};
+use crate::config::broker::why::RECOVERY;
 use crate::config::value::Rule::{Any, AnyOf, DefaultOr, Min, OneOf, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -55,12 +55,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         "Ringlog only: directories on other devices for the journals of log.dirs, one for all or one for each. Needs \
          ringlog.version 2.",
     ),
-    long("log.local.retention.bytes", Some("-2"), Min(-2), Cluster).unused(
-        TIERED,
+    long("log.local.retention.bytes", Some("-2"), Min(-2), Cluster).used(
         "With tiered storage, the size that stays on local disks, for topics without a local.retention.bytes.",
     ),
-    long("log.local.retention.ms", Some("-2"), Min(-2), Cluster).unused(
-        TIERED,
+    long("log.local.retention.ms", Some("-2"), Min(-2), Cluster).used(
         "With tiered storage, how long data stays on local disks, for topics without a local.retention.ms.",
     ),
     long("log.message.timestamp.after.max.ms", Some("3600000"), Min(0), Cluster)

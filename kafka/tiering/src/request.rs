@@ -11,6 +11,9 @@ pub const EXTENT_BYTES_MAX: usize = 32 << 20;
 /// A block is closed before its batches would exceed this size. A larger batch is a block by itself.
 pub const BLOCK_BYTES: usize = 1 << 20;
 
+/// Spare capacity in [`NewExtent::batches`] that usually lets the service add the footer without moving the batches.
+pub const EXTENT_SPARE_BYTES: usize = 64 << 10;
+
 /// One shard's connection to the service.
 pub trait Port {
     /// Starts a request. Its result carries the same `ticket`.
@@ -100,7 +103,7 @@ pub enum Operation {
         /// The leader's epoch.
         leader_epoch: i32,
         /// A log start offset that is durable on all in-sync replicas. `None` removes every extent, because tiering was
-        /// disabled for the topic.
+        /// disabled for the topic, and leaves the offsets `0..0`.
         log_start: Option<i64>,
         /// The time, in milliseconds since the Unix epoch.
         now_ms: i64,

@@ -53,6 +53,8 @@ pub struct RetentionLimits {
     pub size_bytes_max: Option<u64>,
     /// The size of the local batches at and above the tiered end. Uploaded ones must not be counted twice.
     pub untiered_bytes: u64,
+    /// The tiered end from which `untiered_bytes` was counted. Extents that were added since are ignored.
+    pub tiered_end: i64,
 }
 
 impl RetentionLimits {

@@ -1,0 +1,62 @@
+//! Builds the `object_store` client for each provider.
+//!
+//! Every builder is given its credentials. Without them it would fall back to the instance metadata service, and
+//! Google's also to a file in the home directory.
+
+use super::credentials;
+use super::http::Connector;
+use crate::settings::{Access, Service, SettingsError, keys};
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::{GcpSigningCredential, GoogleCloudStorageBuilder};
+use object_store::{ObjectStore, RetryConfig, StaticCredentialProvider};
+use std::sync::Arc;
+
+pub(super) fn build(bucket: &str, access: Access) -> Result<Arc<dyn ObjectStore>, SettingsError> {
+    let Access { endpoint, ca_file, service } = access;
+    let ca_file = ca_file.as_deref();
+    let connector = Connector::new(&endpoint, ca_file)?;
+
+    Ok(match service {
+        Service::S3 { region, is_path_style, credentials } => {
+            let builder = AmazonS3Builder::new()
+                .with_credentials(credentials::s3(credentials, ca_file)?)
+                .with_endpoint(endpoint.as_str())
+                .with_bucket_name(bucket)
+                .with_region(region)
+                .with_virtual_hosted_style_request(!is_path_style)
+                // TLS protects the body in transit, and objects have checksums of their own.
+                .with_unsigned_payload(endpoint.has_tls())
+                // Single deletions are free of charge, all compatible stores have them, and each has its own status.
+                .with_disable_bulk_delete(true);
+            Arc::new(builder.with_http_connector(connector).with_retry(no_retries()).build().map_err(unusable)?)
+        }
+        Service::Gcs(credentials) => {
+            // No URL is ever signed, but the default signer would use the metadata service.
+            let no_signer = GcpSigningCredential { email: String::new(), private_key: None };
+            let builder = GoogleCloudStorageBuilder::new()
+                .with_credentials(credentials::gcs(credentials, &connector, ca_file)?)
+                .with_signing_credentials(Arc::new(StaticCredentialProvider::new(no_signer)))
+                .with_base_url(endpoint.as_str())
+                .with_bucket_name(bucket);
+            Arc::new(builder.with_http_connector(connector).with_retry(no_retries()).build().map_err(unusable)?)
+        }
+        Service::Azure { account, credentials } => {
+            let builder = MicrosoftAzureBuilder::new()
+                .with_credentials(credentials::azure(credentials, ca_file)?)
+                .with_endpoint(endpoint.to_string())
+                .with_account(account)
+                .with_container_name(bucket);
+            Arc::new(builder.with_http_connector(connector).with_retry(no_retries()).build().map_err(unusable)?)
+        }
+    })
+}
+
+/// The service retries, where the simulator can see it.
+pub(super) fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+pub(super) fn unusable(error: object_store::Error) -> SettingsError {
+    SettingsError::new(keys::URL, format!("cannot create the client: {error}"))
+}

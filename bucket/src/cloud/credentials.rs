@@ -1,0 +1,208 @@
+//! Turns the chosen source of credentials into a provider for `object_store`.
+//!
+//! The library exports its providers for service accounts and web identities only as parts of a client. So a client is
+//! built with that one source, and its provider is taken.
+
+use super::client::{no_retries, unusable};
+use super::error::CallError;
+use super::http::Connector;
+use super::instance::MetadataService;
+use crate::settings::{AzureCredentials, GcsCredentials, S3Credentials, SettingsError, is_token, keys};
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
+use object_store::azure::{AzureAccessKey, AzureCredential, MicrosoftAzureBuilder, split_sas};
+use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
+use object_store::{CredentialProvider, StaticCredentialProvider};
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+
+/// How long temporary credentials are reused. Every source replaces them several minutes before they expire.
+const REUSE_FOR: Duration = Duration::from_secs(60);
+
+/// The bucket and the account of a client that exists only for its provider.
+const PLACEHOLDER: &str = "unused";
+
+type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;
+
+pub(super) fn s3(source: S3Credentials, ca_file: Option<&Path>) -> Result<Provider<AwsCredential>, SettingsError> {
+    match source {
+        S3Credentials::Key { id, secret, session_token } => {
+            Ok(fixed(AwsCredential { key_id: id, secret_key: secret.0, token: session_token.map(|token| token.0) }))
+        }
+        S3Credentials::WebIdentity { sts, token_file, role_arn, session_name } => {
+            check_token_file("AWS_WEB_IDENTITY_TOKEN_FILE", &token_file)?;
+            let client = AmazonS3Builder::new()
+                .with_config(AmazonS3ConfigKey::WebIdentityTokenFile, token_file.to_string_lossy())
+                .with_config(AmazonS3ConfigKey::RoleArn, role_arn)
+                .with_config(AmazonS3ConfigKey::RoleSessionName, session_name)
+                .with_config(AmazonS3ConfigKey::StsEndpoint, format!("{sts}/"))
+                .with_bucket_name(PLACEHOLDER)
+                .with_http_connector(Connector::new(&sts, ca_file)?)
+                .with_retry(no_retries())
+                .build();
+            Ok(web_identity(&token_file, Arc::clone(client.map_err(unusable)?.credentials())))
+        }
+        S3Credentials::Instance(endpoint) => {
+            let service = MetadataService::new(endpoint, ca_file)?;
+            Ok(instance(move || Box::pin(service.clone().aws())))
+        }
+    }
+}
+
+pub(super) fn gcs(
+    source: GcsCredentials,
+    connector: &Connector,
+    ca_file: Option<&Path>,
+) -> Result<Provider<GcpCredential>, SettingsError> {
+    match source {
+        GcsCredentials::ServiceAccount(file) => {
+            let key = read(keys::CREDENTIALS_FILE, &file)?;
+            let client = GoogleCloudStorageBuilder::new()
+                .with_service_account_key(key)
+                .with_bucket_name(PLACEHOLDER)
+                .with_http_connector(connector.clone())
+                .build();
+
+            // The library's error may quote the file.
+            let reason = format!("{} is not the JSON key file of a service account", file.display());
+            Ok(Arc::clone(client.map_err(|_| SettingsError::new(keys::CREDENTIALS_FILE, reason))?.credentials()))
+        }
+        GcsCredentials::Instance(endpoint) => {
+            let service = MetadataService::new(endpoint, ca_file)?;
+            Ok(instance(move || Box::pin(service.clone().google())))
+        }
+    }
+}
+
+pub(super) fn azure(
+    source: AzureCredentials,
+    ca_file: Option<&Path>,
+) -> Result<Provider<AzureCredential>, SettingsError> {
+    match source {
+        AzureCredentials::AccountKey(key) => {
+            let invalid = |_| SettingsError::new(keys::SECRET_ACCESS_KEY, "an Azure account key is in base64");
+            Ok(fixed(AzureCredential::AccessKey(AzureAccessKey::try_new(&key.0).map_err(invalid)?)))
+        }
+        AzureCredentials::SharedAccessSignature(signature) => {
+            let invalid = |_| SettingsError::new(keys::SESSION_TOKEN, "a shared access signature is like sv=…&sig=…");
+            Ok(fixed(AzureCredential::SASToken(split_sas(&signature.0).map_err(invalid)?)))
+        }
+        AzureCredentials::WebIdentity { authority, token_file, client_id, tenant_id } => {
+            check_token_file("AZURE_FEDERATED_TOKEN_FILE", &token_file)?;
+            let client = MicrosoftAzureBuilder::new()
+                .with_credential_type("workload_identity")
+                .with_federated_token_file(token_file.to_string_lossy())
+                .with_client_id(client_id)
+                .with_tenant_id(tenant_id)
+                .with_authority_host(authority.as_str())
+                .with_account(PLACEHOLDER)
+                .with_container_name(PLACEHOLDER)
+                .with_http_connector(Connector::new(&authority, ca_file)?)
+                .with_retry(no_retries())
+                .build();
+            Ok(web_identity(&token_file, Arc::clone(client.map_err(unusable)?.credentials())))
+        }
+        AzureCredentials::Instance { endpoint, client_id } => {
+            let service = MetadataService::new(endpoint, ca_file)?;
+            Ok(instance(move || Box::pin(service.clone().azure(client_id.clone()))))
+        }
+    }
+}
+
+fn read(key: &'static str, path: &Path) -> Result<String, SettingsError> {
+    std::fs::read_to_string(path)
+        .map_err(|error| SettingsError::new(key, format!("cannot read {}: {error}", path.display())))
+}
+
+fn check_token_file(key: &'static str, path: &Path) -> Result<(), SettingsError> {
+    if is_token(read(key, path)?.trim()) {
+        return Ok(());
+    }
+    Err(SettingsError::new(key, format!("{} does not contain a token", path.display())))
+}
+
+fn fixed<T: Credential>(credential: T) -> Provider<T> {
+    Arc::new(StaticCredentialProvider::new(credential))
+}
+
+fn instance<T: Credential>(fetch: impl Fn() -> Fetch<T> + Send + Sync + 'static) -> Provider<T> {
+    let source = "the instance metadata service".to_owned();
+    Arc::new(Temporary { source, fetch: Box::new(fetch), cached: Mutex::new(None) })
+}
+
+fn web_identity<T: Credential>(token_file: &Path, provider: Provider<T>) -> Provider<T> {
+    let source = format!("the web identity in {}", token_file.display());
+    let fetch = move || -> Fetch<T> {
+        let provider = Arc::clone(&provider);
+        Box::pin(async move {
+            // Any other error of the library may quote the response, which has secrets.
+            let other = || CallError::Failed("the file cannot be read, or the response is invalid".to_owned());
+            provider.get_credential().await.map_err(|error| CallError::find(&error).unwrap_or_else(other))
+        })
+    };
+    Arc::new(Temporary { source, fetch: Box::new(fetch), cached: Mutex::new(None) })
+}
+
+type Fetch<T> = BoxFuture<'static, Result<Arc<T>, CallError>>;
+
+/// Provides credentials that another service issues. They are fetched on demand, so an idle node makes no request.
+struct Temporary<T> {
+    source: String,
+    fetch: Box<dyn Fn() -> Fetch<T> + Send + Sync>,
+    cached: Mutex<Option<(Instant, Arc<T>)>>,
+}
+
+#[async_trait]
+impl<T: Credential> CredentialProvider for Temporary<T> {
+    type Credential = T;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<T>> {
+        let mut cached = self.cached.lock().await;
+        if let Some((_, credential)) = cached.as_ref().filter(|(fetched, _)| fetched.elapsed() < REUSE_FOR) {
+            return Ok(Arc::clone(credential));
+        }
+
+        let error = match (self.fetch)().await {
+            Ok(credential) if credential.fits_headers() => {
+                *cached = Some((Instant::now(), Arc::clone(&credential)));
+                return Ok(credential);
+            }
+            Ok(_) => CallError::invalid_response(),
+            Err(error) => error,
+        };
+        Err(object_store::Error::Generic { store: "credentials", source: Box::new(error.of_credentials(&self.source)) })
+    }
+}
+
+impl<T> fmt::Debug for Temporary<T> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.source)
+    }
+}
+
+trait Credential: fmt::Debug + Send + Sync + 'static {
+    /// Whether the library can put it into headers. It panics otherwise.
+    fn fits_headers(&self) -> bool;
+}
+
+impl Credential for AwsCredential {
+    fn fits_headers(&self) -> bool {
+        is_token(&self.key_id) && self.token.as_deref().is_none_or(is_token)
+    }
+}
+
+impl Credential for GcpCredential {
+    fn fits_headers(&self) -> bool {
+        is_token(&self.bearer)
+    }
+}
+
+impl Credential for AzureCredential {
+    fn fits_headers(&self) -> bool {
+        !matches!(self, AzureCredential::BearerToken(token) if !is_token(token))
+    }
+}

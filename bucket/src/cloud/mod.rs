@@ -1,0 +1,126 @@
+//! A bucket in S3, Google Cloud Storage or Azure, through `object_store`. Each call is one attempt.
+
+mod client;
+mod credentials;
+mod error;
+mod http;
+mod instance;
+
+use crate::settings::{Access, CloudLocation, SettingsError, is_relative_path};
+use bytes::Bytes;
+use error::CallError;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore, PutMode, UpdateVersion};
+use std::ops::Range;
+use std::sync::Arc;
+use tiering::bucket::{Bucket, BucketError, Call, Condition, Listed, Object, Version};
+use tokio::task::JoinHandle;
+
+pub(crate) struct CloudBucket {
+    store: Arc<dyn ObjectStore>,
+    /// Empty, or ends with `/`.
+    prefix: String,
+}
+
+impl CloudBucket {
+    pub(crate) fn new(location: &CloudLocation, access: Access) -> Result<CloudBucket, SettingsError> {
+        Ok(CloudBucket { store: client::build(&location.bucket, access)?, prefix: location.prefix.clone() })
+    }
+
+    /// The path of an object. Keys also come from manifests, so none may lead out of the prefix.
+    fn path(&self, key: &str) -> Result<Path, BucketError> {
+        let path = Path::parse(format!("{}{key}", self.prefix)).ok().filter(|_| is_relative_path(key));
+        path.ok_or_else(|| BucketError::Refused(format!("{key:?} is not a valid key")))
+    }
+}
+
+impl Bucket for CloudBucket {
+    fn put(&self, key: &str, body: Bytes, condition: Condition) -> Call<Version> {
+        let (store, path) = (Arc::clone(&self.store), self.path(key));
+        let mode = match &condition {
+            Condition::None => PutMode::Overwrite,
+            Condition::Absent => PutMode::Create,
+            Condition::Unchanged(Version { etag, generation }) => {
+                PutMode::Update(UpdateVersion { e_tag: etag.clone(), version: generation.clone() })
+            }
+        };
+        on_worker(async move {
+            let result = store.put_opts(&path?, body.into(), mode.into()).await;
+            match (result.map_err(CallError::from), condition) {
+                (Ok(stored), _) => Ok(Version { etag: stored.e_tag, generation: stored.version }),
+                (Err(CallError::Conflict), Condition::Absent | Condition::Unchanged(_))
+                | (Err(CallError::NoSuchKey), Condition::Unchanged(_)) => Err(BucketError::ConditionFailed),
+                (Err(error), _) => Err(error.into()),
+            }
+        })
+    }
+
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Call<Object> {
+        let (store, path) = (Arc::clone(&self.store), self.path(key));
+        on_worker(async move {
+            let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+            let response = match store.get_opts(&path?, options).await.map_err(CallError::from) {
+                Ok(response) => response,
+                Err(CallError::NoSuchKey) => return Err(BucketError::Missing),
+                Err(CallError::RangePastEnd) => return Ok(Object { bytes: Vec::new(), version: Version::default() }),
+                Err(error) => return Err(error.into()),
+            };
+
+            let version = Version { etag: response.meta.e_tag.clone(), generation: response.meta.version.clone() };
+            let size_bytes = response.range.end.saturating_sub(response.range.start).min(http::BODY_BYTES_MAX);
+            let mut bytes = Vec::with_capacity(size_bytes as usize);
+            let mut chunks = response.into_stream();
+            while let Some(chunk) = chunks.try_next().await.map_err(CallError::from)? {
+                bytes.extend_from_slice(&chunk);
+            }
+            Ok(Object { bytes, version })
+        })
+    }
+
+    fn list(&self, directory: &str) -> Call<Vec<Listed>> {
+        let (store, path) = (Arc::clone(&self.store), self.path(directory.trim_end_matches('/')));
+        let (prefix, directory) = (self.prefix.clone(), directory.to_owned());
+        on_worker(async move {
+            let (mut objects, mut entries) = (Vec::new(), store.list(Some(&path?)));
+            while let Some(entry) = entries.try_next().await.map_err(CallError::from)? {
+                // Some tools create an empty object for the directory itself.
+                let key = entry.location.as_ref().strip_prefix(&prefix).filter(|key| key.starts_with(&directory));
+                objects.extend(key.map(|key| Listed { key: key.to_owned(), size_bytes: entry.size }));
+            }
+            Ok(objects)
+        })
+    }
+
+    fn delete(&self, keys: Vec<String>) -> Call<()> {
+        let store = Arc::clone(&self.store);
+        let paths: Result<Vec<Path>, BucketError> = keys.iter().map(|key| self.path(key)).collect();
+        on_worker(async move {
+            let mut results = store.delete_stream(stream::iter(paths?).map(Ok).boxed());
+            while let Some(result) = results.next().await {
+                match result.map_err(CallError::from) {
+                    Ok(_) | Err(CallError::NoSuchKey) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Runs a call on the runtime's workers, so that signing, TLS and copying do not delay the service's thread.
+fn on_worker<T: Send + 'static>(call: impl Future<Output = Result<T, BucketError>> + Send + 'static) -> Call<T> {
+    Box::pin(async move {
+        let mut task = AbortOnDrop(tokio::spawn(call));
+        (&mut task.0).await.unwrap_or_else(|error| Err(BucketError::Unknown(error.to_string())))
+    })
+}
+
+/// Closes the connection and frees the body of a call that the service abandons.
+struct AbortOnDrop<T>(JoinHandle<T>);
+
+impl<T> Drop for AbortOnDrop<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

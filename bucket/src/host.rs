@@ -1,0 +1,164 @@
+//! Runs the tiering service on its own thread, and connects the shards to it.
+//!
+//! ```text
+//!  shard ── Port ── jobs ──► service thread ── calls ──► workers (HTTP, TLS) and blocking threads (files, DNS)
+//!    ▲                            │
+//!    └──── results, wake-up ──────┘
+//! ```
+//!
+//! The queues are unbounded, because each shard limits its requests in flight by its memory budget.
+
+use crate::store::Store;
+use futures_util::future::LocalBoxFuture;
+use std::rc::Rc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tiering::clock::Clock;
+use tiering::counters::Counters;
+use tiering::request::{Failure, Port, Request, Response};
+use tiering::service::Service;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::LocalSet;
+use tokio::time::Instant;
+
+/// The most threads for HTTP and TLS. Each moves about a gigabyte per second.
+const WORKERS_MAX: usize = 4;
+
+/// The most threads for file I/O and DNS lookups. They exit when idle.
+pub(crate) const BLOCKING_THREADS_MAX: usize = 8;
+
+type Outcome = Result<Response, Failure>;
+
+struct Job {
+    request: Request,
+    reply: Box<dyn FnOnce(Outcome) + Send>,
+}
+
+/// A handle to the service. The service stops once all handles and ports are dropped.
+#[derive(Clone)]
+pub struct Host {
+    jobs: UnboundedSender<Job>,
+    counters: Arc<Counters>,
+}
+
+/// The work of the service's thread. Its other threads inherit the signal mask and the priority of that thread.
+pub struct ServiceThread {
+    store: Store,
+    workers: usize,
+    jobs: UnboundedReceiver<Job>,
+    counters: Arc<Counters>,
+}
+
+impl Host {
+    /// The most threads that the service uses.
+    pub const THREADS_MAX: usize = 1 + WORKERS_MAX + BLOCKING_THREADS_MAX;
+
+    /// Creates the service for a node with `shards` shards. Requests wait until the caller runs the thread.
+    pub fn new(store: Store, shards: usize) -> (Host, ServiceThread) {
+        let (sender, jobs) = unbounded_channel();
+        let counters = Arc::<Counters>::default();
+        let host = Host { jobs: sender, counters: Arc::clone(&counters) };
+        (host, ServiceThread { store, workers: shards.div_ceil(2).clamp(1, WORKERS_MAX), jobs, counters })
+    }
+
+    /// The counts of the calls to the bucket.
+    pub fn counters(&self) -> Arc<Counters> {
+        Arc::clone(&self.counters)
+    }
+
+    /// A port for one shard. Another thread calls `wake` after each result.
+    pub fn port(&self, wake: impl Fn() + Send + Sync + 'static) -> Box<dyn Port> {
+        let (sender, results) = mpsc::channel();
+        Box::new(ShardPort { host: self.clone(), sender, results, wake: Arc::new(wake) })
+    }
+
+    /// Starts a request. `reply` gets its result on the service's thread, and must not block.
+    pub fn submit(&self, request: Request, reply: impl FnOnce(Result<Response, Failure>) + Send + 'static) {
+        if let Err(unsent) = self.jobs.send(Job { request, reply: Box::new(reply) }) {
+            (unsent.0.reply)(Err(Failure::Unavailable("the tiering service has stopped".to_owned())));
+        }
+    }
+}
+
+impl ServiceThread {
+    /// Serves requests until every handle and port is dropped. Calls in flight are then abandoned.
+    pub fn run(self) {
+        let ServiceThread { store, workers, mut jobs, counters } = self;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(workers)
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .thread_name("bucket-io")
+            .enable_all()
+            .build();
+        let runtime = match runtime {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                let failure = Failure::Refused(format!("cannot start the bucket's client: {error}. Restart the node"));
+                while let Some(job) = jobs.blocking_recv() {
+                    (job.reply)(Err(failure.clone()));
+                }
+                return;
+            }
+        };
+
+        LocalSet::new().block_on(&runtime, async move {
+            let service = Service::new(store.into_bucket(), Rc::new(SystemClock { start: Instant::now() }), counters);
+            while let Some(Job { request, reply }) = jobs.recv().await {
+                // The service orders appends by this call, so it is made here and not in the task.
+                let outcome = service.handle(request);
+                tokio::task::spawn_local(async move { reply(outcome.await) });
+            }
+        });
+
+        // A thread may hang in a directory that does not respond.
+        runtime.shutdown_background();
+    }
+}
+
+struct ShardPort {
+    host: Host,
+    sender: mpsc::Sender<(u64, Outcome)>,
+    results: mpsc::Receiver<(u64, Outcome)>,
+    wake: Arc<dyn Fn() + Send + Sync>,
+}
+
+impl Port for ShardPort {
+    fn submit(&mut self, ticket: u64, request: Request) {
+        let (sender, wake) = (self.sender.clone(), Arc::clone(&self.wake));
+        self.host.submit(request, move |outcome| {
+            // The send fails if the shard has stopped.
+            if sender.send((ticket, outcome)).is_ok() {
+                wake();
+            }
+        });
+    }
+
+    fn poll(&mut self) -> Option<(u64, Outcome)> {
+        self.results.try_recv().ok()
+    }
+
+    fn next_deadline_ms(&self) -> Option<u64> {
+        None
+    }
+}
+
+struct SystemClock {
+    start: Instant,
+}
+
+impl Clock for SystemClock {
+    fn now_ms(&self) -> u64 {
+        self.start.elapsed().as_millis() as u64
+    }
+
+    fn sleep_until(&self, at_ms: u64) -> LocalBoxFuture<'static, ()> {
+        match self.start.checked_add(Duration::from_millis(at_ms)) {
+            Some(at) => Box::pin(tokio::time::sleep_until(at)),
+            None => Box::pin(std::future::pending()),
+        }
+    }
+
+    fn random(&self) -> u64 {
+        crate::random()
+    }
+}

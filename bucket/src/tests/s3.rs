@@ -1,0 +1,100 @@
+//! Tests of the S3 client against a mock.
+
+use super::mock::{self, Mock, S3};
+use super::{check_conformance, open, store};
+use crate::keys;
+use bytes::Bytes;
+use std::rc::Rc;
+use tiering::bucket::{Bucket, BucketError, Condition};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpListener;
+
+fn at(url: &str, endpoint: &str) -> Rc<dyn Bucket> {
+    open(&format!("url={url} endpoint={endpoint} access.key.id=id secret.access.key=s session.token=hunter2"), "")
+}
+
+async fn errors_of_all_calls(bucket: &dyn Bucket) -> [BucketError; 4] {
+    [
+        bucket.get("c/a", None).await.unwrap_err(),
+        bucket.put("c/a", Bytes::from("a"), Condition::Absent).await.unwrap_err(),
+        bucket.list("c/").await.unwrap_err(),
+        bucket.delete(vec!["c/a".into()]).await.unwrap_err(),
+    ]
+}
+
+#[tokio::test]
+async fn s3_conforms_below_its_prefix() {
+    let mut s3 = S3::default();
+    let mock = Mock::start(move |request| s3.respond(request)).await;
+    check_conformance(&*at("s3://b/some/prefix", &mock.url)).await;
+
+    for request in mock.take_requests() {
+        assert!(request.uri().to_string().replace("%2F", "/").contains("some/prefix/c/"), "{request:?}");
+        assert!(mock::header(&request, "authorization").unwrap().contains("Credential=id/"), "{request:?}");
+        // Without TLS, only the signature protects the body.
+        assert_ne!(mock::header(&request, "x-amz-content-sha256"), Some("UNSIGNED-PAYLOAD"));
+    }
+}
+
+#[tokio::test]
+async fn every_call_is_one_attempt_and_no_failure_looks_like_an_empty_bucket() {
+    for (status, code, is_refusal, text) in [
+        (404, "NoSuchBucket", true, "the bucket does not exist"),
+        (404, "", true, "remote.log.storage.endpoint"),
+        (403, "SignatureDoesNotMatch", true, "access is denied"),
+        (400, "AuthorizationHeaderMalformed", true, "remote.log.storage.region=eu-west-1"),
+        (503, "SlowDown", false, "HTTP 503 SlowDown"),
+    ] {
+        let body = format!("<Error><Code>{code}</Code><Region>eu-west-1</Region><Token-0>hunter2</Token-0></Error>");
+        let mock = Mock::start(move |_| mock::reply(status, body.clone())).await;
+        for error in errors_of_all_calls(&*at("s3://b", &mock.url)).await {
+            assert_eq!(matches!(error, BucketError::Refused(_)), is_refusal, "{error:?}");
+            assert!(error.to_string().contains(text) && !error.to_string().contains("hunter2"), "{error}");
+        }
+        assert_eq!(mock.take_requests().len(), 4);
+    }
+}
+
+#[tokio::test]
+async fn a_conflict_fails_only_a_condition() {
+    let mock = Mock::start(|_| mock::error(409, "ConditionalRequestConflict")).await;
+    let bucket = at("s3://b", &mock.url);
+    assert_eq!(bucket.put("c/a", Bytes::new(), Condition::Absent).await, Err(BucketError::ConditionFailed));
+    assert!(matches!(bucket.put("c/a", Bytes::new(), Condition::None).await, Err(BucketError::Unknown(_))));
+}
+
+#[tokio::test]
+async fn a_broken_connection_has_an_unknown_outcome() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    for error in errors_of_all_calls(&*at("s3://b", &endpoint)).await {
+        assert!(matches!(&error, BucketError::Unknown(text) if text.contains(&endpoint)), "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_abandoned_call_closes_its_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let bucket = at("s3://b", &format!("http://{}", listener.local_addr().unwrap()));
+    let received = async {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        socket.read_u8().await.unwrap();
+        socket
+    };
+    let mut socket = tokio::select! {
+        result = bucket.get("c/a", None) => panic!("{result:?}"),
+        socket = received => socket,
+    };
+    socket.read_to_end(&mut Vec::new()).await.unwrap();
+}
+
+#[test]
+fn an_unusable_ca_file_is_reported_before_any_request() {
+    let empty = tempfile::NamedTempFile::new().unwrap();
+    for path in [empty.path().to_owned(), empty.path().with_extension("missing")] {
+        let settings = format!("url=s3://b endpoint=https://127.0.0.1:1 ca.file={}", path.display());
+        let error = store(&settings, "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=s").err().unwrap();
+        assert_eq!(error.key, keys::CA_FILE, "{error}");
+    }
+}

@@ -330,6 +330,28 @@ def test_a_single_node_starts_on_its_log_directory_that_had_vanished(tmp_path):
         assert cluster.read("single") == {0: VALUES}
 
 
+def test_a_single_node_puts_no_new_partition_in_an_empty_mount_point(tmp_path):
+    node, second = Node(tmp_path, 1), tmp_path / "second"
+    with Cluster([node], {**LONG_SESSIONS, "log.dirs": f"{node.data},{second}"}) as cluster:
+        cluster.start()
+        for topic in "ab":
+            create(cluster, topic, [1])
+        wait_for((second / ".ringlog/disk-probe").exists)
+        original = second.rename(tmp_path / "original")
+        second.mkdir(exist_ok=True)
+        node.says("the directory was unmounted, moved or deleted")
+        wait_for(lambda: "disk_failed" in node.status()["nodes"][0]["causes"], seconds=60)
+        for topic in "yz":
+            create(cluster, topic, [1])
+
+        node.terminate()
+        shutil.rmtree(second)
+        original.rename(second)
+        node.start().ready()
+        for topic in "abyz":
+            assert cluster.read(topic) == {0: VALUES}
+
+
 @pytest.mark.full
 def test_a_first_node_that_is_formatted_again_does_not_stay_a_second_cluster(tmp_path):
     first, *others = nodes = [Node(tmp_path, n) for n in (1, 2, 3)]

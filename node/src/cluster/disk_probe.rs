@@ -40,7 +40,7 @@ pub(crate) async fn check_present(io: &Io, dir: &Path) -> Result<(), Probed> {
             Ok(())
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err(Probed::Failed(format!("{FILE} is gone, so the directory was unmounted, moved or deleted")))
+            Err(Probed::Gone(format!("{FILE} is gone, so the directory was unmounted, moved or deleted")))
         }
         Err(error) => Err(classify(&error)),
     }

@@ -44,6 +44,8 @@ pub enum Probed {
     Inconclusive,
     /// The I/O error.
     Failed(String),
+    /// The directory was unmounted, moved or deleted, with the evidence. Its path may still accept writes.
+    Gone(String),
 }
 
 /// Calling order: [`Watchdog::poll`] until it returns `None`, and [`Watchdog::probed`] once for each directory that it returned.
@@ -160,7 +162,7 @@ impl Watchdog {
             }
             Probed::NoSpace => true,
             Probed::Inconclusive => was_full,
-            Probed::Failed(error) => {
+            Probed::Failed(error) | Probed::Gone(error) => {
                 dir.due_ms = now_ms + PROBE_RETRY_MS;
                 if now_ms >= *dir.failing_since_ms.get_or_insert(now_ms) + FAILED_AFTER_MS {
                     tracing::error!(

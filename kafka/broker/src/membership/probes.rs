@@ -37,7 +37,12 @@ impl Membership {
         }
 
         // If no other broker could take over, a directory that cannot write stays online for reads.
-        let stays_online = matches!(result, Probed::Failed(_)) && !self.replica.image().has_peers();
+        let stays_online = match result {
+            Probed::Failed(_) => !self.replica.image().has_peers(),
+            // New logs would go to the empty path, unless the metadata log is gone too, so that none can be created.
+            Probed::Gone(_) => !self.replica.image().has_peers() && self.watchdog.dirs().count() == 1,
+            _ => false,
+        };
         let result = if stays_online { &Probed::Inconclusive } else { result };
         let latency_ms = self.watchdog.probed(dir, result, now.mono_ms);
         if let Some(ms) = latency_ms.filter(|_| usize::from(dir.0) == cluster.metadata_directory) {

@@ -67,7 +67,8 @@ impl ShardThread {
         let id = ShardId(u16::try_from(index).unwrap_or_else(|_| unreachable!("the command line allows 1024")));
         let (take_over, kafka) = (logs.take_over(), logs.kafka.clone());
         let (task_io, task_settings) = (io.clone(), settings.clone());
-        let broker = io.block_on(async move { recover::open(&task_io, id, &task_settings, *logs).await }, |_| {})?;
+        let broker =
+            io.block_on(async move { Box::pin(recover::open(&task_io, id, &task_settings, *logs)).await }, |_| {})?;
         report(Report::Recovered { highest_producer_id: broker.highest_producer_id() })?;
 
         let Ok(Command::Serve { highest_producer_id }) = commands.recv() else { return Err(ShardsError::Gone) };

@@ -263,7 +263,8 @@ impl Process {
         for (at, (member, share)) in self.members.iter_mut().zip(found.split_by_shard(self.settings.shards)).enumerate()
         {
             let (io, settings, me) = (member.io.clone(), self.settings.clone(), ShardId(at as u16));
-            member.opening = member.io.spawn_for_result(async move { recover::open(&io, me, &settings, share).await });
+            member.opening =
+                member.io.spawn_for_result(async move { Box::pin(recover::open(&io, me, &settings, share)).await });
         }
         self.found = Some(found);
         self.wake_all();

@@ -7,6 +7,7 @@ pub use crate::cluster::tiered::{refuse as refuse_tiered_topics, topics as tiere
 pub use crate::controller::plan::rebuild::rebuilt_image;
 pub use crate::memory::{MemoryLimit, MemoryUsage};
 pub use crate::metadata::recovery::{KEY as RECOVERY_KEY, Recovery};
+pub use crate::partition::remote::{BucketFailure, RemoteStats};
 pub use crate::serve::bundle::ProduceBundle;
 pub use crate::serve::shard_message::{ShardEffect, ShardMessage};
 pub use crate::serve::strays::StrayTask;

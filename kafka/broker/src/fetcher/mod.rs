@@ -58,6 +58,8 @@ pub(crate) enum FetchCall {
     DurableAck { leader: i32, positions: Positions },
     /// A ListOffsets request for the leader's log start offsets, after fetches from these positions got OFFSET_OUT_OF_RANGE.
     LogStartOffsets(Positions),
+    /// The same for the leader's local log start offsets, after OFFSET_MOVED_TO_TIERED_STORAGE.
+    LocalStartOffsets(Positions),
     /// An ApiVersions request that makes a Ringlog leader complete the delayed fetches ahead of it.
     Interrupt,
     /// An ApiVersions request that measures the round-trip time to a leader in the primary region.
@@ -134,7 +136,14 @@ impl Fetchers {
                 response::handle_durable_ack(partitions, &positions, outcome);
             }
             FetchCall::LogStartOffsets(positions) => {
-                response::handle_log_start_offsets(cx.image, partitions, &positions, outcome);
+                response::handle_start_offsets(cx.image, &positions, outcome, |key, position, start| {
+                    partitions.handle_leader_log_start(key, position, start);
+                });
+            }
+            FetchCall::LocalStartOffsets(positions) => {
+                response::handle_start_offsets(cx.image, &positions, outcome, |key, position, start| {
+                    partitions.handle_leader_local_start(key, position, start);
+                });
             }
             FetchCall::Interrupt => {}
             FetchCall::RoundTrip { leader } => self.handle_round_trip(cx, leader, outcome),

@@ -1,5 +1,6 @@
 //! Handles a leader's responses. Each partition's data goes to its follower replica, which appends the records or, if the leader
-//! returned a diverging epoch, truncates its log. After OFFSET_OUT_OF_RANGE the fetcher asks for the leader's log start offset.
+//! returned a diverging epoch, truncates its log. After OFFSET_OUT_OF_RANGE the fetcher asks for the leader's log start offset,
+//! and after OFFSET_MOVED_TO_TIERED_STORAGE for its local one.
 
 use super::plan::next_backoff_ms;
 use super::{Context, FetchCall, FetcherKey, Fetchers, partition_data};
@@ -8,7 +9,7 @@ use crate::io::{LeaderEpoch, Offset};
 use crate::metadata::MetadataImage;
 use crate::metadata::shadow::{SHADOWS, name_in_primary};
 use crate::partition::Partitions;
-use crate::partition::list_offsets::EARLIEST;
+use crate::partition::list_offsets::{EARLIEST, EARLIEST_LOCAL};
 use crate::replication::session::{Positions, by_topic, find_position, has_error_or_divergence};
 use crate::replication::wan::Delivery;
 use crate::settings::ClusterSettings;
@@ -41,7 +42,7 @@ impl Fetchers {
                 partition_data(response).any(|(_, data)| data.error_code != ErrorCode::None.code());
         }
 
-        let (mut out_of_range, mut deliveries) = (Positions::new(), Vec::new());
+        let (mut out_of_range, mut moved, mut deliveries) = (Positions::new(), Positions::new(), Vec::new());
         for (key, data) in partition_data(response) {
             let read_from = fetcher.session.advance(&key, data);
             let is_assigned = fetcher.partitions.contains_key(&key);
@@ -70,6 +71,8 @@ impl Fetchers {
             let Some(position) = read_from else { continue };
             if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 out_of_range.push((key, position));
+            } else if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
+                moved.push((key, position));
             }
             if channel == Channel::Throttled {
                 self.throttle.charge(data.records.len(), cx.now.mono_ms);
@@ -79,8 +82,11 @@ impl Fetchers {
         if let Some(queue) = region_queue {
             self.update_scheduler(cx, leader, queue, &deliveries, sent_ms, cluster);
         }
-        if !out_of_range.is_empty() {
-            request_log_start_offsets(cx, &self.by_key[&fetcher_key].leader_address, channel, out_of_range, cluster);
+        for (timestamp, positions) in [(EARLIEST, out_of_range), (EARLIEST_LOCAL, moved)] {
+            if !positions.is_empty() {
+                let address = &self.by_key[&fetcher_key].leader_address;
+                request_start_offsets(cx, address, channel, timestamp, positions, cluster);
+            }
         }
     }
 
@@ -125,11 +131,13 @@ pub(super) fn handle_durable_ack(
     }
 }
 
-/// Sends a ListOffsets request for the earliest offsets of the partitions that got OFFSET_OUT_OF_RANGE on `fetch_channel`.
-fn request_log_start_offsets(
+/// Sends a ListOffsets request for partitions whose fetches on `fetch_channel` have failed. `timestamp` is [`EARLIEST`] or
+/// [`EARLIEST_LOCAL`].
+fn request_start_offsets(
     cx: &mut Context<'_>,
     leader: &Address,
     fetch_channel: Channel,
+    timestamp: i64,
     mut positions: Positions,
     cluster: &ClusterSettings,
 ) {
@@ -139,7 +147,7 @@ fn request_log_start_offsets(
     let earliest = |position: &FetchPartition| ListOffsetsPartition {
         partition_index: position.partition,
         current_leader_epoch: position.current_leader_epoch,
-        timestamp: EARLIEST,
+        timestamp,
         ..Default::default()
     };
     let topics = by_topic(positions.iter().map(|(key, position)| (*key, earliest(position))), |id, partitions| {
@@ -153,15 +161,16 @@ fn request_log_start_offsets(
         if is_region { (-1, Channel::Region) } else { (cx.settings.node_id, Channel::Acknowledgements) };
     let call = Call::of(ListOffsetsRequest { replica_id, topics, ..Default::default() });
     let deadline_ms = cx.now.mono_ms + cluster.replica_socket_timeout_ms;
-    cx.links.call(leader, channel, call, FetchCall::LogStartOffsets(positions), deadline_ms);
+    let purpose = if timestamp == EARLIEST { FetchCall::LogStartOffsets } else { FetchCall::LocalStartOffsets };
+    cx.links.call(leader, channel, call, purpose(positions), deadline_ms);
 }
 
-/// Passes the leader's log start offsets to the replicas. One whose log ends before that offset restarts there.
-pub(super) fn handle_log_start_offsets(
+/// Passes each offset of a ListOffsets response to `apply`, with the position of the fetch that failed.
+pub(super) fn handle_start_offsets(
     image: &MetadataImage,
-    partitions: &mut Partitions<impl Storage>,
     positions: &Positions,
     outcome: &Outcome<impl Chunk>,
+    mut apply: impl FnMut(PartitionKey, &FetchPartition, Offset),
 ) {
     for topic in outcome.read(ListOffsetsResponse::decode).unwrap_or_default().topics {
         // A shadow topic is this region's copy of an internal topic. The primary region responds under the original's name.
@@ -173,7 +182,7 @@ pub(super) fn handle_log_start_offsets(
         for result in topic.partitions.iter().filter(|result| result.error_code == ErrorCode::None.code()) {
             let key = PartitionKey { topic: id, index: result.partition_index };
             if let Some(position) = find_position(positions, &key) {
-                partitions.handle_leader_log_start(key, position, Offset(result.offset));
+                apply(key, position, Offset(result.offset));
             }
         }
     }

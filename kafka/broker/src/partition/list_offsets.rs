@@ -195,7 +195,10 @@ fn offset_without_reading<S: Storage>(
             at(offsets.log_end(), leader_epoch)
         }
         LATEST | FROZEN_END => at(partition.readable_end(params.read_committed), leader_epoch),
-        EARLIEST | EARLIEST_LOCAL if partition.may_restore_start() => at(offsets.log_start_before_loss(), -1),
+        EARLIEST if partition.may_restore_start() => at(offsets.log_start_before_loss(), -1),
+        EARLIEST_LOCAL if partition.visible_local_start() < offsets.local_start() => {
+            at(partition.visible_local_start(), -1)
+        }
         EARLIEST => at(offsets.log_start(), epoch_at(store, partition, offsets.log_start())),
         EARLIEST_LOCAL => at(offsets.local_start(), epoch_at(store, partition, offsets.local_start())),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Some(TimestampAndOffset::NONE),
@@ -232,7 +235,7 @@ fn epoch_at<S: Storage>(store: &S, partition: &Partition<S::Chunk>, offset: Offs
     let (mut low, mut high) = (0, partition.metadata.leader_epoch().0);
     while low < high {
         let middle = low + (high - low) / 2;
-        match store.end_offset_for_epoch(partition.log, middle) {
+        match partition.find_epoch_end(store, middle) {
             Some((_, end)) if end > offset.0 => high = middle,
             _ => low = middle + 1,
         }

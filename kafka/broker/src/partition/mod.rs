@@ -17,6 +17,7 @@
 //! | `replication` | Leader and follower: high watermark, ISR changes, truncation |
 //! | `repair` | Restoring a damaged log from other replicas |
 //! | `region` | Replication from another region |
+//! | `remote` | Tiered storage |
 //! | `legacy` | Conversions for old clients and old batches |
 //!
 //! Terms that Kafka does not have:
@@ -46,6 +47,7 @@ pub(crate) mod list_offsets;
 pub(crate) mod produce;
 pub mod producers;
 mod region;
+pub(crate) mod remote;
 pub(crate) mod repair;
 pub mod replay;
 pub(crate) mod replication;
@@ -74,6 +76,7 @@ use producers::expiration::ProducerExpiration;
 use producers::memory::ProducerMemory;
 use protocol::{ErrorCode, Uuid};
 use region::ShardRegion;
+use remote::ShardRemote;
 use repair::ShardRepairs;
 use replay::{ReplayOf, Replays};
 use replica::Partition;
@@ -166,6 +169,9 @@ pub(crate) struct Partitions<S: Storage> {
     pub(crate) leader_throttle: Throttle,
     repairs: ShardRepairs,
     region: ShardRegion,
+
+    // Tiered storage.
+    pub(crate) remote: ShardRemote,
 }
 
 impl<S: Storage> Partitions<S> {
@@ -196,6 +202,7 @@ impl<S: Storage> Partitions<S> {
             leader_throttle: Throttle::default(),
             repairs: ShardRepairs::default(),
             region: ShardRegion::default(),
+            remote: ShardRemote::default(),
         }
     }
 
@@ -263,6 +270,7 @@ impl<S: Storage> Partitions<S> {
         let expiration_ms = self.producer_expiration.next_check_ms(&self.settings);
         let eviction_ms = self.producer_memory.next_deadline().max(now.mono_ms);
         let due_ms = self.replays.retry_times().fold(expiration_ms.min(eviction_ms), u64::min);
+        let due_ms = due_ms.min(self.remote.next_deadline());
         if self.appends.has_blocked() { due_ms.min(now.mono_ms + BLOCKED_APPEND_RETRY_MS) } else { due_ms }
     }
 

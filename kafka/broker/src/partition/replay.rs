@@ -74,7 +74,7 @@ impl<S: Storage> Partitions<S> {
             return self.outputs.push_back(PartitionOutput::ReplayDone(owner, Err(fault)));
         }
 
-        let (next_offset, end_offset) = (offsets.log_start().max(Offset(from)), offsets.log_end());
+        let (next_offset, end_offset) = (offsets.local_start().max(Offset(from)), offsets.log_end());
         self.replays.0.insert(log, Replay { owner, next_offset, end_offset, retry_at_ms: None, retry_count: 0 });
         self.continue_replay(log);
     }

@@ -73,6 +73,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.apply_baselines(&self.image);
         self.partitions.permits_expiry = self.image.permits_expiry();
         self.partitions.producer_memory.expiration_ms = self.image.layers().broker_parsed("producer.id.expiration.ms");
+        self.partitions.apply_remote_settings(self.has_image.then_some(&*old), &self.image);
         self.apply_partition_changes(&old, changes);
 
         // Cluster-wide retention rules apply to unchanged partitions too.
@@ -212,7 +213,7 @@ impl<S: Storage> Broker<S> {
         }
 
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
-        self.partitions.open(key, Arc::clone(&topic.name), spec, template.rules, epoch);
+        self.partitions.open(&self.image, key, topic, spec, template.rules, epoch);
         self.partitions.apply_partition_state(key, topic, template.compressed);
         self.partitions.apply_election_history(&self.image, key);
         self.hanging_transactions.suspect(&self.partitions, topic, key);

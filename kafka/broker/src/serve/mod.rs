@@ -45,6 +45,7 @@ pub(crate) mod pending_produces;
 pub(crate) mod pending_requests;
 mod producer_ids;
 mod queries;
+mod remote;
 mod respond;
 pub(crate) mod response_buffer;
 mod response_memory;

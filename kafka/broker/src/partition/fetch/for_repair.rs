@@ -30,7 +30,8 @@ pub(super) fn read_for_repair<S: Storage>(
     let is_pending = offset >= offsets.durable() && (offset < offsets.log_end() || may_extend_log);
     // Only a replica that verifies this log before copying it (`repair/source_check.rs`) sends a leader epoch.
     // It must not mistake missing segments for deleted records.
-    let is_missing = params.current_leader_epoch >= 0 && offset < offsets.log_start() && partition.may_restore_start();
+    let is_missing =
+        params.current_leader_epoch >= 0 && offset < offsets.local_start() && partition.may_restore_start();
     if is_pending || is_missing {
         return Err(ErrorCode::KafkaStorageError);
     }

@@ -160,7 +160,14 @@ impl<S: Storage> Partitions<S> {
             return self.fail_fetch(reply_to, code);
         };
 
+        // Local retention may have overtaken the read, and taken the aborted transactions with it. The records are still in the
+        // log, so the result is empty, and the next fetch finds them in the bucket.
+        let from = partition.skip_lost(Offset(params.offset));
+        let is_in_tiered_log =
+            partition.tiered().is_some() && partition.offsets.is_in_range(from) && !params.is_for_repair();
         match read {
+            Err(ReadFault::Gone) if is_in_tiered_log => {}
+            Ok(_) if params.read_committed && is_in_tiered_log && partition.offsets.is_remote(from) => {}
             // The log start offset has passed these records, so their aborted transactions are no longer known.
             Ok(_) if params.read_committed && Offset(params.offset) < partition.offsets.log_start() => {
                 result = FetchResult::failed(ErrorCode::OffsetOutOfRange);

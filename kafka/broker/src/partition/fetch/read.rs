@@ -36,6 +36,11 @@ pub(super) fn read_records<S: Storage>(
     if !offsets.is_in_range(offset) {
         return Err(ErrorCode::OffsetOutOfRange);
     }
+    // A follower copies only the local log. An observer is no follower here: it copies the remote tier too.
+    let from = partition.skip_lost(offset);
+    if params.is_from_follower() && offsets.is_remote(from) {
+        return Err(ErrorCode::OffsetMovedToTieredStorage);
+    }
 
     // Redirect the consumer to a follower in its rack (KIP-392).
     if let FetchClient::Consumer { preferred_replica: Some(id) } = params.client
@@ -48,7 +53,7 @@ pub(super) fn read_records<S: Storage>(
     // it only reports its durable offset, is over the replication quota, or has a full disk.
     let wants_no_records = params.is_from_follower() && params.bytes_max == 0;
     let range = ReadRange {
-        from: params.offset,
+        from: from.0,
         upto: read_limit(partition, params).0,
         max_bytes: params.bytes_max.min(budget.bytes_left),
         at_least_one: (budget.bytes_found == 0 || params.min_one_batch) && !wants_no_records,
@@ -175,6 +180,8 @@ pub(super) fn read_range<S: Storage>(
         }
         StoreRead::End => {}
         StoreRead::Disk => return Ok(LogRead::NeedsDisk(partition.log, range, result)),
+        // Local retention has overtaken the fetch. The records are still in the log.
+        StoreRead::OutOfRange if partition.tiered().is_some() && !params.is_for_repair() => {}
         StoreRead::OutOfRange => return Err(ErrorCode::OffsetOutOfRange),
     }
     Ok(LogRead::Done(result))

@@ -58,10 +58,11 @@ impl<S: Storage> Partitions<S> {
     /// The first offset that a leader after `epoch` has written, or else the log end offset.
     pub(crate) fn first_offset_after_epoch(&self, key: PartitionKey, epoch: i32) -> Option<i64> {
         let partition = self.table.get(&key)?;
-        let end_of = |epoch| self.store.end_offset_for_epoch(partition.log, epoch).map(|(_, end)| end);
+        let end_of = |epoch| partition.find_epoch_end(&self.store, epoch).map(|(_, end)| end);
         // Either the whole log is newer than `epoch`, or it consists of converted messages and has no epochs at all.
         let offsets = &partition.offsets;
-        let fallback = || if end_of(i32::MAX).is_some() { offsets.log_start().0 } else { offsets.log_end().0 };
+        let fallback =
+            || if end_of(i32::MAX).is_some() { partition.known_epochs_start().0 } else { offsets.log_end().0 };
         Some(end_of(epoch).unwrap_or_else(fallback))
     }
 

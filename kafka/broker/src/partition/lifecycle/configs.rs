@@ -1,5 +1,6 @@
 //! Applies the topic and broker configuration in the metadata image to open partitions and to storage.
 
+use crate::config::remote::is_tiered;
 use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
 use crate::config::{CleanerSettings, cordon};
 use crate::log_dirs::DirId;
@@ -22,6 +23,7 @@ impl<S: Storage> Partitions<S> {
         if !marks::planted!("broker: keep the settings of logs as they were") {
             self.store.set_config(partition.log, &log_config(image, topic));
         }
+        self.apply_remote_config(image, key, topic);
     }
 
     /// Call it when the dynamic broker configuration of `image` differs from that of `old`.
@@ -88,6 +90,13 @@ impl Retention {
 /// The topic's log configuration, without the retention limits that [`Retention`] suspends.
 pub(crate) fn log_config(image: &MetadataImage, topic: &TopicImage) -> LogConfig {
     let (config, retention) = (topic.settings.log_config(), Retention::of(image));
+    // Local retention deletes no record from the log, so nothing suspends it.
+    if is_tiered(&topic.overrides) {
+        let remote = image.remote_config(topic);
+        let (retention_ms, retention_bytes) = (remote.local_retention_ms, remote.local_retention_bytes);
+        return LogConfig { retention_ms, retention_bytes, delete_policy: true, ..config };
+    }
+
     let applies = topic.internal || !retention.is_read_only;
     LogConfig {
         retention_ms: if applies && retention.by_time { config.retention_ms } else { -1 },

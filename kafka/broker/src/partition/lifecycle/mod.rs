@@ -17,7 +17,7 @@ use super::replica::offsets::ReplicaOffsets;
 use super::replica::status::{Completeness, Health, ReplicaStatus};
 use super::{PartitionKey, Partitions};
 use crate::io::{LeaderEpoch, Offset};
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::store::{DirChoice, Durability, LogId, NewLog, Storage};
 use protocol::strays::Cause;
 use std::sync::Arc;
@@ -27,8 +27,9 @@ impl<S: Storage> Partitions<S> {
     /// follow.
     pub(crate) fn open(
         &mut self,
+        image: &MetadataImage,
         key: PartitionKey,
-        name: Arc<str>,
+        topic: &TopicImage,
         new_log: &NewLog,
         rules: AppendRules,
         leader_epoch: i32,
@@ -65,9 +66,14 @@ impl<S: Storage> Partitions<S> {
 
         let (status, offsets) =
             (ReplicaStatus::new(health, completeness), ReplicaOffsets::new(bounds, checkpoint.high_watermark));
-        let partition =
-            self.table.insert(key, Partition::new(name, log, rules, LeaderEpoch(leader_epoch), status, offsets));
+        let partition = self.table.insert(
+            key,
+            Partition::new(Arc::clone(&topic.name), log, rules, LeaderEpoch(leader_epoch), status, offsets),
+        );
         partition.repair.restore_data_loss_epoch(checkpoint.data_loss_epoch);
+        self.open_remote_log(image, key, topic);
+
+        let Some(partition) = self.table.get_mut(&key) else { return };
         if self.has_peers {
             self.store.mark_replicated(log);
             partition.update_replication_hold(&mut self.store);
@@ -89,7 +95,7 @@ impl<S: Storage> Partitions<S> {
         partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
         partition
             .producers
-            .trim_aborted(partition.offsets.log_start_before_loss().0, self.store.first_dirty_offset(log));
+            .trim_aborted(partition.offsets.local_start_before_loss().0, self.store.first_dirty_offset(log));
         self.handle_damage(key);
     }
 
@@ -164,6 +170,9 @@ impl<S: Storage> Partitions<S> {
         self.fire_idle_watches(&key);
         let partition = self.table.remove(&key)?;
         self.repairs.handle_closed(key);
+        if let Some(remote) = &partition.remote {
+            self.remote.handle_closed(key, remote.id());
+        }
         Some(partition.log)
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::io::{LeaderEpoch, Now, Offset};
 use crate::partition::producers::Producers;
+use crate::partition::remote::initial_snapshot;
 use crate::partition::{PartitionKey, Partitions, snapshot};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::store::{LogId, Storage};
@@ -111,6 +112,10 @@ impl<S: Storage> Partitions<S> {
     }
 
     pub(crate) fn add_recovered_log(&mut self, now: Now, found: &RecoveredLog) {
+        let initial = found.snapshot.is_none().then(|| initial_snapshot(&self.store, found.log)).flatten();
+        let restarted = initial.map(|snapshot| RecoveredLog { snapshot: Some(snapshot), ..found.clone() });
+        let found = restarted.as_ref().unwrap_or(found);
+
         let RecoveredLog { log, topic, topic_id, partition, snapshot, .. } = found;
         // Without its producer state, the partition would serve aborted records as committed.
         let producers =

@@ -17,6 +17,8 @@ impl<S: Storage> Partitions<S> {
             StorageEvent::SegmentSealed { .. } => self.snapshot_producers(key),
             StorageEvent::CompactionDue { .. } => self.handle_compaction_due(key),
             StorageEvent::Truncated { .. } => self.handle_truncated(key),
+            StorageEvent::UploadHoldReached { .. } => self.handle_upload_hold_reached(key),
+            StorageEvent::RemoteStateDurable { .. } => self.handle_remote_state_durable(key),
             StorageEvent::CorruptionFound { .. } => self.handle_damage(key),
             // After `DirRenamed` the log no longer belongs to a partition. The other events concern only files.
             _ => {}
@@ -44,7 +46,7 @@ impl<S: Storage> Partitions<S> {
         // A disk read in flight may still return aborted records that the last pass has removed.
         if !self.disk_reads.has_read_committed_fetch(key) {
             let first_dirty = self.store.first_dirty_offset(partition.log);
-            partition.producers.trim_aborted(partition.offsets.log_start().0, first_dirty);
+            partition.producers.trim_aborted(partition.offsets.local_start().0, first_dirty);
         }
 
         let last_batches = partition.producers.last_offsets().collect();
@@ -57,8 +59,8 @@ impl<S: Storage> Partitions<S> {
         self.store.compact(partition.log, CompactionTerms { upto, last_batches, aborted });
     }
 
-    /// Retention or DeleteRecords has advanced the log start offset.
-    fn handle_log_start_advanced(&mut self, key: PartitionKey, log_start: Offset) {
+    /// Retention or DeleteRecords has advanced storage's start offset, which for a tiered log is only the local one.
+    fn handle_log_start_advanced(&mut self, key: PartitionKey, local_start: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         // Storage now forgets the missing segments, but a repair pass that is still running may have restored them.
         if partition.offsets.missing_start().is_some() {
@@ -66,9 +68,10 @@ impl<S: Storage> Partitions<S> {
             partition.repair.retry_now();
         }
 
-        partition.offsets.advance_log_start(log_start);
+        partition.offsets.advance_local_start(local_start);
+        // Each extent in the bucket lists its own aborted transactions.
         let first_dirty = self.store.first_dirty_offset(partition.log);
-        partition.producers.trim_aborted(partition.offsets.log_start().0, first_dirty);
+        partition.producers.trim_aborted(partition.offsets.local_start().0, first_dirty);
         if self.has_peers {
             partition.update_replication_hold(&mut self.store);
         }

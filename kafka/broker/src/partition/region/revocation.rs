@@ -42,7 +42,7 @@ impl<C> Partition<C> {
         let Some(first) = first.filter(may_be_compacted) else { return false };
 
         let open = self.producers.transactions.open_of(batch.header.producer_id);
-        Offset(first) >= self.offsets.log_start() && open.is_none_or(|open| open.first > first)
+        Offset(first) >= self.offsets.local_start() && open.is_none_or(|open| open.first > first)
     }
 }
 

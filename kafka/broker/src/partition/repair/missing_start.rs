@@ -2,7 +2,8 @@
 //!
 //! Followers take their log start offset from the leader, so such a replica would make all others delete the same records. Instead it
 //! sends followers the old log start offset, and repairs the missing range. It gives records up only when its leader has deleted them,
-//! or when all other replicas have responded that they do not have them.
+//! or when all other replicas have responded that they do not have them. For a tiered log, the manifest decides that
+//! (`remote/verify.rs`).
 
 use crate::io::Offset;
 use crate::partition::replica::Partition;
@@ -66,11 +67,11 @@ impl<C> Partition<C> {
     where
         C: Chunk,
     {
-        let lost = self.offsets.log_start_before_loss()..self.offsets.log_start();
+        let lost = self.offsets.local_start_before_loss()..self.offsets.local_start();
         if !lost.contains(&Offset(params.offset)) {
             return Ok(None);
         }
-        if self.may_restore_start() {
+        if self.may_restore_start() || self.tiered().is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
         if !params.is_from_follower() {

@@ -89,6 +89,13 @@ impl RepairState {
         self.progress.iter_mut().for_each(|repair| repair.retry_now());
     }
 
+    /// Forgets what the peers have responded so far, unless a pass is running.
+    pub(super) fn start_over(&mut self) {
+        if !self.is_pass_running() {
+            self.progress.iter_mut().for_each(|repair| **repair = Repair::new());
+        }
+    }
+
     pub(super) fn record_loss(&mut self, reason: StrayReason) {
         self.loss = Some(reason);
     }

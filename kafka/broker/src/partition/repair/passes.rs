@@ -6,6 +6,7 @@ use crate::io::{LeaderEpoch, Now, Offset, Timer};
 use crate::limits::REPAIRS_AT_ONCE;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::lifecycle::{RecoveredLog, recover_producers};
+use crate::partition::remote::initial_snapshot;
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
 use crate::partition::request::FetchHint;
@@ -118,7 +119,7 @@ impl<S: Storage> Partitions<S> {
 
         // This replica has forgotten the aborted transactions that were compacted or deleted here.
         let first_dirty = self.store.first_dirty_offset(partition.log);
-        let forgotten_end = first_dirty.max(partition.offsets.log_start().0).min(range.offsets.end);
+        let forgotten_end = first_dirty.max(partition.offsets.local_start().0).min(range.offsets.end);
         let own_epoch =
             partition.last_epoch(&self.store).max(partition.repair.data_loss_epoch().unwrap_or(LeaderEpoch::NONE));
         let is_peer_salvaged = FetchHint::decode_data_loss_epoch(response).is_some_and(|epoch| epoch > own_epoch);
@@ -145,6 +146,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get_mut(&key) else { return };
         partition.count_failed_salvage(result);
         let is_salvage = partition.is_salvage_enabled();
+        let is_tiered = partition.tiered().is_some();
         let Some(repair) = &mut partition.repair.progress else { return };
         self.needs_replica_check = true;
         self.progressed_followers.insert(key);
@@ -161,8 +163,12 @@ impl<S: Storage> Partitions<S> {
         let is_start_lost =
             matches!(result, Err(RepairError::NoCopy(offset)) if Some(Offset(*offset)) == missing_start);
         if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
-            **repair = Repair::new();
-            self.advance_missing_start(key, Offset(oldest));
+            if is_tiered {
+                self.check_manifest_for_lost_segments(key, Offset(oldest));
+            } else {
+                **repair = Repair::new();
+                self.advance_missing_start(key, Offset(oldest));
+            }
         } else if let Some(error) = result.as_ref().err().filter(|_| repair.status() != old_status) {
             let advice = if repair.status() == Status::Blocked {
                 "If the disk is full, free the space of two segments"
@@ -211,6 +217,7 @@ impl<S: Storage> Partitions<S> {
             return;
         };
         let (log, topic) = (partition.log, partition.name.to_string());
+        let snapshot = snapshot.or_else(|| initial_snapshot(&self.store, log));
         let found = RecoveredLog { log, topic, topic_id: key.topic, partition: key.index, snapshot, batches };
         let Ok(producers) = recover_producers(&found, self.store.first_dirty_offset(log), now.wall_ms) else { return };
 
@@ -219,6 +226,7 @@ impl<S: Storage> Partitions<S> {
         partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
         partition.snapshots.handle_recovery(found.snapshot.map(|(offset, _)| Offset(offset)));
         partition.status.handle_recovery(partition.offsets.log_end());
+        partition.reload_remote_state(&mut self.store);
         if !self.store.is_unwritable(log) {
             partition.status.mark_writable();
         }

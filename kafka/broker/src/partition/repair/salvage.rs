@@ -114,7 +114,7 @@ impl<C> Partition<C> {
     ) -> bool {
         let own = &mut self.repair.salvage.epoch;
         let newest = leaders.max(*own);
-        if self.offsets.is_empty() {
+        if self.offsets.is_locally_empty() {
             *own = leaders;
         } else if Some(last_epoch) >= newest {
             // A batch of that epoch is appended only to a salvaged log, so any difference comes from a lost checkpoint.

@@ -11,6 +11,7 @@ use super::produce::compressed::CompressedRules;
 use super::produce::validate::AppendRules;
 use super::producers::Producers;
 use super::region::RegionState;
+use super::remote::state::RemoteLog;
 use super::repair::RepairState;
 use super::replication::reports::HandoverRateLimit;
 use crate::counters::Appended;
@@ -47,6 +48,7 @@ pub(crate) struct Partition<C> {
     pub(super) handover_rate_limit: HandoverRateLimit,
     pub(super) repair: RepairState,
     pub(super) region: RegionState,
+    pub(super) remote: Option<Box<RemoteLog>>,
     /// What producers have appended, for metrics.
     pub(super) appended: Appended,
 }
@@ -75,6 +77,7 @@ impl<C> Partition<C> {
             handover_rate_limit: HandoverRateLimit::default(),
             repair: RepairState::default(),
             region: RegionState::default(),
+            remote: None,
             appended: Appended::default(),
         }
     }
@@ -131,29 +134,37 @@ impl<C> Partition<C> {
 
     /// The leader epoch of the last batch; [`LeaderEpoch::NONE`] for an empty log.
     pub(super) fn last_epoch(&self, store: &impl Storage) -> LeaderEpoch {
-        store.end_offset_for_epoch(self.log, i32::MAX).map_or(LeaderEpoch::NONE, |(epoch, _)| LeaderEpoch(epoch))
+        self.find_epoch_end(store, i32::MAX).map_or(LeaderEpoch::NONE, |(epoch, _)| LeaderEpoch(epoch))
     }
 
     /// The highest leader epoch in the log up to `epoch`, and its end offset. An epoch older than the whole log ends at the log
     /// start offset.
     pub(super) fn end_offset_for_epoch(&self, store: &impl Storage, epoch: i32) -> (i32, i64) {
-        store.end_offset_for_epoch(self.log, epoch).unwrap_or((epoch, self.offsets.log_start().0))
+        self.find_epoch_end(store, epoch).unwrap_or_else(|| (epoch, self.known_epochs_start().0))
     }
 
     /// Tells storage which records retention must keep for replication.
     ///
     /// A leader keeps what is not committed. A follower deletes only what its leader has deleted, because its own, higher log start
-    /// offset would delete those records on every replica once it leads.
+    /// offset would delete those records on every replica once it leads. Local retention does not move that offset, so every
+    /// tiered replica applies it.
     pub(super) fn update_replication_hold(&self, store: &mut impl Storage) {
-        let applies_retention = self.status.is_leader() || marks::planted!("follower: apply retention by itself");
+        let applies_retention = self.status.is_leader()
+            || self.tiered().is_some()
+            || marks::planted!("follower: apply retention by itself");
         let from = if applies_retention { self.offsets.high_watermark() } else { self.offsets.log_start() };
         store.set_replication_hold(self.log, from.0);
     }
 
     /// Deletes the records below `offset`, in storage and in the offsets.
     pub(super) fn delete_records_before(&mut self, store: &mut impl Storage, offset: Offset) {
-        store.advance_log_start(self.log, offset.0);
         self.offsets.advance_log_start(offset);
+        if self.tiered().is_some() {
+            // Storage follows once the state file is durable.
+            self.save_remote_state(store);
+        } else {
+            store.advance_log_start(self.log, offset.0);
+        }
     }
 
     /// Updates the producer state with a batch of `size_bytes` that was just appended without sequence validation.

@@ -1,11 +1,13 @@
 //! The offsets of one replica's log.
 //!
 //! ```text
-//!  missing start   log start   local start   high watermark   durable    log end
-//!        |             |            |               |            |          |
-//!        | files lost  | remote     | committed     | durable    | not yet  |
-//!        | (rare)      | (none yet) |               |            | durable  |
+//!  log start   missing start   local start   high watermark   durable    log end
+//!      |             |              |               |            |          |
+//!      | only in the | files lost   | committed     | durable    | not yet  |
+//!      | bucket      | (rare)       |               |            | durable  |
 //! ```
+//!
+//! Without tiered storage, the log start offset equals the local one, and so lies above a missing start.
 //!
 //! *Durable* means fsynced, unless the topic's `durability` asks only for a completed write.
 //!
@@ -22,7 +24,11 @@ use log_types::{LogBounds, LogOffsets};
 /// The broker's copy of a log's offsets. It follows the broker's appends and storage's events, so requests need not query storage.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicaOffsets {
-    /// Where the log should start, if its oldest segment files are lost. See `repair/missing_start.rs`.
+    /// Storage's start is only the local one, and the log start offset comes from the remote state file.
+    is_tiered: bool,
+    /// Where storage is restarting the log.
+    full_truncation: Option<Offset>,
+    /// Where the local log should start, if its oldest segment files are lost. See `repair/missing_start.rs`.
     missing_start: Option<Offset>,
     log_start: Offset,
     /// The first offset on this broker's disks (KIP-405). Without tiered storage it equals `log_start`.
@@ -39,6 +45,8 @@ impl ReplicaOffsets {
     /// The offsets of a log that was just opened. The checkpointed high watermark is clamped to the durable records.
     pub(crate) fn new(bounds: LogBounds, checkpointed_high_watermark: Offset) -> Self {
         let offsets = ReplicaOffsets {
+            is_tiered: false,
+            full_truncation: None,
             missing_start: None,
             log_start: Offset(bounds.start),
             local_start: Offset(bounds.local_start),
@@ -89,7 +97,25 @@ impl ReplicaOffsets {
     /// The log start offset that the log would have if no segment files were lost.
     #[inline]
     pub(crate) fn log_start_before_loss(&self) -> Offset {
-        self.missing_start.unwrap_or(self.log_start)
+        self.missing_start.map_or(self.log_start, |missing_start| missing_start.min(self.log_start))
+    }
+
+    /// The local log start offset that the log would have if no segment files were lost.
+    #[inline]
+    pub(crate) fn local_start_before_loss(&self) -> Offset {
+        self.missing_start.unwrap_or(self.local_start)
+    }
+
+    /// Whether `offset` is in the log, but below its local part.
+    #[inline]
+    pub(crate) fn is_remote(&self, offset: Offset) -> bool {
+        (self.log_start..self.local_start).contains(&offset)
+    }
+
+    /// Whether this broker's disks have no record of the log.
+    #[inline]
+    pub(crate) fn is_locally_empty(&self) -> bool {
+        self.local_start == self.log_end
     }
 
     #[inline]
@@ -137,6 +163,29 @@ impl ReplicaOffsets {
         self.check_order();
     }
 
+    /// Storage has deleted the segments below `local_start`. Unless the log is tiered, their records are gone.
+    pub(crate) fn advance_local_start(&mut self, local_start: Offset) {
+        self.local_start = self.local_start.max(local_start);
+        if !self.is_tiered || marks::planted!("tiering: report a local deletion as the log start") {
+            self.log_start = self.local_start;
+        }
+        self.check_order();
+    }
+
+    /// The log is tiered, and starts at `log_start`, or at its durable end if that is lower.
+    pub(crate) fn set_tiered_start(&mut self, log_start: Offset) {
+        self.is_tiered = true;
+        self.log_start = log_start.min(self.durable);
+        self.local_start = self.local_start.max(self.log_start);
+        self.high_watermark = self.high_watermark.max(self.log_start);
+        self.check_order();
+    }
+
+    /// Tiering is disabled, which deletes the records that are only in the bucket.
+    pub(crate) fn drop_remote_tier(&mut self) {
+        (self.is_tiered, self.log_start) = (false, self.local_start);
+    }
+
     /// Storage could not write the records from `log_end` on, and has dropped them. None of them was durable.
     pub(crate) fn drop_non_durable(&mut self, log_end: Offset) {
         // `log_end` is lower only if storage has combined this with a requested truncation. Its next event then reports that
@@ -148,15 +197,22 @@ impl ReplicaOffsets {
     /// Storage has begun to delete all records and restart the log at `new_start`. [`ReplicaOffsets::reload`] follows.
     pub(crate) fn begin_full_truncation(&mut self, new_start: Offset) {
         self.high_watermark = self.high_watermark.min(new_start);
-        self.missing_start = None;
+        (self.missing_start, self.full_truncation) = (None, Some(new_start));
         self.check_order();
     }
 
     /// Takes over storage's offsets after a truncation. This can lower the high watermark.
     pub(crate) fn reload(&mut self, bounds: LogBounds) {
         assert!(bounds.start <= bounds.durable && bounds.durable <= bounds.end, "unordered offsets: {bounds:?}");
-        let ReplicaOffsets { missing_start, recovered_end, high_watermark, .. } = *self;
+        let ReplicaOffsets {
+            is_tiered, full_truncation, missing_start, log_start, recovered_end, high_watermark, ..
+        } = *self;
         *self = ReplicaOffsets { missing_start, recovered_end, ..ReplicaOffsets::new(bounds, high_watermark) };
+
+        // Only a full truncation removes the remote tier from the log.
+        if is_tiered {
+            self.set_tiered_start(if full_truncation == Some(self.local_start) { self.local_start } else { log_start });
+        }
     }
 
     /// Takes over storage's offsets after a repair has run recovery again.
@@ -165,7 +221,7 @@ impl ReplicaOffsets {
         self.recovered_end = self.log_end;
     }
 
-    /// The segment files from `missing_start` up to the log start offset are lost. `None` gives their records up.
+    /// The segment files from `missing_start` up to the local log start offset are lost. `None` gives their records up.
     pub(crate) fn set_missing_start(&mut self, missing_start: Option<Offset>) {
         self.missing_start = missing_start;
     }
@@ -174,7 +230,10 @@ impl ReplicaOffsets {
     /// the start offsets.
     pub(crate) fn resolve_missing_start(&mut self, bounds: LogBounds) {
         self.missing_start = None;
-        (self.log_start, self.local_start) = (Offset(bounds.start), Offset(bounds.local_start));
+        if !self.is_tiered {
+            self.log_start = Offset(bounds.start);
+        }
+        self.local_start = Offset(bounds.local_start).max(self.log_start);
         self.check_order();
     }
 
@@ -243,6 +302,39 @@ mod tests {
         offsets.begin_full_truncation(Offset(50));
         offsets.reload(bounds(50, 50, 50));
         assert_eq!((values(&offsets), offsets.log_start_before_loss()), ([50; 5], Offset(50)));
+    }
+
+    #[test]
+    fn the_start_of_a_tiered_log_does_not_follow_storage() {
+        let mut offsets = ReplicaOffsets::new(bounds(20, 60, 60), Offset(60));
+        offsets.set_tiered_start(Offset(5));
+        offsets.advance_local_start(Offset(30));
+        offsets.reload(bounds(30, 50, 50));
+        assert_eq!(values(&offsets), [5, 30, 50, 50, 50]);
+
+        offsets.set_missing_start(Some(Offset(25)));
+        assert_eq!((offsets.log_start_before_loss(), offsets.local_start_before_loss()), (Offset(5), Offset(25)));
+        offsets.resolve_missing_start(bounds(25, 50, 50));
+        assert_eq!(values(&offsets), [5, 25, 50, 50, 50]);
+
+        // Storage learns of a higher log start offset only later.
+        offsets.advance_log_start(Offset(40));
+        offsets.reload(bounds(25, 45, 45));
+        assert_eq!(values(&offsets), [40, 40, 45, 45, 45]);
+    }
+
+    #[test]
+    fn a_full_truncation_or_disabling_removes_the_remote_tier() {
+        let mut offsets = ReplicaOffsets::new(bounds(20, 60, 60), Offset(60));
+        offsets.set_tiered_start(Offset(5));
+        let mut disabled = offsets;
+        disabled.drop_remote_tier();
+        disabled.advance_local_start(Offset(30));
+        assert_eq!(values(&disabled), [30, 30, 60, 60, 60]);
+
+        offsets.begin_full_truncation(Offset(90));
+        offsets.reload(bounds(90, 90, 90));
+        assert_eq!(values(&offsets), [90; 5]);
     }
 
     #[test]

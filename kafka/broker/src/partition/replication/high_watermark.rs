@@ -1,6 +1,5 @@
 //! Advances a replica's high watermark, and completes the operations that waited for it.
 
-use crate::io::Offset;
 use crate::partition::replica::status::Role;
 use crate::partition::request::PartitionResponse;
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
@@ -16,7 +15,7 @@ impl<S: Storage> Partitions<S> {
             Role::Leader(leader) | Role::SteppingDown(leader) => {
                 // DeleteRecords waits until no replica in the ISR can fall back to a lower log start offset, even after a crash.
                 if partition.purgatory.has_delete_records() {
-                    let checkpointed = self.store.checkpointed_log_start(partition.log).map_or(Offset::MAX, Offset);
+                    let checkpointed = partition.checkpointed_log_start(&self.store);
                     let low_watermark =
                         leader.low_watermark(partition.offsets.log_start_before_loss().min(checkpointed));
                     self.outputs.extend(partition.purgatory.drain_deleted(low_watermark).map(|reply_to| {

@@ -71,6 +71,7 @@ impl<S: Storage> Partitions<S> {
     /// The reports to send to the controller now, at most one per replica.
     pub(crate) fn replica_reports(&mut self, image: &MetadataImage, cluster: &ClusterSettings) -> Vec<Report> {
         let (me, now_ms, mut reports) = (self.settings.node_id, self.now_ms, Vec::new());
+        let mut unconfirmed = Vec::new();
         for key in &self.keys_to_check() {
             let Some(partition) = self.table.get_mut(key) else { continue };
             if !partition.metadata.is_replicated() || partition.status.is_truncating() {
@@ -95,7 +96,10 @@ impl<S: Storage> Partitions<S> {
             if let Some(leader) = partition.status.as_leader_mut() {
                 leader.update_eligible(|id| image.running_eligible(state).any(|it| it == id), now_ms);
             }
-            let is_intact = partition.verify_for_reassignment(&mut self.store, state, me);
+            // The replicas that a reassignment removes may have local records that this one expects in the bucket.
+            let is_locally_intact = partition.verify_for_reassignment(&mut self.store, state, me);
+            let is_intact = is_locally_intact && partition.is_remote_tier_confirmed();
+            unconfirmed.extend((is_locally_intact && !is_intact).then_some(*key));
 
             let kind = if state.leader < 0 && image.compares_logs(state) {
                 // The log end offset is unknown until the repair has run recovery again.
@@ -117,6 +121,7 @@ impl<S: Storage> Partitions<S> {
             };
             reports.push(Report { key: *key, leader_epoch: partition.metadata.leader_epoch().0, kind });
         }
+        unconfirmed.into_iter().for_each(|key| self.check_manifest(key));
         reports
     }
 

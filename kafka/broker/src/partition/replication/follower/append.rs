@@ -185,11 +185,11 @@ fn check_data_loss_epoch<C>(
     Err(FollowerError::NeedsRecopy)
 }
 
-/// Whether the log is empty, or has been copied from this leader without a long pause since it was empty.
+/// Whether the local log is empty, or has been copied from this leader without a long pause since it was empty.
 fn is_fresh_copy<C>(partition: &Partition<C>, now: Now) -> bool {
     let pause_ms_max = (partition.rules.delete_retention_ms.unsigned_abs() / 2).max(COPY_PAUSE_MS_MIN);
     let last_append_ms = partition.follower().and_then(|follower| follower.fresh_append_ms());
-    partition.offsets.is_empty() || last_append_ms.is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
+    partition.offsets.is_locally_empty() || last_append_ms.is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
 }
 
 /// Detects that `batch` has fewer records than there are offsets from the log end to its own end.

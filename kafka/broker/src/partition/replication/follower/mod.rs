@@ -73,12 +73,12 @@ impl<S: Storage> Partitions<S> {
         {
             return None;
         }
-        if !timer.is_due(follower.backoff_until_ms()) {
+        if partition.has_outdated_state_file() || !timer.is_due(follower.backoff_until_ms()) {
             return None;
         }
 
         // DeleteRecords completes by the followers' log start offsets, so this is the one that would survive a crash.
-        let checkpointed_start = self.store.checkpointed_log_start(partition.log).map_or(Offset::MAX, Offset);
+        let checkpointed_start = partition.checkpointed_log_start(&self.store);
         Some(FetchPartition {
             partition: key.index,
             current_leader_epoch: current_leader_epoch.0,
@@ -161,6 +161,13 @@ impl<S: Storage> Partitions<S> {
             self.advance_missing_start(key, leader_start);
         }
         self.maybe_advance_high_watermark(key);
+    }
+
+    /// `request` got OFFSET_MOVED_TO_TIERED_STORAGE, and ListOffsets has returned the leader's local log start offset.
+    pub(crate) fn handle_leader_local_start(&mut self, key: PartitionKey, request: &FetchPartition, start: Offset) {
+        if self.is_current_fetch(&key, request) {
+            self.find_follower_start(key, start);
+        }
     }
 
     /// Whether the follower would send the same offsets and epochs now.

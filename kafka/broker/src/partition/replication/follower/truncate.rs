@@ -26,7 +26,8 @@ pub(super) fn truncate_diverged<S: Storage>(
 ) -> Result<u64, FollowerError> {
     // The logs match up to the lower of the epoch's two end offsets. This offset only decides how to truncate: storage
     // derives the truncation point from the epoch itself.
-    let own_end = Offset(store.end_offset_for_epoch(partition.log, epoch.0).map_or(0, |(_, end)| end));
+    let unknown_end = partition.known_epochs_start();
+    let own_end = Offset(partition.find_epoch_end(store, epoch.0).map_or(unknown_end.0, |(_, end)| end));
     let offset = leader_end.min(own_end).max(partition.offsets.log_start());
     // Between regions, the divergence is only recorded until the operator agrees to the truncation.
     if partition.record_region_divergence(partition_index, offset).must_be_kept() {
@@ -44,6 +45,14 @@ pub(super) fn truncate_diverged<S: Storage>(
         tracing::warn!("{}-{partition_index} is re-replicated: {reason}", partition.name);
         let log_start = partition.offsets.log_start();
         return truncate_fully(store, partition, log_start, Offset(0)).map(|()| 0);
+    }
+
+    // Storage cannot truncate into the remote tier. So the log is emptied, and its next fetch finds a new start in the bucket.
+    if partition.offsets.is_remote(offset) {
+        marks::reached!("tiering: a follower diverged below its local start");
+        truncate_fully(store, partition, partition.offsets.log_start(), Offset(0))?;
+        let is_kept = truncation == Truncation::Preserve;
+        return Ok(if is_kept { preserve_tail(store, partition, partition_index, offset) } else { 0 });
     }
 
     marks::reached!("follower: a log was cut to its leader's");
@@ -139,6 +148,7 @@ impl<S: Storage> Partitions<S> {
         }
         partition.offsets.reload(bounds);
         partition.status.finish_truncation(log_end);
+        partition.reload_remote_state(&mut self.store);
         self.store.mark_replicated(partition.log);
         partition.update_replication_hold(&mut self.store);
 

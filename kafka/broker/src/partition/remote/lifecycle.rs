@@ -1,0 +1,201 @@
+//! Gives a replica its remote tier when it opens or when tiering is enabled, and takes it away again.
+
+use super::file::StateFile;
+use super::restart::Restart;
+use super::state::RemoteLog;
+use crate::config::remote::{EVER_TIERED, RemoteTopicConfig, is_tiered};
+use crate::io::Offset;
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::partition::replica::Partition;
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::Storage;
+use std::sync::Arc;
+use tiering::request::{RemotePartition, RemoteTopic};
+
+impl<S: Storage> Partitions<S> {
+    /// Restores the log start offset of a replica that was just opened, if it has a remote tier.
+    pub(in crate::partition) fn open_remote_log(
+        &mut self,
+        image: &MetadataImage,
+        key: PartitionKey,
+        topic: &TopicImage,
+    ) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let file = self.store.remote_state(partition.log).and_then(StateFile::decode);
+        if file.is_none() && !is_tiered(&topic.overrides) {
+            return;
+        }
+
+        // Without a file the log start offset is unknown. Its lower bound, 0, makes no follower delete and no consumer skip.
+        let mut file = file.unwrap_or_default();
+        file.resolve_restart(partition.offsets.local_start());
+        file.verified_end = file.verified_end.min(partition.offsets.durable());
+        let forgets = marks::planted!("tiering: take the local start for the log start after a restart");
+        let log_start = if forgets { partition.offsets.local_start() } else { file.log_start };
+
+        let (id, is_metadata_stale) = (name_in_bucket(image, key, topic), image.version() < file.enabled_at);
+        let config = resolve_config(image, topic, file.enabled_at);
+        self.remote.register(key, &id);
+        partition.remote = Some(Box::new(RemoteLog::new(id, config, file)));
+        if config.is_enabled {
+            partition.offsets.set_tiered_start(log_start);
+            partition.discount_uploaded_segments(&mut self.store);
+        }
+        partition.save_remote_state(&mut self.store);
+        // This comes after the save, so that a restart need not rewrite every file.
+        partition.record_tiered_at(image.version());
+
+        self.remote.awaiting_metadata.extend(is_metadata_stale.then_some(key));
+        self.check_manifest_if_needed(key);
+    }
+
+    /// Applies a topic's settings to an open replica. Storage must get the log's configuration in the same turn.
+    pub(in crate::partition) fn apply_remote_config(
+        &mut self,
+        image: &MetadataImage,
+        key: PartitionKey,
+        topic: &TopicImage,
+    ) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        if partition.remote.is_none() && !is_tiered(&topic.overrides) {
+            return;
+        }
+        let was_enabled = partition.tiered().is_some();
+        let enabled_at = partition.tiered().map_or(0, |remote| remote.file.enabled_at);
+        let (id, config) = (name_in_bucket(image, key, topic), resolve_config(image, topic, enabled_at));
+        self.remote.awaiting_metadata.extend((image.version() < enabled_at).then_some(key));
+
+        let remote = partition.remote.get_or_insert_with(|| {
+            self.remote.register(key, &id);
+            Box::new(RemoteLog::new(id.clone(), config, StateFile::default()))
+        });
+        // Stale metadata may have lacked the id. Requests under the old one still find their replica.
+        if remote.id != id {
+            self.remote.by_remote_id.remove(&remote.id);
+            self.remote.by_remote_id.insert(id.clone(), key);
+            remote.id = id;
+        }
+        remote.config = config;
+        partition.record_tiered_at(image.version());
+        match (was_enabled, config.is_enabled) {
+            (false, true) => partition.enable_tiering(&mut self.store),
+            (true, false) => partition.disable_tiering(&mut self.store),
+            (false, false) | (true, true) => return,
+        }
+
+        if self.has_peers {
+            partition.update_replication_hold(&mut self.store);
+        }
+        partition.purgatory.expedite_follower_fetches();
+        self.handle_log_start_checkpointed(key);
+        self.wake_delayed_fetches(key);
+    }
+
+    /// Call it for each new metadata image, before its partition changes are applied. `old` is `None` for the first one.
+    pub(crate) fn apply_remote_settings(&mut self, old: Option<&MetadataImage>, image: &MetadataImage) {
+        let mut keys = std::mem::take(&mut self.remote.awaiting_metadata);
+        if old.is_none_or(|old| !image.has_same_broker_configs(old)) {
+            self.remote.settings = image.remote_settings();
+            keys.extend(self.remote.replicas.keys());
+        }
+        for key in keys {
+            if let Some(topic) = image.topic_by_id(key.topic) {
+                self.apply_topic_config(image, key, topic);
+            }
+        }
+    }
+
+    /// Forgets the remote tier of a replica whose topic is no longer tiered, once the bucket has no more objects of it.
+    pub(in crate::partition) fn close_remote_log(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        if let Some(remote) = partition.remote.take_if(|remote| !remote.config.is_enabled) {
+            self.store.write_remote_state(partition.log, Vec::new());
+            self.remote.handle_closed(key, &remote.id);
+        }
+    }
+}
+
+impl<C> Partition<C> {
+    fn record_tiered_at(&mut self, metadata_offset: i64) {
+        if let Some(remote) = self.tiered_mut() {
+            remote.file.enabled_at = remote.file.enabled_at.max(metadata_offset);
+        }
+    }
+
+    /// Storage reports the oldest segments as missing if they were deleted after its last checkpoint. Those that the state file
+    /// accounts for are no loss.
+    fn discount_uploaded_segments(&self, store: &mut impl Storage) {
+        let Some(missing_start) = store.missing_start(self.log) else { return };
+        let start = self.remote_end().max(Offset(missing_start));
+        store.set_missing_start(self.log, (start < self.offsets.local_start()).then_some(start.0));
+    }
+
+    /// So far the whole log is local, so its start is known.
+    fn enable_tiering(&mut self, store: &mut impl Storage) {
+        // Storage's event for its last deletion may still be queued.
+        if !self.status.is_truncating() {
+            self.offsets.advance_log_start(Offset(store.offsets(self.log).start));
+        }
+        self.offsets.set_tiered_start(self.offsets.log_start_before_loss());
+        if let Some(remote) = self.tiered_mut() {
+            remote.file.is_log_start_known = true;
+        }
+        self.save_remote_state(store);
+    }
+
+    /// Deletes the records that are only in the bucket from the log.
+    fn disable_tiering(&mut self, store: &mut impl Storage) {
+        marks::reached!("tiering: a replica dropped its remote tier");
+        self.offsets.drop_remote_tier();
+        if !self.status.is_truncating() {
+            store.advance_log_start(self.log, self.offsets.log_start().0);
+        }
+        if let Some(remote) = &mut self.remote {
+            (remote.confirmed_end, remote.file.verified_end, remote.lost) = (Offset(0), Offset(0), None);
+            (remote.restart, remote.file.restart, remote.file.enabled_at) = (Restart::Idle, None, 0);
+        }
+        self.save_remote_state(store);
+    }
+}
+
+/// The settings to apply to a replica that was tiered at the metadata offset `enabled_at`, or else 0.
+fn resolve_config(image: &MetadataImage, topic: &TopicImage, enabled_at: i64) -> RemoteTopicConfig {
+    let config = image.remote_config(topic);
+    if config.is_enabled || is_really_disabled(enabled_at, image.version(), topic.overrides.contains_key(EVER_TIERED)) {
+        return config;
+    }
+    // The remote tier stays as it is: readable, but neither extended nor trimmed.
+    RemoteTopicConfig { is_enabled: true, is_copy_disabled: true, retention_ms: -1, retention_bytes: -1, ..config }
+}
+
+/// Disabling deletes the remote tier, so the mere absence of the setting is not enough. After a restart a broker may replay
+/// metadata from before the topic was tiered, and rebuilt metadata has no topic settings at all.
+fn is_really_disabled(enabled_at: i64, metadata_offset: i64, was_ever_tiered: bool) -> bool {
+    enabled_at == 0 || (was_ever_tiered && metadata_offset >= enabled_at)
+}
+
+fn name_in_bucket(image: &MetadataImage, key: PartitionKey, topic: &TopicImage) -> RemotePartition {
+    let cluster_id = image.cluster_id().unwrap_or_default().into();
+    RemotePartition {
+        topic: RemoteTopic { cluster_id, name: Arc::clone(&topic.name), id: topic.remote_id().0 },
+        index: key.index,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stale_or_rebuilt_metadata_does_not_disable_tiering() {
+        for (enabled_at, metadata_offset, was_ever_tiered, expected) in [
+            (50, 60, true, true),
+            (50, 40, true, false),
+            (50, 40, false, false),
+            (50, 60, false, false),
+            (0, 40, false, true),
+        ] {
+            assert_eq!(is_really_disabled(enabled_at, metadata_offset, was_ever_tiered), expected, "{metadata_offset}");
+        }
+    }
+}

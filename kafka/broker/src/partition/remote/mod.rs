@@ -1,0 +1,198 @@
+//! Tiered storage (KIP-405) on one shard. `kafka/tiering/README.md` explains the design.
+//!
+//! This module exchanges requests and results with the tiering service. Its children have the state of each partition:
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`state`] | What a replica knows of the bucket, and when that is durable |
+//! | [`mod@file`] | The format of the remote state file |
+//! | [`lifecycle`] | Opening a tiered replica; enabling and disabling tiering |
+//! | [`verify`] | Checking the manifest against the local log, and handling a gap between them |
+//! | [`epochs`] | The leader epochs of the whole log |
+//! | [`restart`] | Starting a local log in the middle of the partition's history |
+
+mod backoff;
+mod epochs;
+mod file;
+mod lifecycle;
+mod restart;
+pub(super) mod state;
+mod verify;
+
+pub(super) use restart::initial_snapshot;
+
+use super::{PartitionKey, Partitions};
+use crate::config::remote::RemoteSettings;
+use crate::io::Now;
+use crate::store::Storage;
+use restart::FollowerStartCall;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use tiering::request::{Failure, RemotePartition, Request, Response};
+use verify::DescribeCall;
+
+/// The purpose of a request to the tiering service. It is returned with the result.
+#[derive(Debug)]
+pub(crate) enum RemoteCall {
+    Describe(DescribeCall),
+    FollowerStart(FollowerStartCall),
+}
+
+/// The memory that one shard may use for tiered storage.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RemoteLimits {
+    /// For the extents that are being read or uploaded.
+    pub(crate) upload_bytes: usize,
+    /// For downloaded blocks.
+    pub(crate) cache_bytes: usize,
+}
+
+impl Default for RemoteLimits {
+    fn default() -> Self {
+        RemoteLimits { upload_bytes: 64 << 20, cache_bytes: 32 << 20 }
+    }
+}
+
+/// The state of one shard's tiered storage, for metrics and the cluster status. Sizes count the partitions that it leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RemoteStats {
+    /// Present if the last request to the bucket has failed.
+    pub failing: Option<BucketFailure>,
+    /// The size of the batches in the bucket.
+    pub remote_bytes: u64,
+    /// The size of the extents that unclean leader elections have left outside their logs.
+    pub set_aside_bytes: u64,
+    /// The size of the sealed segments that are not known to be uploaded.
+    pub pending_upload_bytes: u64,
+}
+
+/// A run of failed requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BucketFailure {
+    /// When the first one failed, in monotonic milliseconds.
+    pub since_ms: u64,
+    /// Why the last one failed.
+    pub cause: String,
+}
+
+/// The tiered storage state of one shard.
+#[derive(Debug, Default)]
+pub(crate) struct ShardRemote {
+    pub(crate) settings: RemoteSettings,
+    pub(crate) limits: RemoteLimits,
+    /// The open partitions that have a [`state::RemoteLog`], each with the number that tells it from its predecessors.
+    replicas: BTreeMap<PartitionKey, u64>,
+    /// The same partitions by their names in the bucket, which in a follower region have other topic ids.
+    by_remote_id: BTreeMap<RemotePartition, PartitionKey>,
+    last_replica_number: u64,
+    /// The replicas whose state files are newer than the metadata.
+    awaiting_metadata: BTreeSet<PartitionKey>,
+    /// When replicas read their manifests again, in monotonic milliseconds.
+    manifest_checks: BTreeSet<(u64, PartitionKey)>,
+    outbox: VecDeque<(u64, Request)>,
+    /// By ticket.
+    in_flight: BTreeMap<u64, InFlight>,
+    last_ticket: u64,
+    failing: Option<BucketFailure>,
+}
+
+#[derive(Debug)]
+struct InFlight {
+    call: RemoteCall,
+    /// The entry in [`ShardRemote::replicas`] of the partition that the request concerns.
+    replica: Option<(PartitionKey, u64)>,
+}
+
+impl ShardRemote {
+    /// When [`Partitions::drive_remote`] is due, in monotonic milliseconds.
+    pub(super) fn next_deadline(&self) -> u64 {
+        self.manifest_checks.first().map_or(u64::MAX, |(due_ms, _)| *due_ms)
+    }
+
+    pub(super) fn handle_closed(&mut self, key: PartitionKey, id: &RemotePartition) {
+        self.replicas.remove(&key);
+        self.by_remote_id.remove(id);
+        self.awaiting_metadata.remove(&key);
+    }
+
+    fn register(&mut self, key: PartitionKey, id: &RemotePartition) {
+        self.by_remote_id.insert(id.clone(), key);
+        self.last_replica_number += 1;
+        self.replicas.insert(key, self.last_replica_number);
+    }
+
+    fn update_health(&mut self, result: &Result<Response, Failure>, now_ms: u64) {
+        match result {
+            Err(failure @ (Failure::Unavailable(_) | Failure::Refused(_) | Failure::Corrupt(_))) => {
+                let since_ms = self.failing.as_ref().map_or(now_ms, |failing| failing.since_ms);
+                self.failing = Some(BucketFailure { since_ms, cause: failure.to_string() });
+            }
+            // The bucket has responded as it should.
+            Ok(_) | Err(Failure::Fenced | Failure::Conflict | Failure::NotCovered(_)) => self.failing = None,
+        }
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// Queues a request for the tiering service. The node must have a bucket, or no result ever arrives.
+    pub(crate) fn send_remote(&mut self, request: Request, call: RemoteCall) {
+        let remote = &mut self.remote;
+        let key = match &request {
+            Request::Partition(id, _) => remote.by_remote_id.get(id).copied(),
+            Request::Probe { .. } | Request::DeleteTopic { .. } => None,
+        };
+        let replica = key.and_then(|key| Some((key, *remote.replicas.get(&key)?)));
+
+        remote.last_ticket += 1;
+        remote.in_flight.insert(remote.last_ticket, InFlight { call, replica });
+        remote.outbox.push_back((remote.last_ticket, request));
+    }
+
+    /// The next request for the tiering service, with its ticket.
+    pub(crate) fn poll_remote_request(&mut self) -> Option<(u64, Request)> {
+        self.remote.outbox.pop_front()
+    }
+
+    /// Passes a result to the code that sent its request.
+    pub(crate) fn handle_remote_result(&mut self, now: Now, ticket: u64, result: Result<Response, Failure>) {
+        let Some(InFlight { call, replica }) = self.remote.in_flight.remove(&ticket) else { return };
+        self.remote.update_health(&result, now.mono_ms);
+
+        // There is no key if the replica has been removed or replaced since.
+        let key = replica.filter(|(key, number)| self.remote.replicas.get(key) == Some(number)).map(|(key, _)| key);
+        match (call, key) {
+            (RemoteCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
+            (RemoteCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
+            (RemoteCall::Describe(_) | RemoteCall::FollowerStart(_), None) => {}
+        }
+    }
+
+    /// Runs the timers of tiered storage.
+    pub(crate) fn drive_remote(&mut self, now: Now) {
+        while let Some(&(due_ms, key)) = self.remote.manifest_checks.first()
+            && due_ms <= now.mono_ms
+        {
+            self.remote.manifest_checks.pop_first();
+            self.handle_manifest_check_due(key);
+        }
+    }
+
+    pub(crate) fn remote_stats(&self) -> RemoteStats {
+        let mut stats = RemoteStats { failing: self.remote.failing.clone(), ..RemoteStats::default() };
+        let replicas = self.remote.replicas.keys().filter_map(|key| self.table.get(key));
+        for partition in replicas.filter(|partition| partition.status.is_leader()) {
+            let Some(remote) = &partition.remote else { continue };
+            if let Some(summary) = remote.summary() {
+                stats.remote_bytes += summary.size_bytes;
+                stats.set_aside_bytes += summary.set_aside_bytes;
+            }
+            if remote.config().is_enabled && !remote.config().is_copy_disabled {
+                let tiered_end = remote.summary().map_or(0, |summary| summary.offsets.end);
+                let segments = self.store.describe_segments(partition.log);
+                let pending = segments.iter().filter(|segment| !segment.is_active && segment.end > tiered_end);
+                stats.pending_upload_bytes += pending.map(|segment| segment.size_bytes).sum::<u64>();
+            }
+        }
+        stats
+    }
+}

@@ -1,0 +1,209 @@
+//! What a replica knows of its remote tier, and the order in which that takes effect.
+//!
+//! Storage knows only the local log start offset. The remote state file is the authority for the start of the whole log, so every
+//! change goes to the file first. Only once that is durable does storage delete segments, and only then does the new log start
+//! offset count for DeleteRecords. So after any crash the file explains every segment that is gone.
+
+use super::backoff::Backoff;
+use super::file::StateFile;
+use super::restart::Restart;
+use super::verify::ManifestCheck;
+use crate::config::remote::RemoteTopicConfig;
+use crate::io::Offset;
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::Storage;
+use std::ops::Range;
+use tiering::request::RemotePartition;
+use tiering::summary::Summary;
+
+/// The remote tier of one replica. It exists while the topic is tiered, or the bucket may still have objects of the partition.
+#[derive(Debug)]
+pub(crate) struct RemoteLog {
+    pub(super) id: RemotePartition,
+    pub(super) config: RemoteTopicConfig,
+    /// What the state file has, or will have after the next write.
+    pub(super) file: StateFile,
+    /// The last write of the file, until it is durable.
+    pending_write: Option<PendingWrite>,
+    /// The log start offset that a crash would restore.
+    durable_log_start: Offset,
+    /// Like the file's verified end, but only by a summary that was obtained since the replica opened. The bucket may have
+    /// changed while the broker was down.
+    pub(super) confirmed_end: Offset,
+    /// Storage's upload hold.
+    hold: Offset,
+    /// Offsets just below the local log that neither the bucket nor any replica has. Readers and uploads skip them.
+    pub(super) lost: Option<Range<Offset>>,
+    pub(super) check: ManifestCheck,
+    pub(super) restart: Restart,
+    pub(super) restart_backoff: Backoff,
+}
+
+/// A write of the state file, and what it allows once it is durable.
+#[derive(Debug)]
+struct PendingWrite {
+    bytes: Vec<u8>,
+    log_start: Offset,
+    hold: Offset,
+}
+
+impl RemoteLog {
+    /// `file` must be durable, or have a log start offset of 0.
+    pub(super) fn new(id: RemotePartition, config: RemoteTopicConfig, file: StateFile) -> Self {
+        RemoteLog {
+            id,
+            config,
+            durable_log_start: file.log_start,
+            file,
+            pending_write: None,
+            confirmed_end: Offset(0),
+            hold: Offset(0),
+            lost: None,
+            check: ManifestCheck::default(),
+            restart: Restart::Idle,
+            restart_backoff: Backoff::default(),
+        }
+    }
+
+    /// The partition's name in the bucket.
+    pub(crate) fn id(&self) -> &RemotePartition {
+        &self.id
+    }
+
+    pub(crate) fn config(&self) -> &RemoteTopicConfig {
+        &self.config
+    }
+
+    /// The newest summary that this replica has verified against its log. It may be from before a restart.
+    pub(crate) fn summary(&self) -> Option<&Summary> {
+        self.file.summary.as_ref()
+    }
+
+    /// If not, the replica opened without a state file, and its log start offset is only a lower bound until it has read the manifest.
+    pub(crate) fn is_log_start_known(&self) -> bool {
+        self.file.is_log_start_known || !self.config.is_enabled
+    }
+
+    pub(super) fn is_saving(&self) -> bool {
+        self.pending_write.is_some()
+    }
+}
+
+impl<C> Partition<C> {
+    /// The remote tier, if tiering is enabled.
+    #[inline]
+    pub(in crate::partition) fn tiered(&self) -> Option<&RemoteLog> {
+        self.remote.as_deref().filter(|remote| remote.config.is_enabled)
+    }
+
+    pub(super) fn tiered_mut(&mut self) -> Option<&mut RemoteLog> {
+        self.remote.as_deref_mut().filter(|remote| remote.config.is_enabled)
+    }
+
+    /// The log start offset that a crash would restore; [`Offset::MAX`] if that is the current one.
+    pub(in crate::partition) fn checkpointed_log_start(&self, store: &impl Storage) -> Offset {
+        match self.tiered() {
+            Some(remote) => remote.durable_log_start,
+            None => store.checkpointed_log_start(self.log).map_or(Offset::MAX, Offset),
+        }
+    }
+
+    /// A log start offset that is durable on all in-sync replicas. It is 0 on a follower, and until they have all fetched.
+    pub(in crate::partition) fn replicated_log_start(&self, store: &impl Storage) -> Offset {
+        let own = self.offsets.log_start_before_loss().min(self.checkpointed_log_start(store));
+        self.status.as_leader().map_or(Offset(0), |leader| leader.low_watermark(own).max(Offset(0)))
+    }
+
+    /// Whether a truncation has lowered the log start offset, and the state file still has the old one. After a crash that would
+    /// delete any records that were appended meanwhile.
+    pub(in crate::partition) fn has_outdated_state_file(&self) -> bool {
+        self.tiered().is_some_and(|remote| remote.durable_log_start > self.offsets.log_start())
+    }
+
+    /// The first offset from `offset` on that is not among the records that were given up between the two tiers.
+    #[inline]
+    pub(in crate::partition) fn skip_lost(&self, offset: Offset) -> Offset {
+        let lost = self.remote.as_ref().and_then(|remote| remote.lost.as_ref());
+        lost.filter(|lost| lost.contains(&offset)).map_or(offset, |lost| lost.end)
+    }
+
+    /// The local log start offset that clients see. The offsets from there on are not read from the bucket.
+    pub(in crate::partition) fn visible_local_start(&self) -> Offset {
+        let Some(remote) = self.tiered() else { return self.visible_log_start() };
+        let start = remote.lost.as_ref().map_or(self.offsets.local_start_before_loss(), |lost| lost.start);
+        start.max(self.offsets.log_start())
+    }
+
+    /// Writes the state file if it is outdated. Call it after any change of the log start offset or of [`RemoteLog::file`].
+    pub(in crate::partition) fn save_remote_state(&mut self, store: &mut impl Storage) {
+        let Some(remote) = self.remote.as_deref_mut() else { return };
+        // The offsets of a log that failed to load mean nothing, so its file and its segments stay as they are.
+        if self.status.health() == Health::LoadFailed {
+            return store.set_upload_hold(self.log, Some(0));
+        }
+
+        let (log_start, local_start) = (self.offsets.log_start(), self.offsets.local_start());
+        let file = &mut remote.file;
+        file.log_start = log_start;
+        // Without tiering, storage moves the log start offset, and the file falls behind.
+        file.is_log_start_known = remote.config.is_enabled && (file.is_log_start_known || log_start == local_start);
+        file.initial_producers.take_if(|producers| producers.offset != local_start);
+        remote.lost.take_if(|lost| lost.end <= log_start.max(file.verified_end));
+
+        // The hold falls at once, but rises only when the file is durable.
+        let write = PendingWrite { bytes: file.encode(), log_start, hold: remote.confirmed_end.max(log_start) };
+        remote.hold = remote.hold.min(write.hold);
+        store.set_upload_hold(self.log, remote.config.is_enabled.then_some(remote.hold.0));
+
+        let latest = match &remote.pending_write {
+            Some(pending) => &pending.bytes[..],
+            None => store.remote_state(self.log).unwrap_or_default(),
+        };
+        let (is_unchanged, was_saving) = (latest == write.bytes, remote.is_saving());
+        if !is_unchanged {
+            store.write_remote_state(self.log, write.bytes.clone());
+        }
+        remote.pending_write = Some(write);
+        if is_unchanged && !was_saving {
+            self.complete_state_write(store);
+        }
+    }
+
+    /// Lets storage delete what the state file accounts for, if the last write is durable. Returns whether it is.
+    fn complete_state_write(&mut self, store: &mut impl Storage) -> bool {
+        let Some(remote) = self.remote.as_deref_mut() else { return false };
+        let durable = store.remote_state(self.log).unwrap_or_default();
+        let Some(write) = remote.pending_write.take_if(|write| write.bytes == durable) else { return false };
+
+        remote.durable_log_start = write.log_start;
+        // The end of a truncation saves the state again.
+        if remote.config.is_enabled && !self.status.is_truncating() {
+            remote.hold = write.hold;
+            store.set_upload_hold(self.log, Some(write.hold.0));
+            if write.log_start.0 > store.offsets(self.log).local_start {
+                store.advance_log_start(self.log, write.log_start.0);
+            }
+        }
+        true
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// Deletes a leader's committed records below `offset` in both tiers, as DeleteRecords does.
+    pub(in crate::partition) fn raise_log_start(&mut self, key: PartitionKey, offset: Offset) {
+        if let Ok(partition) = self.led_partition(&key, -1) {
+            let Offset(offset) = offset.min(partition.offsets.high_watermark());
+            self.advance_log_start(key, offset);
+        }
+    }
+
+    /// Storage has made a write of the state file durable.
+    pub(in crate::partition) fn handle_remote_state_durable(&mut self, key: PartitionKey) {
+        if self.table.get_mut(&key).is_some_and(|partition| partition.complete_state_write(&mut self.store)) {
+            self.handle_log_start_checkpointed(key);
+            self.continue_restart(key);
+        }
+    }
+}

@@ -1,0 +1,371 @@
+//! Checks the manifest against a replica's own log, before the replica relies on it.
+//!
+//! A replica reads the manifest only when a local segment is due for deletion, when it does not know its log start offset, when
+//! the last summary does not reach its local log, or when a reassignment is about to delete other replicas.
+//!
+//! If the manifest really ends below the local log, the segments between them are lost. They are repaired from other replicas. If
+//! none has them, only these offsets are given up. The log start offset stays, because raising it would delete the whole remote tier.
+
+use super::RemoteCall;
+use super::backoff::Backoff;
+use super::epochs::epoch_at;
+use crate::io::Offset;
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::Storage;
+use std::ops::Range;
+use tiering::request::{Failure, Operation, Request, Response};
+use tiering::summary::Summary;
+
+/// One replica's reads of its manifest.
+#[derive(Debug, Default)]
+pub(super) struct ManifestCheck {
+    phase: Phase,
+    backoff: Backoff,
+    /// For the next request.
+    next: DescribeCall,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Idle,
+    Scheduled,
+    InFlight,
+}
+
+/// A read of the manifest.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DescribeCall {
+    /// Before the request was sent, a repair found that no other replica has local records below this offset. They may have deleted
+    /// them because they are uploaded, so only a later manifest can prove a loss.
+    peers_start: Option<Offset>,
+}
+
+/// The part of a replica's state that a summary is checked against.
+#[derive(Clone, Copy, Debug)]
+struct OwnLog {
+    log_start: Offset,
+    local_start: Offset,
+    high_watermark: Offset,
+    durable: Offset,
+    /// The sequence and the tiered end of the last accepted summary.
+    accepted: (u64, Offset),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// The manifest has the replica's records from `log_start` up to `verified_end`. The older ones were deleted.
+    Accept { log_start: Offset, verified_end: Offset },
+    /// The replica has seen a later manifest. The result was overtaken, or this is not the same bucket.
+    Outdated,
+    /// One of the two has records that an unclean election has dropped.
+    Diverged,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum GapAction {
+    Repair,
+    /// Give the gap up below this offset.
+    GiveUp(Offset),
+}
+
+impl<S: Storage> Partitions<S> {
+    /// Verifies a summary that was just obtained, and saves it. Once that is durable, local retention may delete what it covers.
+    /// Returns false if it is outdated or diverges from the log, or if the log is being truncated.
+    pub(in crate::partition) fn accept_summary(&mut self, key: PartitionKey, summary: Summary) -> bool {
+        let is_accepted = matches!(self.apply_summary(key, summary), Some(Verdict::Accept { .. }));
+        self.check_manifest_if_needed(key);
+        is_accepted
+    }
+
+    /// Only the upload hold keeps a segment on disk.
+    pub(in crate::partition) fn handle_upload_hold_reached(&mut self, key: PartitionKey) {
+        // A write in progress may be about to raise the hold.
+        if self.table.get(&key).and_then(Partition::tiered).is_some_and(|remote| !remote.is_saving()) {
+            self.check_manifest(key);
+        }
+    }
+
+    /// A repair has found that no other replica has local records below `peers_start`.
+    pub(in crate::partition) fn check_manifest_for_lost_segments(&mut self, key: PartitionKey, peers_start: Offset) {
+        if let Some(remote) = self.table.get_mut(&key).and_then(Partition::tiered_mut) {
+            remote.check.next.peers_start = Some(peers_start);
+            self.check_manifest(key);
+        }
+    }
+
+    /// Reads the manifest as soon as the backoff allows, unless that is under way.
+    pub(in crate::partition) fn check_manifest(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key).filter(|it| it.status.health() != Health::LoadFailed) else {
+            return;
+        };
+        let Some(remote) = partition.tiered_mut().filter(|remote| remote.check.phase == Phase::Idle) else { return };
+
+        if !self.remote.settings.has_bucket {
+            if remote.check.backoff.extend(self.now_ms) {
+                tracing::warn!(
+                    "{}-{} is tiered, but this broker has no remote.log.storage.url. It keeps its local segments, and cannot \
+                     serve older records",
+                    partition.name,
+                    key.index
+                );
+            }
+        } else if remote.check.backoff.until_ms() > self.now_ms {
+            remote.check.phase = Phase::Scheduled;
+            self.remote.manifest_checks.insert((remote.check.backoff.until_ms(), key));
+        } else {
+            remote.check.phase = Phase::InFlight;
+            let call = RemoteCall::Describe(std::mem::take(&mut remote.check.next));
+            let request = Request::Partition(remote.id().clone(), Operation::Describe);
+            self.send_remote(request, call);
+        }
+    }
+
+    /// Reads the manifest if the replica does not know its log start offset, or has a gap that no repair is dealing with.
+    pub(super) fn check_manifest_if_needed(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get(&key) else { return };
+        let Some(remote) = partition.tiered() else { return };
+        let has_unexplained_gap = partition.remote_end() < partition.offsets.local_start_before_loss();
+        if !remote.is_log_start_known() || has_unexplained_gap || remote.check.next.peers_start.is_some() {
+            self.check_manifest(key);
+        }
+    }
+
+    pub(super) fn handle_manifest_check_due(&mut self, key: PartitionKey) {
+        let remote = self.table.get_mut(&key).and_then(|partition| partition.remote.as_mut());
+        if let Some(remote) = remote.filter(|remote| remote.check.phase == Phase::Scheduled) {
+            remote.check.phase = Phase::Idle;
+            self.check_manifest(key);
+        }
+    }
+
+    pub(super) fn handle_manifest(&mut self, key: PartitionKey, call: DescribeCall, result: Result<Response, Failure>) {
+        let outcome = match result {
+            Ok(Response::Summary(summary)) => match self.apply_summary(key, summary) {
+                Some(Verdict::Accept { .. }) => Ok(()),
+                Some(Verdict::Outdated) => {
+                    Err("it is older than one that this replica has seen. Check remote.log.storage.url".to_owned())
+                }
+                Some(Verdict::Diverged) => Err("its leader epochs differ from those of the log".to_owned()),
+                None => Err("the log is being truncated".to_owned()),
+            },
+            Ok(_) => Err("the response is not a summary".to_owned()),
+            Err(failure) => Err(failure.to_string()),
+        };
+        if outcome.is_ok() {
+            self.handle_gap(key, call.peers_start);
+        }
+
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let is_settled = outcome.is_ok() && partition.is_remote_tier_confirmed();
+        let Some(remote) = &mut partition.remote else { return };
+        remote.check.phase = Phase::Idle;
+        if is_settled {
+            remote.check = ManifestCheck::default();
+        } else if remote.check.backoff.extend(self.now_ms)
+            && let Err(reason) = outcome
+        {
+            tracing::warn!("{}-{} cannot use its manifest yet: {reason}", partition.name, key.index);
+        }
+        self.check_manifest_if_needed(key);
+    }
+
+    /// Returns `None` if the replica cannot judge the summary now.
+    fn apply_summary(&mut self, key: PartitionKey, summary: Summary) -> Option<Verdict> {
+        let partition = self.table.get_mut(&key).filter(|partition| !partition.status.is_truncating())?;
+        let (offsets, remote) = (partition.offsets, partition.remote.as_deref()?);
+        let (is_enabled, was_start_known) = (remote.config.is_enabled, remote.is_log_start_known());
+        let own = OwnLog {
+            log_start: offsets.log_start(),
+            local_start: offsets.local_start(),
+            high_watermark: offsets.high_watermark(),
+            durable: offsets.durable(),
+            accepted: remote.summary().map_or((0, Offset(0)), |last| (last.sequence, Offset(last.offsets.end))),
+        };
+        // Once tiering is disabled, the summary only describes what is left to delete.
+        let verdict = if is_enabled {
+            judge(&summary, &own, |offset| partition.epoch_at(&self.store, offset))
+        } else {
+            Verdict::Accept { log_start: own.log_start, verified_end: Offset(0) }
+        };
+
+        // If the manifest has no records, the whole log is local.
+        let log_start = match verdict {
+            Verdict::Outdated => return Some(verdict),
+            _ if !was_start_known && summary.offsets.is_empty() => offsets.local_start_before_loss(),
+            Verdict::Accept { log_start, .. } => log_start,
+            Verdict::Diverged if was_start_known => return Some(verdict),
+            Verdict::Diverged => Offset(summary.offsets.start).min(own.local_start),
+        };
+
+        let remote = partition.remote.as_deref_mut()?;
+        remote.file.is_log_start_known = true;
+        if let Verdict::Accept { verified_end, .. } = verdict {
+            (remote.file.verified_end, remote.confirmed_end) = (verified_end, verified_end);
+            remote.file.summary = Some(summary);
+        }
+        if is_enabled && log_start > own.log_start {
+            self.advance_log_start(key, log_start.0);
+        }
+
+        let partition = self.table.get_mut(&key)?;
+        partition.save_remote_state(&mut self.store);
+        if is_enabled {
+            let remote_end = partition.remote_end();
+            self.advance_missing_start(key, remote_end);
+        }
+        Some(verdict)
+    }
+
+    /// Acts on the offsets between the manifest that was just accepted and the local log, if there are any.
+    fn handle_gap(&mut self, key: PartitionKey, peers_start: Option<Offset>) {
+        let Some(partition) = self.table.get_mut(&key).filter(|it| it.tiered().is_some()) else { return };
+        let gap = partition.remote_end()..partition.offsets.local_start();
+        let has_peers = self.has_peers && partition.metadata.is_replicated();
+        match decide_gap(&gap, has_peers, peers_start) {
+            Some(GapAction::Repair) if partition.offsets.missing_start() != Some(gap.start) => {
+                self.store.set_missing_start(partition.log, Some(gap.start.0));
+                partition.load_missing_start(&self.store, key.index);
+                self.handle_damage(key);
+            }
+            Some(GapAction::GiveUp(end)) => self.give_up_gap(key, gap.start..end),
+            Some(GapAction::Repair) | None => {}
+        }
+    }
+
+    fn give_up_gap(&mut self, key: PartitionKey, gap: Range<Offset>) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        marks::reached!("tiering: records between the tiers were given up");
+        tracing::error!(
+            "{}-{}: the records {} to {} are lost. Their segment files are missing, and neither the bucket nor another replica \
+             has them. Consumers skip them",
+            partition.name,
+            key.index,
+            gap.start,
+            gap.end.0 - 1
+        );
+        partition.repair.start_over();
+
+        if gap.start == partition.offsets.log_start() {
+            self.advance_log_start(key, gap.end.0);
+        } else if let Some(remote) = partition.tiered_mut() {
+            remote.lost = Some(remote.lost.as_ref().map_or(gap.start, |lost| lost.start)..gap.end);
+            self.advance_missing_start(key, gap.end);
+            self.wake_delayed_fetches(key);
+        }
+    }
+}
+
+impl<C> Partition<C> {
+    /// Whether a manifest that was read since this replica opened has all records below the local log.
+    pub(in crate::partition) fn is_remote_tier_confirmed(&self) -> bool {
+        self.tiered().is_none_or(|remote| {
+            let end = self.skip_lost(remote.confirmed_end.max(self.offsets.log_start()));
+            remote.is_log_start_known() && end >= self.offsets.local_start()
+        })
+    }
+
+    /// Every offset below this one is deleted, in the bucket, or given up.
+    pub(super) fn remote_end(&self) -> Offset {
+        let verified_end = self.tiered().map_or(Offset(0), |remote| remote.file.verified_end);
+        self.skip_lost(verified_end.max(self.offsets.log_start()))
+    }
+}
+
+/// Two logs that have the same leader epoch at one offset are equal up to there. So it is enough to compare the last offset that
+/// both have.
+fn judge(summary: &Summary, own: &OwnLog, own_epoch_at: impl FnOnce(Offset) -> Option<i32>) -> Verdict {
+    // An older manifest is acceptable once the log no longer needs any record of the newer one.
+    let (accepted_sequence, accepted_end) = own.accepted;
+    if summary.sequence < accepted_sequence && accepted_end > own.log_start {
+        return Verdict::Outdated;
+    }
+
+    let (start, end) = (Offset(summary.offsets.start), Offset(summary.offsets.end).min(own.durable));
+    if start < end {
+        let last = Offset(end.0 - 1);
+        let (own_epoch, is_local) = (own_epoch_at(last), last >= own.local_start);
+        if (is_local || own_epoch.is_some()) && own_epoch != epoch_at(&summary.epochs, last) {
+            return Verdict::Diverged;
+        }
+        // The manifest's log start offset was durable on all in-sync replicas of this very history.
+        if is_local {
+            return Verdict::Accept { log_start: start.min(own.high_watermark), verified_end: end };
+        }
+    }
+    // Nothing shows that the manifest concerns the local records, so it says nothing about them.
+    Verdict::Accept { log_start: start.min(own.local_start), verified_end: end.min(own.local_start) }
+}
+
+/// See [`DescribeCall`] for `peers_start`.
+fn decide_gap(gap: &Range<Offset>, has_peers: bool, peers_start: Option<Offset>) -> Option<GapAction> {
+    match peers_start {
+        _ if gap.is_empty() => None,
+        _ if !has_peers => Some(GapAction::GiveUp(gap.end)),
+        Some(start) if start > gap.start => Some(GapAction::GiveUp(start.min(gap.end))),
+        Some(_) | None => Some(GapAction::Repair),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tiering::summary::EpochStart;
+
+    #[test]
+    fn summaries_are_judged() {
+        use Verdict::{Diverged, Outdated};
+        let accept = |start, end| Verdict::Accept { log_start: Offset(start), verified_end: Offset(end) };
+        let own = OwnLog {
+            log_start: Offset(10),
+            local_start: Offset(50),
+            high_watermark: Offset(70),
+            durable: Offset(80),
+            accepted: (5, Offset(50)),
+        };
+        let deleted = OwnLog { log_start: Offset(50), ..own };
+
+        // The replica knows only its local epoch, 3. The manifest has one epoch.
+        for (sequence, offsets, epoch, own, expected) in [
+            (6, 10..60, 3, own, accept(10, 60)),
+            (5, 10..50, 2, own, accept(10, 50)),
+            (6, 10..60, 4, own, Diverged),
+            // The replica lags, so only what it has is verified.
+            (6, 10..200, 3, own, accept(10, 80)),
+            (6, 10..200, 2, own, Diverged),
+            // The manifest ends below the local log.
+            (6, 10..40, 2, own, accept(10, 40)),
+            // A higher log start offset deletes local records only if they are of the same history, and committed.
+            (6, 55..60, 3, own, accept(55, 60)),
+            (6, 75..90, 3, own, accept(70, 80)),
+            (6, 90..99, 9, own, accept(50, 50)),
+            (6, 60..60, 9, own, accept(50, 50)),
+            // The wrong bucket has no manifest, which must not look like a loss.
+            (0, 0..0, 0, own, Outdated),
+            (0, 0..0, 0, deleted, accept(0, 0)),
+        ] {
+            let epochs = vec![EpochStart { epoch, start: offsets.start }];
+            let summary = Summary { sequence, offsets, epochs, ..Summary::default() };
+            assert_eq!(judge(&summary, &own, |offset| (offset.0 >= 50).then_some(3)), expected, "{summary:?}");
+        }
+    }
+
+    #[test]
+    fn a_gap_is_given_up_only_as_far_as_no_peer_has_it() {
+        use GapAction::{GiveUp, Repair};
+        for (start, has_peers, peers_start, expected) in [
+            (50, false, None, None),
+            (60, true, Some(70), None),
+            (30, false, None, Some(GiveUp(Offset(50)))),
+            (30, true, None, Some(Repair)),
+            (30, true, Some(30), Some(Repair)),
+            (30, true, Some(40), Some(GiveUp(Offset(40)))),
+            (30, true, Some(90), Some(GiveUp(Offset(50)))),
+        ] {
+            let action = decide_gap(&(Offset(start)..Offset(50)), has_peers, peers_start.map(Offset));
+            assert_eq!(action, expected, "{start} {has_peers} {peers_start:?}");
+        }
+    }
+}

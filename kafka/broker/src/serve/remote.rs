@@ -1,0 +1,36 @@
+//! The entry points through which the host connects a shard to the tiering service.
+
+use crate::Broker;
+use crate::io::Now;
+use crate::partition::remote::{RemoteLimits, RemoteStats};
+use crate::store::Storage;
+use tiering::request::{Failure, Request, Response};
+
+impl<S: Storage> Broker<S> {
+    /// The next request for the tiering service, with its ticket. Call it after each input, until it returns `None`.
+    #[doc(hidden)]
+    pub fn poll_remote_request(&mut self) -> Option<(u64, Request)> {
+        self.partitions.poll_remote_request()
+    }
+
+    /// Handles the result of a request from [`Broker::poll_remote_request`].
+    #[doc(hidden)]
+    pub fn handle_remote_result(&mut self, ticket: u64, result: Result<Response, Failure>, now: Now) {
+        let now = self.begin_input(now);
+        self.partitions.handle_remote_result(now, ticket, result);
+        self.drain_partitions();
+        self.finish_input();
+    }
+
+    /// Sets this shard's memory limits for uploads and for downloaded blocks.
+    #[doc(hidden)]
+    pub fn set_remote_limits(&mut self, upload_bytes: usize, cache_bytes: usize) {
+        self.partitions.remote.limits = RemoteLimits { upload_bytes, cache_bytes };
+    }
+
+    /// The state of this shard's tiered storage. It visits every tiered partition.
+    #[doc(hidden)]
+    pub fn remote_stats(&self) -> RemoteStats {
+        self.partitions.remote_stats()
+    }
+}

@@ -6,8 +6,13 @@
 pub mod bucket;
 pub mod clock;
 pub mod counters;
+pub mod format;
 pub mod keys;
+pub mod manifest;
 pub mod memory;
 pub mod request;
 pub mod service;
 pub mod summary;
+
+#[cfg(test)]
+mod tests;

@@ -1,27 +1,129 @@
-//! The service that carries out requests against a bucket.
+//! The service that carries out requests against a bucket. Each module adds one job to `Inner`.
+
+mod cache;
+mod calls;
+mod commit;
+mod delete;
+mod load;
+mod probe;
+mod queue;
+mod read;
+mod resume;
+mod retention;
+mod upload;
 
 use crate::bucket::Bucket;
 use crate::clock::Clock;
 use crate::counters::Counters;
-use crate::request::{Failure, Request, Response};
+use crate::format::extent::Section;
+use crate::manifest::Page;
+use crate::request::{Failure, Operation, RemotePartition, Request, Response};
+use cache::{Loads, Lru};
+use calls::Calls;
 use futures_util::future::LocalBoxFuture;
+use load::{ObjectId, ReadError, Stored};
+use queue::{Place, Queues};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+const MANIFEST_CACHE_BYTES: usize = 16 << 20;
+const PAGE_CACHE_BYTES: usize = 4 << 20;
+const FOOTER_CACHE_BYTES: usize = 8 << 20;
+
+/// Orphans that are forgotten beyond this limit are left to the next leader's sweep.
+const ORPHAN_KEYS_BYTES: usize = 2 << 20;
+
+type Reply = LocalBoxFuture<'static, Result<Response, Failure>>;
+
 /// Carries out requests. Clones share their state.
 #[derive(Clone)]
-pub struct Service {
-    _host: (Rc<dyn Bucket>, Rc<dyn Clock>, Arc<Counters>),
+pub struct Service(Rc<Inner>);
+
+struct Inner {
+    calls: Calls,
+    queues: Queues,
+
+    manifests: Lru<RemotePartition, Rc<Stored>>,
+    manifest_loads: Loads<RemotePartition, Result<Rc<Stored>, Failure>>,
+    pages: Lru<ObjectId, Rc<Page>>,
+    page_loads: Loads<ObjectId, Result<Rc<Page>, ReadError>>,
+    sections: Lru<ObjectId, Rc<Section>>,
+    section_loads: Loads<ObjectId, Result<Rc<Section>, ReadError>>,
+
+    has_passed_probe: Cell<bool>,
+    probes: Loads<(), Result<(), Failure>>,
+
+    /// The partitions to sweep after their next write, each with the uploads that this service has given up.
+    sweeps_due: Lru<RemotePartition, Vec<String>>,
 }
 
 impl Service {
     /// A service that has made no request yet.
     pub fn new(bucket: Rc<dyn Bucket>, clock: Rc<dyn Clock>, counters: Arc<Counters>) -> Service {
-        Service { _host: (bucket, clock, counters) }
+        Service(Rc::new(Inner {
+            calls: Calls::new(bucket, clock, counters),
+            queues: Queues::default(),
+            manifests: Lru::new(MANIFEST_CACHE_BYTES),
+            manifest_loads: Loads::new(),
+            pages: Lru::new(PAGE_CACHE_BYTES),
+            page_loads: Loads::new(),
+            sections: Lru::new(FOOTER_CACHE_BYTES),
+            section_loads: Loads::new(),
+            has_passed_probe: Cell::new(false),
+            probes: Loads::new(),
+            sweeps_due: Lru::new(ORPHAN_KEYS_BYTES),
+        }))
     }
 
-    /// Submits a request. The host must poll the future to its end.
-    pub fn handle(&self, _request: Request) -> LocalBoxFuture<'static, Result<Response, Failure>> {
-        Box::pin(std::future::ready(Err(Failure::Refused("tiered storage is not available".to_owned()))))
+    /// Submits a request.
+    ///
+    /// A partition's writes take effect and complete in the order of these calls. The host must therefore poll all
+    /// futures concurrently. Dropping one abandons its request, which may still take effect.
+    pub fn handle(&self, request: Request) -> LocalBoxFuture<'static, Result<Response, Failure>> {
+        let inner = Rc::clone(&self.0);
+        match request {
+            Request::Probe { cluster_id } => {
+                Box::pin(async move { inner.probe(&cluster_id).await.map(|()| Response::Done) })
+            }
+            Request::Partition(partition, operation) => dispatch(inner, partition, operation),
+            Request::DeleteTopic { topic, partition_count } => {
+                Box::pin(async move { inner.delete_topic(&topic, partition_count).await.map(|()| Response::Done) })
+            }
+        }
+    }
+}
+
+/// A write takes its place in the partition's queue here, before its future is first polled.
+fn dispatch(inner: Rc<Inner>, partition: RemotePartition, operation: Operation) -> Reply {
+    match operation {
+        Operation::Describe => Box::pin(async move {
+            let stored = inner.fetch_manifest(&partition).await?;
+            Ok(Response::Summary(stored.live()?.summary()))
+        }),
+        Operation::Resume { leader_epoch, log, epochs } => {
+            let place = Place::for_other_write(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.resume(&place, log, &epochs).await.map(Response::Resumed) })
+        }
+        Operation::Append { leader_epoch, log_start, now_ms, extent } => {
+            let place = Place::for_append(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.append(&place, extent, log_start, now_ms).await.map(Response::Summary) })
+        }
+        Operation::PlanRetention(limits) => {
+            Box::pin(async move { inner.plan_retention(&partition, limits).await.map(Response::LogStart) })
+        }
+        Operation::Trim { leader_epoch, log_start, now_ms, grace_ms } => {
+            let place = Place::for_other_write(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.trim(&place, log_start, now_ms, grace_ms).await.map(Response::Summary) })
+        }
+        Operation::FindFollowerStart { at_least } => {
+            Box::pin(async move { inner.find_follower_start(&partition, at_least).await.map(Response::Resumed) })
+        }
+        Operation::Read { offset, min_sequence } => {
+            Box::pin(async move { inner.read(&partition, offset, min_sequence).await.map(Response::Block) })
+        }
+        Operation::FindTimestamp { timestamp, offsets, min_sequence } => Box::pin(async move {
+            inner.find_timestamp(&partition, timestamp, offsets, min_sequence).await.map(Response::Batch)
+        }),
     }
 }

@@ -1,0 +1,8 @@
+//! Tests of the service through its requests, against a bucket with scripted faults and in virtual time.
+
+mod formats;
+mod reads;
+mod retention;
+mod rig;
+mod world;
+mod writes;

@@ -48,6 +48,11 @@ pub struct Banner<'a> {
 impl Banner<'_> {
     /// The lines that are printed before the node serves.
     pub fn text(&self) -> String {
+        self.text_with_bucket(None)
+    }
+
+    /// As [`Banner::text`], with the location of tiered storage's bucket.
+    pub(crate) fn text_with_bucket(&self, bucket: Option<&str>) -> String {
         let mut out = format!("ringlog {}\n", crate::version::text());
         let mut line = |name: &str, value: String| {
             let _ = writeln!(out, "  {name:<11} {value}");
@@ -73,6 +78,9 @@ impl Banner<'_> {
         }
         for dir in self.data_dirs {
             line("data folder", dir.display().to_string());
+        }
+        if let Some(location) = bucket {
+            line("bucket", location.to_owned());
         }
         line("identity", format!("node {} of cluster {}", self.node_id, self.cluster_id));
         line("I/O driver", self.driver_line());
@@ -169,6 +177,7 @@ mod tests {
             crate::version::text()
         );
         assert_eq!(banner.text(), expect);
+        assert_eq!(banner.text_with_bucket(Some("s3://b")), expect.replace("/data\n", "/data\n  bucket      s3://b\n"));
         // The patterns of Testcontainers for Java, Go and Python.
         let line = banner.kafka_ready_line();
         for part in ["Transitioning from RECOVERY to RUNNING", "[KafkaServer id=1] started", "Kafka Server started"] {

@@ -24,6 +24,7 @@ use crate::endpoints::{self, BoundListener, ControllerSockets, EndpointError};
 use crate::identity::IdentityError;
 use crate::log_dirs::LogDirsError;
 use crate::machine::{self, Machine};
+use crate::remote_storage::{ConfiguredBucket, RemoteStorage};
 use crate::shards::{MetadataCounts, Shards, ShardsError};
 use crate::sys::{self, Signals};
 use crate::systemd::{self, State};
@@ -96,7 +97,9 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
     // Each step that reads the metadata log passes it on, so that it is decoded once.
     let mut unlocked_log = None;
-    let (mut config, is_controller_optional) = load_config(args, &mut unlocked_log)?;
+    let loaded = Config::load_keeping(args, &mut unlocked_log)?;
+    let bucket = ConfiguredBucket::open(&loaded).map_err(io::Error::other).map_err(system("use the bucket"))?;
+    let (mut config, is_controller_optional) = complete_config(args, loaded, unlocked_log.as_ref())?;
     notice::log_all(&config.notices);
     let reloader = CredentialReloader::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let monitoring = metrics::start(&config, reloader.clone()).map_err(system("start a thread"))?;
@@ -113,6 +116,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     // The shards inherit the signal mask, so that only the signal thread receives signals.
     let signals = Signals::block().map_err(system("block signals"))?;
     let (machine, tasks) = (Machine::probe(), TaskLimit(machine::tasks_max()));
+    let tasks = if bucket.is_some() { tasks.without_tiering() } else { tasks };
     let shard_count = plan::shard_count(args.shards, &machine, tasks);
     warn_of_memory(shard_count, &machine);
     let journal_dirs =
@@ -144,7 +148,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         tracing::warn!("{warning}");
     }
 
-    let mut settings = settings::for_shards(shard_count, &config, &machine, &identity, &choice, &dirs, &sockets)?;
+    let (budget, remote) = start_tiering(bucket, shard_count, &machine).map_err(system("start a thread"))?;
+    let sizing = settings::Sizing { shards: shard_count, budget };
+    let mut settings = settings::for_shards(sizing, &config, &machine, &identity, &choice, &dirs, &sockets)?;
     let environment = Environment::of_start(args);
     Arc::make_mut(&mut settings.broker).security.first_users.extend(environment.initial_users(&config));
     settings.live.zookeeper.clone_from(&zookeeper);
@@ -161,7 +167,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
             .map_err(system("listen"))?;
 
     // Starting the threads is the last step that can fail without a trace in the log directories.
-    let spawned = Shards::spawn(&settings, bindings, signals)?;
+    let spawned = Shards::spawn(&settings, bindings, signals, remote.as_ref())?;
     dirs.commit()?;
     let mut shards = spawned.open_logs(checked_log)?;
 
@@ -185,7 +191,11 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         memory_bytes: machine.memory_bytes,
         durability: &durability,
     };
-    print(&banner.text());
+    print(&banner.text_with_bucket(remote.as_ref().map(RemoteStorage::location)));
+    if let Some(remote) = &remote {
+        remote.probe(&identity.cluster_id);
+        monitoring.attach_bucket(remote.counters());
+    }
 
     match shards.serve() {
         Ok(counts) => {
@@ -213,15 +223,14 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
 }
 
 /// Returns the configuration, and whether the node's controller listener is [optional](standalone).
-fn load_config(args: &StartArgs, log: &mut Option<Inspected>) -> Result<(Config, bool), StartError> {
-    let loaded = Config::load_keeping(args, log)?;
+fn complete_config(args: &StartArgs, loaded: Config, log: Option<&Inspected>) -> Result<(Config, bool), StartError> {
     node_storage::tiered::check(&loaded.data_dirs, loaded.statics.get("metadata.log.dir").map(Path::new))
         .map_err(io::Error::other)
         .map_err(system("take over Kafka's log directories, so nothing was changed"))?;
 
     let config = ensemble::configure(args, loaded)?;
     if !config.shares_metadata_log() && standalone::is_marked(&config.data_dirs) {
-        return Ok((standalone::open(config, args, log.as_ref()), true));
+        return Ok((standalone::open(config, args, log), true));
     }
     Ok((config, false))
 }
@@ -234,6 +243,18 @@ fn warn_of_memory(shards: usize, machine: &Machine) {
             "--shards {shards}: {mib} MiB of memory are enough for {shards_max}; under load the process may be OOM-killed"
         );
     }
+}
+
+/// Starts the tiering service if there is a bucket. Returns it with each shard's budget for everything else.
+fn start_tiering(
+    bucket: Option<ConfiguredBucket>,
+    shards: usize,
+    machine: &Machine,
+) -> io::Result<(ShardBudget, Option<RemoteStorage>)> {
+    let budget = ShardBudget::share(machine.memory_bytes, shards);
+    let Some(bucket) = bucket else { return Ok((budget, None)) };
+    let (local, remote) = budget.split_for_tiering();
+    Ok((local, Some(bucket.start(shards, remote)?)))
 }
 
 /// Binds the first controller listener. Returns `None` if the node has none, or if an optional one cannot be bound.

@@ -75,6 +75,18 @@ impl ShardBudget {
             .max(1)
     }
 
+    /// Splits off the share of tiered storage. Uploads take half of what unwritten batches would have, and the block
+    /// cache half of the tail cache, so a node needs no more memory with a bucket than without.
+    pub(crate) fn split_for_tiering(self) -> (ShardBudget, RemoteBudget) {
+        let remote = RemoteBudget { upload_bytes: self.unwritten_bytes / 2, cache_bytes: self.tail_bytes / 2 };
+        let local = ShardBudget {
+            unwritten_bytes: self.unwritten_bytes - remote.upload_bytes,
+            tail_bytes: self.tail_bytes - remote.cache_bytes,
+            ..self
+        };
+        (local, remote)
+    }
+
     /// The limits of the shard's logs.
     pub fn log_limits(self, retention_check_ms: u64) -> LogLimits {
         LogLimits {
@@ -85,6 +97,15 @@ impl ShardBudget {
             ..LogLimits::default()
         }
     }
+}
+
+/// The sizes of one shard's buffers for tiered storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RemoteBudget {
+    /// Extents that are being read from disk or uploaded, in bytes. The broker sizes its extents to fit.
+    pub(crate) upload_bytes: usize,
+    /// Blocks that are being downloaded or are cached, in bytes.
+    pub(crate) cache_bytes: usize,
 }
 
 /// The default of each limit is the usable memory divided by its number. The tables then fit beside full buffers.
@@ -117,6 +138,11 @@ const RING_WORKERS: usize = 16;
 pub(crate) struct TaskLimit(pub(crate) usize);
 
 impl TaskLimit {
+    /// What is left beside the threads of the tiering service.
+    pub(crate) fn without_tiering(self) -> TaskLimit {
+        TaskLimit(self.0.saturating_sub(bucket::Host::THREADS_MAX))
+    }
+
     /// How many shards fit; at least one. Each needs a thread, a worker for its ring, and its share of the disk
     /// threads.
     pub(crate) fn shards_max(self) -> usize {
@@ -248,6 +274,17 @@ mod tests {
         for (shards, usable_mib) in [(1, 816), (2, 768), (7, 528), (8, 512)] {
             let members = &client_memory_defaults(1 << 30, shards)[0];
             assert_eq!(*members, MemoryLimit::Members.host_default(usable_mib << 16), "{shards}");
+        }
+    }
+
+    #[test]
+    fn tiered_storage_takes_its_memory_from_the_other_buffers() {
+        for (memory, shards, remote_mib) in [(64 << 20, 1, 4), (2 << 30, 2, 52), (1 << 40, 2, 128)] {
+            let whole = ShardBudget::share(memory, shards);
+            let (local, remote) = whole.split_for_tiering();
+            assert_eq!(remote, RemoteBudget { upload_bytes: remote_mib << 20, cache_bytes: remote_mib << 20 });
+            assert_eq!(local.unwritten_bytes + remote.upload_bytes, whole.unwritten_bytes);
+            assert_eq!(local.tail_bytes + remote.cache_bytes, whole.tail_bytes);
         }
     }
 

@@ -12,12 +12,20 @@ pub use crate::reconfig::{MainThreadTask, Reconfigurer};
 pub use crate::request_kinds::{is_produce, is_serialized, may_overtake};
 pub use crate::version::init as init_version;
 
+use crate::budget::RemoteBudget;
 use crate::recover::ScanResult;
+use crate::shard::Shard;
 use engine::internal::FlushPolicy;
+use tiering::request::Port;
 
 /// Lets stop signals end the process if it is a container's process 1.
 pub fn exit_on_stop_signals_as_init() {
     crate::sys::exit_on_stop_signals_as_init();
+}
+
+/// Connects a shard to a tiering service before its first turn, with the memory for uploads and for the block cache.
+pub fn attach_bucket(shard: &mut Shard, port: Box<dyn Port>, upload_bytes: usize, cache_bytes: usize) {
+    shard.attach_bucket(port, RemoteBudget { upload_bytes, cache_bytes });
 }
 
 /// Replaces the default thresholds of the write path, for `shards` shards.

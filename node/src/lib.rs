@@ -29,6 +29,7 @@ pub mod metrics;
 pub mod output;
 mod reconfig;
 pub mod recover;
+mod remote_storage;
 mod request_kinds;
 pub mod scripts;
 mod security_checks;

@@ -14,7 +14,8 @@
 //!
 //! A turn batches its work: it reaps and submits once, sends once per connection, and wakes each other shard at most
 //! once. This module only orders the steps. `connections` passes requests to the broker, `effects` carries out what the
-//! broker decides, `reads` serves fetches from disk, and `cluster` has the connections to other nodes.
+//! broker decides, `reads` serves fetches from disk, `cluster` has the connections to other nodes, and `remote` the one
+//! to the tiering service.
 //!
 //! Two test hooks appear all along these paths. `marks::reached!` is a coverage point of the simulator.
 //! `marks::planted!` switches on a deliberate bug that the tests must catch, and is false in a normal build.
@@ -26,6 +27,7 @@ mod effects;
 mod log_dirs;
 mod probes;
 mod reads;
+mod remote;
 mod shutdown;
 mod startup;
 mod stray_dirs;
@@ -58,6 +60,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
+use tiering::request::Port;
 use transport::server::ServerTransport;
 use transport::{Event, Namespace, TransportSet};
 
@@ -114,6 +117,8 @@ pub struct Shard {
     external_journals: log_dirs::ExternalJournals,
     probed_dirs: log_dirs::ProbedDirs,
     stray_result: stray_dirs::StrayResult,
+    /// The connection to the tiering service. Without a bucket it is `None` until the broker makes a request.
+    remote: Option<Box<dyn Port>>,
 
     /// Requests for this shard's metrics.
     probes: Option<Receiver<Probe>>,
@@ -174,6 +179,7 @@ impl Shard {
             external_journals: log_dirs::ExternalJournals::default(),
             probed_dirs: log_dirs::ProbedDirs::default(),
             stray_result: Rc::default(),
+            remote: None,
             probes: None,
             supplement: Arc::default(),
             pushes: None,
@@ -270,6 +276,7 @@ impl Shard {
 
         self.submit_client_ops();
         self.submit_cluster_ops();
+        self.submit_remote_requests();
         self.send_connections();
         self.forward_datagrams();
         self.mailboxes.flush(&self.io);
@@ -345,6 +352,7 @@ impl Shard {
             let Some(input) = self.inbox.borrow_mut().pop_front() else { break };
             self.broker.handle(input, now);
         }
+        self.receive_remote_results(now);
 
         // Timers come last, so that a delayed fetch or produce that these inputs complete does not time out.
         if self.broker.next_deadline().is_some_and(|at| at <= now.mono_ms) {
@@ -382,11 +390,20 @@ impl Shard {
         let logs = self.broker.store().logs.next_deadline();
         let disk_reads = (self.read_demand_bytes > 0).then(|| now.plus_millis(MEMORY_POLL_MS));
         let transports = self.transports.values().filter_map(ServerTransport::next_deadline).min();
-        let until =
-            [transports, self.cluster_deadline(), self.unidentified.deadline(), broker, logs, drain, disk_reads]
-                .into_iter()
-                .flatten()
-                .min();
+        let remote = self.remote_deadline();
+        let until = [
+            transports,
+            self.cluster_deadline(),
+            self.unidentified.deadline(),
+            broker,
+            logs,
+            drain,
+            disk_reads,
+            remote,
+        ]
+        .into_iter()
+        .flatten()
+        .min();
         if until.is_some_and(|at| at <= now) { Turn::Again } else { Turn::Park(until) }
     }
 

@@ -19,6 +19,7 @@ use crate::lifecycle::{Lifecycle, STALL_TIMEOUT_MS};
 use crate::metrics::SupplementSlot;
 use crate::reconfig::{MainThreadTask, Reconfigurer};
 use crate::recover::{RecoverError, ScanResult};
+use crate::remote_storage::RemoteStorage;
 use crate::sys::Signals;
 use crate::transports::{self, Bindings, Prepared};
 use crate::{mailboxes, output};
@@ -209,7 +210,7 @@ impl Shards {
     ) -> Result<Shards, ShardsError> {
         let bindings =
             transports::bindings(settings, sockets, controller, Vec::new(), prepared, &[]).map_err(system("listen"))?;
-        Shards::spawn(settings, bindings, signals)?.open_logs(None)
+        Shards::spawn(settings, bindings, signals, None)?.open_logs(None)
     }
 
     /// Starts the threads, and waits until each has its I/O driver.
@@ -217,9 +218,10 @@ impl Shards {
         settings: &ShardSettings,
         bindings: Vec<Bindings>,
         signals: Signals,
+        remote: Option<&RemoteStorage>,
     ) -> Result<Spawned, ShardsError> {
         let mut threads = Vec::new();
-        let spawned = Shards::spawn_into(&mut threads, settings, bindings, signals);
+        let spawned = Shards::spawn_into(&mut threads, settings, bindings, signals, remote);
 
         // The command channels are closed now, so the threads exit. The failure may be a lack of file descriptors, and
         // the caller needs some of theirs to remove a new log directory again.
@@ -234,6 +236,7 @@ impl Shards {
         settings: &ShardSettings,
         bindings: Vec<Bindings>,
         signals: Signals,
+        remote: Option<&RemoteStorage>,
     ) -> Result<Spawned, ShardsError> {
         let (to_main, reports) = channel();
         let mut shards = Shards {
@@ -262,6 +265,7 @@ impl Shards {
                 commands: inbox,
                 probes: probe_receiver,
                 supplement,
+                remote: remote.cloned(),
                 to_main: to_main.clone(),
             };
 

@@ -22,8 +22,14 @@ use std::io;
 use std::sync::Arc;
 use transport::{Admission, Limits};
 
+/// The number of shards, and the memory of each.
+pub(super) struct Sizing {
+    pub(super) shards: usize,
+    pub(super) budget: ShardBudget,
+}
+
 pub(super) fn for_shards(
-    shards: usize,
+    Sizing { shards, budget }: Sizing,
     config: &Config,
     machine: &Machine,
     identity: &Identity,
@@ -31,7 +37,6 @@ pub(super) fn for_shards(
     dirs: &LockedDirs,
     sockets: &[BoundListener],
 ) -> Result<ShardSettings, StartError> {
-    let budget = ShardBudget::share(machine.memory_bytes, shards);
     let cleaner = CleanerShare::whole(shards, budget.tail_bytes);
 
     // Without `log.dir`, DescribeConfigs would report Kafka's default, which is not where the data is.

@@ -2,7 +2,7 @@
 
 use super::{
     Config, ConfigError, Environment, Notice, RawConfig, Transports, bitnami, cluster, console, ineffective,
-    listener_security, listeners, log_dirs, providers, tls, zookeeper,
+    listener_security, listeners, log_dirs, providers, remote_storage, tls, zookeeper,
 };
 use crate::args::{StartArgs, Transport};
 use crate::cluster::join::Past;
@@ -86,6 +86,7 @@ impl Config {
             environment.bitnami.apply(&mut raw, environment.jaas_file(), &mut notices)?;
         }
         raw.validate(&mut notices)?;
+        remote_storage::check(&raw, &mut notices)?;
         if raw.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
             let text = "compacted topics keep every record and grow without limit; only internal topics are compacted";
             notices.push(raw.warning("log.cleaner.enable", text));

@@ -18,6 +18,7 @@ mod log_dirs;
 pub mod notice;
 pub(crate) mod providers;
 mod raw;
+mod remote_storage;
 mod validate;
 pub(crate) mod zookeeper;
 

@@ -11,6 +11,7 @@ mod families;
 mod latent_problems;
 mod probe;
 mod regions;
+mod remote_storage;
 mod requests;
 mod retention;
 mod shares;
@@ -40,6 +41,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
+use tiering::counters::Counters;
 
 /// Where the console puts its token, in the first log directory.
 pub(crate) const TOKEN_FILE: &str = ".ringlog/console-token";
@@ -57,6 +59,8 @@ pub struct NodeMonitor {
     latency_window: Mutex<requests::Window>,
     /// Never reset, or one lagging partition could take every broker out of a load balancer.
     has_caught_up: AtomicBool,
+    /// Set if the node has a bucket.
+    bucket_counters: OnceLock<Arc<Counters>>,
     /// Set once all shards serve.
     running: OnceLock<Running>,
 }
@@ -91,6 +95,7 @@ pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::R
         access_token: access_token.map(|it| Secret(it.to_owned())),
         latency_window: Mutex::default(),
         has_caught_up: AtomicBool::new(false),
+        bucket_counters: OnceLock::new(),
         running: OnceLock::new(),
     });
     let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
@@ -161,6 +166,11 @@ impl Monitoring {
     /// How the node reaches its cluster as itself; `None` before it is attached, and on a controller.
     pub(crate) fn own_client(&self) -> Option<client::Settings> {
         self.monitor.ways().map(|routes| routes.watcher)
+    }
+
+    /// Adds the metrics of tiered storage.
+    pub(crate) fn attach_bucket(&self, counters: Arc<Counters>) {
+        let _ = self.monitor.bucket_counters.set(counters);
     }
 
     /// Connects the metrics to the shards, once they serve.
@@ -273,6 +283,9 @@ impl Node for NodeMonitor {
             retention::families(&readings, out);
             shares::families(&readings, out);
             client_memory::families(&readings, out);
+            if let Some(counters) = self.bucket_counters.get() {
+                remote_storage::families(counters, &readings.supplements, out);
+            }
         }
         if jmx {
             families::of_jmx(&readings, out);

@@ -6,6 +6,7 @@ use crate::kafka_folder::Kafka;
 use crate::lifecycle::Lifecycle;
 use crate::mailboxes::Mailboxes;
 use crate::metrics::{Probe, SupplementSlot};
+use crate::remote_storage::RemoteStorage;
 use crate::shard::Shard;
 use crate::transports::{self, Bindings};
 use crate::{driver, recover, security_checks, sys};
@@ -31,6 +32,7 @@ pub(super) struct ShardThread {
     pub(super) commands: Receiver<Command>,
     pub(super) probes: Receiver<Probe>,
     pub(super) supplement: SupplementSlot,
+    pub(super) remote: Option<RemoteStorage>,
     pub(super) to_main: Sender<Report>,
 }
 
@@ -46,7 +48,8 @@ impl ShardThread {
     }
 
     fn start_and_serve(self) -> Result<(), ShardsError> {
-        let ShardThread { index, settings, mailboxes, mut bindings, commands, probes, supplement, to_main } = self;
+        let ShardThread { index, settings, mailboxes, mut bindings, commands, probes, supplement, remote, to_main } =
+            self;
         let report = |report| to_main.send(report).map_err(|_| ShardsError::Gone);
         let is_first = index == 0;
 
@@ -84,6 +87,9 @@ impl ShardThread {
         shard.supplement = supplement;
         shard.transport_budget_bytes = settings.limits.budget_bytes;
         shard.set_probes(probes, settings.pushes.clone());
+        if let Some(remote) = &remote {
+            remote.attach(&mut shard, io.with_driver(|driver| driver.waker()));
+        }
         if settings.share_connections {
             shard.enable_connection_migration();
         }

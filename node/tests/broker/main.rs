@@ -9,6 +9,7 @@
 mod common;
 
 mod bad_bytes;
+mod bucket;
 mod conversion;
 mod copies;
 mod deletions;

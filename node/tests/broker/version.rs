@@ -14,7 +14,7 @@ pub(crate) fn commit() -> String {
 }
 
 /// Requests `path` from the server that the banner lists as `name`.
-fn get(broker: &Broker, name: &str, path: &str) -> String {
+pub(crate) fn get(broker: &Broker, name: &str, path: &str) -> String {
     let line = broker.started.iter().find(|line| line.trim_start().starts_with(name)).expect("it is in the banner");
     let address = line.split('/').nth(2).expect("a URL");
     let mut stream = TcpStream::connect(address).unwrap();

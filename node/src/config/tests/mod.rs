@@ -4,6 +4,7 @@ mod addresses;
 mod images;
 mod no_effect;
 mod quorum;
+mod remote_storage;
 mod sources;
 mod tls_and_sasl;
 

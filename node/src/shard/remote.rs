@@ -1,0 +1,72 @@
+//! Passes the broker's requests to the tiering service, and their results back.
+
+use super::Shard;
+use crate::budget::RemoteBudget;
+use broker::Now;
+use engine::time::Mono;
+use std::collections::VecDeque;
+use tiering::request::{Failure, Port, Request, Response};
+
+impl Shard {
+    /// Connects this shard to the tiering service. Call it before the first turn.
+    pub(crate) fn attach_bucket(&mut self, port: Box<dyn Port>, budget: RemoteBudget) {
+        self.broker.set_remote_limits(budget.upload_bytes, budget.cache_bytes);
+        self.remote = Some(port);
+    }
+
+    pub(super) fn receive_remote_results(&mut self, now: Now) {
+        let Some(port) = &mut self.remote else { return };
+        while let Some((ticket, result)) = port.poll() {
+            self.broker.handle_remote_result(ticket, result, now);
+        }
+    }
+
+    pub(super) fn submit_remote_requests(&mut self) {
+        while let Some((ticket, request)) = self.broker.poll_remote_request() {
+            self.remote.get_or_insert_with(|| Box::new(NoBucket::default())).submit(ticket, request);
+        }
+    }
+
+    pub(super) fn remote_deadline(&self) -> Option<Mono> {
+        self.remote.as_ref()?.next_deadline_ms().map(|at| Mono(at.saturating_mul(1_000_000)))
+    }
+}
+
+/// The port of a node that has a replica of a tiered topic, but no bucket. It refuses each request in the next turn.
+#[derive(Default)]
+struct NoBucket {
+    tickets: VecDeque<u64>,
+}
+
+impl Port for NoBucket {
+    fn submit(&mut self, ticket: u64, _: Request) {
+        self.tickets.push_back(ticket);
+    }
+
+    fn poll(&mut self) -> Option<(u64, Result<Response, Failure>)> {
+        let ticket = self.tickets.pop_front()?;
+        let reason =
+            format!("this node has no bucket: set {} as on the other nodes, and restart it", bucket::keys::URL);
+        Some((ticket, Err(Failure::Refused(reason))))
+    }
+
+    fn next_deadline_ms(&self) -> Option<u64> {
+        self.tickets.front().map(|_| 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_without_a_bucket_refuses_at_once_and_names_the_setting() {
+        let mut port = NoBucket::default();
+        port.submit(7, Request::Probe { cluster_id: "cluster".into() });
+        assert_eq!(port.next_deadline_ms(), Some(0));
+
+        let Some((7, Err(Failure::Refused(reason)))) = port.poll() else { panic!("the request was not refused") };
+        assert!(reason.contains("remote.log.storage.url"), "{reason}");
+        assert!(port.poll().is_none() && port.next_deadline_ms().is_none());
+    }
+}

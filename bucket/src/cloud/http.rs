@@ -88,12 +88,26 @@ impl Connector {
             .map_err(move |error| HttpError::new(HttpErrorKind::Unknown, CallError::of_transport(&endpoint, &*error)));
         Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)))
     }
+
+    /// Sends one of Azure's batches of deletions. The library panics if the response numbers a part that the request
+    /// does not have.
+    async fn send_batch(&self, request: HttpRequest) -> Result<HttpResponse, CallError> {
+        let parts = request.body().as_bytes().map_or(0, |body| content_ids(body).len());
+        let (head, body) = self.send(request).await?.into_parts();
+        let body = body.bytes().await.map_err(|error| CallError::of_transport(&self.endpoint, &error))?;
+        if !content_ids(&body).into_iter().all(|id| id.is_some_and(|id| id < parts)) {
+            return Err(CallError::invalid_response());
+        }
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
 }
 
 #[async_trait]
 impl HttpService for Connector {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        self.send(request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
+        let is_batch = request.uri().query().is_some_and(|query| query.contains("comp=batch"));
+        let response = if is_batch { self.send_batch(request).await } else { self.send(request).await };
+        response.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
     }
 }
 
@@ -101,6 +115,12 @@ impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
     }
+}
+
+/// The number of each part of a multipart body; `None` for one that is not a number.
+fn content_ids(body: &[u8]) -> Vec<Option<usize>> {
+    let body = String::from_utf8_lossy(body).to_ascii_lowercase();
+    body.lines().filter_map(|line| line.strip_prefix("content-id:")).map(|id| id.trim().parse().ok()).collect()
 }
 
 /// The system's CAs, and those in `ca_file`.

@@ -9,6 +9,7 @@ use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
 
 pub(super) type Reply = Response<Full<Bytes>>;
 
@@ -20,8 +21,17 @@ pub(super) struct Mock {
 impl Mock {
     /// Serves until the test's runtime ends.
     pub(super) async fn start(respond: impl FnMut(&Request<Bytes>) -> Reply + Send + 'static) -> Mock {
+        Mock::start_with(None, respond).await
+    }
+
+    /// As [`Mock::start`], over TLS if `tls` is given.
+    pub(super) async fn start_with(
+        tls: Option<TlsAcceptor>,
+        respond: impl FnMut(&Request<Bytes>) -> Reply + Send + 'static,
+    ) -> Mock {
+        let scheme = if tls.is_some() { "https" } else { "http" };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mock = Mock { url: format!("http://{}", listener.local_addr().unwrap()), requests: Arc::default() };
+        let mock = Mock { url: format!("{scheme}://{}", listener.local_addr().unwrap()), requests: Arc::default() };
         let (respond, requests) = (Arc::new(Mutex::new(respond)), Arc::clone(&mock.requests));
         let service = service_fn(move |request: Request<Incoming>| {
             let (respond, requests) = (Arc::clone(&respond), Arc::clone(&requests));
@@ -36,7 +46,13 @@ impl Mock {
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 let server = hyper::server::conn::http1::Builder::new();
-                tokio::spawn(server.serve_connection(TokioIo::new(socket), service.clone()));
+                match &tls {
+                    None => drop(tokio::spawn(server.serve_connection(TokioIo::new(socket), service.clone()))),
+                    Some(tls) => {
+                        let Ok(socket) = tls.accept(socket).await else { continue };
+                        tokio::spawn(server.serve_connection(TokioIo::new(socket), service.clone()));
+                    }
+                }
             }
         });
         mock

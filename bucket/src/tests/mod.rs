@@ -2,6 +2,7 @@
 //!
 //! Every endpoint in these tests is a mock on the loopback interface.
 
+mod azure;
 mod credentials;
 mod directory;
 mod host;

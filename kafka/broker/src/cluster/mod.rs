@@ -15,6 +15,7 @@ pub(crate) mod neighbours;
 pub(crate) mod newest_log;
 pub(crate) mod probe_files;
 pub(crate) mod provenance;
+pub(crate) mod remote_deletions;
 pub(crate) mod replica_check;
 pub(crate) mod tiered;
 

@@ -18,6 +18,9 @@ impl<S: Storage> Broker<S> {
     pub fn handle_remote_result(&mut self, ticket: u64, result: Result<Response, Failure>, now: Now) {
         let now = self.begin_input(now);
         self.partitions.handle_remote_result(now, ticket, result);
+        if let Some(result) = self.partitions.remote.topic_deletion.take() {
+            self.handle_remote_deletion(result);
+        }
         self.drain_partitions();
         self.finish_input();
     }

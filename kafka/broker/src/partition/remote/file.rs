@@ -103,6 +103,11 @@ impl StateFile {
     }
 }
 
+/// The log start offset in a file's bytes, or its lower bound, 0, if they are malformed.
+pub(crate) fn stored_log_start(bytes: &[u8]) -> i64 {
+    StateFile::decode(bytes).map_or(0, |file| file.log_start.0)
+}
+
 fn put_all<const N: usize>(out: &mut Vec<u8>, values: [i64; N]) {
     out.extend(values.into_iter().flat_map(i64::to_be_bytes));
 }
@@ -213,6 +218,7 @@ mod tests {
         assert!(new.encode().is_empty());
         let expected = [&[1][..], &2_i64.to_be_bytes(), &7_i64.to_be_bytes(), &[1], &[0; 8], &[0, 0, 0]].concat();
         assert_eq!(StateFile { log_start: Offset(7), ..new }.encode(), expected);
+        assert_eq!([stored_log_start(&expected), stored_log_start(&[])], [7, 0]);
     }
 
     #[test]

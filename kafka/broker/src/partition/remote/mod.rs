@@ -19,6 +19,7 @@ mod restart;
 pub(super) mod state;
 mod verify;
 
+pub(crate) use file::stored_log_start;
 pub(super) use restart::initial_snapshot;
 
 use super::{PartitionKey, Partitions};
@@ -35,6 +36,8 @@ use verify::DescribeCall;
 pub(crate) enum RemoteCall {
     Describe(DescribeCall),
     FollowerStart(FollowerStartCall),
+    /// Its result goes to [`ShardRemote::topic_deletion`].
+    DeleteTopic,
 }
 
 /// The memory that one shard may use for tiered storage.
@@ -80,6 +83,8 @@ pub struct BucketFailure {
 pub(crate) struct ShardRemote {
     pub(crate) settings: RemoteSettings,
     pub(crate) limits: RemoteLimits,
+    /// The result of a [`RemoteCall::DeleteTopic`], until the broker takes it.
+    pub(crate) topic_deletion: Option<Result<(), Failure>>,
     /// The open partitions that have a [`state::RemoteLog`], each with the number that tells it from its predecessors.
     replicas: BTreeMap<PartitionKey, u64>,
     /// The same partitions by their names in the bucket, which in a follower region have other topic ids.
@@ -161,6 +166,7 @@ impl<S: Storage> Partitions<S> {
         // There is no key if the replica has been removed or replaced since.
         let key = replica.filter(|(key, number)| self.remote.replicas.get(key) == Some(number)).map(|(key, _)| key);
         match (call, key) {
+            (RemoteCall::DeleteTopic, _) => self.remote.topic_deletion = Some(result.map(drop)),
             (RemoteCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (RemoteCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
             (RemoteCall::Describe(_) | RemoteCall::FollowerStart(_), None) => {}

@@ -9,6 +9,7 @@ mod forward;
 mod in_process;
 mod isolation;
 mod membership;
+mod remote_deletions;
 mod replicas;
 pub(crate) mod streams_topics;
 
@@ -16,6 +17,7 @@ use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Channel, Links, Outcome};
+use crate::cluster::remote_deletions::RemoteDeletions;
 use crate::cluster::replica_check::{ReplicaCheck, ReplicaCheckCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::balancer::Measurement;
@@ -61,6 +63,7 @@ macro_rules! purposes {
         #[derive(Debug)]
         pub(super) enum Purpose {
             ProducerIds,
+            RemoteDeletions,
             $($machine($call)),*
         }
 
@@ -89,6 +92,7 @@ pub(crate) struct Cluster<C> {
     /// On shard 0, after [`Broker::start`].
     membership: Option<Box<Membership>>,
     forwards: Forwards<C>,
+    remote_deletions: RemoteDeletions,
     pub(super) fetchers: Fetchers,
     pub(super) region: Region,
     replica_check: ReplicaCheck,
@@ -117,6 +121,7 @@ impl<C: Chunk> Cluster<C> {
             previous_run: Default::default(),
             membership: None,
             forwards: Forwards::new(),
+            remote_deletions: RemoteDeletions::default(),
             fetchers: Default::default(),
             region: Default::default(),
             replica_check: Default::default(),
@@ -227,6 +232,7 @@ impl<S: Storage> Broker<S> {
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
+        self.drive_remote_deletions(&mut timer);
         self.drive_replication(cluster, &mut timer);
         self.send_local_requests();
         self.drain_partitions();
@@ -284,6 +290,7 @@ impl<S: Storage> Broker<S> {
                 self.drain_forwards();
             }
             Purpose::ProducerIds => self.handle_producer_id_block(granted_block(outcome)),
+            Purpose::RemoteDeletions => self.cluster.remote_deletions.handle_report_end(self.now.mono_ms),
             Purpose::Balancer(measurement) => {
                 if let Some(controller) = self.controller_host.controller() {
                     controller

@@ -2,17 +2,18 @@
 //! copy ends, and that the source has the same record there.
 
 use super::progress::{DIVERGED, witnesses};
+use super::tiering::Backlog;
 use super::{Place, batches};
 use crate::client::{
     At, Client, Error, FetchFrom, FetchLimits, Isolation, ProduceTo, Produced, Settings, Topics, produce_request,
 };
 use client::admin::records::{Until, purge};
 use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Between two attempts to find places.
@@ -30,6 +31,14 @@ pub(super) struct Shared {
     /// Lines for the operator.
     pub(super) troubles: Sender<String>,
     pub(super) copied_bytes: Arc<AtomicU64>,
+    /// For each tiered copy, the bytes of a partition that may await their upload.
+    pub(super) backlog_limits: Arc<Mutex<BTreeMap<String, u64>>>,
+}
+
+impl Shared {
+    fn backlog_limit(&self, topic: &str) -> Option<u64> {
+        self.backlog_limits.lock().unwrap_or_else(PoisonError::into_inner).get(topic).copied()
+    }
 }
 
 /// Where a partition's copy goes on.
@@ -48,12 +57,24 @@ struct Lane<'a> {
     broker: i32,
     places: &'a [Place],
     positions: BTreeMap<Place, Position>,
+    /// Of the partitions whose copy is tiered.
+    backlogs: BTreeMap<Place, Backlog>,
+    /// The partitions that wait for the target's uploads. They have no position.
+    paused: BTreeSet<Place>,
     turns: usize,
 }
 
 /// Copies until it is told to stop.
 pub(super) fn run(shared: &Shared, broker: i32, places: &[Place], stops: &AtomicBool) {
-    let mut lane = Lane { shared, broker, places, positions: BTreeMap::new(), turns: 0 };
+    let mut lane = Lane {
+        shared,
+        broker,
+        places,
+        positions: BTreeMap::new(),
+        backlogs: BTreeMap::new(),
+        paused: BTreeSet::new(),
+        turns: 0,
+    };
     while !stops.load(Ordering::Relaxed) {
         if let Err(error) = lane.copy(stops) {
             lane.positions.clear();
@@ -69,7 +90,8 @@ impl Lane<'_> {
             (Client::connect(self.shared.source.clone())?, Client::connect(self.shared.target.clone())?);
         let mut looks_at = Instant::now();
         while !stops.load(Ordering::Relaxed) {
-            if self.positions.len() < self.places.len() && looks_at <= Instant::now() {
+            self.apply_backpressure(&mut target)?;
+            if self.positions.len() + self.paused.len() < self.places.len() && looks_at <= Instant::now() {
                 let begun = Instant::now();
                 self.find_places(&mut source, &mut target)?;
                 // A partition that is stuck takes little time from the others.
@@ -89,6 +111,40 @@ impl Lane<'_> {
         Ok(())
     }
 
+    /// Pauses the partitions that are too far ahead of the target's uploads, and resumes the others.
+    fn apply_backpressure(&mut self, target: &mut Client) -> Result<(), Error> {
+        let shared = self.shared;
+        let exceeds = |place: &Place, bytes: u64| shared.backlog_limit(&place.0).is_some_and(|limit| bytes > limit);
+        let ahead = self.backlogs.iter().filter(|(place, backlog)| exceeds(place, backlog.size_bytes()));
+        let ahead = Vec::from_iter(ahead.map(|(place, _)| place.clone()));
+        if ahead.is_empty() {
+            self.paused.clear();
+            return Ok(());
+        }
+
+        let wanted = Vec::from_iter(ahead.iter().map(|(topic, index)| (topic.as_str(), *index)));
+        let names = Vec::from_iter(wanted.iter().map(|(topic, _)| *topic).collect_set());
+        let cluster = target.metadata(Topics::Named(&names))?;
+        let pending = target.offsets(&cluster, &wanted, At::EarliestPendingUpload, Isolation::ReadUncommitted)?;
+        let stable = target.offsets(&cluster, &wanted, At::Latest, Isolation::ReadCommitted)?;
+
+        self.paused.clear();
+        for place in ahead {
+            let Some(backlog) = self.backlogs.get_mut(&place) else { continue };
+            // A leader that has not reached its bucket reports no offset, so the partition waits.
+            backlog.mark_uploaded(pending.get(&place).copied().unwrap_or(-1));
+            if exceeds(&place, backlog.uploadable_bytes(stable.get(&place).copied().unwrap_or(i64::MAX))) {
+                let _ = shared.troubles.send(format!(
+                    "{}: waiting for the target to upload to its bucket. If this lasts, see `ringlog cluster status`",
+                    place.0
+                ));
+                self.positions.remove(&place);
+                self.paused.insert(place);
+            }
+        }
+        Ok(())
+    }
+
     fn lose(&mut self, place: &Place, why: &dyn std::fmt::Display) {
         self.positions.remove(place);
         let (name, why) = (format!("{}-{}: ", place.0, place.1), why.to_string());
@@ -96,7 +152,8 @@ impl Lane<'_> {
     }
 
     fn find_places(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
-        let lost = self.places.iter().filter(|place| !self.positions.contains_key(*place));
+        let lost =
+            self.places.iter().filter(|place| !self.positions.contains_key(*place) && !self.paused.contains(*place));
         let lost: Vec<(&str, i32)> = lost.map(|(topic, index)| (topic.as_str(), *index)).collect();
         let names = Vec::from_iter(lost.iter().map(|(topic, _)| *topic).collect_set());
         let (there, here) = (source.metadata(Topics::Named(&names))?, target.metadata(Topics::Named(&names))?);
@@ -198,6 +255,9 @@ impl Lane<'_> {
                 (Ok(_), Some((position, (batches, next)))) => {
                     position.end = *next;
                     self.shared.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
+                    if self.shared.backlog_limit(&place.0).is_some() {
+                        self.backlogs.entry(place).or_default().push(*next, batches.len() as u64);
+                    }
                 }
                 (Ok(_), None) => {}
                 (Err(error), _) => self.lose(&place, &error),

@@ -15,6 +15,7 @@ mod lane;
 mod progress;
 mod stale_keys;
 mod start;
+mod tiering;
 mod topics;
 
 use crate::client::{Client, Program, Topics};

@@ -15,7 +15,7 @@ use protocol::Uuid;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 /// Between two looks, and between two while lanes have trouble.
@@ -71,6 +71,7 @@ pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
         target: quiet(sides.target.settings()),
         troubles,
         copied_bytes: Arc::default(),
+        backlog_limits: Arc::default(),
     };
     let mut mirror =
         Mirror { args, sides, shared, lanes: HashMap::new(), reported: (Instant::now(), 0, String::new()) };
@@ -107,6 +108,7 @@ impl Mirror<'_> {
         if self.follow_topics(&look)? {
             look = Look::of(&mut self.sides)?;
         }
+        *self.shared.backlog_limits.lock().unwrap_or_else(PoisonError::into_inner) = look.backlog_limits();
         self.assign(&look);
         let places = look.places();
         let Sides { source, target, .. } = &mut self.sides;

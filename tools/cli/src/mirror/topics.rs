@@ -1,6 +1,6 @@
 //! Which topics are mirrored, and making their copies like them: partitions and settings.
 
-use super::Sides;
+use super::{Sides, tiering};
 use crate::client::{Client, Cluster, Error, Topics};
 use client::admin::configs::names;
 use client::admin::configs::resource::{Change, Entry, Kind, Resource, Source};
@@ -15,7 +15,7 @@ const SOURCE: &str = "mirror.source";
 /// Settings that say what a topic holds. They are copied even where they are defaults, because the target may have others.
 const ALWAYS: [&str; 5] =
     ["cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"];
-/// Settings about the source's machines, by their beginning.
+/// Prefixes of the settings that do not follow the source's, because they depend on its machines. See also [`tiering`].
 const NEVER: [&str; 8] =
     ["compression.validate", "durability", "flush.", "follower.", "leader.", "local.", "mirror.", "remote."];
 
@@ -106,7 +106,10 @@ pub(super) struct Look {
 impl Look {
     pub(super) fn of(sides: &mut Sides) -> Result<Look, Error> {
         let (source, target) = (sides.source.metadata(Topics::All)?, sides.target.metadata(Topics::All)?);
-        let wanted = source.topics.iter().filter(|it| !it.is_internal && sides.filter.matches(&it.name));
+        let wanted = source
+            .topics
+            .iter()
+            .filter(|it| !it.is_internal && it.name != tiering::METADATA_TOPIC && sides.filter.matches(&it.name));
         let names: Vec<&str> = wanted.map(|it| it.name.as_str()).collect();
         let here: Vec<&str> =
             target.topics.iter().map(|it| it.name.as_str()).filter(|name| sides.filter.matches(name)).collect();
@@ -135,7 +138,13 @@ impl Look {
         self.pairs.iter().filter(|pair| pair.standing() == Standing::Mirrored)
     }
 
-    /// The partitions that both sides have of those.
+    /// The [limits](tiering::backlog_limit) of the copies that are tiered, by topic.
+    pub(super) fn backlog_limits(&self) -> BTreeMap<String, u64> {
+        let limit = |pair: &Pair| Some((pair.name().to_owned(), tiering::backlog_limit(&pair.copy.as_ref()?.configs)?));
+        self.mirrored().filter_map(limit).collect_map()
+    }
+
+    /// The partitions that both sides have of the mirrored topics.
     pub(super) fn places(&self) -> Vec<(&str, i32)> {
         let has_copy = |name: &str, index: i32| {
             self.target.topic(name).is_some_and(|copy| (index as usize) < copy.partitions.len())
@@ -190,12 +199,28 @@ pub(super) fn reconcile(
                 !checked.is_err_and(|error| is_invalid(&error))
             });
         }
+        let tiered = tiering::settings_to_copy(&pair.source.configs, &[]);
+        if !tiered.is_empty() {
+            let tiered = NewTopic { configs: [topic.configs.clone(), tiered].concat(), ..topic.clone() };
+            // If the target refuses it, the next round says why.
+            if !change::create(target, &tiered, true).is_err_and(|error| is_invalid(&error)) {
+                topic = tiered;
+            }
+        }
         topic.configs.push((SOURCE.to_owned(), pair.mark.clone()));
         return change::create(target, &topic, false).map(|()| true);
     };
     for (key, value) in pair.differences() {
         match Resource::new(Kind::Topics, &name).change(target, &[Change::Set(key.clone(), value)], false) {
             Err(error) if is_invalid(&error) => refused(&key, &error),
+            other => other?,
+        }
+    }
+    let tiered = tiering::settings_to_copy(&pair.source.configs, &copy.configs);
+    if !tiered.is_empty() {
+        let changes = Vec::from_iter(tiered.into_iter().map(|(key, value)| Change::Set(key, value)));
+        match Resource::new(Kind::Topics, &name).change(target, &changes, false) {
+            Err(error) if is_invalid(&error) => refused(tiering::ENABLE, &error),
             other => other?,
         }
     }

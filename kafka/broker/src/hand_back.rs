@@ -10,7 +10,7 @@
 //! file's name, which has offset and epoch, makes it count. Nothing that is there is changed.
 
 use crate::config::resource::ResourceType;
-use crate::config::topic;
+use crate::config::{remote, topic};
 use crate::controller::plan::passed_over;
 use crate::metadata::batches::Batches;
 use crate::metadata::features::RINGLOG_VERSION;
@@ -18,7 +18,7 @@ use crate::metadata::image::UNASSIGNED_DIRECTORY;
 use crate::metadata::quorum::QuorumState;
 use crate::metadata::record::{self, METADATA_VERSION, Record, broker_version, partition_version};
 use crate::metadata::snapshot::SnapshotId;
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, remote_deletion};
 use protocol::Uuid;
 use protocol::messages::*;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
@@ -97,6 +97,7 @@ impl HandBack<'_> {
         for record in self.image.records() {
             match record {
                 MetadataRecord::Partition(own) => records.push(self.partition(&own, level, has_eligible).into()),
+                MetadataRecord::Config(config) if self.is_of_own_tier(&config) => {}
                 MetadataRecord::Config(config) if is_ours(&config) => _ = left_out.insert(config.name.into_owned()),
                 MetadataRecord::Topic(_) | MetadataRecord::Config(_) | MetadataRecord::ProducerIds(_) => {
                     records.push(record)
@@ -110,6 +111,20 @@ impl HandBack<'_> {
         out.control(&[QuorumRecord::SnapshotFooter(SnapshotFooterRecord::default())]);
         let name = SnapshotId { end_offset: self.end, epoch }.file_name();
         Checkpoint { name, bytes: out.bytes, left_out, broker_epoch: self.broker_epoch() }
+    }
+
+    /// Whether a setting is about Ringlog's bucket, which Kafka cannot read. Without a plug-in, Kafka does not even start
+    /// with a tiered topic.
+    fn is_of_own_tier(&self, config: &ConfigRecord<'_>) -> bool {
+        let name = &*config.resource_name;
+        match ResourceType::of(config.resource_type) {
+            Some(ResourceType::Broker) => name == remote_deletion::RESOURCE,
+            Some(ResourceType::Topic) => {
+                [remote::ENABLE, remote::EVER_TIERED].contains(&&*config.name)
+                    && self.image.topic(name).is_some_and(|topic| topic.overrides.contains_key(remote::EVER_TIERED))
+            }
+            _ => false,
+        }
     }
 
     /// The levels that Kafka had, or those of a new cluster, with those that were raised beyond the latter since. Kafka does not
@@ -322,6 +337,18 @@ mod tests {
         let (again, _) = handed_back(&log);
         assert!(again.name > checkpoint.name, "a second hand-back counts before the first");
         assert_eq!(again.bytes.len(), checkpoint.bytes.len());
+    }
+
+    #[test]
+    fn kafka_finds_nothing_of_ringlogs_tiered_storage() {
+        let records = [
+            setting(Topic, "t", remote::ENABLE, "true"),
+            setting(Topic, "t", remote::EVER_TIERED, "id"),
+            setting(Broker, remote_deletion::RESOURCE, "id", "deleted,1,0"),
+        ];
+        let tiered = image().with(&records, 12).expect("they fit");
+        let before = MetadataImage::default();
+        assert_eq!(hand_back(&tiered, &before).checkpoint(), hand_back(&image(), &before).checkpoint());
     }
 
     #[test]

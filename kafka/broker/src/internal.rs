@@ -31,6 +31,16 @@ pub const EVER_TIERED: &str = config::remote::EVER_TIERED;
 pub const EXTERNAL_JOURNALS_SINCE: i16 = features::EXTERNAL_JOURNALS_SINCE;
 pub const JOURNALED_CREATION_SINCE: i16 = features::JOURNALED_CREATION_SINCE;
 
+/// Whether the bucket may have objects of existing or deleted topics.
+pub fn may_have_remote_objects(image: &MetadataImage) -> bool {
+    image.remote_deletions().next().is_some() || image.topics().any(|topic| topic.overrides.contains_key(EVER_TIERED))
+}
+
+/// The log start offset in the payload of a replica's remote state file, or 0 if that is malformed.
+pub fn remote_log_start(state: &[u8]) -> i64 {
+    crate::partition::remote::stored_log_start(state)
+}
+
 pub fn per_ip_default(connections_max: usize) -> usize {
     config::broker::dynamic::per_ip_default(connections_max)
 }

@@ -91,6 +91,23 @@ fn what_is_in_the_way_is_said_and_nothing_is_changed() {
     broker.stop();
 }
 
+#[test]
+fn records_that_exist_only_in_the_bucket_stop_a_hand_back() {
+    let (_temp, data, file) = served();
+    // A state file that cannot be decoded means that the log starts at offset 0.
+    let state = data.join("a-0/ringlog.remote");
+    fs::write(&state, "damaged").expect("writable");
+    let [first, later] = [0, 7].map(|base| data.join(format!("a-0/{base:020}.log")));
+
+    fs::rename(&first, &later).expect("there");
+    let (code, _, said) = hand_back(&[Path::new("--dry-run"), &file]);
+    assert!(code == 1 && said.contains("offsets 0 to 6 exist only in the bucket"), "{code}: {said}");
+
+    fs::rename(&later, &first).expect("there");
+    assert_eq!(hand_back(&[&file]).0, 0);
+    assert!(!state.exists());
+}
+
 /// Hands back as the command does, on a simulated disk. `None` when the power failed meanwhile.
 fn simulate(world: &SimWorld, job: &Job) -> Option<Done> {
     let job = job.clone();

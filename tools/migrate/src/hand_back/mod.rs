@@ -5,6 +5,7 @@
 mod member;
 pub mod steps;
 pub mod target;
+mod tiered;
 
 use broker::BrokerSettings;
 use broker::config::Values;
@@ -143,6 +144,9 @@ async fn go_through(io: &Io, job: &Job, dry_run: bool, shown: &str) -> Result<Op
     let dirs = if dry_run { Vec::new() } else { steps::open(io, job).await? };
     let known = steps::look(io, job).await?;
     steps::check(io, job, &known).await?;
+    if let Some(notice) = known.image.as_ref().and_then(tiered::notice) {
+        say(&notice);
+    }
     if dry_run {
         say(&format!("{shown} would go back to Kafka: {}.", summary(&known)));
         return Ok(None);

@@ -178,7 +178,7 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
     check_metadata(job, known)
 }
 
-/// Refuses folders that Kafka does not bear beside partitions.
+/// Refuses directories that Kafka does not accept beside partitions, and partitions whose oldest records it cannot read.
 pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
     for folder in &job.folders {
         let done = io.call(Op::List { path: folder.path.clone(), entries: Vec::new() }).await;
@@ -190,6 +190,9 @@ pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
                     "Kafka does not start while there is a directory in log.dirs that is not a partition. Move {} away, and hand back again",
                     path.display()
                 )));
+            }
+            if !KAFKA_PASSES.iter().any(|end| entry.name.ends_with(end)) {
+                super::tiered::check_files(io, &folder.path.join(&entry.name)).await?;
             }
         }
     }
@@ -363,6 +366,7 @@ async fn prepare(io: &Io, found: FoundLog, is_fit: bool) -> Result<Handed, Troub
             damage.or_else(other).unwrap_or_else(|| found.name.dir.display().to_string())
         )));
     }
+    super::tiered::check_log(io, &found.name.dir, log.start).await?;
     write_for_kafka(io, &mut log).await?;
     let leader_epoch = log.epochs.entries().last().map_or(-1, |(epoch, _)| *epoch);
     let end = Some(log.end).filter(|_| !log.read_only);

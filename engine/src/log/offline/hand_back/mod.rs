@@ -11,7 +11,9 @@ use crate::io::{Op, OpenMode};
 use crate::log::disk::file_ops;
 use crate::log::disk::names::{self, FileKind};
 use crate::log::disk::open_file::OpenFile;
+use crate::log::format::envelope::{self, Kind};
 use crate::log::kafka::text_files;
+use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::recovery::RecoveredLog;
 use crate::mem::Slice;
 use crate::shard::Io;
@@ -83,6 +85,12 @@ async fn write(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
         io.call(Op::WriteV { file: file.id, at: 0, bufs: vec![Slice::from(bytes)] }).await.result?;
     }
     file_ops::sync_data(io, &file).await
+}
+
+/// The payload of a partition directory's remote state file, if it has one. It is empty if the file is corrupt.
+pub async fn read_remote_state(io: &Io, dir: &Path) -> io::Result<Option<Vec<u8>>> {
+    let file = file_ops::if_exists(file_ops::read_whole(io, &dir.join(names::REMOTE_STATE), STATE_BYTES_MAX).await)?;
+    Ok(file.map(|file| envelope::decode(Kind::RemoteState, &file).map(<[u8]>::to_vec).unwrap_or_default()))
 }
 
 /// Removes Ringlog's files from a partition directory. The identity file goes first, because a native log without

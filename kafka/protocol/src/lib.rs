@@ -34,6 +34,7 @@ pub mod region;
 pub mod shape;
 pub mod sickness;
 pub mod strays;
+pub mod tiers;
 pub mod types;
 pub mod uuid;
 pub mod version;

@@ -46,6 +46,8 @@ pub enum Sickness {
     ClockUnconfirmed = 2048,
     /// It has refused a client at a memory limit within the last minute.
     MemoryLimit = 8192,
+    /// It cannot use the bucket of tiered storage. Tools derive this from the node's [report](crate::tiers).
+    BucketFailing = 16384,
 }
 
 impl Sickness {
@@ -107,6 +109,7 @@ impl Sickness {
             Self::RecoveryUnfinished => "recovery_unfinished",
             Self::NewerMetadata => "newer_metadata",
             Self::MemoryLimit => "memory_limit",
+            Self::BucketFailing => "bucket_failing",
         }
     }
 
@@ -133,6 +136,7 @@ impl Sickness {
             Self::MemoryLimit => {
                 "it has refused clients at a memory limit in the last minute (the node's log names the setting)"
             }
+            Self::BucketFailing => "its tiered storage is failing",
             Self::ClockUnconfirmed => {
                 "no other node confirms its clock, so it suspends time-based retention: start or unregister the other brokers"
             }

@@ -1,0 +1,245 @@
+//! Ringlog's extension with which brokers report the state of tiered storage to Ringlog's tools.
+//!
+//! It is a DescribeConfigs resource of the private type [`RESOURCE_TYPE`](crate::region::RESOURCE_TYPE). The request's first key is
+//! a [`Request`] for one shard, and the entry names of the response are the lines of that shard's [`Report`].
+
+/// The name of the resource.
+pub const RESOURCE_NAME: &str = "tiers";
+
+/// A longer cause is cut short, since it may quote a response of the bucket.
+const CAUSE_CHARS_MAX: usize = 1_000;
+
+/// The partitions that a report lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scope<'a> {
+    /// None: it has only the totals.
+    Totals,
+    /// Those of one topic.
+    Topic(&'a str),
+    /// Those of all tiered topics.
+    AllTopics,
+}
+
+/// A request for one shard's report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Request<'a> {
+    /// The shard's index on its node.
+    pub shard: u16,
+    /// What to list.
+    pub scope: Scope<'a>,
+}
+
+impl<'a> Request<'a> {
+    /// A request for `shard`.
+    pub fn new(shard: u16, scope: Scope<'a>) -> Self {
+        Request { shard, scope }
+    }
+
+    /// Its configuration key.
+    pub fn encode(&self) -> String {
+        match self.scope {
+            Scope::Totals => format!("{} totals", self.shard),
+            Scope::Topic(name) => format!("{} topic {name}", self.shard),
+            Scope::AllTopics => format!("{} topics", self.shard),
+        }
+    }
+
+    /// The inverse of [`Request::encode`].
+    pub fn decode(line: &'a str) -> Option<Self> {
+        let (shard, scope) = line.split_once(' ')?;
+        let scope = match scope {
+            "totals" => Scope::Totals,
+            "topics" => Scope::AllTopics,
+            _ => Scope::Topic(scope.strip_prefix("topic ")?),
+        };
+        Some(Request { shard: shard.parse().ok()?, scope })
+    }
+}
+
+/// The state of tiered storage on a shard, or on a node. Sizes count the partitions that it leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Report {
+    /// How many shards the node has; 0 if it has neither a bucket nor a tiered topic.
+    pub shards: u16,
+    /// Present while the bucket cannot be used.
+    pub outage: Option<Outage>,
+    /// The size of the batches in the bucket.
+    pub remote_bytes: u64,
+    /// The size of the sealed segments that are not uploaded yet.
+    pub pending_upload_bytes: u64,
+    /// The size of the extents that unclean leader elections have left outside their logs.
+    pub set_aside_bytes: u64,
+    /// When the first log directory will refuse producers, at its recent growth rate; `None` if none grows.
+    pub disk_full_in_ms: Option<u64>,
+    /// The tiered partitions in the request's scope.
+    pub partitions: Vec<PartitionTiers>,
+}
+
+/// A period in which the bucket is unavailable, refuses requests, has a corrupt object, or is not configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outage {
+    /// How long it has lasted.
+    pub duration_ms: u64,
+    /// The latest error.
+    pub cause: String,
+}
+
+impl Outage {
+    /// An outage that began `duration_ms` ago.
+    pub fn new(duration_ms: u64, cause: &str) -> Outage {
+        Outage { duration_ms, cause: cause.chars().take(CAUSE_CHARS_MAX).collect() }
+    }
+}
+
+/// The two tiers of a partition, as its leader knows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionTiers {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// The size of the leader's local log. Uploaded segments count in both tiers until local retention deletes them.
+    pub local_bytes: u64,
+    /// The size of its batches in the bucket.
+    pub remote_bytes: u64,
+    /// The size of the extents that an unclean leader election has left outside the log.
+    pub set_aside_bytes: u64,
+    /// The local log start offset.
+    pub local_start: i64,
+    /// The first offset that is not uploaded; `None` if the bucket has no records.
+    pub tiered_end: Option<i64>,
+}
+
+impl Report {
+    /// Adds the report of another shard of the same node. The longest outage stands for all.
+    pub fn merge(&mut self, other: Report) {
+        self.shards = self.shards.max(other.shards);
+        self.outage = self.outage.take().into_iter().chain(other.outage).max_by_key(|outage| outage.duration_ms);
+        self.remote_bytes = self.remote_bytes.saturating_add(other.remote_bytes);
+        self.pending_upload_bytes = self.pending_upload_bytes.saturating_add(other.pending_upload_bytes);
+        self.set_aside_bytes = self.set_aside_bytes.saturating_add(other.set_aside_bytes);
+        self.disk_full_in_ms = self.disk_full_in_ms.into_iter().chain(other.disk_full_in_ms).min();
+        self.partitions.extend(other.partitions);
+    }
+
+    /// The entry names of a response.
+    pub fn encode(&self) -> Vec<String> {
+        let mut lines = vec![
+            format!("shards {}", self.shards),
+            format!("remote {}", self.remote_bytes),
+            format!("pending {}", self.pending_upload_bytes),
+            format!("set-aside {}", self.set_aside_bytes),
+        ];
+        lines.extend(self.disk_full_in_ms.map(|ms| format!("full-in {ms}")));
+        lines.extend(self.outage.as_ref().map(|outage| format!("outage {} {}", outage.duration_ms, outage.cause)));
+        lines.extend(self.partitions.iter().map(PartitionTiers::encode));
+        lines
+    }
+
+    /// The inverse of [`Report::encode`]. It skips unknown and malformed lines.
+    pub fn decode(lines: &[String]) -> Report {
+        let mut report = Report::default();
+        for (name, rest) in lines.iter().filter_map(|line| line.split_once(' ')) {
+            match name {
+                "shards" => report.shards = rest.parse().unwrap_or(0),
+                "remote" => report.remote_bytes = rest.parse().unwrap_or(0),
+                "pending" => report.pending_upload_bytes = rest.parse().unwrap_or(0),
+                "set-aside" => report.set_aside_bytes = rest.parse().unwrap_or(0),
+                "full-in" => report.disk_full_in_ms = rest.parse().ok(),
+                "outage" => {
+                    let fields = rest.split_once(' ');
+                    report.outage = fields.and_then(|(ms, cause)| Some(Outage::new(ms.parse().ok()?, cause)));
+                }
+                "partition" => report.partitions.extend(PartitionTiers::decode(rest)),
+                _ => {}
+            }
+        }
+        report
+    }
+}
+
+impl PartitionTiers {
+    fn encode(&self) -> String {
+        let PartitionTiers { topic, partition, local_bytes, remote_bytes, set_aside_bytes, local_start, .. } = self;
+        let tiered_end = self.tiered_end.unwrap_or(-1);
+        format!(
+            "partition {topic} {partition} {local_bytes} {remote_bytes} {set_aside_bytes} {local_start} {tiered_end}"
+        )
+    }
+
+    /// Later releases may append fields.
+    fn decode(text: &str) -> Option<PartitionTiers> {
+        let mut fields = text.split(' ');
+        Some(PartitionTiers {
+            topic: fields.next()?.to_owned(),
+            partition: fields.next()?.parse().ok()?,
+            local_bytes: fields.next()?.parse().ok()?,
+            remote_bytes: fields.next()?.parse().ok()?,
+            set_aside_bytes: fields.next()?.parse().ok()?,
+            local_start: fields.next()?.parse().ok()?,
+            tiered_end: Some(fields.next()?.parse::<i64>().ok()?).filter(|end| *end >= 0),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(outage_ms: u64, cause: &str, disk_full_in_ms: Option<u64>) -> Report {
+        let partition = PartitionTiers {
+            topic: "a.b-c".to_owned(),
+            partition: 1,
+            local_bytes: 2,
+            remote_bytes: 3,
+            set_aside_bytes: 4,
+            local_start: 5,
+            tiered_end: Some(6),
+        };
+        Report {
+            shards: 2,
+            outage: Some(Outage::new(outage_ms, cause)),
+            remote_bytes: 10,
+            pending_upload_bytes: 20,
+            set_aside_bytes: 30,
+            disk_full_in_ms,
+            partitions: vec![PartitionTiers { tiered_end: None, ..partition.clone() }, partition],
+        }
+    }
+
+    #[test]
+    fn requests_and_reports_survive_the_wire() {
+        for scope in [Scope::Totals, Scope::AllTopics, Scope::Topic("totals")] {
+            let request = Request::new(3, scope);
+            assert_eq!(Request::decode(&request.encode()), Some(request));
+        }
+        for report in [Report::default(), report(7, "no such bucket: a b", Some(8))] {
+            assert_eq!(Report::decode(&report.encode()), report);
+        }
+    }
+
+    #[test]
+    fn malformed_lines_are_skipped() {
+        for line in ["", "0", "-1 totals", "0 topic", "0 other"] {
+            assert_eq!(Request::decode(line), None, "{line}");
+        }
+        let lines = ["", "outage x y", "outage 5", "partition t 0 1", "shards 70000", "other 1"].map(str::to_owned);
+        assert_eq!(Report::decode(&lines), Report::default());
+    }
+
+    #[test]
+    fn a_node_has_the_sums_and_the_longest_outage_of_its_shards() {
+        let mut node = Report::default();
+        for shard in [report(9, "first", Some(8)), report(5, "second", None), Report::default()] {
+            node.merge(shard);
+        }
+        assert_eq!((node.outage, node.disk_full_in_ms), (Some(Outage::new(9, "first")), Some(8)));
+        assert_eq!((node.remote_bytes, node.pending_upload_bytes, node.set_aside_bytes), (20, 40, 60));
+        assert_eq!((node.shards, node.partitions.len()), (2, 4));
+    }
+}

@@ -45,7 +45,11 @@ impl<S: Storage> Partitions<S> {
 
     /// A higher log start offset has become durable. A DeleteRecords request may be waiting for that, here or at the leader.
     pub(crate) fn handle_log_start_checkpointed(&mut self, key: PartitionKey) {
-        if self.table.get_mut(&key).is_some_and(|partition| !partition.status.is_leader()) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        if partition.tiered().is_some() && partition.offsets.missing_start().is_none() {
+            partition.trim_aborted(&self.store);
+        }
+        if !partition.status.is_leader() {
             self.progressed_followers.insert(key);
         }
         self.maybe_advance_high_watermark(key);

@@ -45,8 +45,7 @@ impl<S: Storage> Partitions<S> {
 
         // A disk read in flight may still return aborted records that the last pass has removed.
         if !self.disk_reads.has_read_committed_fetch(key) {
-            let first_dirty = self.store.first_dirty_offset(partition.log);
-            partition.producers.trim_aborted(partition.offsets.local_start().0, first_dirty);
+            partition.trim_aborted(&self.store);
         }
 
         let last_batches = partition.producers.last_offsets().collect();
@@ -69,9 +68,7 @@ impl<S: Storage> Partitions<S> {
         }
 
         partition.offsets.advance_local_start(local_start);
-        // Each extent in the bucket lists its own aborted transactions.
-        let first_dirty = self.store.first_dirty_offset(partition.log);
-        partition.producers.trim_aborted(partition.offsets.local_start().0, first_dirty);
+        partition.trim_aborted(&self.store);
         if self.has_peers {
             partition.update_replication_hold(&mut self.store);
         }

@@ -29,7 +29,10 @@ impl<S: Storage> Partitions<S> {
             partition.offsets.resolve_missing_start(self.store.offsets(partition.log));
             partition.repair.retry_now();
         } else if missing_start < offset {
-            let still_missing = Some(offset).filter(|offset| *offset < partition.offsets.local_start());
+            // In a tiered log, storage's start lags behind a new log start offset.
+            let local_start =
+                partition.offsets.local_start().min(Offset(self.store.offsets(partition.log).local_start));
+            let still_missing = Some(offset).filter(|offset| *offset < local_start);
             partition.offsets.set_missing_start(still_missing);
             self.store.set_missing_start(partition.log, still_missing.map(|offset| offset.0));
             partition.repair.retry_now();

@@ -167,6 +167,14 @@ impl<C> Partition<C> {
         }
     }
 
+    /// Forgets the aborted transactions below the local log. Each extent in the bucket lists its own.
+    pub(super) fn trim_aborted(&mut self, store: &impl Storage) {
+        // A crash may bring deleted segments back, and in a tiered log consumers still read their records.
+        let restorable_start = self.tiered().and_then(|_| store.checkpointed_log_start(self.log));
+        let start = self.offsets.local_start().0.min(restorable_start.unwrap_or(i64::MAX));
+        self.producers.trim_aborted(start, store.first_dirty_offset(self.log));
+    }
+
     /// Updates the producer state with a batch of `size_bytes` that was just appended without sequence validation.
     pub(super) fn apply_producer_batch(&mut self, batch: &ProducerBatch, size_bytes: usize, now_ms: i64) {
         self.producers.apply_batch(batch, now_ms);

@@ -17,6 +17,8 @@ mod file;
 mod lifecycle;
 mod restart;
 pub(super) mod state;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 pub(crate) use file::stored_log_start;

@@ -1,0 +1,165 @@
+//! The two start offsets of a tiered partition on a whole broker. The test store never makes a state file durable, so each restart
+//! here is one without that file.
+
+use crate::config::remote::{ENABLE, EVER_TIERED, URL};
+use crate::config::resource::ResourceType;
+use crate::io::Offset;
+use crate::metadata::record;
+use crate::partition::PartitionKey;
+use crate::partition::replica::Partition;
+use crate::store::{LogStorage, StorageEvent};
+use crate::testing::{Memory, MemoryChunk, World, fetch, produce, records, settings_with};
+use protocol::ErrorCode;
+use tiering::request::{Failure, Operation, Request, Response};
+use tiering::summary::{EpochStart, Summary};
+
+/// A sole replica with the offsets 0 to 5. Each pair of them has its own leader epoch: 0, 1 and 2.
+struct Rig {
+    world: World,
+    key: PartitionKey,
+}
+
+impl Rig {
+    fn new() -> Rig {
+        let mut world = World::with(1, 1, settings_with(&[(URL, "file:///bucket")]));
+        let topic = world.topic("t", 1, &[(ENABLE, "true"), (EVER_TIERED, "true")]);
+        let conn = world.connect(0);
+        for offset in 0..6 {
+            if offset > 0 && offset % 2 == 0 {
+                world.new_epoch(topic, 0, offset / 2);
+            }
+            let batch = records(world.now.wall_ms, &["value"]);
+            assert_eq!(produce(&mut world, conn, &[("t", 0, &batch[..])])[0].base_offset, i64::from(offset));
+        }
+        Rig { world, key: PartitionKey { topic, index: 0 } }
+    }
+
+    fn partition(&self) -> &Partition<MemoryChunk> {
+        &self.world.brokers[0].partitions.table[&self.key]
+    }
+
+    fn store(&self) -> &Memory {
+        self.world.brokers[0].store()
+    }
+
+    /// The log start offset and the local one.
+    fn starts(&self) -> (i64, i64) {
+        (self.partition().offsets.log_start().0, self.partition().offsets.local_start().0)
+    }
+
+    fn delete_locally(&mut self, start: i64) {
+        let (id, now) = (self.partition().log, self.world.now);
+        let broker = &mut self.world.brokers[0];
+        LogStorage::<()>::advance_log_start(broker.store_mut(), id, start);
+        broker.store_mut().lose_below(id, start);
+        broker.handle_storage_event(&StorageEvent::LogStartAdvanced { id, start }, now);
+    }
+
+    fn reach_upload_hold(&mut self) {
+        let event = StorageEvent::UploadHoldReached { id: self.partition().log };
+        self.world.brokers[0].handle_storage_event(&event, self.world.now);
+    }
+
+    /// Responds to the pending reads of the manifest, and returns their number. Other requests get no response.
+    fn describe(&mut self, result: &Result<Summary, Failure>) -> usize {
+        let broker = &mut self.world.brokers[0];
+        let mut requests = Vec::from_iter(std::iter::from_fn(|| broker.poll_remote_request()));
+        requests.retain(|(_, request)| matches!(request, Request::Partition(_, Operation::Describe)));
+        for (ticket, _) in &requests {
+            broker.handle_remote_result(*ticket, result.clone().map(Response::Summary), self.world.now);
+        }
+        requests.len()
+    }
+
+    fn fetch(&mut self, offset: i64) -> (ErrorCode, Vec<i64>) {
+        let conn = self.world.connect(0);
+        let part = fetch(&mut self.world, conn, &[("t", 0, offset)]).remove(0);
+        (part.code, part.batches)
+    }
+}
+
+fn manifest(start: i64, end: i64) -> Result<Summary, Failure> {
+    let epochs = (0..3).map(|epoch| EpochStart { epoch, start: i64::from(epoch) * 2 }).filter(|it| it.start < end);
+    Ok(Summary { sequence: 1, offsets: start..end, epochs: epochs.collect(), ..Summary::default() })
+}
+
+#[test]
+fn a_local_deletion_moves_only_the_local_start_until_tiering_is_disabled() {
+    let mut rig = Rig::new();
+    rig.delete_locally(4);
+    assert_eq!(rig.starts(), (0, 4));
+    assert_eq!(rig.fetch(1), (ErrorCode::None, vec![]));
+
+    rig.world.change(&[record::config(ResourceType::Topic, "t", ENABLE, Some("false"))]);
+    assert_eq!(rig.starts(), (4, 4));
+    assert_eq!(rig.fetch(1).0, ErrorCode::OffsetOutOfRange);
+}
+
+#[test]
+fn metadata_that_has_lost_the_settings_keeps_the_remote_tier() {
+    let mut rig = Rig::new();
+    rig.delete_locally(4);
+    rig.world.change(&[ENABLE, EVER_TIERED].map(|key| record::config(ResourceType::Topic, "t", key, None)));
+    assert_eq!(rig.starts(), (0, 4));
+}
+
+#[test]
+fn a_due_segment_causes_one_read_of_the_manifest() {
+    let mut rig = Rig::new();
+    assert_eq!(rig.describe(&manifest(0, 0)), 0);
+    rig.reach_upload_hold();
+    rig.reach_upload_hold();
+    assert_eq!(rig.describe(&manifest(0, 0)), 1);
+    rig.world.advance(600_000);
+    assert_eq!(rig.describe(&manifest(0, 0)), 0);
+}
+
+#[test]
+fn without_a_state_file_the_log_start_comes_from_the_manifest() {
+    let mut rig = Rig::new();
+    rig.delete_locally(4);
+    rig.world.restart(1);
+    assert_eq!(rig.describe(&Err(Failure::Unavailable("timed out".to_owned()))), 1);
+    assert_eq!(rig.starts(), (0, 4));
+    assert!(rig.world.brokers[0].remote_stats().failing.is_some());
+
+    rig.world.advance(1_000);
+    assert_eq!(rig.describe(&manifest(1, 4)), 1);
+    assert_eq!(rig.starts(), (1, 4));
+    assert!(rig.partition().is_remote_tier_confirmed());
+    assert_eq!(rig.world.brokers[0].remote_stats().failing, None);
+}
+
+#[test]
+fn a_new_log_start_counts_only_once_the_state_file_is_durable() {
+    let mut rig = Rig::new();
+    rig.world.brokers[0].partitions.raise_log_start(rig.key, Offset(3));
+    assert_eq!(rig.starts(), (3, 3));
+    assert_eq!(rig.partition().replicated_log_start(rig.store()), Offset(0));
+    assert_eq!(LogStorage::<()>::offsets(rig.store(), rig.partition().log).local_start, 0);
+}
+
+#[test]
+fn leader_epochs_below_the_local_start_come_from_the_summary() {
+    let mut rig = Rig::new();
+    rig.delete_locally(6);
+    rig.reach_upload_hold();
+    assert_eq!(rig.describe(&manifest(0, 6)), 1);
+
+    let (partition, store) = (rig.partition(), rig.store());
+    assert_eq!(
+        [0, 1, 2, 9].map(|epoch| partition.end_offset_for_epoch(store, epoch)),
+        [(0, 2), (1, 4), (2, 6), (2, 6)]
+    );
+    assert_eq!((partition.last_epoch(store).0, partition.epoch_at(store, Offset(3))), (2, Some(1)));
+}
+
+#[test]
+fn a_gap_between_the_tiers_is_skipped_and_the_older_records_stay() {
+    let mut rig = Rig::new();
+    rig.delete_locally(4);
+    rig.reach_upload_hold();
+    assert_eq!(rig.describe(&manifest(0, 2)), 1);
+    assert_eq!(rig.starts(), (0, 4));
+    assert_eq!(rig.fetch(2), (ErrorCode::None, vec![4, 5]));
+}

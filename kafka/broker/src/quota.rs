@@ -37,6 +37,8 @@ pub(crate) enum Kind {
     ReplicationOut,
     /// Bytes that throttled replicas fetch.
     ReplicationIn,
+    /// Bytes that leaders upload to tiered storage.
+    RemoteCopy,
 }
 
 impl Kind {
@@ -53,6 +55,7 @@ impl Kind {
             "",
             "leader.replication.throttled.rate",
             "follower.replication.throttled.rate",
+            "remote.log.manager.copy.max.bytes.per.second",
         ][self as usize]
     }
 }
@@ -137,6 +140,8 @@ impl Meters {
             (Kind::ReplicationOut, ..) => 1_000,
             // A follower paces itself, and a burst would delay the acknowledgements on its disk.
             (Kind::ReplicationIn, ..) => 100,
+            // Kafka's window for this quota is ten times as long, but a burst competes with replication.
+            (Kind::RemoteCopy, ..) => 1_000,
             (Kind::Mutation, _, (count, ms)) => count.saturating_mul(ms),
             (_, (count, ms), _) => (count - 1).max(1).saturating_mul(ms),
         };

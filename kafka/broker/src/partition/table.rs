@@ -20,6 +20,7 @@ pub(super) enum Subscriber {
     ReplicaCheck,
     Fetchers,
     Shares,
+    RemoteLeaders,
     Checkpoint,
 }
 

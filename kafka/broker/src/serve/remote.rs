@@ -31,7 +31,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.remote.limits = RemoteLimits { upload_bytes, cache_bytes };
     }
 
-    /// The state of this shard's tiered storage. It visits every tiered partition.
+    /// The state of this shard's tiered storage.
     #[doc(hidden)]
     pub fn remote_stats(&self) -> RemoteStats {
         self.partitions.remote_stats()

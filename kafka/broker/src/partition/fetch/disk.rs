@@ -1,6 +1,7 @@
-//! Tracks the disk reads in flight, and routes each completion to the fetch, ListOffsets request or replay that needs it.
+//! Tracks the disk reads in flight, and routes each completion to the fetch, ListOffsets request, replay or upload that needs it.
 
 use crate::io::ReadFault;
+use crate::partition::remote::leader::SessionId;
 use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::{LogId, ReadRange, Storage};
@@ -29,6 +30,7 @@ pub(in crate::partition) enum DiskRead<C> {
         params: ListOffsetsParams,
     },
     Replay(LogId),
+    Upload(PartitionKey, SessionId),
 }
 
 /// The disk reads of one shard.
@@ -117,6 +119,7 @@ impl<S: Storage> Partitions<S> {
                 self.continue_timestamp_search(reply_to, key, &params, read);
             }
             Some(DiskRead::Replay(log)) => self.handle_replay_read(log, read),
+            Some(DiskRead::Upload(key, session)) => self.handle_upload_read(key, session, read),
             None => {}
         }
     }

@@ -9,14 +9,23 @@ impl<S: Storage> Partitions<S> {
     pub(crate) fn handle_storage_event(&mut self, now: Now, key: PartitionKey, event: &StorageEvent) {
         match *event {
             StorageEvent::Durable { upto, .. } => self.handle_durable(key, Offset(upto)),
-            StorageEvent::Unwritable { .. } => self.handle_log_unwritable(now, key),
+            StorageEvent::Unwritable { .. } => {
+                self.reset_remote_leader(key);
+                self.handle_log_unwritable(now, key);
+            }
             StorageEvent::NonDurableDropped { from, shortage, .. } => {
                 self.handle_records_dropped(key, Offset(from), shortage.into())
             }
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
-            StorageEvent::SegmentSealed { .. } => self.snapshot_producers(key),
+            StorageEvent::SegmentSealed { .. } => {
+                self.wake_remote_leader(key);
+                self.snapshot_producers(key);
+            }
             StorageEvent::CompactionDue { .. } => self.handle_compaction_due(key),
-            StorageEvent::Truncated { .. } => self.handle_truncated(key),
+            StorageEvent::Truncated { .. } => {
+                self.reset_remote_leader(key);
+                self.handle_truncated(key);
+            }
             StorageEvent::UploadHoldReached { .. } => self.handle_upload_hold_reached(key),
             StorageEvent::RemoteStateDurable { .. } => self.handle_remote_state_durable(key),
             StorageEvent::CorruptionFound { .. } => self.handle_damage(key),

@@ -61,6 +61,16 @@ impl Producers {
         self.recharge();
     }
 
+    /// Keeps only what a replica needs to continue a log from here, where all markers are committed: the open
+    /// transactions, and the producers that have one or that `live` has not expired.
+    pub(in crate::partition) fn reduce_to_upload_state(&mut self, live: &Producers) {
+        self.transactions.advance_high_watermark(i64::MAX);
+        self.transactions.aborted = Default::default();
+        self.by_id.retain(|id, _| live.by_id.contains_key(id) || self.transactions.open_of(*id).is_some());
+        self.by_age = None;
+        self.recharge();
+    }
+
     pub(in crate::partition) fn evict(&mut self, producer_id: i64) {
         self.take(producer_id);
         self.recharge();

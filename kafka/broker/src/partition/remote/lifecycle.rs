@@ -74,6 +74,7 @@ impl<S: Storage> Partitions<S> {
             self.remote.by_remote_id.remove(&remote.id);
             self.remote.by_remote_id.insert(id.clone(), key);
             remote.id = id;
+            self.remote.leaders.forget(key);
         }
         remote.config = config;
         partition.record_tiered_at(image.version());
@@ -96,6 +97,7 @@ impl<S: Storage> Partitions<S> {
         let mut keys = std::mem::take(&mut self.remote.awaiting_metadata);
         if old.is_none_or(|old| !image.has_same_broker_configs(old)) {
             self.remote.settings = image.remote_settings();
+            self.apply_copy_quota(image);
             keys.extend(self.remote.replicas.keys());
         }
         for key in keys {

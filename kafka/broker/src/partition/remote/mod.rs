@@ -10,10 +10,12 @@
 //! | [`verify`] | Checking the manifest against the local log, and handling a gap between them |
 //! | [`epochs`] | The leader epochs of the whole log |
 //! | [`restart`] | Starting a local log in the middle of the partition's history |
+//! | [`leader`] | Uploads, total retention and trimming |
 
 mod backoff;
 mod epochs;
 mod file;
+pub(super) mod leader;
 mod lifecycle;
 mod restart;
 pub(super) mod state;
@@ -28,6 +30,7 @@ use super::{PartitionKey, Partitions};
 use crate::config::remote::RemoteSettings;
 use crate::io::Now;
 use crate::store::Storage;
+use leader::{LeaderCall, RemoteLeaders, TierSizes};
 use restart::FollowerStartCall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tiering::request::{Failure, RemotePartition, Request, Response};
@@ -40,6 +43,7 @@ pub(crate) enum RemoteCall {
     FollowerStart(FollowerStartCall),
     /// Its result goes to [`ShardRemote::topic_deletion`].
     DeleteTopic,
+    Leader(LeaderCall),
 }
 
 /// The memory that one shard may use for tiered storage.
@@ -96,6 +100,7 @@ pub(crate) struct ShardRemote {
     awaiting_metadata: BTreeSet<PartitionKey>,
     /// When replicas read their manifests again, in monotonic milliseconds.
     manifest_checks: BTreeSet<(u64, PartitionKey)>,
+    leaders: RemoteLeaders,
     outbox: VecDeque<(u64, Request)>,
     /// By ticket.
     in_flight: BTreeMap<u64, InFlight>,
@@ -120,6 +125,7 @@ impl ShardRemote {
         self.replicas.remove(&key);
         self.by_remote_id.remove(id);
         self.awaiting_metadata.remove(&key);
+        self.leaders.forget(key);
     }
 
     fn register(&mut self, key: PartitionKey, id: &RemotePartition) {
@@ -171,6 +177,7 @@ impl<S: Storage> Partitions<S> {
             (RemoteCall::DeleteTopic, _) => self.remote.topic_deletion = Some(result.map(drop)),
             (RemoteCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (RemoteCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
+            (RemoteCall::Leader(call), _) => self.handle_leader_result(call, result),
             (RemoteCall::Describe(_) | RemoteCall::FollowerStart(_), None) => {}
         }
     }
@@ -183,24 +190,12 @@ impl<S: Storage> Partitions<S> {
             self.remote.manifest_checks.pop_first();
             self.handle_manifest_check_due(key);
         }
+        self.drive_remote_leaders(now);
     }
 
     pub(crate) fn remote_stats(&self) -> RemoteStats {
-        let mut stats = RemoteStats { failing: self.remote.failing.clone(), ..RemoteStats::default() };
-        let replicas = self.remote.replicas.keys().filter_map(|key| self.table.get(key));
-        for partition in replicas.filter(|partition| partition.status.is_leader()) {
-            let Some(remote) = &partition.remote else { continue };
-            if let Some(summary) = remote.summary() {
-                stats.remote_bytes += summary.size_bytes;
-                stats.set_aside_bytes += summary.set_aside_bytes;
-            }
-            if remote.config().is_enabled && !remote.config().is_copy_disabled {
-                let tiered_end = remote.summary().map_or(0, |summary| summary.offsets.end);
-                let segments = self.store.describe_segments(partition.log);
-                let pending = segments.iter().filter(|segment| !segment.is_active && segment.end > tiered_end);
-                stats.pending_upload_bytes += pending.map(|segment| segment.size_bytes).sum::<u64>();
-            }
-        }
-        stats
+        let TierSizes { remote_bytes, set_aside_bytes, pending_bytes } = self.remote.leaders.sizes();
+        let failing = self.remote.failing.clone();
+        RemoteStats { failing, remote_bytes, set_aside_bytes, pending_upload_bytes: pending_bytes }
     }
 }

@@ -1,0 +1,230 @@
+//! Carries out a leader's decisions: reads its log, sends its requests, and raises its log start offset.
+
+use super::machine::{RemoteLeader, Step, Work};
+use super::results::{CallKind, LeaderCall};
+use super::scheduler::Turn;
+use super::session::{Progress, Session, SessionId};
+use super::upload::{self, ExtentPlan, Upload};
+use super::view::LogView;
+use super::{Led, RECHECK_MS, Term, TierSizes};
+use crate::io::{Now, Offset, ReadFault, Timer};
+use crate::partition::fetch::disk::DiskRead;
+use crate::partition::remote::RemoteCall;
+use crate::partition::remote::state::RemoteLog;
+use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
+use crate::partition::table::Subscriber;
+use crate::partition::{PartitionKey, Partitions};
+use crate::store::{Storage, StoreRead};
+use tiering::request::{Operation, Request};
+use tiering::summary::Summary;
+
+impl<S: Storage> Partitions<S> {
+    /// Does what a partition's leader can do now. With a `turn`, it may start the operation that it has queued for.
+    pub(super) fn drive_remote_leader(&mut self, now: Now, key: PartitionKey, turn: Option<Turn>) {
+        let old = self.remote.leaders.remove(key);
+        let Some(partition) = self.table.get(&key).filter(|partition| partition.status.is_leader()) else { return };
+        let Some(remote) = partition.remote.as_deref() else { return };
+        let term = partition.remote_term(remote);
+        let mut leader = match old {
+            Some(old) if old.term == term => old.leader,
+            _ => RemoteLeader::new(partition.quiet_start(remote)),
+        };
+
+        // This comes first, so that the leader also sees the changes that it causes itself.
+        self.table.subscribe(Subscriber::RemoteLeaders, &key);
+        let mut timer = Timer::new(now);
+        if let Some(session) = leader.session_mut() {
+            self.continue_extent(now, key, session, &mut timer);
+        }
+        let mut view = self.log_view(now, key);
+        if term.is_usable {
+            let work = self.decide(key, &leader, &mut view, &mut timer);
+            if let Some(step) = work.step {
+                self.start_step(now, key, &mut leader, step, turn);
+            }
+            if let (Upload::Extent(plan), Some(session)) = (work.upload, leader.session_mut()) {
+                self.start_extent(now, key, session, plan, turn, &mut timer);
+            }
+        }
+
+        if !term.is_enabled && leader.session().is_some_and(Session::is_bucket_empty) {
+            return self.close_remote_log(key);
+        }
+        let summary = leader.session().map(Session::summary).or(self.remote_log(key).summary());
+        let sizes = TierSizes {
+            remote_bytes: summary.map_or(0, |summary| summary.size_bytes),
+            set_aside_bytes: summary.map_or(0, |summary| summary.set_aside_bytes),
+            pending_bytes: upload::pending_bytes(&view, summary.map_or(0, |summary| summary.offsets.end)),
+        };
+        self.remote.leaders.insert(key, Led { term, leader, sizes });
+        self.remote.leaders.scheduler.wake_at(key, timer.wake_ms);
+    }
+
+    /// Applies the retention that needs no request, and returns the requests that are due after it.
+    fn decide(&mut self, key: PartitionKey, leader: &RemoteLeader, view: &mut LogView, timer: &mut Timer) -> Work {
+        let none = Summary::default();
+        let mut work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
+        if let Some(log_start) = work.log_start {
+            self.expire_records(key, log_start);
+            *view = self.log_view(view.now, key);
+            work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
+        }
+        if self.remote.settings.has_bucket { work } else { Work::NONE }
+    }
+
+    /// Raises the log start offset for total retention.
+    pub(super) fn expire_records(&mut self, key: PartitionKey, log_start: i64) {
+        let Some(partition) = self.table.get(&key).filter(|it| it.offsets.log_start().0 < log_start) else { return };
+        marks::reached!("tiering: total retention raised the log start offset");
+        tracing::info!("{}-{}: retention deletes the records below offset {log_start}", partition.name, key.index);
+        self.raise_log_start(key, Offset(log_start));
+    }
+
+    /// Sends a request without records, or queues for its turn.
+    fn start_step(&mut self, now: Now, key: PartitionKey, leader: &mut RemoteLeader, step: Step, turn: Option<Turn>) {
+        if turn != Some(Turn::Request) {
+            return self.remote.leaders.scheduler.enqueue(key, Turn::Request);
+        }
+        let (partition, interval_ms) = (&self.table[&key], self.remote.settings.task_interval_ms);
+        let leader_epoch = partition.metadata.leader_epoch().0;
+
+        let (session, kind, operation) = match (step, leader.session_mut()) {
+            (Step::Resume, _) => {
+                self.remote.leaders.last_session += 1;
+                let session = SessionId(self.remote.leaders.last_session);
+                leader.begin_resume(session);
+                let log = partition.offsets.log_start().0..partition.offsets.log_end().0;
+                let (kind, epochs) = (CallKind::Resume { log_end: log.end }, partition.leader_epochs(&self.store));
+                (session, kind, Operation::Resume { leader_epoch, log, epochs })
+            }
+            (Step::PlanRetention(limits), Some(session)) => {
+                session.begin_plan(now.mono_ms.saturating_add(interval_ms));
+                (session.id(), CallKind::PlanRetention, Operation::PlanRetention(limits))
+            }
+            (Step::Trim(log_start), Some(session)) => {
+                session.begin_trim(now.mono_ms + interval_ms.min(RECHECK_MS));
+                let grace_ms = self.remote_log(key).config().file_delete_delay_ms;
+                (
+                    session.id(),
+                    CallKind::Trim,
+                    Operation::Trim { leader_epoch, log_start, now_ms: now.wall_ms, grace_ms },
+                )
+            }
+            (Step::PlanRetention(_) | Step::Trim(_), None) => unreachable!("only a session cleans up"),
+        };
+        let permit = self.remote.leaders.scheduler.permit(Turn::Request, now.mono_ms);
+        self.send_leader_request(operation, LeaderCall::new(key, session, kind, permit));
+    }
+
+    /// Starts to read an extent, or queues for its turn.
+    fn start_extent(
+        &mut self,
+        now: Now,
+        key: PartitionKey,
+        session: &mut Session,
+        plan: ExtentPlan,
+        turn: Option<Turn>,
+        timer: &mut Timer,
+    ) {
+        let size_bytes_max = plan.size_bytes_max(self.remote.limits.upload_bytes);
+        let wanted = Turn::Extent(size_bytes_max);
+        if turn != Some(wanted) {
+            self.remote.leaders.scheduler.enqueue(key, wanted);
+        } else if self.is_upload_blocked(key, &plan) {
+            timer.after(RECHECK_MS);
+        } else {
+            let permit = self.remote.leaders.scheduler.permit(wanted, now.mono_ms);
+            session.begin_extent(plan, size_bytes_max, now.wall_ms, permit);
+            timer.after(0);
+        }
+    }
+
+    /// Whether the segment waits for a repair, or for the other region. A region failover may revoke the transactions
+    /// that compaction must still spare, and an extent's list of aborted transactions cannot change.
+    fn is_upload_blocked(&mut self, key: PartitionKey, plan: &ExtentPlan) -> bool {
+        let Some(partition) = self.table.get_mut(&key) else { return true };
+        let stable_end = partition.last_stable_offset().min(Offset(plan.segment.end));
+        let damaged = self.store.damaged_offsets(partition.log).unwrap_or_default();
+        partition.compactable_end(&self.region, self.now_ms) < stable_end
+            || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
+    }
+
+    /// Makes the next read of an extent, or sends it if it is complete. One read per tick keeps the shard responsive.
+    fn continue_extent(&mut self, now: Now, key: PartitionKey, session: &mut Session, timer: &mut Timer) {
+        let partition = &self.table[&key];
+        let (log, leader_epoch) = (partition.log, partition.metadata.leader_epoch().0);
+        match session.poll_extent(&partition.producers) {
+            None => {}
+            Some(Progress::Read(range)) => {
+                let read = match self.store.read(log, range) {
+                    StoreRead::Bytes(chunks) => Ok(chunks),
+                    StoreRead::End => Ok(Vec::new()),
+                    StoreRead::OutOfRange => Err(ReadFault::Gone),
+                    StoreRead::Disk => return self.start_disk_read(log, range, DiskRead::Upload(key, session.id())),
+                };
+                self.add_to_extent(key, session, read);
+                timer.after(0);
+            }
+            Some(Progress::Append(built)) => {
+                let scheduler = &self.remote.leaders.scheduler;
+                scheduler.settle_quota(built.planned_bytes, built.extent.batches.len(), now.mono_ms);
+                let (log_start, extent) = (built.log_start, built.extent);
+                let operation = Operation::Append { leader_epoch, log_start, now_ms: now.wall_ms, extent };
+                self.send_leader_request(operation, LeaderCall::new(key, session.id(), CallKind::Append, built.permit));
+            }
+        }
+    }
+
+    fn send_leader_request(&mut self, operation: Operation, call: LeaderCall) {
+        let id = self.remote_log(call.key()).id().clone();
+        self.send_remote(Request::Partition(id, operation), RemoteCall::Leader(call));
+    }
+
+    fn log_view(&self, now: Now, key: PartitionKey) -> LogView {
+        let (partition, remote) = (&self.table[&key], self.remote_log(key));
+        let offsets = &partition.offsets;
+        LogView {
+            now,
+            config: *remote.config(),
+            segments: self.store.describe_segments(partition.log),
+            replicated_start: partition.replicated_log_start(&self.store).0,
+            log_start: offsets.log_start().0,
+            local_start: offsets.local_start().0,
+            lost: remote.lost.as_ref().map_or(0..0, |lost| lost.start.0..lost.end.0),
+            last_stable_offset: partition.last_stable_offset().0,
+            high_watermark: offsets.high_watermark().0,
+            permits_expiry: self.permits_expiry,
+            is_read_only: partition.region.is_read_only(),
+        }
+    }
+
+    /// The remote tier of the partition that is being driven.
+    fn remote_log(&self, key: PartitionKey) -> &RemoteLog {
+        let Some(remote) = self.table[&key].remote.as_deref() else { unreachable!("{key:?} has no remote tier") };
+        remote
+    }
+}
+
+impl<C> Partition<C> {
+    pub(super) fn remote_term(&self, remote: &RemoteLog) -> Term {
+        let is_enabled = remote.config().is_enabled;
+        let is_usable = self.leader().is_ok()
+            && self.status.health() <= Health::Damaged
+            && !self.is_restarting()
+            && !self.may_restore_start()
+            && (remote.is_log_start_known() || !is_enabled);
+        Term { leader_epoch: self.metadata.leader_epoch(), is_enabled, is_usable }
+    }
+
+    /// The log start offset up to which a new leader need not read the manifest. `None` if it must read it at once.
+    fn quiet_start(&self, remote: &RemoteLog) -> Option<i64> {
+        // After an unclean election of a new replica, the bucket may have the only records.
+        let has_predecessor = self.metadata.leader_epoch().0 > 0;
+        if !remote.config().is_enabled || (has_predecessor && self.offsets.log_end() == Offset(0)) {
+            return None;
+        }
+        // A replica that has never read the manifest cannot tell whether its predecessor has finished a trim.
+        Some(if has_predecessor && remote.summary().is_none() { 0 } else { self.offsets.log_start().0 })
+    }
+}

@@ -1,0 +1,134 @@
+//! The state machine of one tiered partition's leader.
+//!
+//! ```text
+//!             there is work             result
+//! Unresumed ---------------> Resuming --------> Resumed (a session)
+//!     ^                         |                  |
+//!     +------- a failure, after a backoff ---------+---- a later leader has written ----> Fenced
+//! ```
+//!
+//! Until it has work, a leader decides by the replica's stored summary, and makes no request. That summary may be older
+//! than the manifest, so whatever it calls for only starts a session, which decides again.
+
+use super::retention;
+use super::scheduler::Backoff;
+use super::session::{Session, SessionId};
+use super::upload::{self, Upload};
+use super::view::LogView;
+use crate::io::Timer;
+use tiering::request::Failure;
+use tiering::summary::{RetentionLimits, Summary};
+
+/// A request without records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Resume,
+    PlanRetention(RetentionLimits),
+    /// To this log start offset, or all extents.
+    Trim(Option<i64>),
+}
+
+/// What a leader can start now. The three parts are independent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Work {
+    /// Raise the log start offset to this.
+    pub(super) log_start: Option<i64>,
+    pub(super) step: Option<Step>,
+    pub(super) upload: Upload,
+}
+
+impl Work {
+    pub(super) const NONE: Work = Work { log_start: None, step: None, upload: Upload::Nothing };
+}
+
+/// One leader epoch of one replica; see the module comment.
+#[derive(Debug)]
+pub(super) struct RemoteLeader {
+    state: State,
+    backoff: Backoff,
+}
+
+#[derive(Debug)]
+enum State {
+    /// The manifest may have extents that the stored summary lacks. So it must be read once the log start offset
+    /// exceeds `quiet_start`, or at once for `None`.
+    Unresumed {
+        quiet_start: Option<i64>,
+    },
+    Resuming(SessionId),
+    Resumed(Box<Session>),
+    Fenced,
+}
+
+impl RemoteLeader {
+    /// A leader that makes no request until it has work, or its log start offset exceeds `quiet_start`. With `None` it
+    /// reads the manifest at once.
+    pub(super) fn new(quiet_start: Option<i64>) -> Self {
+        RemoteLeader { state: State::Unresumed { quiet_start }, backoff: Backoff::default() }
+    }
+
+    pub(super) fn session(&self) -> Option<&Session> {
+        if let State::Resumed(session) = &self.state { Some(session) } else { None }
+    }
+
+    pub(super) fn session_mut(&mut self) -> Option<&mut Session> {
+        if let State::Resumed(session) = &mut self.state { Some(session) } else { None }
+    }
+
+    /// Whether the results of this session still count.
+    pub(super) fn is_in_session(&self, id: SessionId) -> bool {
+        match &self.state {
+            State::Resuming(current) => *current == id,
+            State::Resumed(session) => session.id() == id,
+            State::Unresumed { .. } | State::Fenced => false,
+        }
+    }
+
+    /// `stored` is the replica's summary. `timer` gets the time at which the result may change by itself.
+    pub(super) fn next_work(&self, view: &LogView, stored: &Summary, timer: &mut Timer) -> Work {
+        let (summary, work) = match &self.state {
+            State::Unresumed { quiet_start } => {
+                let is_needed = quiet_start.is_none_or(|start| view.log_start > start) || has_work(view, stored, timer);
+                let is_due = is_needed && timer.is_due(self.backoff.until_ms());
+                (stored, Work { step: is_due.then_some(Step::Resume), ..Work::NONE })
+            }
+            State::Resuming(_) => (stored, Work::NONE),
+            State::Resumed(session) => (session.summary(), session.next_work(view, timer)),
+            State::Fenced => return Work::NONE,
+        };
+
+        // A new leader's high watermark may be below the tiered end.
+        let log_start = retention::expired_end(view, summary, timer).map(|end| end.min(view.high_watermark));
+        Work { log_start: log_start.filter(|offset| *offset > view.log_start), ..work }
+    }
+
+    /// `Resume` was sent.
+    pub(super) fn begin_resume(&mut self, id: SessionId) {
+        assert!(matches!(self.state, State::Unresumed { .. }), "a leader has one session at a time");
+        self.state = State::Resuming(id);
+    }
+
+    pub(super) fn handle_resumed(&mut self, session: Session) {
+        assert!(matches!(self.state, State::Resuming(id) if id == session.id()), "the caller checks the session");
+        self.state = State::Resumed(Box::new(session));
+    }
+
+    /// An `Append` or a `Trim` has succeeded. A `Resume` does not end the backoff, since every retry begins with one.
+    pub(super) fn handle_written(&mut self) {
+        self.backoff = Backoff::default();
+    }
+
+    /// Ends the session, because a failed write may have taken effect. Returns true unless it is a repeated failure.
+    pub(super) fn handle_failure(&mut self, failure: &Failure, now_ms: u64, pause_ms_max: u64) -> bool {
+        self.state = if *failure == Failure::Fenced { State::Fenced } else { State::Unresumed { quiet_start: None } };
+        self.backoff.record_failure(now_ms, pause_ms_max)
+    }
+}
+
+/// Whether a session would do anything if the manifest matched `summary`.
+fn has_work(view: &LogView, summary: &Summary, timer: &mut Timer) -> bool {
+    upload::choose(view, summary.offsets.end, timer) != Upload::Nothing
+        || (summary.oldest.is_some() && view.log_start > summary.offsets.start)
+        || summary.garbage_due_ms.is_some_and(|due_ms| view.is_due(due_ms, timer))
+        || retention::limits_if_due(view, summary, timer).is_some()
+}

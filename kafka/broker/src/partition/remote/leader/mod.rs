@@ -1,0 +1,174 @@
+//! What the leader of a tiered partition does: it uploads sealed segments, applies total retention, and trims the
+//! manifest. It is the counterpart of the copy and expiration tasks of Kafka's `RemoteLogManager`.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `view`, `upload`, `retention` | The pure decisions |
+//! | `machine`, `session`, `extent` | The state of one leader, of its writes to the manifest, and of one extent |
+//! | `scheduler` | The shard's timers, memory budget, copy quota and backoff |
+//! | `drive`, `results` | Carrying the decisions out, and passing results back |
+//!
+//! Events and results only wake a leader; it decides in the next tick. All other changes of its partition, such as a
+//! rising last stable offset, reach it through [`Subscriber::RemoteLeaders`]. So a produce does no work for it, and an
+//! idle partition has no timer until something expires.
+
+mod drive;
+mod extent;
+mod machine;
+mod results;
+mod retention;
+mod scheduler;
+mod session;
+mod upload;
+mod view;
+
+pub(crate) use results::LeaderCall;
+pub(in crate::partition) use session::SessionId;
+
+use crate::io::{LeaderEpoch, Now};
+use crate::metadata::MetadataImage;
+use crate::partition::table::Subscriber;
+use crate::partition::{PartitionKey, Partitions};
+use crate::quota::Kind;
+use crate::store::Storage;
+use machine::RemoteLeader;
+use scheduler::Scheduler;
+use std::collections::BTreeMap;
+
+/// How often a leader looks at a partition that changes, or that waits for its followers, in milliseconds.
+const RECHECK_MS: u64 = 500;
+
+/// The timers, and the turns, that one tick handles. Requests of clients are served in between.
+const LEADERS_PER_TICK_MAX: usize = 64;
+
+/// The leaders of one shard's tiered partitions.
+///
+/// They are not stored in the partition table, where each step of an upload would count as a change of the partition.
+#[derive(Debug, Default)]
+pub(super) struct RemoteLeaders {
+    by_key: BTreeMap<PartitionKey, Led>,
+    scheduler: Scheduler,
+    last_session: u64,
+    /// When the changed partitions are woken next, in monotonic milliseconds.
+    next_recheck_ms: u64,
+    /// The sum over `by_key`.
+    sizes: TierSizes,
+}
+
+#[derive(Debug)]
+struct Led {
+    term: Term,
+    leader: RemoteLeader,
+    sizes: TierSizes,
+}
+
+/// A leader starts over when this changes, and ignores the results of its earlier requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Term {
+    leader_epoch: LeaderEpoch,
+    is_enabled: bool,
+    /// The replica serves, and its log is complete and intact enough to decide by.
+    is_usable: bool,
+}
+
+/// See [`RemoteStats`](super::RemoteStats).
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TierSizes {
+    pub(super) remote_bytes: u64,
+    pub(super) set_aside_bytes: u64,
+    pub(super) pending_bytes: u64,
+}
+
+impl TierSizes {
+    fn combine(self, other: TierSizes, operation: fn(u64, u64) -> u64) -> TierSizes {
+        TierSizes {
+            remote_bytes: operation(self.remote_bytes, other.remote_bytes),
+            set_aside_bytes: operation(self.set_aside_bytes, other.set_aside_bytes),
+            pending_bytes: operation(self.pending_bytes, other.pending_bytes),
+        }
+    }
+}
+
+impl RemoteLeaders {
+    pub(super) fn sizes(&self) -> TierSizes {
+        self.sizes
+    }
+
+    /// Discards a partition's leader. The results of its requests are then ignored.
+    pub(super) fn forget(&mut self, key: PartitionKey) {
+        self.remove(key);
+    }
+
+    /// The sizes come from manifests, so their sum may wrap.
+    fn insert(&mut self, key: PartitionKey, led: Led) {
+        self.sizes = self.sizes.combine(led.sizes, u64::wrapping_add);
+        assert!(self.by_key.insert(key, led).is_none(), "a leader is removed while it is driven");
+    }
+
+    fn remove(&mut self, key: PartitionKey) -> Option<Led> {
+        self.scheduler.cancel_timer(key);
+        let led = self.by_key.remove(&key)?;
+        self.sizes = self.sizes.combine(led.sizes, u64::wrapping_sub);
+        Some(led)
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// Makes a tiered partition's leader decide in the next tick. It also creates or removes that leader.
+    pub(in crate::partition) fn wake_remote_leader(&mut self, key: PartitionKey) {
+        if self.remote.replicas.contains_key(&key) {
+            self.remote.leaders.scheduler.wake_at(key, self.now_ms);
+        }
+    }
+
+    /// Discards a leader's state, because its log was truncated or has failed.
+    pub(in crate::partition) fn reset_remote_leader(&mut self, key: PartitionKey) {
+        self.remote.leaders.forget(key);
+        self.wake_remote_leader(key);
+    }
+
+    /// Applies the copy quota of the shard's current settings.
+    pub(super) fn apply_copy_quota(&mut self, image: &MetadataImage) {
+        let (rate, meters) = (self.remote.settings.copy_bytes_per_s, &image.settings().security.meters);
+        let quota =
+            (rate < u64::MAX).then(|| meters.allowance((Kind::RemoteCopy, None, None), rate as f64, self.now_ms));
+        self.remote.leaders.scheduler.set_quota(quota);
+    }
+
+    /// When [`Partitions::drive_remote_leaders`] is due, in monotonic milliseconds.
+    #[inline]
+    pub(in crate::partition) fn next_remote_leader_deadline(&self) -> u64 {
+        if self.remote.replicas.is_empty() {
+            return u64::MAX;
+        }
+        let leaders = &self.remote.leaders;
+        let has_changes = !self.table.changed(Subscriber::RemoteLeaders).is_empty();
+        let recheck_ms = if has_changes { leaders.next_recheck_ms } else { u64::MAX };
+        leaders.scheduler.next_deadline(self.remote.limits.upload_bytes).min(recheck_ms)
+    }
+
+    /// Drives the leaders whose timers are due, and then those whose turn it is.
+    pub(super) fn drive_remote_leaders(&mut self, now: Now) {
+        if now.mono_ms < self.next_remote_leader_deadline() {
+            return;
+        }
+        if now.mono_ms >= self.remote.leaders.next_recheck_ms {
+            self.remote.leaders.next_recheck_ms = now.mono_ms + RECHECK_MS;
+            while let Some(key) = self.table.pop_changed(Subscriber::RemoteLeaders) {
+                self.wake_remote_leader(key);
+            }
+        }
+
+        for key in Vec::from_iter(self.remote.leaders.scheduler.due(now.mono_ms).take(LEADERS_PER_TICK_MAX)) {
+            self.drive_remote_leader(now, key, None);
+        }
+        for _ in 0..LEADERS_PER_TICK_MAX {
+            let next = self.remote.leaders.scheduler.poll_turn(now.mono_ms, self.remote.limits.upload_bytes);
+            let Some((key, turn)) = next else { break };
+            self.drive_remote_leader(now, key, Some(turn));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,215 @@
+//! A leader's writes to one manifest, from a `Resume` until the first failure.
+
+use super::extent::{BuiltExtent, ExtentBuilder};
+use super::machine::{Step, Work};
+use super::scheduler::{Backoff, Permit};
+use super::upload::{self, ExtentPlan, Upload};
+use super::view::LogView;
+use super::{RECHECK_MS, retention};
+use crate::io::{ReadFault, Timer};
+use crate::partition::producers::Producers;
+use crate::store::ReadRange;
+use tiering::summary::Summary;
+
+/// The extents of one partition that may be in flight. The service adds them to the manifest one after another, so more
+/// would only hold permits that other partitions can use.
+const APPENDS_MAX: usize = 4;
+
+/// Tells the results of a session from those of earlier ones. A shard never reuses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::partition) struct SessionId(pub(super) u64);
+
+/// Uploads and cleanup run side by side. The service applies a partition's requests in the order of their submission.
+///
+/// ```text
+///  manifest          in flight          being read
+/// |-----------------|------------------|-----------|
+///              tiered end        submitted end
+/// ```
+#[derive(Debug)]
+pub(super) struct Session {
+    id: SessionId,
+    /// The newest manifest that the service has returned.
+    summary: Summary,
+    /// The tiered end, once the extents in flight are added.
+    submitted_end: i64,
+    /// The producer state at `submitted_end`.
+    producers: Producers,
+    append_count: usize,
+    reading: Reading,
+    /// For failures of the local log, which need no new session.
+    read_backoff: Backoff,
+    /// A `PlanRetention` or a `Trim` is in flight.
+    is_cleaning: bool,
+    /// The earliest times of the next `PlanRetention` and `Trim`, in monotonic milliseconds. One request then covers
+    /// all that a busy partition has deleted meanwhile.
+    next_plan_ms: u64,
+    next_trim_ms: u64,
+}
+
+#[derive(Debug)]
+enum Reading {
+    Idle,
+    Ready(ExtentBuilder),
+    AwaitingRead(ExtentBuilder),
+}
+
+/// What the extent that is being read needs next.
+#[derive(Debug)]
+pub(super) enum Progress {
+    /// Read this, and call [`Session::handle_read`].
+    Read(ReadRange),
+    /// Send this, and call [`Session::handle_appended`].
+    Append(BuiltExtent),
+}
+
+impl Session {
+    /// `producers` is the state at the tiered end.
+    pub(super) fn new(id: SessionId, summary: Summary, producers: Producers) -> Self {
+        Session {
+            id,
+            submitted_end: summary.offsets.end,
+            summary,
+            producers,
+            append_count: 0,
+            reading: Reading::Idle,
+            read_backoff: Backoff::default(),
+            is_cleaning: false,
+            next_plan_ms: 0,
+            next_trim_ms: 0,
+        }
+    }
+
+    pub(super) fn id(&self) -> SessionId {
+        self.id
+    }
+
+    pub(super) fn summary(&self) -> &Summary {
+        &self.summary
+    }
+
+    /// Whether the bucket has no records of the partition, not even deleted ones.
+    pub(super) fn is_bucket_empty(&self) -> bool {
+        self.summary.oldest.is_none() && self.summary.set_aside_bytes == 0 && self.summary.garbage_due_ms.is_none()
+    }
+
+    /// What can start now, apart from raising the log start offset.
+    pub(super) fn next_work(&self, view: &LogView, timer: &mut Timer) -> Work {
+        let may_upload = matches!(self.reading, Reading::Idle)
+            && self.append_count < APPENDS_MAX
+            && timer.is_due(self.read_backoff.until_ms());
+        let upload = if may_upload { upload::choose(view, self.submitted_end, timer) } else { Upload::Nothing };
+        if upload == Upload::AwaitLogStart {
+            timer.after(RECHECK_MS);
+        }
+
+        let step = if self.is_cleaning { None } else { self.next_cleanup(view, timer) };
+        Work { log_start: None, step, upload }
+    }
+
+    fn next_cleanup(&self, view: &LogView, timer: &mut Timer) -> Option<Step> {
+        let limits = retention::limits_if_due(view, &self.summary, timer);
+        if let Some(limits) = limits.filter(|_| timer.is_due(self.next_plan_ms)) {
+            return Some(Step::PlanRetention(limits));
+        }
+        self.next_trim(view, timer).filter(|_| timer.is_due(self.next_trim_ms))
+    }
+
+    /// Objects leave the manifest only below a log start offset that no in-sync replica can fall back from. Otherwise
+    /// the next leader would offer records that are gone.
+    fn next_trim(&self, view: &LogView, timer: &mut Timer) -> Option<Step> {
+        let is_early = marks::planted!("tiering: trim before the log start offset is replicated");
+        let replicated_start = if is_early { view.log_start } else { view.replicated_start };
+        let has_extents = self.summary.oldest.is_some();
+        if has_extents && replicated_start < view.log_start.min(self.submitted_end) {
+            timer.after(RECHECK_MS);
+        }
+        let has_garbage = self.summary.garbage_due_ms.is_some_and(|due_ms| view.is_due(due_ms, timer));
+
+        if view.config.is_enabled {
+            // A higher offset would move the tiered end away from the extent that is being read.
+            let log_start = replicated_start.min(self.submitted_end);
+            let has_deleted_records = has_extents && log_start > self.summary.offsets.start;
+            (has_deleted_records || has_garbage).then_some(Step::Trim(Some(log_start)))
+        } else {
+            let is_unused = replicated_start >= view.log_start.min(self.submitted_end);
+            let is_due = if has_extents || self.summary.set_aside_bytes > 0 { is_unused } else { has_garbage };
+            (is_due && view.permits_expiry).then_some(Step::Trim(None))
+        }
+    }
+
+    /// `PlanRetention` was sent. The next one may follow at `next_ms`.
+    pub(super) fn begin_plan(&mut self, next_ms: u64) {
+        assert!(!self.is_cleaning, "one cleanup request is in flight at a time");
+        (self.is_cleaning, self.next_plan_ms) = (true, next_ms);
+    }
+
+    /// `Trim` was sent. The next one may follow at `next_ms`.
+    pub(super) fn begin_trim(&mut self, next_ms: u64) {
+        assert!(!self.is_cleaning, "one cleanup request is in flight at a time");
+        (self.is_cleaning, self.next_trim_ms) = (true, next_ms);
+    }
+
+    pub(super) fn handle_planned(&mut self) {
+        self.is_cleaning = false;
+    }
+
+    pub(super) fn handle_trimmed(&mut self, summary: Summary) {
+        self.is_cleaning = false;
+        self.summary = summary;
+    }
+
+    /// Starts to read the extent that [`Session::next_work`] has chosen.
+    pub(super) fn begin_extent(&mut self, plan: ExtentPlan, size_bytes_max: usize, wall_ms: i64, permit: Permit) {
+        assert!(matches!(self.reading, Reading::Idle), "one extent is read at a time");
+        // The skipped records may have ended transactions and advanced sequences, so no state is better than the old.
+        let producers = if plan.read_start == self.submitted_end {
+            self.producers.clone()
+        } else {
+            marks::reached!("tiering: an upload skipped deleted or lost records");
+            Producers::default()
+        };
+        self.reading = Reading::Ready(ExtentBuilder::new(plan, size_bytes_max, producers, wall_ms, permit));
+    }
+
+    /// Advances the extent that is being read. `live` is the producer state at the log end.
+    pub(super) fn poll_extent(&mut self, live: &Producers) -> Option<Progress> {
+        let builder = match std::mem::replace(&mut self.reading, Reading::Idle) {
+            Reading::Ready(builder) => builder,
+            other => {
+                self.reading = other;
+                return None;
+            }
+        };
+        if let Some(range) = builder.next_read() {
+            self.reading = Reading::AwaitingRead(builder);
+            return Some(Progress::Read(range));
+        }
+
+        let (built, producers) = builder.finish(live);
+        (self.submitted_end, self.producers) = (built.extent.offsets.end, producers);
+        self.append_count += 1;
+        self.read_backoff = Backoff::default();
+        Some(Progress::Append(built))
+    }
+
+    /// After an error the extent is dropped, and is planned anew.
+    pub(super) fn handle_read(&mut self, bytes: Result<&[u8], ReadFault>) -> Result<(), ReadFault> {
+        let Reading::AwaitingRead(mut builder) = std::mem::replace(&mut self.reading, Reading::Idle) else {
+            unreachable!("each read completes once, and a session has one at a time")
+        };
+        builder.push(bytes?)?;
+        self.reading = Reading::Ready(builder);
+        Ok(())
+    }
+
+    /// Pauses uploads, because the local log cannot supply them. Returns true unless it is a repeated failure.
+    pub(super) fn pause_reads(&mut self, now_ms: u64, pause_ms_max: u64) -> bool {
+        self.read_backoff.record_failure(now_ms, pause_ms_max)
+    }
+
+    pub(super) fn handle_appended(&mut self, summary: Summary) {
+        self.append_count -= 1;
+        self.summary = summary;
+    }
+}

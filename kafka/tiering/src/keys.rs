@@ -2,9 +2,12 @@
 
 use crate::request::{RemotePartition, RemoteTopic};
 
+/// Longer topic names are truncated, so that a name and an id fit the 255 bytes of a file name in a directory bucket.
+const TOPIC_NAME_CHARS_MAX: usize = 200;
+
 /// `<cluster id>/<topic name>-<topic id in hex>/`
 pub fn topic_directory(topic: &RemoteTopic) -> String {
-    format!("{}/{}-{:032x}/", topic.cluster_id, topic.name, u128::from_be_bytes(topic.id))
+    format!("{}/{:.TOPIC_NAME_CHARS_MAX$}-{:032x}/", topic.cluster_id, topic.name, u128::from_be_bytes(topic.id))
 }
 
 /// `<topic directory><partition index>/`
@@ -40,4 +43,15 @@ pub fn writer_epoch(key: &str) -> Option<i32> {
     let (epoch, random) = rest.rsplit_once('-')?;
     let is_ours = base_offset.parse::<u64>().is_ok() && u64::from_str_radix(random, 16).is_ok();
     epoch.parse().ok().filter(|_| is_ours)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_topic_name_fits_a_file_name() {
+        let topic = RemoteTopic { cluster_id: "c".into(), name: "n".repeat(249).into(), id: [0x11; 16] };
+        assert_eq!(topic_directory(&topic), format!("c/{}-{}/", "n".repeat(200), "1".repeat(32)));
+    }
 }

@@ -39,6 +39,8 @@ pub(crate) enum Kind {
     ReplicationIn,
     /// Bytes that leaders upload to tiered storage.
     RemoteCopy,
+    /// Bytes that are downloaded from tiered storage for fetches.
+    RemoteFetch,
 }
 
 impl Kind {
@@ -56,6 +58,7 @@ impl Kind {
             "leader.replication.throttled.rate",
             "follower.replication.throttled.rate",
             "remote.log.manager.copy.max.bytes.per.second",
+            "remote.log.manager.fetch.max.bytes.per.second",
         ][self as usize]
     }
 }
@@ -140,8 +143,8 @@ impl Meters {
             (Kind::ReplicationOut, ..) => 1_000,
             // A follower paces itself, and a burst would delay the acknowledgements on its disk.
             (Kind::ReplicationIn, ..) => 100,
-            // Kafka's window for this quota is ten times as long, but a burst competes with replication.
-            (Kind::RemoteCopy, ..) => 1_000,
+            // Kafka's window for these quotas is ten times as long, but a burst competes with replication.
+            (Kind::RemoteCopy | Kind::RemoteFetch, ..) => 1_000,
             (Kind::Mutation, _, (count, ms)) => count.saturating_mul(ms),
             (_, (count, ms), _) => (count - 1).max(1).saturating_mul(ms),
         };

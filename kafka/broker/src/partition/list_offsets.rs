@@ -1,6 +1,7 @@
 //! ListOffsets and OffsetForLeaderEpoch: finding an offset by sentinel, by timestamp or by leader epoch.
 
 use super::fetch::disk::{DiskRead, error_code};
+use super::remote::state::RemoteLog;
 use super::replay::concat_chunks;
 use super::replica::Partition;
 use super::replica::purgatory::Waiter;
@@ -29,7 +30,7 @@ pub(crate) const FROZEN_END: i64 = -7_000;
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 
 /// The result of searching one batch for a timestamp.
-enum Search {
+pub(super) enum Search {
     Done(TimestampAndOffset),
     ContinueAt(Offset),
 }
@@ -42,15 +43,20 @@ impl<S: Storage> Partitions<S> {
         });
         match known.transpose() {
             Some(result) => self.respond(reply_to, PartitionResponse::ListOffsets(result)),
-            None => self.start_timestamp_search(reply_to, key, params),
+            None => self.search_timestamp(reply_to, key, params, Offset(0)),
         }
     }
 
     /// ListOffsets version 0.
     pub(super) fn list_segments(&mut self, reply_to: ReplyTo, key: PartitionKey, timestamp: i64, count_max: usize) {
-        let offsets = self.led_partition(&key, -1).map(|partition| {
+        let offsets = self.led_partition(&key, -1).and_then(|partition| {
+            if timestamp != LATEST && !is_log_start_known(partition) {
+                return Err(ErrorCode::LeaderNotAvailable);
+            }
             let committed = partition.offsets.log_start().0..partition.offsets.high_watermark().0;
-            segment_offsets(committed, &self.store.segment_timestamps(partition.log), timestamp, count_max)
+            let local = self.store.segment_timestamps(partition.log);
+            let segments = Vec::from_iter(partition.remote_segment().into_iter().chain(local));
+            Ok(segment_offsets(committed, &segments, timestamp, count_max))
         });
         self.respond(reply_to, PartitionResponse::ListSegments(offsets));
     }
@@ -76,18 +82,28 @@ impl<S: Storage> Partitions<S> {
         self.respond(reply_to, PartitionResponse::OffsetForLeaderEpoch(result));
     }
 
-    /// Locates the batch that has the requested timestamp, or the largest one.
-    fn start_timestamp_search(&mut self, reply_to: ReplyTo, key: PartitionKey, params: &ListOffsetsParams) {
+    /// Locates the batch that has the requested timestamp, or the largest one. It is not below `from`.
+    pub(super) fn search_timestamp(
+        &mut self,
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: &ListOffsetsParams,
+        from: Offset,
+    ) {
+        if self.start_remote_lookup(reply_to, key, params, from) {
+            return;
+        }
+
         let Some(partition) = self.table.get_mut(&key) else { return };
-        let log = partition.log;
+        let (log, from) = (partition.log, partition.searchable_local_start(&self.store));
         if params.timestamp >= 0 {
-            let read = DiskRead::ListOffsets { reply_to, key, params: *params };
+            let read = DiskRead::ListOffsets { reply_to, key, params: *params, from };
             return self.start_timestamp_lookup(log, params.timestamp, read);
         }
 
         match self.store.max_timestamp(log).map(|(_, offset)| Offset(offset)) {
             Some(offset) if offset < partition.offsets.high_watermark() => {
-                self.search_timestamp_from(reply_to, key, params, offset);
+                self.search_timestamp_from(reply_to, key, params, offset.max(from));
             }
             // Under load the largest timestamp is nearly always in the newest batch, so the request waits for its commit.
             Some(offset) if partition.metadata.is_replicated() => {
@@ -105,19 +121,25 @@ impl<S: Storage> Partitions<S> {
         params: &ListOffsetsParams,
         mut offset: Offset,
     ) {
+        if self.start_remote_lookup(reply_to, key, params, offset) {
+            return;
+        }
+
         let result = loop {
             let Some(partition) = self.table.get(&key) else { break Err(self.not_open_error()) };
-            let (log, log_start) = (partition.log, partition.offsets.log_start());
+            let log = partition.log;
+            let local_start = partition.searchable_local_start(&self.store).max(partition.offsets.local_start());
             let Offset(upto) = partition.readable_end(params.read_committed);
             let range = ReadRange { from: offset.0, upto, max_bytes: LOOKUP_BYTES, at_least_one: true };
 
             let search = match self.store.read(log, range) {
                 StoreRead::Bytes(chunks) => search_batch(partition, params, &chunks),
                 StoreRead::Disk => {
-                    return self.start_disk_read(log, range, DiskRead::ListOffsets { reply_to, key, params: *params });
+                    let read = DiskRead::ListOffsets { reply_to, key, params: *params, from: offset };
+                    return self.start_disk_read(log, range, read);
                 }
-                // The log start offset has advanced during an earlier read.
-                StoreRead::OutOfRange if offset < log_start => Ok(Search::ContinueAt(log_start)),
+                // The local log start offset has advanced during an earlier read.
+                StoreRead::OutOfRange if offset < local_start => Ok(Search::ContinueAt(local_start)),
                 StoreRead::End | StoreRead::OutOfRange => Ok(Search::Done(TimestampAndOffset::NONE)),
             };
             match search {
@@ -129,15 +151,26 @@ impl<S: Storage> Partitions<S> {
         self.respond(reply_to, PartitionResponse::ListOffsets(result));
     }
 
-    /// Searches a batch that was read from disk.
+    /// Searches a batch that was read from disk, by a search that began at `from`.
     pub(super) fn continue_timestamp_search(
         &mut self,
         reply_to: ReplyTo,
         key: PartitionKey,
         params: &ListOffsetsParams,
+        from: Offset,
         read: Result<Vec<S::Chunk>, ReadFault>,
     ) {
-        let chunks = read.map_err(|fault| error_code(&fault));
+        // Local retention may have deleted an earlier match during the read.
+        if self.start_remote_lookup(reply_to, key, params, from) {
+            marks::reached!("tiering: local retention overtook a search by timestamp");
+            return;
+        }
+
+        let is_tiered = self.table.get(&key).is_some_and(|partition| partition.tiered().is_some());
+        let chunks = read.map_err(|fault| match fault {
+            ReadFault::Gone if is_tiered => ErrorCode::OffsetNotAvailable,
+            fault => error_code(&fault),
+        });
         match self.partition(&key).and_then(|partition| search_batch(partition, params, &chunks?)) {
             Ok(Search::ContinueAt(next)) => self.search_timestamp_from(reply_to, key, params, next),
             Ok(Search::Done(found)) => self.respond(reply_to, PartitionResponse::ListOffsets(Ok(found))),
@@ -146,7 +179,7 @@ impl<S: Storage> Partitions<S> {
     }
 }
 
-fn check_can_list<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Result<(), ErrorCode> {
+pub(super) fn check_can_list<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Result<(), ErrorCode> {
     if params.timestamp == FROZEN_END {
         return check_frozen(partition, params);
     } else if params.replica_id == DEBUGGING_REPLICA {
@@ -156,11 +189,17 @@ fn check_can_list<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Re
     // A new leader must not give consumers a lower end offset than its predecessor may have (KIP-207).
     let leader = partition.check_leader(params.current_epoch)?;
     let is_behind = partition.offsets.high_watermark() < leader.epoch_start_offset();
-    if is_behind && params.replica_id < 0 && !matches!(params.timestamp, EARLIEST | EARLIEST_LOCAL) {
-        Err(ErrorCode::OffsetNotAvailable)
-    } else {
-        Ok(())
-    }
+    let is_unknown = match params.timestamp {
+        EARLIEST_LOCAL => false,
+        EARLIEST => !is_log_start_known(partition),
+        LATEST | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => is_behind,
+        _ => is_behind || !is_log_start_known(partition),
+    };
+    if is_unknown && params.replica_id < 0 { Err(ErrorCode::OffsetNotAvailable) } else { Ok(()) }
+}
+
+fn is_log_start_known<C>(partition: &Partition<C>) -> bool {
+    partition.tiered().is_none_or(RemoteLog::is_log_start_known)
 }
 
 /// Checks that the end of the log can no longer change, which [`FROZEN_END`] requires.
@@ -190,6 +229,11 @@ fn offset_without_reading<S: Storage>(
 ) -> Option<TimestampAndOffset> {
     let (offsets, leader_epoch) = (&partition.offsets, partition.metadata.leader_epoch().0);
     let at = |Offset(offset), epoch| Some(TimestampAndOffset { timestamp: -1, offset, epoch });
+    let at_tier_boundary = |offset: Option<Offset>| match offset {
+        Some(offset) if offset < offsets.log_start() => at(offset, -1),
+        Some(offset) => at(offset, epoch_at(store, partition, offset)),
+        None => Some(TimestampAndOffset::NONE),
+    };
     match params.timestamp {
         LATEST if params.replica_id >= 0 || params.replica_id == DEBUGGING_REPLICA => {
             at(offsets.log_end(), leader_epoch)
@@ -201,7 +245,8 @@ fn offset_without_reading<S: Storage>(
         }
         EARLIEST => at(offsets.log_start(), epoch_at(store, partition, offsets.log_start())),
         EARLIEST_LOCAL => at(offsets.local_start(), epoch_at(store, partition, offsets.local_start())),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Some(TimestampAndOffset::NONE),
+        LATEST_TIERED => at_tier_boundary(partition.last_tiered_offset()),
+        EARLIEST_PENDING_UPLOAD => at_tier_boundary(partition.earliest_pending_upload()),
         _ if offsets.log_start() >= offsets.high_watermark() => Some(TimestampAndOffset::NONE),
         _ => None,
     }
@@ -244,7 +289,7 @@ fn epoch_at<S: Storage>(store: &S, partition: &Partition<S::Chunk>, offset: Offs
 }
 
 /// Searches the first batch in `chunks`, among the records that the client may read.
-fn search_batch<C: Chunk>(
+pub(super) fn search_batch<C: Chunk>(
     partition: &Partition<C>,
     params: &ListOffsetsParams,
     chunks: &[C],

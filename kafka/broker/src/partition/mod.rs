@@ -77,6 +77,7 @@ use producers::memory::ProducerMemory;
 use protocol::{ErrorCode, Uuid};
 use region::ShardRegion;
 use remote::ShardRemote;
+use remote::read::RemoteReads;
 use repair::ShardRepairs;
 use replay::{ReplayOf, Replays};
 use replica::Partition;
@@ -172,6 +173,7 @@ pub(crate) struct Partitions<S: Storage> {
 
     // Tiered storage.
     pub(crate) remote: ShardRemote,
+    remote_reads: RemoteReads<S::Chunk>,
 }
 
 impl<S: Storage> Partitions<S> {
@@ -203,6 +205,7 @@ impl<S: Storage> Partitions<S> {
             repairs: ShardRepairs::default(),
             region: ShardRegion::default(),
             remote: ShardRemote::default(),
+            remote_reads: RemoteReads::new(),
         }
     }
 
@@ -271,6 +274,7 @@ impl<S: Storage> Partitions<S> {
         let eviction_ms = self.producer_memory.next_deadline().max(now.mono_ms);
         let due_ms = self.replays.retry_times().fold(expiration_ms.min(eviction_ms), u64::min);
         let due_ms = due_ms.min(self.remote.next_deadline()).min(self.next_remote_leader_deadline().max(now.mono_ms));
+        let due_ms = due_ms.min(self.remote_reads.next_deadline());
         if self.appends.has_blocked() { due_ms.min(now.mono_ms + BLOCKED_APPEND_RETRY_MS) } else { due_ms }
     }
 

@@ -248,6 +248,7 @@ pub(crate) struct FetchResult<C> {
     pub(crate) may_need_recompression: bool,
     pub(crate) hint: FetchHint,
     /// The client needs this result now, even without records: it has a newer high watermark for a follower, or a redirection.
+    /// Records from the bucket are urgent too.
     pub(crate) is_urgent: bool,
     /// Whole record batches.
     pub(crate) chunks: Vec<C>,
@@ -257,6 +258,13 @@ impl<C> FetchResult<C> {
     /// Whether this result completes a delayed fetch, however few bytes the fetch has.
     pub(crate) fn ends_wait(&self) -> bool {
         self.code != ErrorCode::None || self.diverging_epoch.is_some() || self.is_urgent
+    }
+
+    /// Marks the empty result of a read that local retention has overtaken.
+    pub(super) fn defer_to_bucket(&mut self, params: &FetchParams) {
+        if !params.is_from_follower() {
+            self.hint = FetchHint::AwaitsBucket;
+        }
     }
 }
 
@@ -283,7 +291,7 @@ impl<C: Chunk> FetchResult<C> {
     }
 }
 
-/// What a fetch result tells the client besides offsets and records. On the wire, both kinds use the field `PreferredReadReplica`,
+/// What a fetch result tells the client besides offsets and records. On the wire, a value is in the field `PreferredReadReplica`,
 /// for which Kafka's followers have no use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FetchHint {
@@ -292,13 +300,15 @@ pub(crate) enum FetchHint {
     PreferredReplica(i32),
     /// For a replica: the leader epoch in which unreadable batches were last dropped from this log (`repair/salvage.rs`).
     DataLossEpoch(LeaderEpoch),
+    /// For the broker's own readers: the records are in the bucket, and a later read will return them.
+    AwaitsBucket,
 }
 
 impl FetchHint {
     /// The value of `PreferredReadReplica`, if the hint sets one.
     pub(crate) fn encode(self) -> Option<i32> {
         match self {
-            FetchHint::None => None,
+            FetchHint::None | FetchHint::AwaitsBucket => None,
             FetchHint::PreferredReplica(value) | FetchHint::DataLossEpoch(LeaderEpoch(value)) => Some(value),
         }
     }

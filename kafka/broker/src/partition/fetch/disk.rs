@@ -1,16 +1,13 @@
 //! Tracks the disk reads in flight, and routes each completion to the fetch, ListOffsets request, replay or upload that needs it.
 
-use crate::io::ReadFault;
+use super::error_log::ErrorLog;
+use crate::io::{Offset, ReadFault};
 use crate::partition::remote::leader::SessionId;
 use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::{LogId, ReadRange, Storage};
 use protocol::ErrorCode;
 use rustc_hash::FxHashMap;
-
-/// Clients retry a failed read many times per second. So a shard logs each error once per interval, and only so many different ones.
-const ERROR_INTERVAL_MS: u64 = 60_000;
-const ERRORS_LOGGED_MAX: usize = 100;
 
 /// The operation that waits for a disk read.
 #[derive(Clone, Debug)]
@@ -28,6 +25,8 @@ pub(in crate::partition) enum DiskRead<C> {
         reply_to: ReplyTo,
         key: PartitionKey,
         params: ListOffsetsParams,
+        /// No record below this offset is the result.
+        from: Offset,
     },
     Replay(LogId),
     Upload(PartitionKey, SessionId),
@@ -39,14 +38,12 @@ pub(in crate::partition) struct DiskReads<C> {
     /// By ticket, a number that is never reused.
     in_flight: FxHashMap<u64, DiskRead<C>>,
     next_ticket: u64,
-    /// The errors that are not logged again before `logged_until_ms`.
-    logged_errors: Vec<String>,
-    logged_until_ms: u64,
+    errors: ErrorLog,
 }
 
 impl<C> DiskReads<C> {
     pub(in crate::partition) fn new() -> Self {
-        DiskReads { in_flight: FxHashMap::default(), next_ticket: 0, logged_errors: Vec::new(), logged_until_ms: 0 }
+        DiskReads { in_flight: FxHashMap::default(), next_ticket: 0, errors: ErrorLog::default() }
     }
 
     /// Makes the completion of a replay's read a no-op.
@@ -75,12 +72,8 @@ impl<C> DiskReads<C> {
             ReadFault::Io(error) => format!("cannot read: {error}"),
         };
 
-        if now_ms >= self.logged_until_ms {
-            (self.logged_errors, self.logged_until_ms) = (Vec::new(), now_ms + ERROR_INTERVAL_MS);
-        }
-        if self.logged_errors.len() < ERRORS_LOGGED_MAX && !self.logged_errors.contains(&message) {
+        if self.errors.admit(&message, now_ms) {
             tracing::error!("{message}");
-            self.logged_errors.push(message);
         }
     }
 }
@@ -115,8 +108,8 @@ impl<S: Storage> Partitions<S> {
             Some(DiskRead::Fetch { reply_to, key, params, result, .. }) => {
                 self.complete_fetch_from_disk(reply_to, key, &params, result, read);
             }
-            Some(DiskRead::ListOffsets { reply_to, key, params }) => {
-                self.continue_timestamp_search(reply_to, key, &params, read);
+            Some(DiskRead::ListOffsets { reply_to, key, params, from }) => {
+                self.continue_timestamp_search(reply_to, key, &params, from, read);
             }
             Some(DiskRead::Replay(log)) => self.handle_replay_read(log, read),
             Some(DiskRead::Upload(key, session)) => self.handle_upload_read(key, session, read),
@@ -127,8 +120,9 @@ impl<S: Storage> Partitions<S> {
     /// Handles the completion of [`PartitionOutput::FindTime`].
     pub(crate) fn handle_timestamp_lookup(&mut self, ticket: u64, batch: Result<Option<S::Chunk>, ReadFault>) {
         let batch = batch.inspect_err(|fault| self.disk_reads.log_error(fault, self.now_ms));
-        if let Some(DiskRead::ListOffsets { reply_to, key, params }) = self.disk_reads.in_flight.remove(&ticket) {
-            self.continue_timestamp_search(reply_to, key, &params, batch.map(|batch| batch.into_iter().collect()));
+        if let Some(DiskRead::ListOffsets { reply_to, key, params, from }) = self.disk_reads.in_flight.remove(&ticket) {
+            let chunks = batch.map(|batch| batch.into_iter().collect());
+            self.continue_timestamp_search(reply_to, key, &params, from, chunks);
         }
     }
 }

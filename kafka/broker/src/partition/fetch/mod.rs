@@ -2,7 +2,8 @@
 //!
 //! 1. A follower's fetch first counts as its acknowledgement (`replication/leader.rs`).
 //! 2. [`read`] validates the fetch, and reads the records that are in memory.
-//! 3. Other records are read from [`disk`], and their result is sent when that read completes.
+//! 3. Other records are read from [`disk`], and their result is sent when that read completes. Records that are only in
+//!    the bucket come from the cache of `remote/read`.
 //! 4. A fetch that has found fewer than `min_bytes` is [`delayed`], and gets newer results as records arrive.
 //!
 //! Each partition's result goes to the pending request in `serve`, which decides when to respond to the client. A fetch session skips
@@ -10,19 +11,22 @@
 
 pub(super) mod delayed;
 pub(super) mod disk;
+pub(super) mod error_log;
 mod for_repair;
 pub(crate) mod idle;
 pub(super) mod read;
 pub(crate) mod share;
 
+use super::producers::transactions::Transactions;
+use super::remote::read::RemoteRead;
 use super::request::{FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo};
 use super::{PartitionKey, Partitions};
 use crate::io::{Offset, ReadFault};
-use crate::store::Storage;
+use crate::store::{ReadRange, Storage};
 use disk::DiskRead;
 use for_repair::read_for_repair;
 use protocol::ErrorCode;
-use read::{LogRead, add_aborted_transactions, check_can_serve, read_records};
+use read::{LogRead, add_aborted_transactions, check_can_serve, producer_batches, read_records};
 
 /// The limits that the partitions of one fetch share on this shard, and what they have used of them.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,7 +69,7 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Reads one partition synchronously. Returns `None` if the records are not in memory.
+    /// Reads one partition synchronously. Returns `None` if the records must be read from disk.
     pub(crate) fn read_from_memory(
         &mut self,
         key: PartitionKey,
@@ -75,6 +79,10 @@ impl<S: Storage> Partitions<S> {
         match partition.and_then(|it| read_records(&mut self.store, it, params, &FetchBudget::of(params))) {
             Ok(LogRead::Done(result)) => Some(result),
             Ok(LogRead::NeedsDisk(..)) => None,
+            Ok(LogRead::Remote(range, result)) => match self.read_remote(key, params, range, result) {
+                RemoteRead::Done(result) => Some(result),
+                RemoteRead::Continue(params) => self.read_from_memory(key, &params),
+            },
             Err(code) => Some(FetchResult::failed(code)),
         }
     }
@@ -102,16 +110,8 @@ impl<S: Storage> Partitions<S> {
         };
 
         match read {
-            Ok(LogRead::Done(result)) => {
-                let size_bytes = result.size_bytes();
-                if params.is_throttled() {
-                    self.leader_throttle.charge(size_bytes, self.now_ms);
-                }
-                budget.bytes_found += size_bytes;
-                budget.bytes_left = budget.bytes_left.saturating_sub(size_bytes);
-                budget.must_respond |= result.diverging_epoch.is_some() || result.code != ErrorCode::None;
-                self.respond(reply_to, PartitionResponse::Fetch(result));
-            }
+            Ok(LogRead::Done(result)) => self.send_fetch_result(reply_to, params, result, budget),
+            Ok(LogRead::Remote(range, result)) => self.fetch_remote(reply_to, key, params, range, result, budget),
             Ok(LogRead::NeedsDisk(log, range, result)) => {
                 // The read could wait for memory that an earlier read of this fetch holds until the response is sent.
                 let must_not_wait_for_memory = budget.has_disk_read;
@@ -131,6 +131,47 @@ impl<S: Storage> Partitions<S> {
                 budget.must_respond = true;
                 self.fail_fetch(reply_to, code);
             }
+        }
+    }
+
+    /// Charges the records of `result` to the fetch's budget, and sends it.
+    #[inline]
+    fn send_fetch_result(
+        &mut self,
+        reply_to: ReplyTo,
+        params: &FetchParams,
+        result: FetchResult<S::Chunk>,
+        budget: &mut FetchBudget,
+    ) {
+        let size_bytes = result.size_bytes();
+        if params.is_throttled() {
+            self.leader_throttle.charge(size_bytes, self.now_ms);
+        }
+        budget.bytes_found += size_bytes;
+        budget.bytes_left = budget.bytes_left.saturating_sub(size_bytes);
+        budget.must_respond |= result.diverging_epoch.is_some() || result.code != ErrorCode::None;
+        self.respond(reply_to, PartitionResponse::Fetch(result));
+    }
+
+    /// Sends what is cached of a range in the remote tier. A miss uses none of the budget.
+    #[cold]
+    fn fetch_remote(
+        &mut self,
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: &FetchParams,
+        range: ReadRange,
+        result: FetchResult<S::Chunk>,
+        budget: &mut FetchBudget,
+    ) {
+        match self.read_remote(key, params, range, result) {
+            RemoteRead::Done(mut result) => {
+                if !result.aborted.is_empty() && self.table[&key].metadata.has_followed_region() {
+                    result.aborted = Transactions::runs_of(result.aborted, &producer_batches(&result.chunks));
+                }
+                self.send_fetch_result(reply_to, params, result, budget);
+            }
+            RemoteRead::Continue(params) => self.fetch_partition(reply_to, key, &params, budget),
         }
     }
 
@@ -166,8 +207,14 @@ impl<S: Storage> Partitions<S> {
         let is_in_tiered_log =
             partition.tiered().is_some() && partition.offsets.is_in_range(from) && !params.is_for_repair();
         match read {
-            Err(ReadFault::Gone) if is_in_tiered_log => {}
-            Ok(_) if params.read_committed && is_in_tiered_log && partition.offsets.is_remote(from) => {}
+            Err(ReadFault::Gone) if is_in_tiered_log => {
+                result.defer_to_bucket(params);
+                result.is_urgent |= partition.offsets.is_remote(from);
+            }
+            Ok(_) if params.read_committed && is_in_tiered_log && partition.offsets.is_remote(from) => {
+                result.defer_to_bucket(params);
+                result.is_urgent = true;
+            }
             // The log start offset has passed these records, so their aborted transactions are no longer known.
             Ok(_) if params.read_committed && Offset(params.offset) < partition.offsets.log_start() => {
                 result = FetchResult::failed(ErrorCode::OffsetOutOfRange);

@@ -12,6 +12,8 @@ pub(super) enum LogRead<C> {
     Done(FetchResult<C>),
     /// The records of this range are only on disk. The result is complete apart from them.
     NeedsDisk(LogId, ReadRange, FetchResult<C>),
+    /// The same for a range that begins in the remote tier.
+    Remote(ReadRange, FetchResult<C>),
 }
 
 /// Serves a consumer or a follower.
@@ -61,6 +63,9 @@ pub(super) fn read_records<S: Storage>(
     if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
         return Ok(LogRead::Done(result));
     }
+    if from < offsets.local_start() && from < partition.visible_local_start() {
+        return Ok(LogRead::Remote(range, result));
+    }
     read_range(store, partition, params, range, result)
 }
 
@@ -109,7 +114,7 @@ pub(in crate::partition) fn diverging_epoch<S: Storage>(
 }
 
 /// For `read_committed`, lists the aborted transactions that overlap the result's records.
-pub(super) fn add_aborted_transactions<C: Chunk>(
+pub(in crate::partition) fn add_aborted_transactions<C: Chunk>(
     partition: &Partition<C>,
     params: &FetchParams,
     result: &mut FetchResult<C>,
@@ -124,11 +129,16 @@ pub(super) fn add_aborted_transactions<C: Chunk>(
     // A region failover may abort transactions that were already committed here, and their offset ranges overlap. Only a region
     // that has been a follower can have those.
     result.aborted = if partition.metadata.has_followed_region() {
-        let batches = result.chunks.iter().flat_map(|chunk| iter_batches(chunk).filter_map(Result::ok));
-        transactions.aborted_runs(&Vec::from_iter(batches.filter_map(|batch| ProducerBatch::of(&batch))), end)
+        transactions.aborted_runs(&producer_batches(&result.chunks), end)
     } else {
         transactions.aborted_in_range(params.offset, end)
     };
+}
+
+/// The batches that have a producer id.
+pub(super) fn producer_batches<C: Chunk>(chunks: &[C]) -> Vec<ProducerBatch> {
+    let batches = chunks.iter().flat_map(|chunk| iter_batches(chunk).filter_map(Result::ok));
+    batches.filter_map(|batch| ProducerBatch::of(&batch)).collect()
 }
 
 /// The offsets and the diverging epoch of a successful result.
@@ -181,7 +191,9 @@ pub(super) fn read_range<S: Storage>(
         StoreRead::End => {}
         StoreRead::Disk => return Ok(LogRead::NeedsDisk(partition.log, range, result)),
         // Local retention has overtaken the fetch. The records are still in the log.
-        StoreRead::OutOfRange if partition.tiered().is_some() && !params.is_for_repair() => {}
+        StoreRead::OutOfRange if partition.tiered().is_some() && !params.is_for_repair() => {
+            result.defer_to_bucket(params)
+        }
         StoreRead::OutOfRange => return Err(ErrorCode::OffsetOutOfRange),
     }
     Ok(LogRead::Done(result))

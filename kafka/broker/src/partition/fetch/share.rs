@@ -1,5 +1,6 @@
 //! The reads and notifications that share groups need from a partition. Their own state is in `crate::share`.
 
+use crate::io::Offset;
 use crate::partition::legacy::recompress::recompress_for_consumers;
 use crate::partition::request::{FetchClient, FetchParams, FetchResult};
 use crate::partition::table::Subscriber;
@@ -77,9 +78,11 @@ impl<S: Storage> Partitions<S> {
         recompress_for_consumers(&mut self.store, &self.settings, &[&*result], &mut records);
         [result.chunks] = records;
 
+        // Records from the bucket already have exact ranges, which the partition no longer knows.
         if !result.aborted.is_empty()
             && let Some(partition) = self.table.get(&key)
             && let Some(last) = result.chunks.last().and_then(|chunk| iter_batches(chunk).flatten().last())
+            && !partition.offsets.is_remote(Offset(last.last_offset()))
         {
             result.aborted = partition.producers.transactions.aborted_in_range(params.offset, last.next_offset());
         }

@@ -172,6 +172,7 @@ impl<S: Storage> Partitions<S> {
         self.repairs.handle_closed(key);
         if let Some(remote) = &partition.remote {
             self.remote.handle_closed(key, remote.id());
+            self.remote_reads.remove_partition(key);
         }
         Some(partition.log)
     }

@@ -193,7 +193,15 @@ impl Transactions {
     /// Revoked ranges overlap, and KafkaJS takes one entry per record, so it would apply the plain list too late.
     pub(in crate::partition) fn aborted_runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
         let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
-        let mut ranges = self.aborted_in_range(from, upto).into_iter().peekable();
+        Self::runs_of(self.aborted_in_range(from, upto), batches)
+    }
+
+    /// [`Transactions::aborted_runs`] for the `aborted` transactions that overlap `batches`, in order of first offset.
+    pub(in crate::partition) fn runs_of(
+        aborted: Vec<AbortedTransaction>,
+        batches: &[ProducerBatch],
+    ) -> Vec<AbortedTransaction> {
+        let mut ranges = aborted.into_iter().peekable();
         let (mut aborted_upto, mut skipped, mut aborted_runs) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         for batch in batches {
             let (producer_id, first) = (batch.header.producer_id, batch.header.base_offset);

@@ -9,6 +9,7 @@
 //! | [`lifecycle`] | Opening a tiered replica; enabling and disabling tiering |
 //! | [`verify`] | Checking the manifest against the local log, and handling a gap between them |
 //! | [`epochs`] | The leader epochs of the whole log |
+//! | [`read`] | Fetches and searches by timestamp below the local log |
 //! | [`restart`] | Starting a local log in the middle of the partition's history |
 //! | [`leader`] | Uploads, total retention and trimming |
 
@@ -17,6 +18,7 @@ mod epochs;
 mod file;
 pub(super) mod leader;
 mod lifecycle;
+pub(super) mod read;
 mod restart;
 pub(super) mod state;
 #[cfg(test)]
@@ -31,6 +33,7 @@ use crate::config::remote::RemoteSettings;
 use crate::io::Now;
 use crate::store::Storage;
 use leader::{LeaderCall, RemoteLeaders, TierSizes};
+use read::ReadCall;
 use restart::FollowerStartCall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tiering::request::{Failure, RemotePartition, Request, Response};
@@ -41,6 +44,7 @@ use verify::DescribeCall;
 pub(crate) enum RemoteCall {
     Describe(DescribeCall),
     FollowerStart(FollowerStartCall),
+    Read(ReadCall),
     /// Its result goes to [`ShardRemote::topic_deletion`].
     DeleteTopic,
     Leader(LeaderCall),
@@ -174,6 +178,7 @@ impl<S: Storage> Partitions<S> {
         // There is no key if the replica has been removed or replaced since.
         let key = replica.filter(|(key, number)| self.remote.replicas.get(key) == Some(number)).map(|(key, _)| key);
         match (call, key) {
+            (RemoteCall::Read(call), _) => self.handle_read_result(call, result),
             (RemoteCall::DeleteTopic, _) => self.remote.topic_deletion = Some(result.map(drop)),
             (RemoteCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (RemoteCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
@@ -184,6 +189,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Runs the timers of tiered storage.
     pub(crate) fn drive_remote(&mut self, now: Now) {
+        self.drive_remote_reads();
         while let Some(&(due_ms, key)) = self.remote.manifest_checks.first()
             && due_ms <= now.mono_ms
         {

@@ -15,12 +15,17 @@
 //!
 //! A sentinel that the version lacks gets UNSUPPORTED_VERSION, and a partition that is listed twice INVALID_REQUEST.
 //!
+//! A search in a tiered topic ends with REQUEST_TIMED_OUT after `timeout_ms` (from version 10, KIP-1075) or else
+//! `remote.list.offsets.request.timeout.ms`. If the bucket fails, it gets KAFKA_STORAGE_ERROR. Clients retry both.
+//!
 //! Version 0 returns a list of up to `max_num_offsets`: the base offsets of the segments that began by the timestamp, newest first. For -1
 //! the high watermark precedes them, and for -2 the list has only the log start offset.
 //!
-//! Deviations: a segment's age is its largest timestamp, where Kafka 3.9 used the file's modification time. `timeout_ms` has no effect,
-//! since nothing is remote. Followers (replica id 0 and above) get TOPIC_AUTHORIZATION_FAILED from a node without an inter-broker listener.
+//! Deviations: a segment's age is its largest timestamp, where Kafka 3.9 used the file's modification time. The remote tier counts as one
+//! segment. -3 covers both tiers, where Kafka searches only local segments. Followers (replica id 0 and above) get
+//! TOPIC_AUTHORIZATION_FAILED from a node without an inter-broker listener.
 
+use crate::config::remote::is_tiered;
 use crate::partition::list_offsets;
 use crate::partition::request::{ListOffsetsParams, PartitionRequest, PartitionResponse, TimestampAndOffset};
 use crate::request::{Disconnect, Request};
@@ -50,7 +55,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     let mut seen = HashSet::new();
     let duplicates: HashSet<(&str, i32)> = listed.filter(|partition| !seen.insert(*partition)).collect();
 
-    let mut split = SplitRequest::new();
+    let (mut split, mut may_search_bucket) = (SplitRequest::new(), false);
     for requested in &body.topics {
         split.add_topic(Arc::from(&*requested.name), Uuid::ZERO);
 
@@ -73,13 +78,20 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             match location {
                 Err(code) => split.add_result(partition.partition_index, PartitionResponse::ListOffsets(Err(code))),
                 Ok((owner, key)) => {
+                    let is_search = matches!(partition.timestamp, 0.. | list_offsets::MAX_TIMESTAMP);
+                    may_search_bucket |= is_search && topic.is_ok_and(|topic| is_tiered(&topic.overrides));
                     split.add_request(owner, key, partition_request(partition, &body, request.header.version))
                 }
             }
         }
     }
 
-    let deadline_ms = Some(broker.now.mono_ms + u64::from(broker.settings.request_timeout_ms.unsigned_abs()));
+    let timeout_ms = match body.timeout_ms {
+        _ if !may_search_bucket => u64::from(broker.settings.request_timeout_ms.unsigned_abs()),
+        requested @ 1.. => u64::from(requested.unsigned_abs()),
+        _ => broker.partitions.remote.settings.list_offsets_timeout_ms,
+    };
+    let deadline_ms = Some(broker.now.mono_ms.saturating_add(timeout_ms));
     broker.fan_out(request.origin, &request.header, deadline_ms, split, RequestKind::ListOffsets);
     Ok(())
 }

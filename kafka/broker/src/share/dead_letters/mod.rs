@@ -11,7 +11,7 @@ pub(crate) use target::TOPIC_CONFIGS;
 use super::limits::{BACKOFF_MS, DEAD_LETTER_JOBS_MAX, DEAD_LETTER_TIMEOUT_MS};
 use super::window::Cause;
 use crate::metadata::MetadataImage;
-use crate::partition::request::{FetchParams, FetchResult};
+use crate::partition::request::{FetchHint, FetchParams, FetchResult};
 use crate::share_state::ShareKey;
 use crate::{Chunk, Now, PartitionKey};
 use protocol::ErrorCode;
@@ -103,6 +103,10 @@ impl DeadLetters {
     ) {
         let Some((job, target)) = self.running.remove(&ticket) else { return };
         match fetched.code {
+            // The records wait for the bucket without a time limit. Archiving them would lose their dead letters.
+            _ if fetched.hint == FetchHint::AwaitsBucket => {
+                self.schedule(Job { deadline_ms: None, ..job }, now.mono_ms + BACKOFF_MS);
+            }
             // The next leader writes them.
             ErrorCode::NotLeaderOrFollower => self.outputs.push_back(Output::Done(job.key, Vec::new())),
             // The first offset was deleted. The share partition submits those again that are still in the log.

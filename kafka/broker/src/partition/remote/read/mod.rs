@@ -1,0 +1,212 @@
+//! Reads of the offsets that are only in the bucket: the counterpart of the read side of Kafka's `RemoteLogManager`.
+//!
+//! A fetch reads only from the [`cache`]. After a miss it is delayed as if the partition had no records, and the block wakes it.
+//! This module connects the cache to fetches, to the quota and to the tiering service.
+
+mod block;
+mod cache;
+mod list_offsets;
+mod slot;
+#[cfg(test)]
+mod tests;
+
+use super::RemoteCall;
+use crate::io::Offset;
+use crate::partition::fetch::error_log::{ERROR_INTERVAL_MS, ErrorLog};
+use crate::partition::fetch::read::add_aborted_transactions;
+use crate::partition::request::{FetchHint, FetchParams, FetchResult};
+use crate::partition::{PartitionKey, Partitions};
+use crate::quota::{Allowance, Kind};
+use crate::store::{ReadRange, Storage};
+use block::CachedBlock;
+use cache::{BlockCache, CacheRead, Download, Schedule};
+use list_offsets::{Lookup, Lookups};
+use protocol::ErrorCode;
+use tiering::request::{Failure, Operation, Request, Response};
+
+/// One shard's remote reads.
+#[derive(Debug)]
+pub(in crate::partition) struct RemoteReads<C> {
+    cache: BlockCache<C>,
+    lookups: Lookups,
+    corrupt_objects: ErrorLog,
+    /// Other failures are not logged before this time, in monotonic milliseconds.
+    quiet_until_ms: u64,
+}
+
+/// A read in flight.
+#[derive(Debug)]
+pub(crate) struct ReadCall(Purpose);
+
+#[derive(Debug)]
+enum Purpose {
+    /// With the local log start offset at the time of the request.
+    Download(Download, Offset),
+    Lookup(Box<Lookup>),
+}
+
+/// The result of [`Partitions::read_remote`].
+pub(in crate::partition) enum RemoteRead<C> {
+    Done(FetchResult<C>),
+    /// The rest of the remote tier is a gap. This fetch continues in the local log.
+    Continue(FetchParams),
+}
+
+impl<C> RemoteReads<C> {
+    pub(in crate::partition) fn new() -> Self {
+        let (lookups, corrupt_objects) = Default::default();
+        RemoteReads { cache: BlockCache::new(), lookups, corrupt_objects, quiet_until_ms: 0 }
+    }
+
+    /// When [`Partitions::drive_remote_reads`] is due, in monotonic milliseconds.
+    pub(in crate::partition) fn next_deadline(&self) -> u64 {
+        self.cache.next_deadline()
+    }
+
+    /// Drops the blocks of a replica that was truncated or closed. Its offsets may come to hold other records.
+    pub(in crate::partition) fn remove_partition(&mut self, key: PartitionKey) {
+        self.cache.remove_partition(key);
+    }
+}
+
+impl<S: Storage> Partitions<S> {
+    /// Adds the cached records of `range`, which begins in the remote tier, to `result`.
+    #[cold]
+    pub(in crate::partition) fn read_remote(
+        &mut self,
+        key: PartitionKey,
+        params: &FetchParams,
+        range: ReadRange,
+        mut result: FetchResult<S::Chunk>,
+    ) -> RemoteRead<S::Chunk> {
+        let partition = &self.table[&key];
+        let Offset(local_start) = partition.visible_local_start();
+        let remote_range = ReadRange { upto: range.upto.min(local_start), ..range };
+
+        match self.remote_reads.cache.read(key, remote_range, self.now_ms) {
+            CacheRead::Hit(chunks, aborted) => {
+                // Waiting for `min_bytes` would not help, because appends add nothing to this result.
+                result.is_urgent = !chunks.is_empty();
+                // Any release may have accepted these batches, on any replica.
+                result.may_need_recompression = true;
+                result.chunks = chunks;
+                if marks::planted!("tiering: list the partition's aborted transactions for a remote read") {
+                    add_aborted_transactions(partition, params, &mut result);
+                } else if params.read_committed {
+                    result.aborted = aborted;
+                }
+            }
+            CacheRead::Gap if local_start < range.upto => {
+                marks::reached!("tiering: a fetch crossed a gap into the local log");
+                return RemoteRead::Continue(FetchParams { offset: local_start, last_fetched_epoch: -1, ..*params });
+            }
+            CacheRead::Gap => {}
+            CacheRead::Miss => result.hint = FetchHint::AwaitsBucket,
+            CacheRead::Failed if marks::planted!("tiering: report a failed remote read as out of range") => {
+                result = FetchResult::failed(ErrorCode::OffsetOutOfRange);
+            }
+            CacheRead::Failed => {
+                marks::reached!("tiering: a fetch met a failed download");
+                result = FetchResult::failed(ErrorCode::KafkaStorageError);
+                result.hint = FetchHint::AwaitsBucket;
+            }
+        }
+        RemoteRead::Done(result)
+    }
+
+    /// Starts the downloads that the cache has queued, and lets its blocks expire.
+    pub(super) fn drive_remote_reads(&mut self) {
+        let now_ms = self.now_ms;
+        if self.remote_reads.next_deadline() > now_ms {
+            return;
+        }
+
+        let quota = self.download_quota();
+        let admit = |size_bytes: usize| {
+            let Some(quota) = &quota else { return true };
+            let is_admitted = quota.throttle_ms(now_ms) == 0;
+            if is_admitted {
+                quota.charge(size_bytes as f64, now_ms);
+            }
+            is_admitted
+        };
+        let Schedule { downloads, forgotten } =
+            self.remote_reads.cache.schedule(self.remote.limits.cache_bytes, now_ms, admit);
+
+        for download in downloads {
+            let (key, offset) = (download.key, download.offset);
+            let local_start = self.table.get(&key).map_or(Offset(0), |partition| partition.visible_local_start());
+            let operation = |min_sequence| Operation::Read { offset, min_sequence };
+            self.send_read(key, operation, Purpose::Download(download, local_start));
+        }
+        forgotten.into_iter().for_each(|key| self.wake_delayed_fetches(key));
+    }
+
+    /// Every read needs its result, even if its replica is gone: it holds memory, or a client waits for it.
+    pub(super) fn handle_read_result(&mut self, call: ReadCall, result: Result<Response, Failure>) {
+        self.complete_remote_read(call.0, result);
+        self.send_lookups();
+    }
+
+    fn complete_remote_read(&mut self, purpose: Purpose, result: Result<Response, Failure>) {
+        match purpose {
+            Purpose::Download(download, local_start) => self.handle_download(&download, local_start, result),
+            Purpose::Lookup(lookup) => self.handle_lookup_result(*lookup, result),
+        }
+    }
+
+    fn handle_download(&mut self, download: &Download, local_start: Offset, result: Result<Response, Failure>) {
+        let block = match result.inspect_err(|failure| self.log_read_failure(download.key, failure)) {
+            Ok(Response::Block(block)) => Some(CachedBlock::<S::Chunk>::new(block, local_start.0)),
+            Ok(_) | Err(_) => None,
+        };
+
+        // The quota was charged with an estimate.
+        if let Some(quota) = self.download_quota() {
+            let size_bytes = block.as_ref().map_or(0, CachedBlock::size_bytes);
+            quota.charge(size_bytes as f64 - download.expected_bytes as f64, self.now_ms);
+        }
+        self.remote_reads.cache.handle_download(download, block, self.now_ms);
+        self.wake_delayed_fetches(download.key);
+    }
+
+    /// `operation` gets the sequence number of a manifest that covers this replica's remote tier.
+    fn send_read(&mut self, key: PartitionKey, operation: impl FnOnce(u64) -> Operation, purpose: Purpose) {
+        let remote = self.table.get(&key).and_then(|partition| partition.tiered());
+        let request = remote.map(|remote| {
+            let min_sequence = remote.summary().map_or(0, |summary| summary.sequence);
+            Request::Partition(remote.id().clone(), operation(min_sequence))
+        });
+
+        let failure = match request {
+            Some(request) if self.remote.settings.has_bucket => {
+                return self.send_remote(request, RemoteCall::Read(ReadCall(purpose)));
+            }
+            Some(_) => Failure::Refused("remote.log.storage.url is not set on this broker".to_owned()),
+            None => Failure::NotCovered(0..0),
+        };
+        self.complete_remote_read(purpose, Err(failure));
+    }
+
+    /// `remote.log.manager.fetch.max.bytes.per.second`, whose meter all shards share.
+    fn download_quota(&self) -> Option<Allowance> {
+        let rate = Some(self.remote.settings.fetch_bytes_per_s).filter(|rate| *rate < u64::MAX)?;
+        Some(self.settings.security.meters.allowance((Kind::RemoteFetch, None, None), rate as f64, self.now_ms))
+    }
+
+    fn log_read_failure(&mut self, key: PartitionKey, failure: &Failure) {
+        let Some(partition) = self.table.get(&key).filter(|partition| partition.tiered().is_some()) else { return };
+        let message = format!("{}-{}: cannot read from tiered storage: {failure}", partition.name, key.index);
+
+        // An outage must not hide the key of a corrupt object, at which consumers stay until the operator acts.
+        let reads = &mut self.remote_reads;
+        if matches!(failure, Failure::Corrupt(_)) {
+            if reads.corrupt_objects.admit(&message, self.now_ms) {
+                tracing::error!("{message}. Restore the object, or skip its records with DeleteRecords");
+            }
+        } else if self.now_ms >= reads.quiet_until_ms {
+            reads.quiet_until_ms = self.now_ms + ERROR_INTERVAL_MS;
+            tracing::warn!("{message}");
+        }
+    }
+}

@@ -135,7 +135,10 @@ impl Actor {
     pub(crate) fn succeeded(&self, code: i16) -> Checked<bool> {
         use ErrorCode as Code;
         let is_troubled = self.scene.nodes.borrow().iter().any(|node| node.may_be_damaged);
-        let may_be_unavailable = is_troubled || !self.was_current || !self.scene.plan.is_single();
+        // Only reads may wait for the bucket.
+        let needs_bucket =
+            ["Fetch", "ListOffsets", "ShareFetch"].contains(&self.last_api) && self.scene.bucket.has_failed();
+        let may_be_unavailable = is_troubled || needs_bucket || !self.was_current || !self.scene.plan.is_single();
         let calm_for = |ms| self.scene.calm_since.get().is_some_and(|since| since.plus_millis(ms) <= self.now());
         let is_explained = match Code::try_from(code) {
             Ok(Code::None) => return Ok(true),

@@ -28,6 +28,10 @@ pub enum Level {
     Garbled,
     /// Two clusters, of which one follows the other.
     Regions,
+    /// One node with tiered topics.
+    Tiered,
+    /// Several nodes with tiered topics.
+    TieredNodes,
 }
 
 impl Level {
@@ -39,6 +43,8 @@ impl Level {
             Level::Nodes => Some(Plan::draw(seed)),
             Level::Garbled => Some(Plan { is_garbled: true, ..Plan::draw(seed) }),
             Level::Regions => Some(Plan::of_regions(seed)),
+            Level::Tiered => Some(Plan::of_one_node(seed).with_tiering()),
+            Level::TieredNodes => Some(Plan::draw(seed).with_tiering()),
         }
     }
 }
@@ -198,6 +204,8 @@ pub fn command(level: Level, seed: u64) -> String {
         Level::Nodes => " --nodes",
         Level::Garbled => " --nodes --garbled",
         Level::Regions => " --nodes --regions",
+        Level::Tiered => " --tiered",
+        Level::TieredNodes => " --nodes --tiered",
     };
     format!("cargo run --release -p sim -- --seed {seed}{level} --trace")
 }

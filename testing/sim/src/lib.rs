@@ -2,13 +2,14 @@
 //!
 //! [`simulate`] runs a [`Plan`] for one node, a cluster, or two regions. `run` is the loop, `node` one machine with its process, and
 //! `scene` all of them. `clients` and `faults` are async scripts in virtual time, each played by an `actor`; `story` starts them and
-//! ends the run. `checks` holds what must be true.
+//! ends the run. `bucket` is the object store of tiered runs. `checks` holds what must be true.
 //!
 //! [`logs`] drives one shard's logs directly, harder than any client could. [`campaign`] runs many seeds, [`planted`] examines whether
 //! they would notice a bug, and [`reach`] whether they reach rare states. [`quic`] is deterministic QUIC. [`host`] runs one node
 //! for a caller that scripts its own requests.
 
 mod actor;
+mod bucket;
 pub mod campaign;
 mod checks;
 mod clients;

@@ -51,6 +51,9 @@ struct Options {
     /// Two clusters, of which one follows the other over a line that is cut while both live.
     #[arg(long, requires = "nodes", conflicts_with_all = ["garbled", "size"])]
     regions: bool,
+    /// Gives every seed tiered topics and a faulty bucket. Otherwise a quarter of the seeds from 5000000 on have them.
+    #[arg(long, conflicts_with_all = ["logs", "garbled", "regions"])]
+    tiered: bool,
     /// The features of the seed, in place of its own, e.g. --only kill,reassignments.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "campaign")]
     only: Vec<Feature>,
@@ -113,6 +116,8 @@ fn level(options: &Options) -> Level {
         Options { logs: true, .. } => Level::Logs,
         Options { garbled: true, .. } => Level::Garbled,
         Options { regions: true, .. } => Level::Regions,
+        Options { tiered: true, nodes: true, .. } => Level::TieredNodes,
+        Options { tiered: true, .. } => Level::Tiered,
         Options { nodes: true, .. } => Level::Nodes,
         _ => Level::Cluster,
     }
@@ -125,7 +130,7 @@ fn names<'a>(features: impl IntoIterator<Item = &'a Feature>, separator: &str) -
 fn one(options: &Options) -> bool {
     let Some(mut plan) = level(options).plan(options.seed) else { return one_of_logs(options) };
     if !options.only.is_empty() {
-        plan.features.clear();
+        plan.features.retain(|feature| options.tiered && *feature == Feature::Tiered);
     }
     plan.features.extend(options.only.iter().chain(&options.with));
     plan.features.retain(|feature| !options.without.contains(feature));
@@ -213,7 +218,7 @@ fn search(options: &Options) -> bool {
         threads,
         twice: options.twice,
         seconds: options.seconds,
-        level: options.nodes.then(|| level(options)),
+        level: (options.nodes || options.tiered).then(|| level(options)),
         size: options.size,
     };
     let tally = campaign(&plan, &|line| eprintln!("{line}"));

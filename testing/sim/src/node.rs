@@ -1,10 +1,13 @@
 //! One machine of the cluster, and the supervisor that starts its process again whenever it has ended.
 
+use crate::bucket::SimBucket;
+use crate::bucket::service::ServiceHost;
 use crate::checks::{Checked, Violation, ensure};
 use crate::cluster::process::{DATA, NEVER, Phase, Process, Setup};
 use crate::net::dns::Dns;
 use crate::plan::{Feature, Links, Plan, pick};
 use broker::PartitionKey;
+use broker::internal::SegmentInfo;
 use broker::metadata::MetadataImage;
 use broker::partition::ReplicaState;
 use engine::io::sim::{End, Rng, SimWorld};
@@ -59,13 +62,15 @@ pub(crate) struct Node {
     pub(crate) has_served: bool,
     pub(crate) starts: u64,
     pub(crate) setup: Setup,
+    /// `None` without tiered storage.
+    bucket: Option<Rc<SimBucket>>,
     reshards: bool,
     links: Links,
     rng: Rng,
 }
 
 impl Node {
-    pub(crate) fn new(plan: &Plan, id: i32, machine: SimWorld, addresses: &[IpAddr]) -> Node {
+    pub(crate) fn new(plan: &Plan, id: i32, machine: SimWorld, addresses: &[IpAddr], bucket: &Rc<SimBucket>) -> Node {
         let mut rng = plan.rng(&format!("node {id}"));
         let slowest_ns = if plan.is_single() { 1_000_000..20_000_000 } else { 500_000..8_000_000 };
         let latency_ns = pick(&mut rng, &[20_000..200_000, 100_000..2_000_000, slowest_ns]);
@@ -86,6 +91,7 @@ impl Node {
             has_served: false,
             starts: 0,
             setup: Setup { shards: plan.shards.unwrap_or(pick(&mut rng, &[1, 1, 2, 3])), ..plan.setup(id, addresses) },
+            bucket: plan.has(Feature::Tiered).then(|| Rc::clone(bucket)),
             reshards: plan.has(Feature::Resharding),
             links: plan.links,
             rng,
@@ -144,15 +150,20 @@ impl Node {
         }
         tracing::info!(has_quic, "starts with {} shards", self.setup.shards);
         self.is_troubled = self.disk_faults > 0;
-        let process = Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64()));
+        let mut process = Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64()));
+        process.tiering =
+            self.bucket.as_ref().map(|bucket| ServiceHost::new(bucket, self.id, Rng::new(self.rng.next_u64())));
         self.process.insert(process).resolver = Some(Rc::clone(&self.dns).resolver());
     }
 
     /// When it acts although nothing happens in the world.
     pub(crate) fn due(&self, now: Mono) -> Mono {
-        Some(if self.process.is_some() { self.paused_until } else { self.down_until })
-            .filter(|at| *at > now)
-            .unwrap_or(NEVER)
+        let due = match &self.process {
+            None => self.down_until,
+            Some(_) if self.paused_until > now => self.paused_until,
+            Some(process) => process.tiering.as_ref().map_or(NEVER, ServiceHost::due),
+        };
+        if due > now { due } else { NEVER }
     }
 
     /// The newest metadata that it acts on.
@@ -175,6 +186,16 @@ impl Node {
 
     pub(crate) fn replica(&self, key: PartitionKey) -> Option<ReplicaState> {
         self.process.as_ref()?.brokers().find_map(|broker| broker.replica_state(&key))
+    }
+
+    /// The first offset on its disk. [`Node::replica`] has the start of the whole log.
+    pub(crate) fn local_start(&self, key: PartitionKey) -> Option<i64> {
+        self.process.as_ref()?.brokers().find_map(|broker| broker.local_log_start(&key))
+    }
+
+    /// Oldest first; none if it has no replica.
+    pub(crate) fn segments(&self, key: PartitionKey) -> Vec<SegmentInfo> {
+        self.process.iter().flat_map(Process::brokers).flat_map(|broker| broker.local_segments(&key)).collect()
     }
 
     /// What `ringlog region status` would get from it.

@@ -54,7 +54,9 @@ impl Plan {
         // A second with packets takes up to three times as long to simulate.
         let seconds = (20 + rng.below(100)) / if features.contains(&Feature::Quic) { 2 } else { 1 };
         let (clients, shards) = (6 + rng.below(11) as usize, Some(1 + rng.below(4) as usize));
-        Plan { features, seconds, clients, shards, nodes: 1, voters: 1, links: Links::Tcp, ..Plan::draw(seed) }
+        let plan =
+            Plan { features, seconds, clients, shards, nodes: 1, voters: 1, links: Links::Tcp, ..Plan::draw(seed) };
+        if feature::is_tiered(seed) { plan.with_tiering() } else { plan }
     }
 
     /// The plan of a seed for three or five nodes.
@@ -71,7 +73,26 @@ impl Plan {
             &[Links::Tcp, Links::Tcp, Links::Tcp, Links::Tcp, Links::Quic, Links::Changing],
         );
         let (seconds, clients) = (10 + rng.below(20), pick(&mut rng, &[4, 6]));
-        Plan { seed, features, seconds, nodes, voters, far_nodes: 0, links, is_garbled: false, clients, shards: None }
+        let plan = Plan {
+            seed,
+            features,
+            seconds,
+            nodes,
+            voters,
+            far_nodes: 0,
+            links,
+            is_garbled: false,
+            clients,
+            shards: None,
+        };
+        if feature::is_tiered(seed) { plan.with_tiering() } else { plan }
+    }
+
+    /// The same run with tiered topics, and with the faults of the bucket that the seed selects.
+    pub fn with_tiering(mut self) -> Plan {
+        self.features.extend(feature::draw_for_tiering(self.seed));
+        // Its segments are small, and each is an upload.
+        Plan { seconds: self.seconds.min(40), ..self }
     }
 
     /// The plan of a seed for two regions. Its faults are those that need nobody's care afterwards.
@@ -101,6 +122,11 @@ impl Plan {
     /// Whether the run has it.
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    /// Whether a wall clock may jump or drift.
+    pub(crate) fn has_clock_faults(&self) -> bool {
+        [Feature::Clocks, Feature::ClockJumps, Feature::ClockDrift, Feature::WrongClock].iter().any(|it| self.has(*it))
     }
 
     /// The rng of one part of the run.

@@ -88,15 +88,18 @@ pub fn simulate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<
     let outcome = play(&scene, tell);
     let time = Duration::from_nanos(scene.world.now().0);
     if let Err(error) = outcome {
+        let tiered = Vec::from_iter(scene.truth.borrow().tiers.keys().copied());
+        tiered.into_iter().for_each(|key| tracing::info!("{}", scene.describe_tier(key)));
         let violation = error.downcast().map_or_else(|other| Violation::Invariant(other.to_string()), |it| *it);
         return Err(Box::new(Finding { seed: plan.seed, at: time, violation }));
     }
 
-    let mut summary = Summary { time, trace: scene.world.trace(), ..scene.summary.take() };
+    let mut summary = Summary { time, trace: scene.world.trace() ^ scene.bucket.trace(), ..scene.summary.take() };
     for (chance, count) in scene.nodes.borrow().iter().flat_map(|node| node.machine.struck()) {
         *summary.faults.entry(format!("{chance:?}")).or_default() += count;
     }
     scene.gateways.count(&mut summary.faults);
+    scene.bucket.count(&mut summary.faults);
     Ok(summary)
 }
 
@@ -116,6 +119,13 @@ pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
         let (now, mut ran, mut last_end) = (scene.world.now(), false, None);
         if now >= second.0 {
             second = (now.plus_millis(1_000), scene.nodes.borrow().iter().map(|node| node.turns).collect());
+        }
+        while let Some(event) = scene.bucket.poll_event() {
+            ACTING.set((now, 0));
+            promised(
+                scene,
+                scene.truth.borrow_mut().observe_bucket(&event, &scene.bucket.objects(), &scene.nodes.borrow()),
+            )?;
         }
         for (node, before) in scene.nodes.borrow_mut().iter_mut().zip(&second.1) {
             ACTING.set((now, node.id));

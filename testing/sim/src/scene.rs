@@ -1,7 +1,8 @@
 //! What all actors of a run share: the nodes, the truth, and how far the story is.
 
 use crate::actor::Task;
-use crate::checks::{Checked, Group, Log, SharePartition, Truth, ensure, key_of};
+use crate::bucket::SimBucket;
+use crate::checks::{Checked, Group, Log, SharePartition, Tier, Truth, ensure, key_of};
 use crate::clients::ledger::{Attempt, LEDGER_TOPIC};
 use crate::cluster::process::Phase;
 use crate::net::gateways::Gateways;
@@ -17,6 +18,7 @@ use engine::time::Mono;
 use protocol::batch::BatchBuilder;
 use protocol::sickness::Sickness;
 use std::cell::{Cell, RefCell, RefMut};
+use std::rc::Rc;
 use std::sync::Arc;
 
 pub(crate) struct Scene {
@@ -43,6 +45,7 @@ pub(crate) struct Scene {
     /// The next connection that sends a request passes nothing before these times, to the node and from it.
     pub(crate) stall: Cell<Option<(Mono, Mono)>>,
     pub(crate) gateways: Gateways,
+    pub(crate) bucket: Rc<SimBucket>,
     pub(crate) summary: RefCell<Summary>,
 }
 
@@ -57,11 +60,14 @@ impl Scene {
             from.link(to, |link| link.latency_ns = pick(&mut rng, &[50_000..250_000, 200_000..5_000_000]));
         }
         let addresses: Vec<_> = machines.iter().map(SimWorld::address).collect();
-        let nodes = (1..).zip(machines).map(|(id, machine)| Node::new(plan, id, machine, &addresses)).collect();
+        let bucket = SimBucket::new(plan, &world);
+        let nodes =
+            (1..).zip(machines).map(|(id, machine)| Node::new(plan, id, machine, &addresses, &bucket)).collect();
         Scene {
             plan: plan.clone(),
             gateways: Gateways::new(plan, &world),
             world,
+            bucket,
             nodes: RefCell::new(nodes),
             truth: RefCell::new(Truth::new(plan)),
             attempts: RefCell::default(),
@@ -94,6 +100,21 @@ impl Scene {
 
     pub(crate) fn log(&self, key: PartitionKey) -> RefMut<'_, Log> {
         RefMut::map(self.truth.borrow_mut(), |truth| truth.log(key))
+    }
+
+    pub(crate) fn tier(&self, key: PartitionKey) -> RefMut<'_, Tier> {
+        RefMut::map(self.truth.borrow_mut(), |truth| truth.tiers.entry(key).or_default())
+    }
+
+    /// For a violation: the replicas of a tiered partition, its manifest, and its last calls to the bucket.
+    pub(crate) fn describe_tier(&self, key: PartitionKey) -> String {
+        let mut text = format!("{} has", self.log(key).name);
+        for node in self.nodes.borrow().iter() {
+            if let Some((replica, local_start)) = node.replica(key).zip(node.local_start(key)) {
+                text += &format!("\n  on node {} {replica:?} with the local start {local_start}", node.id);
+            }
+        }
+        format!("{text}\n  and {}", *self.tier(key))
     }
 
     pub(crate) fn group(&self, name: &str) -> RefMut<'_, Group> {

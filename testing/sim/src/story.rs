@@ -5,11 +5,11 @@
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, key_of};
-use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, transactor};
+use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, tiering, transactor};
 use crate::cluster::process::NEVER;
 use crate::faults::mistakes::{self, Mistake};
 use crate::faults::{
-    clocks, disasters, growth, last_copy, metadata_loss, nemesis, recovery, sickness, single_node, slowness,
+    bucket, clocks, disasters, growth, last_copy, metadata_loss, nemesis, recovery, sickness, single_node, slowness,
 };
 use crate::node::{Backup, Node};
 use crate::plan::{Feature, Links};
@@ -47,6 +47,9 @@ async fn run_workload(me: &mut Actor) -> Checked {
     clients::spawn(me);
     let overlap = me.pick(if plan.is_single() { &[1, 1, 2] } else { &[1, 2, 3] });
     (0..overlap).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::strike));
+    for fault in [Feature::FlakyBucket, Feature::BucketOutage].into_iter().filter(|it| plan.has(*it)) {
+        Actor::spawn(&scene, &fault.to_string(), |me| bucket::strike(me, fault));
+    }
     if plan.is_garbled {
         return garble(me).await;
     } else if plan.is_single() {
@@ -341,6 +344,9 @@ async fn finish(me: &mut Actor) -> Checked {
     if me.scene.plan.has(Feature::Transactions) {
         let offsets = transactor::offsets(me).await?;
         ledger::audit(me, &offsets).await?;
+    }
+    if me.scene.plan.has(Feature::Tiered) {
+        tiering::audit(me).await?;
     }
     admin::audit(me).await?;
 

@@ -43,6 +43,14 @@ impl<S: Storage> Partitions<S> {
         })
     }
 
+    pub(crate) fn local_log_start(&self, key: &PartitionKey) -> Option<i64> {
+        self.table.get(key).map(|partition| partition.offsets.local_start().0)
+    }
+
+    pub(crate) fn local_segments(&self, key: &PartitionKey) -> Vec<log_types::SegmentInfo> {
+        self.table.get(key).map(|partition| self.store.describe_segments(partition.log)).unwrap_or_default()
+    }
+
     /// See [`Broker::replicas`](crate::Broker::replicas).
     pub(crate) fn readings(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
         let with_read_errors = self.store.logs_with_read_errors();

@@ -101,6 +101,18 @@ impl<S: Storage> Broker<S> {
         self.partitions.replica_state(key)
     }
 
+    /// The local log start offset of this shard's replica of a partition, if it has one.
+    #[doc(hidden)]
+    pub fn local_log_start(&self, key: &PartitionKey) -> Option<i64> {
+        self.partitions.local_log_start(key)
+    }
+
+    /// The segments of this shard's replica of a partition, oldest first.
+    #[doc(hidden)]
+    pub fn local_segments(&self, key: &PartitionKey) -> Vec<log_types::SegmentInfo> {
+        self.partitions.local_segments(key)
+    }
+
     /// Whether this shard coordinates the group, and has loaded it.
     pub fn has_loaded_group(&self, group: &str) -> bool {
         self.coordinators.groups.coordinator.check_active(&group.into()).is_ok()

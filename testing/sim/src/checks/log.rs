@@ -3,11 +3,13 @@
 use super::compaction::Keys;
 use super::{BatchKey, Checked, Place, RecordId, Violation, ensure};
 use crate::clients::admin::{FOREVER, PASSING_TOPIC};
+use crate::clients::configs::ALTERED_RETENTION_BYTES;
+use crate::clients::tiering::{DELETE_ON_DISABLE, ENABLE};
 use crate::node::Ended;
 use broker::metadata::TopicImage;
 use protocol::batch::{BatchView, Limits};
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 
 #[derive(Default)]
@@ -32,6 +34,9 @@ pub(crate) struct Log {
     keys: Keys,
     /// By leader epoch.
     leaders: BTreeMap<i32, i32>,
+    tiering: Tiering,
+    /// The highest log start offset that DeleteRecords has requested, or that retention is known to explain.
+    explained_start: i64,
 
     /// It is on a single node. The remaining fields apply only then.
     pub(crate) is_only_copy: bool,
@@ -52,11 +57,23 @@ pub(crate) struct Log {
     pub(crate) moves_to: Option<(&'static str, u64)>,
 }
 
+/// Whether its topic is tiered, or may become so.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Tiering {
+    #[default]
+    Never,
+    /// Records leave the log only by request, or by the tightest limits that the topic can have.
+    Lasting { retention_bytes: Option<u64>, retention_ms: Option<i64> },
+    /// It may be disabled at any time, which deletes the records that are only in the bucket.
+    Revocable,
+}
+
 struct Sent {
     count: u32,
     value_bytes: usize,
     /// The durability has been `fsync` ever since the first attempt.
     is_flushed: bool,
+    is_acknowledged: bool,
 }
 
 struct Stored {
@@ -64,6 +81,8 @@ struct Stored {
     end: i64,
     /// Its leader epoch and its records' timestamp, once it was read.
     read: Option<(i32, i64)>,
+    /// Known once it was read.
+    size_bytes: Option<usize>,
 }
 
 /// What was known of a log when a request was sent. The response must not be older.
@@ -80,12 +99,24 @@ impl Log {
         let is_pruned = &*topic.name == "__share_group_state";
         let mut keys = Keys::default();
         keys.drops_tombstones = setting("delete.retention.ms") != Some(FOREVER);
+        let tiering = match (setting(ENABLE), setting(DELETE_ON_DISABLE)) {
+            (None, _) => Tiering::Never,
+            (Some(_), Some(_)) => Tiering::Revocable,
+            (Some(_), None) => Tiering::Lasting {
+                retention_bytes: setting("retention.bytes").and_then(|first| {
+                    [first, ALTERED_RETENTION_BYTES].iter().filter_map(|it| it.parse::<u64>().ok()).min()
+                }),
+                retention_ms: setting("retention.ms").and_then(|it| it.parse::<i64>().ok()).filter(|ms| *ms >= 0),
+            },
+        };
+        let expires = is_pruned || setting("retention.bytes").is_some() || tiering == Tiering::Revocable;
         Log {
             topic: topic.name.to_string(),
             index,
             name: format!("{}-{index}", topic.name),
             compacts: setting("cleanup.policy") == Some("compact"),
-            deletable: if is_pruned || setting("retention.bytes").is_some() { i64::MAX } else { 0 },
+            deletable: if expires { i64::MAX } else { 0 },
+            tiering,
             keys,
             is_weak,
             was_weak: is_weak,
@@ -119,7 +150,13 @@ impl Log {
 
     /// A batch is sent for the first time.
     pub(crate) fn sends(&mut self, batch: BatchKey, count: u32, value_bytes: usize) {
-        self.sent.insert(batch, Sent { count, value_bytes, is_flushed: !self.is_weak });
+        self.sent.insert(batch, Sent { count, value_bytes, is_flushed: !self.is_weak, is_acknowledged: false });
+    }
+
+    /// DeleteRecords is about to be sent.
+    pub(crate) fn permit_deletion(&mut self, offset: i64) {
+        self.deletable = self.deletable.max(offset);
+        self.explained_start = self.explained_start.max(offset);
     }
 
     /// All in-sync replicas have acknowledged a batch. Returns the offset after it.
@@ -130,6 +167,7 @@ impl Log {
             Violation::Replaced { at: self.place(), kept_below: self.kept_below, base }
         );
         let end = self.has_batch(batch, base)?;
+        self.sent.entry(batch).and_modify(|sent| sent.is_acknowledged = true);
         if self.sent[&batch].is_flushed {
             self.flushed = self.flushed.max(end);
         }
@@ -166,6 +204,7 @@ impl Log {
         {
             let read = time_ms.map(|time_ms| (view.leader_epoch(), time_ms));
             stored.read = stored.read.or(read);
+            stored.size_bytes = stored.size_bytes.max(Some(view.size_bytes()));
             let (before, now) = ((*first..stored.end, stored.read), (base..end, read.or(stored.read)));
             ensure!(
                 before == now,
@@ -276,7 +315,7 @@ impl Log {
             ensure!(is_in_order || !is_remembered(*at), Violation::Reordered { at: self.place(), batch, base });
         }
 
-        self.stored.entry(base).or_insert(Stored { batch, end, read: None });
+        self.stored.entry(base).or_insert(Stored { batch, end, read: None, size_bytes: None });
         self.learn_keys(base..end);
         Ok(end)
     }
@@ -289,6 +328,58 @@ impl Log {
 
     fn phantom(&self, offset: i64, what: impl ToString) -> Violation {
         Violation::Phantom { at: self.place(), offset, what: what.to_string() }
+    }
+}
+
+/// What a tiered log may lose.
+impl Log {
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.tiering != Tiering::Never
+    }
+
+    /// Whether an uploaded record leaves the manifest only by the log start offset.
+    pub(super) fn keeps_its_tier(&self) -> bool {
+        matches!(self.tiering, Tiering::Lasting { .. }) && !self.was_weak && !self.is_damaged
+    }
+
+    /// The first batch from `from` on that was read: its offset, its leader epoch, and where that epoch may end.
+    pub(crate) fn epoch_from(&self, from: i64) -> Option<(i64, i32, RangeInclusive<i64>)> {
+        let mut read = self.stored.range(from..).filter_map(|(base, stored)| Some((*base, stored.read?.0, stored.end)));
+        let (base, epoch, end) = read.next()?;
+        let next_base = read.find(|(_, other, _)| *other > epoch).map_or(i64::MAX, |(base, ..)| base);
+        Some((base, epoch, end..=next_base))
+    }
+
+    /// Retention counts each record once, in whichever tiers it is. `wall_ms` is `None` if clocks may be wrong.
+    pub(super) fn check_retention(&mut self, start: i64, wall_ms: Option<i64>) -> Checked {
+        let Tiering::Lasting { retention_bytes, retention_ms } = self.tiering else { return Ok(()) };
+        if start <= self.explained_start {
+            return Ok(());
+        }
+
+        let last_deleted = self.stored.range(..start).next_back().filter(|(_, stored)| stored.end == start);
+        let age_ms = last_deleted.and_then(|(_, stored)| Some(wall_ms? - stored.read?.1));
+        let is_too_old = retention_ms.is_some_and(|limit_ms| age_ms.is_none_or(|age_ms| age_ms >= limit_ms));
+        let kept_bytes = self.size_bytes_max_from(start);
+        ensure!(
+            is_too_old || retention_bytes.is_some_and(|limit| kept_bytes >= limit),
+            "expired early: {} starts at {start}, which leaves at most {kept_bytes} bytes of {retention_bytes:?}, and deletes a \
+             record aged {age_ms:?} ms of {retention_ms:?}",
+            self.name
+        );
+        self.explained_start = start;
+        Ok(())
+    }
+
+    /// A batch without an acknowledgement may be anywhere in the log, even a second time.
+    fn size_bytes_max_from(&self, start: i64) -> u64 {
+        // This covers the headers of the batch and of each record, also in a converted message set.
+        let bound = |sent: &Sent| sent.count as usize * (sent.value_bytes + 128) + 64;
+        let kept = self.stored.values().rev().take_while(|stored| stored.end > start);
+        let known: usize =
+            kept.map(|stored| stored.size_bytes.unwrap_or_else(|| bound(&self.sent[&stored.batch]))).sum();
+        let unknown: usize = self.sent.values().filter(|sent| !sent.is_acknowledged).map(bound).sum();
+        (known + unknown) as u64
     }
 }
 

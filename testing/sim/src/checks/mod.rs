@@ -6,6 +6,7 @@ mod group;
 mod log;
 mod record;
 mod share;
+mod tier;
 mod truth;
 mod violation;
 
@@ -15,6 +16,7 @@ pub(crate) use log::Log;
 pub use record::BatchKey;
 pub(crate) use record::RecordId;
 pub(crate) use share::{DELIVERY_LIMIT, Exchange, LOCK_MS, SharePartition};
+pub(crate) use tier::Tier;
 pub(crate) use truth::{Truth, key_of};
 pub(crate) use violation::name_of;
 pub use violation::{Place, Violation};

@@ -1,7 +1,9 @@
 //! What must be true of a cluster. It learns from what clients are told and, to see a fault before a second one makes a loss of it,
 //! from the nodes' metadata and the offsets of their replicas.
 
-use super::{Catalog, Checked, Group, Log, SharePartition, ensure};
+use super::tier::{Surroundings, partition_of};
+use super::{Catalog, Checked, Group, Log, SharePartition, Tier, ensure};
+use crate::bucket::Event;
 use crate::node::{Ended, Node};
 use crate::plan::Plan;
 use broker::PartitionKey;
@@ -11,6 +13,7 @@ use engine::io::sim::Chance;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use tiering::memory::MemoryBucket;
 
 #[derive(Default)]
 pub(crate) struct Truth {
@@ -23,12 +26,15 @@ pub(crate) struct Truth {
     /// By the quorum's epoch.
     controllers: BTreeMap<i32, i32>,
     logs: BTreeMap<PartitionKey, Log>,
+    /// Of the logs that are tiered, or may become so.
+    pub(crate) tiers: BTreeMap<PartitionKey, Tier>,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) shares: BTreeMap<PartitionKey, SharePartition>,
     pub(crate) catalog: Catalog,
     /// Numbers the sessions of producers and share consumers.
     pub(crate) session_count: u32,
     is_single: bool,
+    has_clock_faults: bool,
     /// Logs that the single node has not recovered since its process ended.
     recovering: Vec<PartitionKey>,
     /// Its flushes that had failed when it last ended.
@@ -41,7 +47,7 @@ pub(crate) fn key_of(state: &PartitionImage) -> PartitionKey {
 
 impl Truth {
     pub(crate) fn new(plan: &Plan) -> Truth {
-        Truth { is_single: plan.is_single(), ..Truth::default() }
+        Truth { is_single: plan.is_single(), has_clock_faults: plan.has_clock_faults(), ..Truth::default() }
     }
 
     /// The single node's process has ended. Each log is checked as soon as it is back, before it takes a write.
@@ -72,6 +78,34 @@ impl Truth {
 
     pub(crate) fn log(&mut self, key: PartitionKey) -> &mut Log {
         self.logs.entry(key).or_default()
+    }
+
+    pub(crate) fn tiered_logs(&self) -> impl Iterator<Item = (&Log, &Tier)> {
+        self.tiers.iter().filter_map(|(key, tier)| Some((self.logs.get(key)?, tier)))
+    }
+
+    /// A node has called the bucket, or the bucket has executed a call.
+    pub(crate) fn observe_bucket(&mut self, event: &Event, objects: &MemoryBucket, nodes: &[Node]) -> Checked {
+        let (Event::Sent(call) | Event::Executed(call, _)) = event;
+        // A topic that was deleted in the turn of its creation has no log.
+        let Some((key, log)) = partition_of(call).and_then(|(key, _)| Some((key, self.logs.get(&key)?))) else {
+            return Ok(());
+        };
+        ensure!(log.is_tiered(), "not tiered: {} has {call}", log.name);
+        let (now, wall_ms) = (nodes[0].machine.now(), self.wall_ms(nodes));
+        let tier = self.tiers.entry(key).or_default();
+        // The sender may be gone by the time that its call takes effect.
+        if matches!(event, Event::Sent(_)) {
+            tier.observe_replicas(key, nodes);
+        }
+
+        let topic_exists = self.newest.partition(key).is_some();
+        tier.handle(key, event, &Surroundings { objects, log, topic_exists, now, wall_ms })
+    }
+
+    /// The time on all nodes; `None` if their clocks may be wrong.
+    fn wall_ms(&self, nodes: &[Node]) -> Option<i64> {
+        (!self.has_clock_faults).then(|| nodes[0].machine.wall_ms())
     }
 
     /// A node has had a turn: an epoch has one leader, and a version of the metadata one content.
@@ -141,7 +175,11 @@ impl Truth {
     /// Every replica that can be elected has flushed all that is committed, and none has deleted more than it may.
     pub(crate) fn inspect(&mut self, key: PartitionKey, nodes: &[Node]) -> Checked {
         let Some(state) = self.newest.partition(key) else { return Ok(()) };
+        let wall_ms = self.wall_ms(nodes);
         let log = self.logs.entry(key).or_default();
+        if log.is_tiered() {
+            self.tiers.entry(key).or_default().observe_replicas(key, nodes);
+        }
         // The cluster would copy it anew, and so hide the fault.
         for node in nodes.iter().filter(|node| !node.may_be_damaged) {
             ensure!(
@@ -175,6 +213,10 @@ impl Truth {
                 "deleted: {name} on node {id} has {replica:?}"
             );
             log.start = log.start.max(replica.offsets.start);
+            if let Some(tier) = self.tiers.get(&key).filter(|_| !node.has_lost_data && !node.lacks_start(key)) {
+                tier.check_local_start(log, id, node.local_start(key).unwrap_or(0))?;
+                log.check_retention(replica.offsets.start, wall_ms).map_err(|error| format!("{error}; {tier}"))?;
+            }
             if replica.leads {
                 log.is_led(replica.leader_epoch, id)?;
             }

@@ -2,7 +2,7 @@
 
 use super::ledger::LEDGER_TOPIC;
 use super::router::Router;
-use super::{configs, member};
+use super::{configs, member, tiering};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, Config, Place, Topic, TopicState, Violation, ensure, key_of};
 use crate::faults::single_node;
@@ -58,6 +58,9 @@ pub(crate) async fn administer(mut me: Actor) -> Checked {
         let name = me.pick(&existing);
 
         me.scene.deeds.update(|count| count + 1);
+        if me.scene.plan.has(Feature::Tiered) && me.rng.below(6) == 0 {
+            tiering::switch(&mut me).await?;
+        }
         match (me.rng.below(12), names(&me, TopicState::Deleting).pop()) {
             (0..4, Some(name)) => delete(&mut me, &name).await?,
             (0 | 1, _) if changes && existing.len() < topics_max => {
@@ -130,7 +133,8 @@ pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
         ("file.delete.delay.ms", me.pick(&["0", "100", "1000", "60000"])),
         ("index.interval.bytes", me.pick(&["512", "4096"])),
     ];
-    let compacts = plan.has(Feature::Compaction) && me.rng.coin();
+    let tiered = if plan.has(Feature::Tiered) { tiering::draw_configs(me, name) } else { Vec::new() };
+    let compacts = plan.has(Feature::Compaction) && tiered.is_empty() && me.rng.coin();
     if compacts {
         configs.extend([
             ("cleanup.policy", "compact"),
@@ -138,8 +142,10 @@ pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
             ("delete.retention.ms", me.pick(&[if plan.is_single() && is_plain { "0" } else { "500" }, FOREVER])),
         ]);
     } else if plan.has(Feature::Retention) && is_plain && me.rng.coin() {
-        configs.push(("retention.bytes", me.pick(&["-1", "1", "20000", "60000"])));
-        configs.push(("retention.ms", me.pick(&["-1", "20000"])));
+        // Total retention must not be below local retention.
+        let sizes: &[&str] = if tiered.is_empty() { &["-1", "1", "20000", "60000"] } else { &["-1", "20000", "60000"] };
+        configs.push(("retention.bytes", me.pick(sizes)));
+        configs.push(("retention.ms", me.pick(&["-1", if tiered.is_empty() { "20000" } else { "8000" }])));
     }
     // The segments of several nodes are small enough to roll by size.
     if plan.is_single() {
@@ -157,6 +163,8 @@ pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
         let codec = |name| ("compression.type", name);
         configs.push(me.pick(&[("message.timestamp.type", "LogAppendTime"), codec("lz4"), codec("uncompressed")]));
     }
+
+    configs.extend(tiered);
 
     // Members need partitions to share.
     let is_shared = plan.has(Feature::Groups) && name == LASTING_TOPIC;

@@ -1,6 +1,6 @@
 //! Alters and describes the configurations of topics, a group, a client metrics subscription and brokers.
 
-use super::admin;
+use super::{admin, tiering};
 use crate::actor::Actor;
 use crate::checks::{Alteration, Checked, Config, Resource, TopicState, ensure};
 use broker::config::Values;
@@ -23,6 +23,8 @@ const TOPIC_SOURCE: i8 = 1;
 const PENDING_MAX: usize = 3;
 /// In a list of values, deletes the key.
 const UNSET: &str = "unset";
+/// The only limit that an alteration gives `retention.bytes`.
+pub(crate) const ALTERED_RETENTION_BYTES: &str = "60000";
 
 /// Alters the topic or another resource. Some requests are invalid, or only validate.
 pub(super) async fn alter(me: &mut Actor, topic: String) -> Checked {
@@ -35,7 +37,11 @@ pub(super) async fn alter(me: &mut Actor, topic: String) -> Checked {
 
     let mut alteration = draw(me, kind, &before);
     // The brokers' default includes the cluster's `min.insync.replicas`, which cannot be deleted.
-    if me.rng.below(4) == 0 && (!name.is_empty() || me.scene.plan.is_single()) {
+    // And an outdated value of `remote.storage.enable` could be refused.
+    let is_tiering_known = with_config(me, &resource, |config| {
+        config.possible.iter().all(|values| values.get(tiering::ENABLE) == before.get(tiering::ENABLE))
+    });
+    if me.rng.below(4) == 0 && (!name.is_empty() || me.scene.plan.is_single()) && is_tiering_known {
         let steps = alteration.apply(&before).into_iter().map(|(key, value)| (key, Some(value))).collect();
         alteration = Alteration { steps, replaces: true };
     }
@@ -43,8 +49,37 @@ pub(super) async fn alter(me: &mut Actor, topic: String) -> Checked {
     if is_invalid {
         alteration.steps.insert(choices(kind)[0].0.to_owned(), Some("-5".to_owned()));
     }
+    let request = Request { alteration, is_invalid, validate_only };
+    apply(me, resource, request).await
+}
+
+/// Sets one valid value of a topic.
+pub(super) async fn set(me: &mut Actor, topic: String, key: &str, value: &str) -> Checked {
+    let resource = (TOPIC, topic);
+    if with_config(me, &resource, |config| config.pending.len()) >= PENDING_MAX && !me.scene.plan.is_single() {
+        return Ok(());
+    }
+    let alteration = Alteration { steps: [(key.to_owned(), Some(value.to_owned()))].into(), replaces: false };
+    apply(me, resource, Request { alteration, is_invalid: false, validate_only: false }).await
+}
+
+/// The configurations that a topic may have now.
+pub(super) fn possible(me: &Actor, topic: &str) -> Vec<Values> {
+    with_config(me, &(TOPIC, topic.to_owned()), |config| config.possible.clone())
+}
+
+struct Request {
+    alteration: Alteration,
+    is_invalid: bool,
+    validate_only: bool,
+}
+
+/// Sends an alteration, and enters its outcome into the catalog.
+async fn apply(me: &mut Actor, resource: Resource, request: Request) -> Checked {
+    let Request { alteration, is_invalid, validate_only } = request;
+    let before = with_config(me, &resource, |config| config.possible[0].clone());
     let has_effect = !is_invalid && !validate_only;
-    let partitions = me.scene.partitions_of(name);
+    let partitions = me.scene.partitions_of(&resource.1);
     if has_effect && is_weak(&alteration.apply(&before)) {
         partitions.iter().for_each(|key| me.scene.log(*key).weaken());
     }
@@ -119,7 +154,11 @@ fn draw(me: &mut Actor, kind: i8, before: &Values) -> Alteration {
         choices.push(("cleanup.policy", &["delete", "", UNSET]));
     }
     if before.contains_key("retention.bytes") {
-        choices.push(("retention.bytes", &["-1", "60000"]));
+        choices.push(("retention.bytes", &["-1", ALTERED_RETENTION_BYTES]));
+    }
+    if before.contains_key(tiering::ENABLE) {
+        choices.push(("local.retention.bytes", tiering::LOCAL_BYTES));
+    } else if before.contains_key("retention.bytes") {
         choices.push(("retention.ms", &["-1", "20000"]));
     }
     if kind == TOPIC && me.scene.plan.is_single() {

@@ -1,6 +1,7 @@
 //! Reading, from leaders and followers alike. Whatever a consumer gets is committed from then on.
 
 use super::legacy;
+use super::tiering::Source;
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, Violation, ensure};
 use crate::plan::Feature;
@@ -151,6 +152,7 @@ impl Fetcher {
     /// Fetches partitions of one topic, checks the records, and advances the positions. False after any error.
     pub(super) async fn fetch(self, me: &mut Actor, from: i32, positions: &mut [(PartitionKey, i64)]) -> Checked<bool> {
         let known = Vec::from_iter(positions.iter().map(|(key, _)| me.scene.log(*key).bounds()));
+        let sources = Vec::from_iter(positions.iter().map(|(key, _)| Source::observe(me, from, *key)));
         let topic = me.scene.log(positions[0].0).topic.clone();
         let mut request =
             requests::fetch_many(positions.iter().map(|(key, at)| (&*topic, key.index, *at)), self.max_bytes);
@@ -169,6 +171,7 @@ impl Fetcher {
             me.scene.inspect(key)?;
             is_complete &= part.error_code == 0;
             if part.error_code == ErrorCode::OffsetOutOfRange.code() {
+                sources[at].check_out_of_range(me, *next)?;
                 let log = me.scene.log(key);
                 let may_be_gone = !log.is_only_copy || log.is_in_doubt() || log.was_weak;
                 ensure!(may_be_gone || *next < log.deletable, "out of range: offset {next} of {}", log.name);

@@ -4,12 +4,13 @@
 //! Each transactional id counts. Its transaction number n writes to every partition of the ledger and commits the offset n + 1, so
 //! that exactly once shows as every number exactly once. A record's value names its attempt.
 
+use super::tiering::Source;
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use broker::PartitionKey;
-use protocol::Reader;
 use protocol::batch::{Limits, Marker, iter_batches};
 use protocol::messages::fetch::FetchRequest;
+use protocol::{ErrorCode, Reader};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The topic that transactions write to, and nobody else.
@@ -47,7 +48,10 @@ pub(crate) async fn roam(mut me: Actor) -> Checked {
         let key = me.pick(&me.scene.partitions_of(LEDGER_TOPIC));
         let Some(state) = me.look_up(key) else { continue };
         let (from, back) = (me.pick(&state.replicas), me.pick(&[1, 4, 12, 200]));
-        let offset = (me.scene.log(key).committed - back).max(0);
+        // The aborted transactions of an extent are its own, wherever a fetch begins in it.
+        let committed = me.scene.log(key).committed;
+        let is_historic = me.scene.log(key).is_tiered() && me.rng.coin();
+        let offset = if is_historic { me.rng.below(committed.max(1) as u64) as i64 } else { (committed - back).max(0) };
         fetch(&mut me, from, key, offset).await?;
     }
     Ok(())
@@ -97,8 +101,12 @@ async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Che
     let partition_max_bytes = me.pick(&[1, 2 << 10, 32 << 10]);
     let request = requests::fetch_by_id(key.topic, key.index, offset, partition_max_bytes);
     let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, isolation_level: 1, ..request };
+    let source = Source::observe(me, from, key);
     let Some(answer) = me.ask(from, 13, &request).await? else { return Ok(None) };
     let part = &answer.read().responses[0].partitions[0];
+    if part.error_code == ErrorCode::OffsetOutOfRange.code() {
+        source.check_out_of_range(me, offset)?;
+    }
     if part.error_code != 0 {
         return Ok(None);
     }

@@ -16,6 +16,7 @@ pub(crate) mod operator;
 pub(crate) mod producer;
 pub(crate) mod router;
 pub(crate) mod share;
+pub(crate) mod tiering;
 pub(crate) mod transactor;
 
 use crate::actor::Actor;
@@ -42,6 +43,10 @@ pub(crate) fn spawn(me: &mut Actor) {
     }
     if plan.has(Feature::Consumers) || !plan.is_single() {
         (0..(plan.clients / 4).max(1)).for_each(|n| Actor::spawn(scene, &format!("consumer {n}"), consumer::roam));
+    }
+    if plan.has(Feature::Tiered) {
+        Actor::spawn(scene, "the reader of history", tiering::read_history);
+        Actor::spawn(scene, "the late producer", producer::late::produce);
     }
     if plan.is_single() {
         Actor::spawn(scene, "the auditor", consumer::read_after_restarts);

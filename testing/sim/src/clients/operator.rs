@@ -93,8 +93,7 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
 
     let (back, known) = (me.pick(&[0, 1, 10, 50, 500]), me.scene.log(key).bounds());
     let (name, offset) = (me.scene.log(key).topic.clone(), (known.end - back).max(0));
-    let deletable = me.scene.log(key).deletable.max(offset);
-    me.scene.log(key).deletable = deletable;
+    me.scene.log(key).permit_deletion(offset);
     tracing::info!("{name}-{} is to start at {offset}", key.index);
 
     let request = DeleteRecordsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_records(&name, key.index, offset) };

@@ -1,6 +1,7 @@
 //! Producers with up to five batches in flight: idempotent ones that retry, and plain ones that send each batch once.
 
 pub(crate) mod careless;
+pub(crate) mod late;
 
 use super::legacy;
 use crate::actor::Actor;

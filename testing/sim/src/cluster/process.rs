@@ -6,6 +6,7 @@
 //! A shard gets a turn when its driver says that there is something to do, or its time has come, and sleeps otherwise:
 //! a wake-up that gets lost here is lost as it would be on a machine.
 
+use crate::bucket::service::ServiceHost;
 use crate::quic::plain::Plain;
 use crate::quic::random_bytes;
 use broker::log_dirs::LogDir;
@@ -123,6 +124,8 @@ pub struct Process {
     controller_quic: Option<ControllerQuic>,
     /// The name service of its shards, where nodes have host names.
     pub(crate) resolver: Option<node::cluster::dial::Resolver>,
+    /// Its tiering service, if it has a bucket.
+    pub(crate) tiering: Option<ServiceHost>,
     /// Keeps every other turn of a random shard back for a while.
     rng: Rng,
 }
@@ -187,6 +190,7 @@ impl Process {
             quic,
             failure: None,
             resolver: None,
+            tiering: None,
             rng,
         }
     }
@@ -214,7 +218,7 @@ impl Process {
     /// Gives a turn to every shard that has something to do; false when none had.
     pub fn step(&mut self, world: &SimWorld) -> bool {
         let first = self.rng.below(self.members.len() as u64) as usize;
-        let mut ran = false;
+        let mut ran = self.tiering.as_ref().is_some_and(ServiceHost::turn);
         for at in 0..self.members.len() {
             let at = (first + at) % self.members.len();
             let member = &mut self.members[at];
@@ -286,6 +290,9 @@ impl Process {
             let Some(mailboxes) = member.mailboxes.take() else { continue };
             let (io, disk_reads) = (member.io.clone(), DiskReadQueue::new(self.settings.cold_bytes));
             let mut shard = Shard::new(io, transport, broker, mailboxes, Arc::clone(&self.lifecycle), disk_reads);
+            if let Some(tiering) = &self.tiering {
+                tiering.attach(&mut shard, member.io.with_driver(|driver| driver.waker()));
+            }
             shard.enable_connection_migration();
             if let Some(listener) = self.controller.take() {
                 shard.listen_as_controller(listener, None, self.controller_quic.take());

@@ -130,6 +130,7 @@ pub(crate) async fn wipe(me: &mut Actor) -> Checked {
     let scene = &me.scene;
     scene.count_fault("Wipe".to_owned());
     scene.node(1).wipe();
+    scene.bucket.wipe();
     me.start(&[1]);
 
     scene.truth.replace(Truth::new(&scene.plan));

@@ -29,7 +29,8 @@ pub(crate) async fn delete_active_segments(me: &mut Actor) -> Checked {
 
     me.until(PATIENCE_MS, |scene| {
         for (key, name, offset) in &deleted {
-            let is_served = scene.replica(victim, *key).is_some_and(|it| it.is_well && it.offsets.start <= *offset);
+            let is_local = scene.node(victim).local_start(*key).is_some_and(|start| start <= *offset);
+            let is_served = is_local && scene.replica(victim, *key).is_some_and(|it| it.is_well);
             let mut files = files_of(&machine, name);
             files.retain(|path| base_of(path) <= *offset);
             let stored = files.last().map(|path| valid_part(&machine, path)).transpose()?.and_then(|(_, last)| last);

@@ -38,6 +38,14 @@ pub enum Feature {
     Growth,
     /// A producer that reuses its sequences after any error, as KafkaJS does.
     Careless,
+    /// Topics with tiered storage and a short local retention. Some enable it while they have records.
+    Tiered,
+    /// Tiered storage is disabled for topics, and enabled again.
+    Untiering,
+    /// Calls to the bucket are slow, fail, hang, take effect late or unnoticed, or return damaged bytes.
+    FlakyBucket,
+    /// No call to the bucket succeeds, from any node or from one.
+    BucketOutage,
     /// Topics with a weaker durability than `fsync`.
     WeakDurability,
     /// Some or all client connections are QUIC streams.
@@ -157,7 +165,7 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// The features of single-node seeds, apart from `transactions`, `rules`, `resharding` and `share-groups`.
+    /// The features of single-node seeds, apart from `transactions`, `rules`, `resharding`, `share-groups` and those of tiered storage.
     pub const ALL: [Feature; 36] = [
         Feature::Plain,
         Feature::Idempotent,
@@ -220,6 +228,17 @@ fn has_share_groups(seed: u64) -> bool {
     seed >= 4_000_000 && has_own_draw(seed, "share groups", 40)
 }
 
+/// Lower seeds are recorded as regression tests, and are tiered only on request.
+pub(super) fn is_tiered(seed: u64) -> bool {
+    seed >= 5_000_000 && has_own_draw(seed, "tiered", 25)
+}
+
+pub(super) fn draw_for_tiering(seed: u64) -> impl Iterator<Item = Feature> {
+    use Feature::*;
+    let percents = [(Tiered, 100), (Untiering, 15), (FlakyBucket, 70), (BucketOutage, 50)];
+    percents.into_iter().filter(move |(it, percent)| has_own_draw(seed, &format!("{it:?}"), *percent)).map(|(it, _)| it)
+}
+
 pub(super) fn draw_for_one_node(seed: u64, rng: &mut Rng) -> BTreeSet<Feature> {
     use Feature::*;
     let percent = |feature: &Feature| match feature {
@@ -251,6 +270,7 @@ pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Featu
     use Feature::*;
     let is_drawn = |it: &Feature| match *it {
         Idempotent | Consumers | ClockJumps | ClockDrift => false,
+        Tiered | Untiering | FlakyBucket | BucketOutage => false,
         ShareGroups => has_share_groups(seed),
         WrongClock => seed >= 4_000_000 && has_own_draw(seed, "wrong clock", 15),
         Growth => seed >= 4_000_000 && has_own_draw(seed, "growth", 10),

@@ -84,6 +84,20 @@ impl Plan {
             ];
             statics.extend(values(numbers));
         }
+        if self.has(Feature::Tiered) {
+            let rng = &mut self.rng("tiering settings");
+            statics.extend(values([
+                // The simulator supplies the bucket, so nothing opens this.
+                (broker::internal::REMOTE_STORAGE_URL, "file:///bucket"),
+                ("remote.list.offsets.request.timeout.ms", "2000"),
+                ("remote.log.manager.task.interval.ms", pick(rng, &["500", "2000", "30000"])),
+                ("follower.fetch.last.tiered.offset.enable", pick(rng, &["false", "true"])),
+            ]));
+            for key in ["remote.log.manager.copy.max.bytes.per.second", "remote.log.manager.fetch.max.bytes.per.second"]
+            {
+                statics.extend(values((rng.below(4) == 0).then_some((key, 1_000_000))));
+            }
+        }
         if self.has(Feature::Moves) {
             let bytes = pick(&mut self.rng("moves after"), &["1", "16384"]);
             statics.extend(values([("core.connection.moves", "true"), ("core.connection.moves.bytes", bytes)]));
@@ -128,6 +142,10 @@ impl Plan {
             log_limits.segment_bytes_max = pick(own, &[8 << 10, 16 << 10, 64 << 10]);
             log_limits.checkpoint_ms = pick(own, &[300, 5_000]);
             log_limits.clean_backoff_ms = Some(pick(own, &[200, 2_000]));
+        }
+        if self.has(Feature::Tiered) {
+            log_limits.segment_bytes_max = pick(own, &[8 << 10, 8 << 10, 32 << 10]);
+            log_limits.retention_check_ms = pick(own, &[200, 1_000]);
         }
         let folders = if self.has(Feature::Folders) { pick(own, &[2, 3]) } else { 1 };
         let quic = self.has(Feature::Quic).then(|| self.congestion());

@@ -1,0 +1,178 @@
+//! The object store of a run. It outlives all nodes, so a write still takes effect after its sender has died.
+//!
+//! `fault` decides what becomes of each call. `service` runs a process's tiering service against the store.
+
+pub(crate) mod fault;
+pub(crate) mod service;
+
+use crate::plan::{Plan, pick};
+use engine::io::sim::{Rng, SimWorld};
+use engine::time::Mono;
+use fault::{Episode, Fate, Fault};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::rc::Rc;
+use tiering::bucket::BucketError;
+use tiering::memory::MemoryBucket;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Method {
+    Put,
+    Get,
+    List,
+    Delete,
+}
+
+/// One attempt of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct Call {
+    pub(crate) number: u64,
+    pub(crate) node: i32,
+    pub(crate) method: Method,
+    /// Only a deletion has several. A listing has its directory.
+    pub(crate) keys: Vec<String>,
+    pub(crate) fault: Option<Fault>,
+}
+
+/// What the checks learn from the store.
+pub(crate) enum Event {
+    Sent(Call),
+    /// The store has executed the call, whether or not its sender learns that.
+    Executed(Call, Result<(), BucketError>),
+}
+
+/// What a call does at the store.
+type Effect = Box<dyn FnOnce(&MemoryBucket, &mut Rng) -> Result<(), BucketError>>;
+
+/// The loop drains [`SimBucket::poll_event`] before any node has a turn, which executes the calls that are due.
+pub(crate) struct SimBucket {
+    world: SimWorld,
+    latency_ms: Range<u64>,
+    /// As MinIO does, it accepts `If-Match` for a key that does not exist.
+    matches_missing_keys: bool,
+    state: RefCell<State>,
+}
+
+struct State {
+    objects: MemoryBucket,
+    rng: Rng,
+    episodes: Vec<Episode>,
+    sent: VecDeque<Call>,
+    /// By the time of their execution, and their number.
+    in_flight: BTreeMap<(Mono, u64), (Call, Effect)>,
+    last_call: Option<Call>,
+    fault_counts: BTreeMap<Fault, u64>,
+    trace: u64,
+}
+
+impl SimBucket {
+    pub(crate) fn new(plan: &Plan, world: &SimWorld) -> Rc<SimBucket> {
+        let mut rng = plan.rng("bucket");
+        Rc::new(SimBucket {
+            world: world.clone(),
+            latency_ms: pick(&mut rng, &[1..4, 2..15, 5..40]),
+            matches_missing_keys: rng.coin(),
+            state: RefCell::new(State {
+                objects: MemoryBucket::new(),
+                rng,
+                episodes: Vec::new(),
+                sent: VecDeque::new(),
+                in_flight: BTreeMap::new(),
+                last_call: None,
+                fault_counts: BTreeMap::new(),
+                trace: 0,
+            }),
+        })
+    }
+
+    /// The contents, without latency or faults.
+    pub(crate) fn objects(&self) -> MemoryBucket {
+        self.state.borrow().objects.clone()
+    }
+
+    pub(crate) fn begin(&self, episode: Episode) {
+        let (mut state, now) = (self.state.borrow_mut(), self.world.now());
+        state.episodes.retain(|it| it.until > now);
+        state.episodes.push(episode);
+    }
+
+    /// Replaces it with an empty one. No process may be running.
+    pub(crate) fn wipe(&self) {
+        let mut state = self.state.borrow_mut();
+        state.objects = MemoryBucket::new();
+        state.sent.clear();
+        state.in_flight.clear();
+    }
+
+    pub(crate) fn poll_event(&self) -> Option<Event> {
+        let (state, now) = (&mut *self.state.borrow_mut(), self.world.now());
+        if let Some(call) = state.sent.pop_front() {
+            return Some(Event::Sent(call));
+        }
+        let (call, effect) = state.in_flight.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
+        Some(Event::Executed(call, effect(&state.objects, &mut state.rng)))
+    }
+
+    pub(crate) fn last_call(&self) -> Option<Call> {
+        self.state.borrow().last_call.clone()
+    }
+
+    /// Whether any call has met a fault.
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.state.borrow().fault_counts.is_empty()
+    }
+
+    pub(crate) fn count(&self, faults: &mut BTreeMap<String, u64>) {
+        faults
+            .extend(self.state.borrow().fault_counts.iter().map(|(fault, count)| (format!("Bucket{fault:?}"), *count)));
+    }
+
+    /// A hash of all calls; 0 if there was none.
+    pub(crate) fn trace(&self) -> u64 {
+        self.state.borrow().trace
+    }
+
+    /// Starts a call. `effect` is told its fault, and is dropped if the call never reaches the store.
+    fn send(&self, node: i32, method: Method, keys: Vec<String>, effect: impl FnOnce(Option<Fault>) -> Effect) -> Fate {
+        let (state, now) = (&mut *self.state.borrow_mut(), self.world.now());
+        let struck =
+            state.episodes.iter().find_map(|it| Some((it.strike(node, method, now, &mut state.rng)?, it.until)));
+        let mut latency_ms = || self.latency_ms.start + state.rng.below(self.latency_ms.end - self.latency_ms.start);
+        let arrival = now.plus_millis(latency_ms());
+        let normal = Fate::normal(arrival, arrival.plus_millis(latency_ms() / 2));
+        let fate = match struck {
+            Some((fault, until)) => {
+                *state.fault_counts.entry(fault).or_default() += 1;
+                fault.change(normal, until, &mut state.rng)
+            }
+            None => normal,
+        };
+
+        let number = state.last_call.as_ref().map_or(1, |call| call.number + 1);
+        let call = Call { number, node, method, keys, fault: struck.map(|(fault, _)| fault) };
+        let mut hasher = DefaultHasher::new();
+        (state.trace, now.0, node, method, &call.keys).hash(&mut hasher);
+        state.trace = hasher.finish();
+
+        if let Some(at) = fate.executed_at {
+            state.in_flight.insert((at, number), (call.clone(), effect(call.fault)));
+        }
+        state.sent.push_back(call.clone());
+        state.last_call = Some(call);
+        fate
+    }
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "call {} of node {}: {:?}", self.number, self.node, self.method)?;
+        // The reader knows the partition.
+        for key in &self.keys {
+            write!(f, " {}", key.rsplit('/').next().unwrap_or_default())?;
+        }
+        self.fault.map_or(Ok(()), |fault| write!(f, " ({fault:?})"))
+    }
+}

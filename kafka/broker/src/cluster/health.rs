@@ -3,6 +3,7 @@
 //! Every second the watchdog has each log directory write and flush a few bytes. That finds a failed, full or hanging disk even when
 //! its partitions are idle. The result reaches all shards with the [image](crate::metadata::MetadataImage::health).
 
+use super::disk_forecast::DiskForecast;
 use crate::io::Timer;
 use crate::log_dirs::{DirId, LogDir, Volume};
 use crate::metadata::health::FREE_STEP_PERCENT;
@@ -73,6 +74,8 @@ struct Watched {
     last_free: (u64, u64),
     /// See [`NodeHealth::free_percents`].
     free_percent: Option<u8>,
+    /// Of the space above the reserve.
+    forecast: DiskForecast,
     /// When the current run of failed probes began.
     failing_since_ms: Option<u64>,
 }
@@ -104,6 +107,16 @@ impl Watchdog {
     pub(crate) fn latency_ms(&self, now_ms: u64) -> u64 {
         let latency_ms = |dir: &Watched| dir.latency_ms.max(now_ms - dir.began_ms.unwrap_or(now_ms));
         self.dirs.iter().map(latency_ms).max().unwrap_or(0)
+    }
+
+    /// When the first directory will refuse producers, at its recent growth rate.
+    pub(crate) fn full_in_ms(&self) -> Option<u64> {
+        let full_in_ms = |dir: &Watched| match dir.health {
+            DirHealth::Full => Some(0),
+            DirHealth::Failed => None,
+            DirHealth::Healthy | DirHealth::Hanging => dir.forecast.full_in_ms(),
+        };
+        self.dirs.iter().filter_map(full_in_ms).min()
     }
 
     /// The next directory to probe.
@@ -149,6 +162,7 @@ impl Watchdog {
                 let reserve = volume.reserve_bytes();
                 let percent = (u128::from(volume.usable_bytes) * 100).checked_div(volume.total_bytes.into());
                 dir.free_percent = percent.map(|it| it.min(100) as u8 / FREE_STEP_PERCENT * FREE_STEP_PERCENT);
+                dir.forecast.record(volume.usable_bytes.saturating_sub(reserve), now_ms);
 
                 // The next probe comes before half of the free space is gone, so that fast producers do not overrun the reserve.
                 let (free_before, then_ms) = std::mem::replace(&mut dir.last_free, (volume.usable_bytes, now_ms));

@@ -6,6 +6,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod context;
+mod disk_forecast;
 pub(crate) mod forward;
 pub mod health;
 pub(crate) mod links;

@@ -20,6 +20,11 @@ impl Membership {
         self.watchdog.poll(timer).inspect(|dir| self.member.probe_files.begin(*dir, self.member.epoch))
     }
 
+    /// When the first log directory will refuse producers, at its recent growth rate.
+    pub(crate) fn disk_full_in_ms(&self) -> Option<u64> {
+        self.watchdog.full_in_ms()
+    }
+
     pub(crate) fn probe_contents(&self, dir: DirId) -> Vec<u8> {
         self.member.probe_files.contents(dir)
     }

@@ -55,6 +55,7 @@ pub(crate) mod share_state;
 pub mod shares;
 pub(crate) mod strays;
 pub(crate) mod throttle;
+mod tier_reports;
 mod transactions;
 
 #[doc(hidden)]

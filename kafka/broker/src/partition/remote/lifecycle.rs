@@ -35,7 +35,7 @@ impl<S: Storage> Partitions<S> {
 
         let (id, is_metadata_stale) = (name_in_bucket(image, key, topic), image.version() < file.enabled_at);
         let config = resolve_config(image, topic, file.enabled_at);
-        self.remote.register(key, &id);
+        self.remote.register(key, &id, self.now_ms);
         partition.remote = Some(Box::new(RemoteLog::new(id, config, file)));
         if config.is_enabled {
             partition.offsets.set_tiered_start(log_start);
@@ -66,7 +66,7 @@ impl<S: Storage> Partitions<S> {
         self.remote.awaiting_metadata.extend((image.version() < enabled_at).then_some(key));
 
         let remote = partition.remote.get_or_insert_with(|| {
-            self.remote.register(key, &id);
+            self.remote.register(key, &id, self.now_ms);
             Box::new(RemoteLog::new(id.clone(), config, StateFile::default()))
         });
         // Stale metadata may have lacked the id. Requests under the old one still find their replica.

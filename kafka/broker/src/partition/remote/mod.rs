@@ -8,6 +8,8 @@
 //! | [`mod@file`] | The format of the remote state file |
 //! | [`lifecycle`] | Opening a tiered replica; enabling and disabling tiering |
 //! | [`verify`] | Checking the manifest against the local log, and handling a gap between them |
+//! | [`health`] | Whether the bucket is failing, and since when |
+//! | [`report`] | What operators see of each partition |
 //! | [`epochs`] | The leader epochs of the whole log |
 //! | [`read`] | Fetches and searches by timestamp below the local log |
 //! | [`restart`] | Starting a local log in the middle of the partition's history |
@@ -16,9 +18,11 @@
 mod backoff;
 mod epochs;
 mod file;
+mod health;
 pub(super) mod leader;
 mod lifecycle;
 pub(super) mod read;
+mod report;
 mod restart;
 pub(super) mod state;
 #[cfg(test)]
@@ -26,12 +30,14 @@ mod tests;
 mod verify;
 
 pub(crate) use file::stored_log_start;
+pub use health::BucketFailure;
 pub(super) use restart::initial_snapshot;
 
 use super::{PartitionKey, Partitions};
 use crate::config::remote::RemoteSettings;
 use crate::io::Now;
 use crate::store::Storage;
+use health::{Access, BucketHealth};
 use leader::{LeaderCall, RemoteLeaders, TierSizes};
 use read::ReadCall;
 use restart::FollowerStartCall;
@@ -69,7 +75,7 @@ impl Default for RemoteLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RemoteStats {
-    /// Present if the last request to the bucket has failed.
+    /// Present while requests fail, or a tiered replica has no bucket.
     pub failing: Option<BucketFailure>,
     /// The size of the batches in the bucket.
     pub remote_bytes: u64,
@@ -77,15 +83,6 @@ pub struct RemoteStats {
     pub set_aside_bytes: u64,
     /// The size of the sealed segments that are not known to be uploaded.
     pub pending_upload_bytes: u64,
-}
-
-/// A run of failed requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BucketFailure {
-    /// When the first one failed, in monotonic milliseconds.
-    pub since_ms: u64,
-    /// Why the last one failed.
-    pub cause: String,
 }
 
 /// The tiered storage state of one shard.
@@ -100,6 +97,8 @@ pub(crate) struct ShardRemote {
     /// The same partitions by their names in the bucket, which in a follower region have other topic ids.
     by_remote_id: BTreeMap<RemotePartition, PartitionKey>,
     last_replica_number: u64,
+    /// Since when `replicas` has not been empty, in monotonic milliseconds.
+    first_replica_ms: u64,
     /// The replicas whose state files are newer than the metadata.
     awaiting_metadata: BTreeSet<PartitionKey>,
     /// When replicas read their manifests again, in monotonic milliseconds.
@@ -109,12 +108,13 @@ pub(crate) struct ShardRemote {
     /// By ticket.
     in_flight: BTreeMap<u64, InFlight>,
     last_ticket: u64,
-    failing: Option<BucketFailure>,
+    health: BucketHealth,
 }
 
 #[derive(Debug)]
 struct InFlight {
     call: RemoteCall,
+    access: Access,
     /// The entry in [`ShardRemote::replicas`] of the partition that the request concerns.
     replica: Option<(PartitionKey, u64)>,
 }
@@ -132,21 +132,13 @@ impl ShardRemote {
         self.leaders.forget(key);
     }
 
-    fn register(&mut self, key: PartitionKey, id: &RemotePartition) {
+    fn register(&mut self, key: PartitionKey, id: &RemotePartition, now_ms: u64) {
+        if self.replicas.is_empty() {
+            self.first_replica_ms = now_ms;
+        }
         self.by_remote_id.insert(id.clone(), key);
         self.last_replica_number += 1;
         self.replicas.insert(key, self.last_replica_number);
-    }
-
-    fn update_health(&mut self, result: &Result<Response, Failure>, now_ms: u64) {
-        match result {
-            Err(failure @ (Failure::Unavailable(_) | Failure::Refused(_) | Failure::Corrupt(_))) => {
-                let since_ms = self.failing.as_ref().map_or(now_ms, |failing| failing.since_ms);
-                self.failing = Some(BucketFailure { since_ms, cause: failure.to_string() });
-            }
-            // The bucket has responded as it should.
-            Ok(_) | Err(Failure::Fenced | Failure::Conflict | Failure::NotCovered(_)) => self.failing = None,
-        }
     }
 }
 
@@ -160,8 +152,10 @@ impl<S: Storage> Partitions<S> {
         };
         let replica = key.and_then(|key| Some((key, *remote.replicas.get(&key)?)));
 
+        let access = Access::of(&request);
+        remote.health.handle_sent(access, self.now_ms);
         remote.last_ticket += 1;
-        remote.in_flight.insert(remote.last_ticket, InFlight { call, replica });
+        remote.in_flight.insert(remote.last_ticket, InFlight { call, access, replica });
         remote.outbox.push_back((remote.last_ticket, request));
     }
 
@@ -172,8 +166,8 @@ impl<S: Storage> Partitions<S> {
 
     /// Passes a result to the code that sent its request.
     pub(crate) fn handle_remote_result(&mut self, now: Now, ticket: u64, result: Result<Response, Failure>) {
-        let Some(InFlight { call, replica }) = self.remote.in_flight.remove(&ticket) else { return };
-        self.remote.update_health(&result, now.mono_ms);
+        let Some(InFlight { call, access, replica }) = self.remote.in_flight.remove(&ticket) else { return };
+        self.remote.health.handle_result(access, result.as_ref().err(), now.mono_ms);
 
         // There is no key if the replica has been removed or replaced since.
         let key = replica.filter(|(key, number)| self.remote.replicas.get(key) == Some(number)).map(|(key, _)| key);
@@ -201,7 +195,7 @@ impl<S: Storage> Partitions<S> {
 
     pub(crate) fn remote_stats(&self) -> RemoteStats {
         let TierSizes { remote_bytes, set_aside_bytes, pending_bytes } = self.remote.leaders.sizes();
-        let failing = self.remote.failing.clone();
+        let failing = self.bucket_failure();
         RemoteStats { failing, remote_bytes, set_aside_bytes, pending_upload_bytes: pending_bytes }
     }
 }

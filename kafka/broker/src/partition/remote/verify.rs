@@ -191,6 +191,10 @@ impl<S: Storage> Partitions<S> {
             Verdict::Accept { log_start: own.log_start, verified_end: Offset(0) }
         };
 
+        if verdict == Verdict::Outdated && summary.sequence == 0 {
+            self.remote.health.handle_missing_manifest(&partition.name, key.index, self.now_ms);
+        }
+
         // If the manifest has no records, the whole log is local.
         let log_start = match verdict {
             Verdict::Outdated => return Some(verdict),

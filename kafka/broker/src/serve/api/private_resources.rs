@@ -22,7 +22,7 @@ pub(super) fn is_for_controller(body: &DescribeConfigsRequest<'_>) -> bool {
     matches!(&body.resources[..], [it] if it.resource_type == RESOURCE_TYPE && [REPORT, STATUS, BALANCER].contains(&&*it.resource_name))
 }
 
-/// Serves a request that names only a resource for this broker's own files. Returns false for any other request.
+/// Serves a request that names only a resource for this broker's own replicas. Returns false for any other request.
 pub(super) fn serve_local<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
@@ -36,6 +36,7 @@ pub(super) fn serve_local<S: Storage>(
     match &*resource.resource_name {
         protocol::strays::RESOURCE_NAME => broker.serve_strays(request, line),
         protocol::damage::RESOURCE_NAME => broker.serve_damage(request, line),
+        protocol::tiers::RESOURCE_NAME => broker.serve_tiers(request, line),
         _ => return false,
     }
     true

@@ -135,6 +135,11 @@ impl<C: Chunk> Cluster<C> {
         }
     }
 
+    /// Only shard 0 probes the log directories.
+    pub(super) fn disk_full_in_ms(&self) -> Option<u64> {
+        self.membership.as_ref()?.disk_full_in_ms()
+    }
+
     pub(super) fn leave(&mut self) {
         self.is_shutdown_complete = true;
         self.region.stop();

@@ -17,6 +17,15 @@ pub fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
+/// A length of time for people: `90 s`, `14 min`, `2 h 5 min`.
+pub fn duration(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        _ => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
 /// Text on one line that cannot control a terminal: control characters become `\n` or `\u{1b}`. For whatever a client may have chosen.
 pub fn escaped(text: impl fmt::Display) -> String {
     let mut safe = String::new();

@@ -66,11 +66,24 @@ async function remove(/** @type {string} */ name) {
   if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "This permanently deletes all its records."), field("Type its name", typed)], submit)) location.hash = "#/topics";
 }
 
+/** @param {(Tiers | null)[]} tiers */
+function tierColumns(tiers) {
+  const of = (/** @type {keyof Tiers} */ key) => (/** @type {Partition} */ it) => tiers[it.partition]?.[key];
+  return [
+    numeric("Local start offset", of("local_start")),
+    numeric("Tiered end", of("tiered_end")),
+    numeric("Local size", of("local_bytes"), bytes),
+    numeric("Remote size", of("remote_bytes"), bytes),
+    ...(tiers.some((it) => it?.set_aside_bytes) ? [numeric("Set aside", of("set_aside_bytes"), bytes)] : []),
+  ];
+}
+
 /** @param {AbortSignal} signal @param {string} name */
 function partitions(signal, name) {
   const region = h("div");
   poll(signal, region, 5, async () => {
     const [described, sizes] = await Promise.all([get("topic", { name }, signal), get("sizes", { name }, signal)]);
+    const tiers = sizes.topics[0]?.tiers;
     refresh(region, table("Partitions", described.partitions, [
       numeric("Partition", (it) => it.partition, String),
       status("State", (it) => state([it.leader, it.replicas, it.isr])),
@@ -79,7 +92,7 @@ function partitions(signal, name) {
       textual("ISR", (it) => it.isr.join(", ")),
       numeric("Start offset", (it) => it.start),
       numeric("End offset", (it) => it.end),
-      numeric("Size", (it) => sizes.topics[0]?.partitions[it.partition], bytes),
+      ...(tiers ? tierColumns(tiers) : [numeric("Size", (/** @type {Partition} */ it) => sizes.topics[0]?.partitions[it.partition], bytes)]),
     ]));
   });
   return [region, h("p", {}, h("button", { type: "button", click: () => remove(name) }, "Delete the topic"))];

@@ -90,6 +90,7 @@ interface ClusterNode {
   replicas: number;
   version: string | null;
   commit: string | null;
+  tiered_storage?: NodeTiers;
 }
 
 interface TopicPartition { topic: string; partition: number }
@@ -100,7 +101,16 @@ interface Partition extends Replicas { partition: number; start: Int64 | null; e
 type Placement = [leader: number | null, replicas: number[], isr: number[]];
 interface Topic { name: string; internal: boolean; records: Int64 | null; partitions: Placement[] }
 /** The bytes of each partition's largest replica, and of all replicas together; null if unknown. */
-interface TopicSize { name: string; partitions: (number | null)[]; disk_bytes: number | null }
+interface TopicSize { name: string; partitions: (number | null)[]; disk_bytes: number | null; tiers?: (Tiers | null)[] }
+/** A partition of a tiered topic, as its leader reports it. */
+interface Tiers { local_bytes: number; remote_bytes: number; set_aside_bytes: number; local_start: Int64; tiered_end: Int64 | null }
+interface NodeTiers {
+  outage: { cause: string; duration_ms: number } | null;
+  remote_bytes: number;
+  pending_upload_bytes: number;
+  set_aside_bytes: number;
+  disk_full_in_ms: Int64 | null;
+}
 interface TopicConsumer { group: string; assigned: number; inactive: boolean; status: string | null; lag: Int64 | null; lag_ms: number | null }
 
 interface LogDir { broker: number; path: string; online: boolean; total: number | null; free: number | null; replicas: number; bytes: number }

@@ -6,6 +6,7 @@ use super::groups::plan::Place;
 use super::groups::read::{Group, Listed};
 use super::groups::reset::Preview;
 use super::health::{Finding, Picture, Seat, Status};
+use super::tiers::{PartitionTiers, Report};
 use serde_json::{Value, json};
 
 /// The health of a cluster.
@@ -35,7 +36,8 @@ pub fn health(picture: &Picture) -> Value {
     })
 }
 
-/// As [`health`], with each node's `version` and `commit`, which are null if it reports none.
+/// As [`health`], with each node's `version` and `commit`, which are null if it reports none. A node that uses tiered storage
+/// also has `tiered_storage`.
 pub fn status(status: &Status) -> Value {
     let mut document = health(&status.picture);
     document["problems"] = json!(status.problems());
@@ -43,8 +45,27 @@ pub fn status(status: &Status) -> Value {
         let (node, build) = (&mut document["nodes"][index], status.builds.get(id));
         node["version"] = json!(build.map(|build| &build.version));
         node["commit"] = json!(build.map(|build| &build.commit));
+        if let Some(report) = status.tiers.get(id) {
+            node["tiered_storage"] = node_tiers(report);
+        }
     }
     document
+}
+
+fn node_tiers(report: &Report) -> Value {
+    let outage = report.outage.as_ref().map(|it| json!({ "cause": it.cause, "duration_ms": it.duration_ms }));
+    json!({
+        "outage": outage, "remote_bytes": report.remote_bytes, "pending_upload_bytes": report.pending_upload_bytes,
+        "set_aside_bytes": report.set_aside_bytes, "disk_full_in_ms": report.disk_full_in_ms,
+    })
+}
+
+/// The two tiers of a partition.
+pub fn partition_tiers(tiers: &PartitionTiers) -> Value {
+    json!({
+        "local_bytes": tiers.local_bytes, "remote_bytes": tiers.remote_bytes, "set_aside_bytes": tiers.set_aside_bytes,
+        "local_start": tiers.local_start, "tiered_end": tiers.tiered_end,
+    })
 }
 
 /// The configs of one resource.

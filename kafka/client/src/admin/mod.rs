@@ -15,6 +15,7 @@ pub mod reassignments;
 pub mod records;
 pub mod region;
 pub mod strays;
+pub mod tiers;
 pub mod topics;
 pub mod transactions;
 pub mod users;

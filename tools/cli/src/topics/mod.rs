@@ -2,5 +2,6 @@
 
 pub mod kafka;
 mod own;
+mod tiers;
 
 pub use own::{TopicsArgs, run};

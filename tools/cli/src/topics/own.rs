@@ -1,5 +1,6 @@
 //! `ringlog topics`: list, describe, create, add-partitions, delete.
 
+use super::tiers::{self, Tiers};
 use crate::client::{Client, Cluster, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -163,41 +164,61 @@ fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'
         return Err(no_such_topic(missing, &cluster));
     }
     let described = read::by_name(client, &names, read::PARTITIONS_PER_ANSWER)?;
+    let tiers = Tiers::read(client, &described, io);
     if output == Output::Json {
-        let topics: Vec<Value> = described.iter().map(document).collect();
+        let topics: Vec<Value> = described.iter().map(|topic| document(topic, &tiers)).collect();
         return print_json(io, &json!({ "schema": "ringlog.topics.describe/v1", "topics": topics }));
     }
     for (at, topic) in described.iter().enumerate() {
         if at > 0 {
             writeln!(io.out)?;
         }
-        print_one(topic, io)?;
+        print_one(topic, &tiers, io)?;
     }
     Ok(())
 }
 
-fn print_one(topic: &Described, io: &mut Io<'_>) -> Outcome {
+fn print_one(topic: &Described, tiers: &Tiers, io: &mut Io<'_>) -> Outcome {
     writeln!(io.out, "{}  {}", topic.topic.name, topic.topic.id)?;
     for setting in topic.overrides() {
         writeln!(io.out, "  {}={}", setting.name, escaped(setting.value.as_deref().unwrap_or("(secret)")))?;
     }
-    let mut table = Table::new(&["PARTITION", "LEADER", "REPLICAS", "IN SYNC"]);
+
+    let (name, is_tiered) = (&topic.topic.name, tiers::is_tiered(topic));
+    let mut titles = vec!["PARTITION", "LEADER", "REPLICAS", "IN SYNC"];
+    if is_tiered {
+        titles.extend(tiers::TITLES);
+    }
+    let mut table = Table::new(&titles);
     for partition in &topic.topic.partitions {
         let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
         let ids = |ids: &[i32]| joined(ids, ",");
-        table.row(vec![partition.index.to_string(), leader, ids(&partition.replicas), ids(&partition.isr)]);
+        let mut row = vec![partition.index.to_string(), leader, ids(&partition.replicas), ids(&partition.isr)];
+        if is_tiered {
+            row.extend(tiers.cells(name, partition.index));
+        }
+        table.row(row);
     }
-    Ok(table.print(io.out)?)
+    table.print(io.out)?;
+
+    for line in topic.topic.partitions.iter().filter_map(|partition| tiers.set_aside(name, partition.index)) {
+        writeln!(io.out, "{line}")?;
+    }
+    Ok(())
 }
 
-fn document(topic: &Described) -> Value {
+fn document(topic: &Described, tiers: &Tiers) -> Value {
     let configs: serde_json::Map<String, Value> =
         topic.overrides().map(|setting| (setting.name.clone(), json!(setting.value))).collect();
     let partitions = topic.topic.partitions.iter().map(|partition| {
-        json!({
+        let mut row = json!({
             "partition": partition.index, "leader": partition.leader, "leader_epoch": partition.leader_epoch,
             "replicas": partition.replicas, "isr": partition.isr, "offline": partition.offline,
-        })
+        });
+        if tiers::is_tiered(topic) {
+            row["tiers"] = tiers.document(&topic.topic.name, partition.index);
+        }
+        row
     });
     json!({
         "name": topic.topic.name, "id": topic.topic.id.to_string(), "internal": topic.topic.is_internal,

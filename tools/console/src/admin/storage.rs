@@ -1,8 +1,9 @@
-//! The routes that rest on DescribeLogDirs: disk use, topic sizes, and the progress of reassignments.
+//! The routes that rest on DescribeLogDirs: disk use, topic sizes with their tiers, and the progress of reassignments.
 
 use super::Person;
 use client::admin::log_dirs::{self, LogDir};
-use client::admin::reassignments;
+use client::admin::tiers::{self, Scope};
+use client::admin::{json, reassignments};
 use client::failure::Failure;
 use client::{Client, Cluster, Error, Settings, Topics};
 use security::acl::Operation;
@@ -37,13 +38,16 @@ pub(super) fn disks(person: &Person) -> Result<Value, Failure> {
     Ok(json!({ "dirs": Value::from_iter(dirs), "unavailable": Value::from_iter(unavailable) }))
 }
 
-/// Partition sizes of one topic, or of all that the user may describe. They are null without DESCRIBE on the cluster.
+/// Partition sizes of one topic, or of all that the user may describe. They are null without DESCRIBE on the cluster. A
+/// single topic also has `tiers`, by partition, if it is tiered.
 pub(super) fn sizes(person: &Person, topic: &str) -> Result<Value, Failure> {
     let named = [topic];
     let cluster = person.connect()?.metadata(if topic.is_empty() { Topics::All } else { Topics::Named(&named) })?;
     // Checked first, or every refresh would add a denial to each broker's audit log.
-    let survey = person.needs(Operation::Describe).map_or(Survey(Vec::new()), |()| Survey::of(person, &cluster));
+    let is_allowed = person.needs(Operation::Describe).is_ok();
+    let survey = if is_allowed { Survey::of(person, &cluster) } else { Survey(Vec::new()) };
     let sizes = survey.sizes();
+    let tiered = if is_allowed && !topic.is_empty() { read_tiers(person, &cluster, topic) } else { HashMap::new() };
 
     let topics = cluster.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|it| sizes.largest(&topic.name, it.index));
@@ -51,9 +55,21 @@ pub(super) fn sizes(person: &Person, topic: &str) -> Result<Value, Failure> {
         let is_complete =
             topic.partitions.iter().all(|it| sizes.replicas(&topic.name, it.index).len() >= it.replicas.len());
         let disk_bytes = replicas.map(|(_, bytes)| *bytes).reduce(i64::saturating_add).filter(|_| is_complete);
-        json!({ "name": topic.name, "partitions": Value::from_iter(partitions), "disk_bytes": disk_bytes })
+        let mut row =
+            json!({ "name": topic.name, "partitions": Value::from_iter(partitions), "disk_bytes": disk_bytes });
+        if !tiered.is_empty() {
+            row["tiers"] = Value::from_iter(topic.partitions.iter().map(|it| tiered.get(&it.index).cloned()));
+        }
+        row
     });
     Ok(json!({ "topics": Value::from_iter(topics) }))
+}
+
+/// The tiers of each partition whose leader reports them.
+fn read_tiers(person: &Person, cluster: &Cluster, topic: &str) -> HashMap<i32, Value> {
+    let reports = query_brokers(person, cluster, |client, id| tiers::report(client, id, Scope::Topic(topic), TIMEOUT));
+    let partitions = reports.into_iter().filter_map(|(_, report)| report.ok()).flat_map(|report| report.partitions);
+    partitions.map(|it| (it.partition, json::partition_tiers(&it))).collect()
 }
 
 pub(super) fn reassignments(person: &Person) -> Result<Value, Failure> {
@@ -80,24 +96,32 @@ pub(super) fn reassignments(person: &Person) -> Result<Value, Failure> {
     Ok(json!({ "reassignments": Value::from_iter(rows) }))
 }
 
+/// Queries each broker over a connection of its own, several at a time.
+fn query_brokers<T: Send>(
+    person: &Person,
+    cluster: &Cluster,
+    query: impl Fn(&mut Client, i32) -> Result<T, Error> + Sync,
+) -> Vec<(i32, Result<T, Error>)> {
+    let read = |broker: &client::Broker| {
+        let settings = Settings {
+            bootstrap: vec![broker.address.clone()],
+            connect_timeout: TIMEOUT,
+            request_timeout: TIMEOUT,
+            ..person.settings.clone()
+        };
+        (broker.id, Client::connect(settings).and_then(|mut client| query(&mut client, broker.id)))
+    };
+
+    let shares = cluster.brokers.chunks(cluster.brokers.len().div_ceil(THREADS_MAX).max(1));
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(shares.map(|share| scope.spawn(move || Vec::from_iter(share.iter().map(read)))));
+        threads.into_iter().flat_map(|thread| thread.join().unwrap_or_default()).collect()
+    })
+}
+
 impl Survey {
     fn of(person: &Person, cluster: &Cluster) -> Survey {
-        let read = |broker: &client::Broker| {
-            let settings = Settings {
-                bootstrap: vec![broker.address.clone()],
-                connect_timeout: TIMEOUT,
-                request_timeout: TIMEOUT,
-                ..person.settings.clone()
-            };
-            (broker.id, Client::connect(settings).and_then(|mut client| log_dirs::read(&mut client, &[broker.id], &[])))
-        };
-
-        let shares = cluster.brokers.chunks(cluster.brokers.len().div_ceil(THREADS_MAX).max(1));
-        std::thread::scope(|scope| {
-            let threads =
-                Vec::from_iter(shares.map(|share| scope.spawn(move || Vec::from_iter(share.iter().map(read)))));
-            Survey(threads.into_iter().flat_map(|thread| thread.join().unwrap_or_default()).collect())
-        })
+        Survey(query_brokers(person, cluster, |client, id| log_dirs::read(client, &[id], &[])))
     }
 
     fn dirs(&self) -> impl Iterator<Item = &LogDir> {

@@ -1,8 +1,10 @@
 //! Problems that show in no metadata, and that only Ringlog's brokers can report. They need DESCRIBE on the cluster.
 
+use super::judge::Node;
 use super::look::Status;
 use crate::admin::configs::resource::BROKER_DEFAULTS;
 use crate::admin::quorum::{self, Quorum};
+use crate::admin::tiers::{self, Report, Scope};
 use crate::admin::{damage, strays};
 use crate::text::joined;
 use crate::{Client, Error};
@@ -10,7 +12,7 @@ use balancer::job::JOB;
 use balancer::status::{RESOURCE_NAME as BALANCER, STALLED_PREFIX};
 use protocol::ErrorCode;
 use protocol::sickness::Sickness;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Time for each response.
@@ -23,13 +25,7 @@ const NAMED_MAX: usize = 5;
 
 /// One sentence for each problem.
 pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
-    let brokers = status.picture.nodes.iter().filter(|(id, node)| {
-        node.is_broker
-            && !node.is_fenced
-            && status.builds.contains_key(id)
-            && !node.sickness.contains(&Sickness::DiskHanging)
-    });
-
+    let brokers = reporting_brokers(status);
     let mut problems = Vec::new();
     if let Some((&id, _)) = brokers.clone().next().filter(|_| status.picture.quorum.is_some()) {
         problems.extend(stalled_job(client, id));
@@ -65,7 +61,27 @@ pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
             ));
         }
     }
+
+    let outages = status.tiers.iter().filter_map(|(id, report)| Some((id, tiers::describe_outage(report)?)));
+    problems.extend(outages.map(|(id, outage)| format!("node {id} {outage}")));
     problems
+}
+
+/// The totals of each broker that has a bucket, or knows of a tiered topic.
+pub(super) fn tiers(client: &mut Client, status: &Status) -> BTreeMap<i32, Report> {
+    let reports = reporting_brokers(status)
+        .filter_map(|(&id, _)| Some((id, tiers::report(client, id, Scope::Totals, TIMEOUT).ok()?)));
+    reports.filter(|(_, report)| report.shards > 0).collect()
+}
+
+/// The brokers that have Ringlog's private resources, and will respond.
+fn reporting_brokers(status: &Status) -> impl Iterator<Item = (&i32, &Node)> + Clone {
+    status.picture.nodes.iter().filter(move |(id, node)| {
+        node.is_broker
+            && !node.is_fenced
+            && status.builds.contains_key(id)
+            && !node.sickness.contains(&Sickness::DiskHanging)
+    })
 }
 
 /// Those of `brokers` that the controller still has no fetch from after a while. It accepts the heartbeats of one whose log it refuses.

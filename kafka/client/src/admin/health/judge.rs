@@ -285,6 +285,7 @@ impl Picture {
                     | Sickness::ClockSkew
                     | Sickness::ClockUnconfirmed
                     | Sickness::MemoryLimit
+                    | Sickness::BucketFailing
             )
         };
         if let Some(cause) = node.and_then(|node| self.causes(node).into_iter().find(affects_all)) {

@@ -3,6 +3,7 @@
 use super::judge::{Node, Picture, Seat};
 use crate::admin::configs::resource::{BROKER_DEFAULTS, Kind, Resource};
 use crate::admin::quorum::{self, Quorum};
+use crate::admin::tiers::Report;
 use crate::admin::topics::read;
 use crate::{Address, Client, Error, Settings, Topics};
 use protocol::ErrorCode;
@@ -28,6 +29,8 @@ pub struct Status {
     pub picture: Picture,
     /// By node id. Missing for nodes that this client cannot reach, for Kafka, and for Ringlog before 0.4.
     pub builds: BTreeMap<i32, Build>,
+    /// By node id, for the brokers that have a bucket or know of a tiered topic.
+    pub tiers: BTreeMap<i32, Report>,
     hidden: Vec<String>,
 }
 
@@ -45,8 +48,15 @@ pub fn describe(client: &mut Client) -> Result<Picture, Error> {
 
 /// As [`describe`], with the version of each node and with [further problems](Status::problems).
 pub fn status(client: &mut Client) -> Result<Status, Error> {
-    let status = look_with_retry(client)?;
-    Ok(Status { hidden: super::hidden::problems(client, &status), ..status })
+    let mut status = look_with_retry(client)?;
+    status.tiers = super::hidden::tiers(client, &status);
+    status.hidden = super::hidden::problems(client, &status);
+
+    for (id, node) in &mut status.picture.nodes {
+        let is_failing = status.tiers.get(id).is_some_and(|report| report.outage.is_some());
+        node.sickness.extend(is_failing.then_some(Sickness::BucketFailing));
+    }
+    Ok(status)
 }
 
 fn look_with_retry(client: &mut Client) -> Result<Status, Error> {
@@ -102,6 +112,7 @@ fn look(client: &mut Client) -> Result<Status, Error> {
     Ok(Status {
         picture: Picture { cluster_id: registered.cluster_id, quorum, nodes, topics },
         builds,
+        tiers: BTreeMap::new(),
         hidden: Vec::new(),
     })
 }

@@ -1,5 +1,6 @@
 //! The time left, from how fast the remaining bytes have shrunk lately. That accounts for the records that producers add meanwhile.
 
+use client::text::duration;
 use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
@@ -32,14 +33,6 @@ impl Estimate {
 impl fmt::Display for Estimate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.seconds_left().map_or(Ok(()), |seconds| write!(f, ", about {}", duration(seconds)))
-    }
-}
-
-pub(super) fn duration(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        _ => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
     }
 }
 

@@ -1,6 +1,5 @@
 //! Prints a job's plan and outcome: as text while they become known, or as one JSON document at the end.
 
-use super::estimate::duration;
 use crate::cluster::joined;
 use crate::failure::Outcome;
 use crate::io::Io;
@@ -9,6 +8,7 @@ use crate::progress::{bytes, counted};
 use crate::table::Table;
 use client::admin::balancing::{Job, Move, Plan};
 use client::admin::health::Picture;
+use client::text::duration;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

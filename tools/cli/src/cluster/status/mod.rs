@@ -12,7 +12,7 @@ use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::Args;
 use client::admin::health::{Finding, Picture, Seat, Status};
-use client::admin::{balancing, health, json};
+use client::admin::{balancing, health, json, tiers};
 
 /// Partitions that are listed without `--all`.
 const SHOWN_MAX: usize = 20;
@@ -89,7 +89,15 @@ fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
     }
     table.print(io.out)?;
     writeln!(io.out)?;
-    Ok(status.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?)
+    status.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
+
+    // They stay in the bucket for as long as the topic is tiered, so they do not make the cluster unhealthy.
+    for (id, report) in &status.tiers {
+        if let Some(set_aside) = tiers::describe_set_aside(report) {
+            writeln!(io.out, "node {id} {set_aside}")?;
+        }
+    }
+    Ok(())
 }
 
 /// What explains a node without leaderships or replicas. None of it makes the cluster unhealthy.

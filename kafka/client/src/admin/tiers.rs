@@ -1,0 +1,82 @@
+//! Reads the brokers' [reports on tiered storage](protocol::tiers), and puts them into words. It needs DESCRIBE on the cluster.
+
+pub use protocol::tiers::{Outage, PartitionTiers, Report, Scope};
+
+use super::strays::ask_private;
+use crate::progress::bytes;
+use crate::text::{duration, escaped};
+use crate::{Client, Error};
+use protocol::tiers::{RESOURCE_NAME, Request};
+use std::time::Duration;
+
+/// A later time says only that the disk hardly grows.
+const FORECAST_DAYS_MAX: u64 = 30;
+
+/// The report of all shards of `broker`. `timeout` applies to each.
+pub fn report(client: &mut Client, broker: i32, scope: Scope<'_>, timeout: Duration) -> Result<Report, Error> {
+    let (mut shard, mut report) = (0, Report::default());
+    loop {
+        let lines = ask_private(client, broker, RESOURCE_NAME, Some(&Request::new(shard, scope).encode()), timeout)?;
+        report.merge(Report::decode(&lines));
+        shard += 1;
+        if shard >= report.shards {
+            return Ok(report);
+        }
+    }
+}
+
+/// What to say of a node during an outage, after its name.
+pub fn describe_outage(report: &Report) -> Option<String> {
+    let outage = report.outage.as_ref()?;
+    let disk = match report.disk_full_in_ms.map(|ms| ms / 1_000) {
+        None => "its disk is not filling at present".to_owned(),
+        Some(0) => "its disk is full".to_owned(),
+        Some(seconds) if seconds > FORECAST_DAYS_MAX * 86_400 => {
+            format!("at the recent rate its disk lasts over {FORECAST_DAYS_MAX} days")
+        }
+        Some(seconds) => format!("at the recent rate its disk is full in {}", duration(seconds)),
+    };
+    Some(format!(
+        "has had bucket failures for {}, with {} waiting for upload; {disk}. Cause: {}",
+        duration(outage.duration_ms / 1_000),
+        bytes(report.pending_upload_bytes),
+        escaped(&outage.cause)
+    ))
+}
+
+/// What to say of a node whose partitions have extents outside their logs, after its name.
+pub fn describe_set_aside(report: &Report) -> Option<String> {
+    (report.set_aside_bytes > 0).then(|| {
+        format!(
+            "leads partitions with {} in the bucket that an unclean leader election has set aside; `ringlog topics \
+             describe` shows which",
+            bytes(report.set_aside_bytes)
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_names_its_age_its_backlog_the_time_left_and_its_cause() {
+        let mut report = Report::default();
+        assert_eq!((describe_outage(&report), describe_set_aside(&report)), (None, None));
+
+        report.outage = Some(Outage::new(180_000, "403\x1b"));
+        report.pending_upload_bytes = 1_500_000;
+        for (disk_full_in_ms, disk) in [
+            (None, "its disk is not filling at present"),
+            (Some(0), "its disk is full"),
+            (Some(7_500_000), "at the recent rate its disk is full in 2 h 5 min"),
+            (Some(u64::MAX), "at the recent rate its disk lasts over 30 days"),
+        ] {
+            report.disk_full_in_ms = disk_full_in_ms;
+            let expected = format!(
+                "has had bucket failures for 3 min, with 1.5 MB waiting for upload; {disk}. Cause: 403\\u{{1b}}"
+            );
+            assert_eq!(describe_outage(&report), Some(expected));
+        }
+    }
+}

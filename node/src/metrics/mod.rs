@@ -283,9 +283,7 @@ impl Node for NodeMonitor {
             retention::families(&readings, out);
             shares::families(&readings, out);
             client_memory::families(&readings, out);
-            if let Some(counters) = self.bucket_counters.get() {
-                remote_storage::families(counters, &readings.supplements, out);
-            }
+            remote_storage::families(self.bucket_counters.get().map(|counters| &**counters), &readings, out);
         }
         if jmx {
             families::of_jmx(&readings, out);

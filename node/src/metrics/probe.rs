@@ -65,9 +65,7 @@ pub(crate) struct Supplement {
     pub(crate) replication: ReplicationCounters,
     pub(crate) shares: ShareCounters,
     pub(crate) client_memory: Vec<broker::internal::MemoryUsage>,
-    pub(crate) remote: broker::internal::RemoteStats,
-    /// How long this shard's requests to the bucket have been failing; 0 if they are not.
-    pub(crate) bucket_failing_ms: u64,
+    pub(crate) tiers: protocol::tiers::Report,
     pub(crate) commits: engine::internal::FlushStats,
     pub(crate) turn_times: engine::internal::LatencyHistogram,
     /// Messages sent to other shards.

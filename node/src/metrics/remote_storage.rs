@@ -1,13 +1,14 @@
-//! The series of tiered storage. A node without a bucket has none.
+//! Tiered storage, for Prometheus and for the console. A node without a bucket has series only while it needs one.
 
-use super::probe::Supplement;
-use broker::internal::RemoteStats;
+use super::probe::Readings;
+use client::admin::tiers::{self, Report};
+use console::Subject;
 use console::exposition::Exposition;
 use console::exposition::Kind::{Counter, Gauge};
 use std::sync::atomic::Ordering::Relaxed;
 use tiering::counters::Counters;
 
-type Size = (&'static str, &'static str, fn(&RemoteStats) -> u64);
+type Size = (&'static str, &'static str, fn(&Report) -> u64);
 
 /// Each counts the partitions that this node leads, so that the sum over a cluster counts every partition once.
 const SIZES: [Size; 3] = [
@@ -22,7 +23,47 @@ const SIZES: [Size; 3] = [
     ),
 ];
 
-pub(super) fn families(counters: &Counters, shards: &[Supplement], out: &mut Exposition<'_>) {
+/// `counters` is `None` without a bucket.
+pub(super) fn families(counters: Option<&Counters>, readings: &Readings, out: &mut Exposition<'_>) {
+    let report = node_report(readings);
+    match counters {
+        Some(counters) => request_families(counters, out),
+        None if report.outage.is_none() => return,
+        None => {}
+    }
+
+    for (name, help, value) in SIZES {
+        out.family(name, Gauge, help).series(&[], value(&report));
+    }
+
+    // An outage that has just begun must not read as none.
+    let failing_ms = report.outage.as_ref().map_or(0, |outage| outage.duration_ms.max(1));
+    out.family("ringlog_remote_failing_seconds", Gauge, "How long requests to the bucket have been failing, or 0.")
+        .series(&[], failing_ms as f64 / 1000.0);
+
+    let help = "Time until a log directory refuses producers, at its recent growth rate; +Inf if none grows.";
+    out.family("ringlog_remote_disk_left_seconds", Gauge, help);
+    match report.disk_full_in_ms {
+        Some(ms) => out.series(&[], ms / 1000),
+        None => out.series(&[], "+Inf"),
+    };
+}
+
+/// Whether clients are affected and the text, then the subject.
+pub(super) fn problems(readings: &Readings) -> Vec<((bool, String), Subject)> {
+    let report = node_report(readings);
+    let outage = tiers::describe_outage(&report).map(|text| ((true, format!("this node {text}")), Subject::Log));
+    let set_aside = tiers::describe_set_aside(&report).map(|text| ((false, format!("this node {text}")), Subject::Log));
+    outage.into_iter().chain(set_aside).collect()
+}
+
+fn node_report(readings: &Readings) -> Report {
+    let mut report = Report::default();
+    readings.supplements.iter().for_each(|shard| report.merge(shard.tiers.clone()));
+    report
+}
+
+fn request_families(counters: &Counters, out: &mut Exposition<'_>) {
     out.family("ringlog_remote_requests_total", Counter, "Calls to the bucket, including retries.");
     for (operation, calls) in counters.by_operation() {
         out.series(&[("operation", &operation)], calls.requests.load(Relaxed));
@@ -35,13 +76,4 @@ pub(super) fn families(counters: &Counters, shards: &[Supplement], out: &mut Exp
         .series(&[], counters.uploaded_bytes.load(Relaxed));
     out.family("ringlog_remote_downloaded_bytes_total", Counter, "Bytes read from the bucket.")
         .series(&[], counters.downloaded_bytes.load(Relaxed));
-
-    for (name, help, value) in SIZES {
-        let total = shards.iter().map(|shard| value(&shard.remote)).fold(0, u64::saturating_add);
-        out.family(name, Gauge, help).series(&[], total);
-    }
-
-    let failing_ms = shards.iter().map(|shard| shard.bucket_failing_ms).max().unwrap_or(0);
-    out.family("ringlog_remote_failing_seconds", Gauge, "How long requests to the bucket have been failing, or 0.")
-        .series(&[], failing_ms as f64 / 1000.0);
 }

@@ -90,6 +90,7 @@ fn node_problems(
         problems.push(((true, text), Subject::Log));
     }
     problems.extend(super::latent_problems::problems(readings).into_iter().map(|text| ((false, text), Subject::Log)));
+    problems.extend(super::remote_storage::problems(readings));
 
     for folder in folders {
         let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);

@@ -65,7 +65,6 @@ impl Shard {
     }
 
     fn update_supplement(&self) {
-        let (remote, now_ms) = (self.broker.remote_stats(), self.clock(self.io.now()).mono_ms);
         let supplement = Supplement {
             is_stranded: self.broker.is_isolated(),
             records_set_aside: self.broker.records_set_aside(),
@@ -77,8 +76,7 @@ impl Shard {
             replication: self.broker.replication_counters(),
             shares: self.broker.share_counters(),
             client_memory: self.broker.memory_usage(),
-            bucket_failing_ms: remote.failing.as_ref().map_or(0, |failing| now_ms.saturating_sub(failing.since_ms)),
-            remote,
+            tiers: self.broker.tier_report(),
             commits: self.broker.store().logs.flush_stats(),
             turn_times: self.turn_times,
             messages: self.mailboxes.sent(),

@@ -143,6 +143,19 @@ groups:
         annotations:
           summary: "{{ $labels.folder }} of {{ $labels.instance }} will be full within six hours at this rate."
           action: "Find the producer that has sped up, or set retention.bytes on its topic."
+      - alert: RinglogBucketFailing
+        expr: ringlog_remote_failing_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "Tiered storage has been failing on {{ $labels.instance }} for over five minutes."
+          action: "`ringlog cluster status` names the cause. Until it is fixed, segments stay on the local disk, and older records may be unreadable."
+      - alert: RinglogDiskFillsWithoutBucket
+        expr: ringlog_remote_disk_left_seconds < 6 * 3600 and ringlog_remote_failing_seconds > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The bucket is failing, and a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
+          action: "Fix the cause that `ringlog cluster status` names, add space, or throttle the producers. A full disk refuses them."
       - alert: RinglogSlowProduce
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ringlog_request_duration_seconds_bucket{api="Produce"}[5m]))) > 0.25
         for: 10m

@@ -91,14 +91,21 @@ def test_counts_are_those_of_what_was_done(watched):
     assert "kafka_" not in watched.scrape("ringlog") and "expected any of ringlog,jmx" in watched.scrape("jvm")
 
 
-def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path):
+@pytest.fixture
+def with_bucket(tmp_path):
+    with Watched({"remote.log.storage.url": f"file://{tmp_path}/bucket"}) as broker:
+        yield broker
+
+
+def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, with_bucket, tmp_path):
     programs = needs.installed("prometheus/usr/bin")
     ours("consume", "orders", "--exit", "-b", watched.address)
-    checked = subprocess.run([programs / "promtool", "check", "metrics"], input=watched.scrape(), text=True, capture_output=True, check=False)
-    assert (checked.returncode, checked.stdout + checked.stderr) == (0, "")
+    for broker in (watched, with_bucket):
+        checked = subprocess.run([programs / "promtool", "check", "metrics"], input=broker.scrape(), text=True, capture_output=True, check=False)
+        assert (checked.returncode, checked.stdout + checked.stderr) == (0, "")
     port, file = servers.free_port(), tmp_path / "prometheus.yml"
     file.write_text(json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(MONITORING / "alerts.yml")],
-                                "scrape_configs": [{"job_name": "ringlog", "static_configs": [{"targets": [watched.metrics[7:]]}]}]}))
+                                "scrape_configs": [{"job_name": "ringlog", "static_configs": [{"targets": [watched.metrics[7:], with_bucket.metrics[7:]]}]}]}))
     prometheus = Running([programs / "prometheus", f"--config.file={file}", f"--storage.tsdb.path={tmp_path / 'data'}", f"--web.listen-address=127.0.0.1:{port}"])
 
     def api(path):
@@ -110,7 +117,7 @@ def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path
 
     with prometheus:
         servers.wait_for_port(port, prometheus.process)
-        panels = [it["expr"] for board in MONITORING.glob("*.json") for panel in json.loads(board.read_text())["panels"] for it in panel["targets"]]
+        panels = [it["expr"] for board in MONITORING.glob("*.json") for panel in json.loads(board.read_text())["panels"] for it in panel.get("targets", [])]
         assert len(panels) > 20
         for query in [*panels, *BORROWED]:
             wait_for(lambda query=query: has_data(re.sub(r"\$\w+", ".*", query.replace("$__rate_interval", "10s"))), seconds=60)

@@ -28,6 +28,13 @@ x-environment: &environment
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@ringlog-1:9093,2@ringlog-2:9093,3@ringlog-3:9093
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  # Tiered storage is off unless the shell or a .env file sets the URL. Each variable is passed on only if it is set.
+  KAFKA_REMOTE_LOG_STORAGE_URL:
+  KAFKA_REMOTE_LOG_STORAGE_ENDPOINT:
+  KAFKA_REMOTE_LOG_STORAGE_REGION:
+  KAFKA_REMOTE_LOG_STORAGE_ACCESS_KEY_ID:
+  KAFKA_REMOTE_LOG_STORAGE_SECRET_ACCESS_KEY:
+  KAFKA_REMOTE_LOG_STORAGE_SESSION_TOKEN:
   # For `docker compose exec ringlog-1 ringlog …`.
   KAFKA_BOOTSTRAP_SERVERS: localhost:19092
 

@@ -27,7 +27,9 @@ def compose(host, **variables):
     assert (PACKAGING / "Containerfile").samefile(f"{build['context']}/{build['dockerfile']}")
     for name, service in services.items():
         assert service["image"] == host.image.name or not host.image.name.startswith("localhost/")
-        node = Container(host, name, service["environment"], {it["target"]: host.volume(it["source"]) for it in service["volumes"]})
+        # A variable without a value is not passed to the container.
+        environment = {key: value for key, value in service["environment"].items() if value is not None}
+        node = Container(host, name, environment, {it["target"]: host.volume(it["source"]) for it in service["volumes"]})
         for port in service["ports"]:
             host.publish((port["host_ip"], int(port["published"])), node, port["target"])
 
@@ -61,6 +63,15 @@ def test_the_compose_file_serves_the_host_and_survives_a_node(host):
 def test_without_a_token_the_console_stays_inside_its_container(host):
     node = compose(host)[0]
     assert node.passes() and not node.passes("/", 9644)
+    assert "remote.log.storage" not in node.said()
+
+
+def test_the_compose_file_passes_on_a_bucket(host):
+    # Nothing listens at the endpoint, which must not keep a node from starting.
+    bucket = {"URL": "s3://history", "ENDPOINT": "http://127.0.0.1:9", "REGION": "eu-west-1", "ACCESS_KEY_ID": "id", "SECRET_ACCESS_KEY": "s3cret"}
+    for node in compose(host, **{f"KAFKA_REMOTE_LOG_STORAGE_{name}": value for name, value in bucket.items()}):
+        wait_for(lambda node=node: "s3://history at http://127.0.0.1:9" in node.said())
+        assert "s3cret" not in node.said()
 
 
 def test_bitnamis_variables_form_a_secured_cluster_that_survives_a_lost_disk(host, tmp_path):

@@ -27,6 +27,10 @@ MUTUAL = {"tls": {"secretName": "certificate", "combinedPem": "tls-combined.pem"
 OPEN = {"replicas": 4, "console": {"tokenSecretName": "console"}, "config": {"log.retention.bytes": 10_000_000_000, "auto.create.topics.enable": False},
         "extraEnv": [{"name": "KAFKA_NUM_PARTITIONS", "value": "2"}], "storage": {"className": "fast"}}
 SINGLE = {"replicas": 1, "controllers": 1, "sasl": {"secretName": "passwords", "users": ["admin", "app"]}}
+BUCKET = {"tieredStorage": {"url": "s3://history", "endpoint": "http://127.0.0.1:9", "region": "eu-west-1", "secretName": "bucket"}}
+KEY_FILE = {"tieredStorage": {"url": "gs://history", "secretName": "bucket"}}
+IDENTITY = {"tieredStorage": {"url": "az://history", "credentials": "web-identity"},
+            "serviceAccount": {"create": True, "annotations": {"azure.workload.identity/client-id": "id"}}}
 
 
 def helm(folder, values, *verb, chart=CHART):
@@ -99,7 +103,7 @@ class Pod(Container):
 @contextlib.contextmanager
 def installed(folder, values):
     resources = render(folder, values)
-    secrets = {"certificate": certificate(folder), "console": {"token": TOKEN},
+    secrets = {"certificate": certificate(folder), "console": {"token": TOKEN}, "bucket": {"access-key-id": "id", "secret-access-key": "s3cret-key"},
                "passwords": {"node-password": 's3cret "of\\ nodes,$x\n', "client-passwords": "s3cret-admin,s3cret-app"}}
     with Host(folder) as host:
         pods = [Pod(host, resources, secrets, n) for n in range(resources["StatefulSet", "ringlog"]["spec"]["replicas"])]
@@ -126,7 +130,7 @@ def test_the_chart_archive_renders_like_its_source(tmp_path):
 
 
 def test_the_resources_match_kubernetes_schemas(tmp_path):
-    for index, values in enumerate([{}, SECURED, MUTUAL, OPEN, SINGLE]):
+    for index, values in enumerate([{}, SECURED, MUTUAL, OPEN, SINGLE, BUCKET, KEY_FILE, IDENTITY]):
         linted = helm(tmp_path, values, "lint", "--strict")
         assert linted.returncode == 0, linted.stdout
         (tmp_path / f"{index}.yaml").write_text(helm(tmp_path, values).stdout)
@@ -148,6 +152,13 @@ def test_the_resources_match_kubernetes_schemas(tmp_path):
     (SECURED | {"console": {"tokenSecretName": "a"}}, "without SASL"),
     ({"config": {"log.dirs": "/tmp"}}, "sets log.dirs itself"),
     ({"config": {"listeners": "A://:1"}}, "sets listeners itself"),
+    ({"tieredStorage": {"url": "history"}}, "/tieredStorage/url"),
+    ({"tieredStorage": {"region": "eu-west-1"}}, "need tieredStorage.url"),
+    ({"tieredStorage": {"url": "file:///bucket"}}, "single pod"),
+    ({"tieredStorage": KEY_FILE["tieredStorage"] | {"credentials": "instance"}}, "is for tieredStorage.credentials=static"),
+    ({"tieredStorage": IDENTITY["tieredStorage"]}, "needs serviceAccount.create or"),
+    ({"serviceAccount": {"annotations": {"a": "b"}}}, "annotations needs serviceAccount.create"),
+    (BUCKET | {"config": {"remote.log.storage.url": "s3://other"}}, "sets remote.log.storage.url itself"),
 ])
 def test_bad_values_are_refused(tmp_path, values, message):
     rendered = helm(tmp_path, values)
@@ -178,6 +189,28 @@ def test_an_unsafe_upgrade_is_refused(tmp_path, ready, values, message):
 
     rendered = helm(tmp_path, values | {"global": running}, chart=chart)
     assert message in rendered.stderr if message else rendered.returncode == 0, rendered.stderr
+
+
+def test_the_buckets_credentials_reach_the_pods(tmp_path):
+    assert not re.search(r"(?i)remote.log|bucket|serviceAccountName|kind: ServiceAccount", helm(tmp_path, {}).stdout)
+
+    resources = render(tmp_path, KEY_FILE)
+    pod = resources["StatefulSet", "ringlog"]["spec"]["template"]["spec"]
+    assert "\nremote.log.storage.credentials.file=/mnt/bucket/credentials.json\n" in resources["ConfigMap", "ringlog"]["data"]["server.properties"]
+    assert (pod["volumes"][-1]["secret"]["secretName"], pod["containers"][0]["volumeMounts"][-1]["mountPath"]) == ("bucket", "/mnt/bucket")
+    assert "ACCESS_KEY" not in json.dumps(pod)
+
+    resources = render(tmp_path, IDENTITY)
+    template = resources["StatefulSet", "ringlog"]["spec"]["template"]
+    assert "\nremote.log.storage.credentials=web-identity\n" in resources["ConfigMap", "ringlog"]["data"]["server.properties"]
+    assert (template["spec"]["serviceAccountName"], template["metadata"]["labels"]["azure.workload.identity/use"]) == ("ringlog", "true")
+    assert resources["ServiceAccount", "ringlog"]["metadata"]["annotations"] == IDENTITY["serviceAccount"]["annotations"]
+
+
+def test_a_pod_starts_with_the_buckets_keys_although_the_bucket_is_down(tmp_path):
+    with installed(tmp_path, SINGLE | BUCKET) as (_, [pod]):
+        wait_for(lambda: "s3://history at http://127.0.0.1:9" in pod.said())
+        pod.admin("topics create orders -c remote.storage.enable=true")
 
 
 def test_a_fourth_pod_is_a_broker_and_the_console_takes_the_token(tmp_path):

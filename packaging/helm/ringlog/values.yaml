@@ -21,6 +21,25 @@ storage:
   size: 100Gi
   className: ""
 
+tieredStorage:
+  # The bucket, with an optional prefix: s3://, gs:// or az://. Topics with remote.storage.enable=true keep their history there.
+  url: ""
+  # For a store other than the cloud provider's own.
+  endpoint: ""
+  region: ""
+  # static: the keys in secretName, or in extraEnv. web-identity: the service account's role on EKS or AKS.
+  # instance: the cloud's metadata service, as for Workload Identity on GKE.
+  credentials: static
+  # A Secret with access-key-id and secret-access-key, which for az:// are the account and its key. For gs://, with credentials.json.
+  secretName: ""
+
+serviceAccount:
+  create: false
+  # Defaults to the name of the StatefulSet if it is created, and otherwise to the namespace's default account.
+  name: ""
+  # Such as eks.amazonaws.com/role-arn, azure.workload.identity/client-id or iam.gke.io/gcp-service-account.
+  annotations: {}
+
 # The limits set the number of shards and the size of the buffers.
 resources:
   requests: {cpu: 2, memory: 4Gi}

@@ -401,3 +401,26 @@ fn a_container_opens_its_probes_and_with_a_token_its_console() {
         assert!(error.contains("admin.token") && !error.contains("s3cret"), "{error}");
     }
 }
+
+#[test]
+fn variables_name_the_bucket_and_its_keys() {
+    let settings = [
+        ("url", "s3://history/prefix"),
+        ("endpoint", "http://127.0.0.1:9000"),
+        ("region", "eu-west-1"),
+        ("path.style", "true"),
+        ("credentials", "static"),
+        ("access.key.id", "id"),
+        ("secret.access.key", "a/b+c="),
+        ("session.token", "token"),
+    ];
+    let variable = |(key, value): (&str, &str)| {
+        format!("KAFKA_REMOTE_LOG_STORAGE_{}={value}", key.to_uppercase().replace('.', "_"))
+    };
+    let config = start(&settings.map(variable).join("\n")).expect("valid settings");
+
+    for (key, value) in settings {
+        assert_eq!(config.statics.get(&format!("remote.log.storage.{key}")).map(String::as_str), Some(value), "{key}");
+    }
+    assert!(config.notices.iter().all(|notice| !notice.key.starts_with("remote.")), "{:?}", config.notices);
+}

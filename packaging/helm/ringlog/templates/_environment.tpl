@@ -32,6 +32,12 @@
 - {name: KAFKA_CONTROLLER_PASSWORD_FILE, value: /mnt/sasl/node-password}
 {{- end }}
 
+{{- if and .Values.tieredStorage.secretName (not (include "ringlog.hasBucketKeyFile" .)) }}
+{{- $secret := quote .Values.tieredStorage.secretName }}
+- {name: KAFKA_REMOTE_LOG_STORAGE_ACCESS_KEY_ID, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: access-key-id}}}
+- {name: KAFKA_REMOTE_LOG_STORAGE_SECRET_ACCESS_KEY, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: secret-access-key}}}
+{{- end }}
+
 {{- with .Values.console.tokenSecretName }}
 - {name: KAFKA_ADMIN_TOKEN, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: token}}}
 {{- end }}

@@ -28,6 +28,16 @@ labels:
 {{ if or .Values.console.tokenSecretName (and .Values.sasl.secretName .Values.tls.secretName (ne .Values.tls.clientAuth "required")) }}true{{ end }}
 {{- end }}
 
+{{/* Empty for the namespace's default account. */}}
+{{- define "ringlog.serviceAccountName" -}}
+{{ .Values.serviceAccount.name | default (ternary (include "ringlog.name" .) "" .Values.serviceAccount.create) }}
+{{- end }}
+
+{{/* Not empty if the bucket's Secret has a key file, which is mounted, instead of keys, which become variables. */}}
+{{- define "ringlog.hasBucketKeyFile" -}}
+{{ if and .Values.tieredStorage.secretName (hasPrefix "gs://" .Values.tieredStorage.url) }}true{{ end }}
+{{- end }}
+
 {{/* What values.schema.json cannot express. */}}
 {{- define "ringlog.validate" -}}
 {{- with .Values }}
@@ -48,6 +58,16 @@ labels:
     {{- fail "the external listener would be open to anyone; set sasl.secretName, tls.clientAuth=required or external.allowUnauthenticated" }}
   {{- else if and .external.enabled (eq .external.type "LoadBalancer") (not (contains "{id}" .external.host)) }}
     {{- fail "external.type=LoadBalancer needs an external.host with {id}, such as kafka-{id}.example.com" }}
+  {{- else if and (not .tieredStorage.url) (or .tieredStorage.endpoint .tieredStorage.region .tieredStorage.secretName (ne .tieredStorage.credentials "static")) }}
+    {{- fail "the other values of tieredStorage need tieredStorage.url" }}
+  {{- else if and (hasPrefix "file://" .tieredStorage.url) (gt (int .replicas) 1) }}
+    {{- fail "pods share no directory, so a file:// bucket is for a single pod only" }}
+  {{- else if and .tieredStorage.secretName (ne .tieredStorage.credentials "static") }}
+    {{- fail "tieredStorage.secretName is for tieredStorage.credentials=static" }}
+  {{- else if and (eq .tieredStorage.credentials "web-identity") (not .serviceAccount.create) (not .serviceAccount.name) }}
+    {{- fail "tieredStorage.credentials=web-identity needs serviceAccount.create or serviceAccount.name" }}
+  {{- else if and .serviceAccount.annotations (not .serviceAccount.create) }}
+    {{- fail "serviceAccount.annotations needs serviceAccount.create" }}
   {{- end }}
 {{- end }}
 {{- end }}

@@ -32,6 +32,22 @@ listener.name.internal.ssl.client.auth=required
 listener.name.controller.ssl.client.auth=required
 {{- end }}
 
+{{- if .Values.tieredStorage.url }}
+remote.log.storage.url={{ .Values.tieredStorage.url }}
+{{- with .Values.tieredStorage.endpoint }}
+remote.log.storage.endpoint={{ . }}
+{{- end }}
+{{- with .Values.tieredStorage.region }}
+remote.log.storage.region={{ . }}
+{{- end }}
+{{- if ne .Values.tieredStorage.credentials "static" }}
+remote.log.storage.credentials={{ .Values.tieredStorage.credentials }}
+{{- end }}
+{{- if include "ringlog.hasBucketKeyFile" . }}
+remote.log.storage.credentials.file=/mnt/bucket/credentials.json
+{{- end }}
+{{- end }}
+
 {{- if .Values.sasl.secretName }}
 sasl.enabled.mechanisms=SCRAM-SHA-512
 sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512

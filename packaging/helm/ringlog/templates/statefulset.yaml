@@ -19,12 +19,18 @@ spec:
     metadata:
       labels:
         {{- include "ringlog.selector" . | nindent 8 }}
+        {{- if and (eq .Values.tieredStorage.credentials "web-identity") (hasPrefix "az://" .Values.tieredStorage.url) }}
+        azure.workload.identity/use: "true"
+        {{- end }}
       annotations:
         checksum/config: {{ print (include "ringlog.properties" .) (.Files.Get "scripts/start") | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
+      {{- with include "ringlog.serviceAccountName" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       # The preStop hook, and then the shutdown itself.
@@ -98,6 +104,9 @@ spec:
             {{- if .Values.sasl.secretName }}
             - {name: sasl, mountPath: /mnt/sasl, readOnly: true}
             {{- end }}
+            {{- if include "ringlog.hasBucketKeyFile" . }}
+            - {name: bucket, mountPath: /mnt/bucket, readOnly: true}
+            {{- end }}
       volumes:
         - {name: config, configMap: {name: {{ $name }}, defaultMode: 0555}}
         - {name: tmp, emptyDir: {medium: Memory, sizeLimit: 16Mi}}
@@ -106,6 +115,9 @@ spec:
         {{- end }}
         {{- with .Values.sasl.secretName }}
         - {name: sasl, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- if include "ringlog.hasBucketKeyFile" . }}
+        - {name: bucket, secret: {secretName: {{ quote .Values.tieredStorage.secretName }}, defaultMode: 0440}}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

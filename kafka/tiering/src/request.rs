@@ -49,8 +49,8 @@ pub struct RemotePartition {
 /// A request to the service.
 #[derive(Debug)]
 pub enum Request {
-    /// Checks access to the bucket, and that it honours conditional writes. Returns [`Response::Done`]. The service also
-    /// does this by itself before its first write.
+    /// Checks access to the bucket, and that it honours conditional writes. Returns [`Response::Done`]. The service
+    /// also does this by itself before its first write.
     Probe {
         /// The probe's object is stored under this cluster id.
         cluster_id: Arc<str>,

@@ -71,8 +71,8 @@ pub struct Extent {
     pub max_timestamp: i64,
     /// When its upload began, in milliseconds since the Unix epoch.
     pub uploaded_ms: i64,
-    /// Whether the section's later batches are set aside. If so, their entry owns the object, and the section's producer
-    /// state does not apply to this one.
+    /// Whether the section's later batches are set aside. If so, their entry owns the object, and the section's
+    /// producer state does not apply to this one.
     pub is_cut: bool,
 }
 

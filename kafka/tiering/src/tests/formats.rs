@@ -8,7 +8,7 @@ use crate::format::extent::{Encoded, Section, encode};
 use crate::format::{FormatError, Span};
 use crate::keys;
 use crate::manifest::{Addition, Extent, Manifest, Page, PageEntry};
-use crate::request::{NewExtent, Operation, RemotePartition};
+use crate::request::{NewExtent, Operation, RemotePartition, RemoteTopic};
 use records::crc::crc32c;
 
 fn encoded(extent: NewExtent) -> Result<Encoded, FormatError> {
@@ -151,4 +151,10 @@ fn only_extents_and_pages_name_a_writer() {
     assert_eq!(keys::writer_epoch(&keys::page(&partition, 5, 4, 255)), Some(4));
     assert_eq!(keys::writer_epoch(&keys::manifest(&partition)), None);
     assert_eq!(keys::writer_epoch("cluster/my-1-copy.extent"), None);
+}
+
+#[test]
+fn the_longest_topic_name_fits_a_file_name() {
+    let directory = keys::topic_directory(&RemoteTopic { name: "x".repeat(249).into(), ..partition().topic });
+    assert_eq!(directory, format!("cluster/{}-{}/", "x".repeat(200), "07".repeat(16)));
 }

@@ -1,10 +1,11 @@
 //! Runs a leader's state machine against scripted results of the service.
 
-use super::machine::{RemoteLeader, Step, Work};
-use super::scheduler::{Scheduler, Turn};
-use super::session::{Progress, Session, SessionId};
-use super::upload::Upload;
-use super::view::{LogView, example_summary};
+use super::super::RECHECK_MS;
+use super::super::machine::{RemoteLeader, Step, Work};
+use super::super::scheduler::{Scheduler, Turn};
+use super::super::session::{Progress, Session, SessionId};
+use super::super::upload::Upload;
+use super::super::view::{LogView, example_summary};
 use crate::io::{ReadFault, Timer};
 use crate::partition::producers::Producers;
 use std::ops::Range;
@@ -162,7 +163,7 @@ fn a_log_start_that_overtakes_a_read_restarts_the_extent_there() {
     script.begin_extent();
     script.view.raise_log_start(150);
     assert_eq!(script.session().handle_read(Err(ReadFault::Gone)), Err(ReadFault::Gone));
-    assert_eq!((script.work().upload, script.wake_ms()), (Upload::AwaitLogStart, Some(super::RECHECK_MS)));
+    assert_eq!((script.work().upload, script.wake_ms()), (Upload::AwaitLogStart, Some(RECHECK_MS)));
 
     script.view.replicated_start = 150;
     assert_eq!(script.upload(), 150..200);
@@ -172,7 +173,7 @@ fn a_log_start_that_overtakes_a_read_restarts_the_extent_there() {
 fn extents_are_trimmed_only_below_the_replicated_log_start_and_deleted_after_their_grace_period() {
     let mut script = Script::resumed(0..300);
     script.view.raise_log_start(250);
-    assert_eq!((script.work(), script.wake_ms()), (Work::NONE, Some(super::RECHECK_MS)));
+    assert_eq!((script.work(), script.wake_ms()), (Work::NONE, Some(RECHECK_MS)));
     script.view.replicated_start = 250;
     assert_eq!(script.work().step, Some(Step::Trim(Some(250))));
 

@@ -1,0 +1,315 @@
+//! Runs the partitions of a single node against the real service and a bucket in memory, in virtual time.
+
+use super::store::SegmentedStore;
+use crate::config::remote::{ENABLE, EVER_TIERED, URL};
+use crate::config::resource::ResourceType;
+use crate::controller::plan::single_node::registration;
+use crate::io::Now;
+use crate::metadata::MetadataImage;
+use crate::metadata::record::{self, Record};
+use crate::partition::lifecycle::configs::log_config;
+use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::validate::AppendRules;
+use crate::partition::{PartitionKey, PartitionOutput, Partitions};
+use crate::settings::BrokerSettings;
+use crate::store::{DirChoice, NewLog};
+use crate::testing::{records, settings_with};
+use protocol::Uuid;
+use protocol::batch::{AbortedTransaction, BatchBuilder, Marker, iter_batches};
+use std::cell::Cell;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use tiering::clock::Clock;
+use tiering::memory::MemoryBucket;
+use tiering::request::{Block, Failure, Operation, Request, Response};
+use tiering::service::Service;
+
+const KEY: PartitionKey = PartitionKey { topic: Uuid([3; 16]), index: 0 };
+
+/// The bucket responds at once, so no timer of the service ever fires.
+#[derive(Default)]
+struct StoppedClock(Cell<u64>);
+
+impl Clock for StoppedClock {
+    fn now_ms(&self) -> u64 {
+        0
+    }
+
+    fn sleep_until(&self, _: u64) -> Pin<Box<dyn Future<Output = ()>>> {
+        Box::pin(std::future::pending::<()>())
+    }
+
+    fn random(&self) -> u64 {
+        self.0.replace(self.0.get() + 1)
+    }
+}
+
+struct Shard {
+    partitions: Partitions<SegmentedStore>,
+    image: MetadataImage,
+    now: Now,
+    bucket: MemoryBucket,
+    service: Service,
+    /// The operations since [`Shard::take_operations`].
+    operations: Vec<&'static str>,
+    is_bucket_down: bool,
+    is_disk_stalled: bool,
+}
+
+impl Shard {
+    /// The leader of a tiered topic with an empty log.
+    fn new(bucket: MemoryBucket, leader_epoch: i32) -> Shard {
+        let cluster_id = Some(Uuid([7; 16]).to_string());
+        let settings = Arc::new(BrokerSettings { cluster_id, ..settings_with(&[(URL, "file:///bucket")]) });
+        let empty = MetadataImage::new(Arc::clone(&settings));
+        let mut shard = Shard {
+            partitions: Partitions::new(SegmentedStore::default(), settings),
+            image: empty.with(&[registration(&empty).into()], 0).unwrap(),
+            now: Now { mono_ms: 0, wall_ms: 1_700_000_000_000 },
+            service: Service::new(Rc::new(bucket.clone()), Rc::new(StoppedClock::default()), Arc::default()),
+            bucket,
+            operations: Vec::new(),
+            is_bucket_down: false,
+            is_disk_stalled: false,
+        };
+        shard.apply(&[
+            record::topic("t", KEY.topic),
+            record::partition(KEY.topic, 0, vec![1], leader_epoch),
+            config(ENABLE, "true"),
+            config(EVER_TIERED, &KEY.topic.to_string()),
+        ]);
+        shard
+    }
+
+    fn apply(&mut self, records: &[Record]) {
+        self.image = self.image.with(records, self.image.version() + records.len() as i64).unwrap();
+        let (image, partitions) = (&self.image, &mut self.partitions);
+        let topic = image.topic_by_id(KEY.topic).unwrap();
+
+        partitions.apply_remote_settings(None, image);
+        if !partitions.is_open(&KEY) {
+            let (config, leader_epoch) = (log_config(image, topic), topic.partition(0).unwrap().leader_epoch);
+            let log = NewLog { topic: "t".into(), topic_id: KEY.topic.0, partition: 0, config, dir: DirChoice::Any };
+            partitions.open(image, KEY, topic, &log, AppendRules::of(&topic.settings), leader_epoch);
+        }
+        partitions.apply_partition_state(KEY, topic, CompressedRules::of(image, topic));
+        self.advance(0);
+    }
+
+    fn append(&mut self, batch: &[u8]) {
+        assert!(self.partitions.append_unvalidated(KEY, batch).is_ok());
+    }
+
+    fn roll(&mut self) {
+        let log = self.partitions.table[&KEY].log;
+        self.partitions.store.roll(log);
+        self.advance(0);
+    }
+
+    /// Writes and seals segments of two batches, each with one record.
+    fn write_segments(&mut self, count: usize) {
+        for _ in 0..count {
+            let batch = records(self.now.wall_ms, &["value"]);
+            self.append(&batch);
+            self.append(&batch);
+            self.roll();
+        }
+    }
+
+    fn advance(&mut self, ms: u64) {
+        let end_ms = self.now.mono_ms + ms;
+        loop {
+            while self.complete_io() {}
+            let due_ms = self.partitions.next_remote_leader_deadline().max(self.now.mono_ms);
+            self.now.wall_ms += (due_ms.min(end_ms) - self.now.mono_ms) as i64;
+            (self.now.mono_ms, self.partitions.now_ms) = (due_ms.min(end_ms), due_ms.min(end_ms));
+            if due_ms > end_ms {
+                return;
+            }
+            self.partitions.drive_remote(self.now);
+        }
+    }
+
+    /// Returns false if nothing is in flight.
+    fn complete_io(&mut self) -> bool {
+        if !self.is_disk_stalled {
+            self.partitions.store.flush_state();
+        }
+        if let Some(event) = self.partitions.store.events.pop_front() {
+            self.partitions.handle_storage_event(self.now, KEY, &event);
+        } else if let Some(output) = self.partitions.poll() {
+            let PartitionOutput::ReadDisk { ticket, log, range, .. } = output else { panic!("{output:?}") };
+            let chunks = self.partitions.store.read_disk(log, range);
+            self.partitions.handle_disk_read(ticket, Ok(chunks));
+        } else if let Some((ticket, request)) = self.partitions.poll_remote_request() {
+            self.operations.push(match &request {
+                Request::Partition(_, Operation::Resume { .. }) => "resume",
+                Request::Partition(_, Operation::Append { .. }) => "append",
+                Request::Partition(_, Operation::PlanRetention(_)) => "plan",
+                Request::Partition(_, Operation::Trim { .. }) => "trim",
+                other => panic!("{other:?}"),
+            });
+            let result =
+                if self.is_bucket_down { Err(Failure::Unavailable("down".into())) } else { self.call(request) };
+            self.partitions.handle_remote_result(self.now, ticket, result);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn call(&self, request: Request) -> Result<Response, Failure> {
+        let (mut reply, mut context) = (self.service.handle(request), Context::from_waker(Waker::noop()));
+        for _ in 0..100 {
+            if let Poll::Ready(result) = reply.as_mut().poll(&mut context) {
+                return result;
+            }
+        }
+        panic!("the service waits for a timer")
+    }
+
+    fn read_remote(&self, offset: i64) -> Block {
+        let id = self.partitions.table[&KEY].remote.as_ref().unwrap().id().clone();
+        match self.call(Request::Partition(id, Operation::Read { offset, min_sequence: 0 })) {
+            Ok(Response::Block(block)) => block,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn take_operations(&mut self) -> String {
+        std::mem::take(&mut self.operations).join(" ")
+    }
+
+    /// The base offsets of the extents in the bucket.
+    fn extents(&self) -> Vec<i64> {
+        let keys = self.bucket.keys().into_iter().filter(|key| key.ends_with(".extent"));
+        keys.map(|key| key.rsplit('/').next().unwrap()[..20].parse().unwrap()).collect()
+    }
+
+    fn log_start(&self) -> i64 {
+        self.partitions.table[&KEY].offsets.log_start().0
+    }
+}
+
+fn config(key: &str, value: &str) -> Record {
+    record::config(ResourceType::Topic, "t", key, Some(value))
+}
+
+fn segment_bytes() -> u64 {
+    2 * records(0, &["value"]).len() as u64
+}
+
+#[test]
+fn each_sealed_segment_becomes_an_extent_and_an_idle_partition_makes_no_request() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(2);
+    shard.append(&records(shard.now.wall_ms, &["active"]));
+    shard.advance(3_600_000);
+    assert_eq!((shard.take_operations().as_str(), shard.extents()), ("resume append append", vec![0, 2]));
+
+    let block = shard.read_remote(2);
+    assert_eq!(Vec::from_iter(iter_batches(&block.batches).map(|batch| batch.unwrap().base_offset())), [2, 3]);
+    let stats = shard.partitions.remote_stats();
+    assert_eq!((stats.remote_bytes, stats.pending_upload_bytes), (2 * segment_bytes(), 0));
+
+    shard.apply(&[record::partition(KEY.topic, 0, vec![1], 1)]);
+    shard.advance(3_600_000);
+    assert_eq!(shard.take_operations(), "");
+    shard.roll();
+    assert_eq!((shard.take_operations().as_str(), shard.extents()), ("resume append", vec![0, 2, 4]));
+}
+
+#[test]
+fn a_segment_waits_for_its_transactions_and_lists_those_that_abort_later() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    let mut batch = BatchBuilder::new().producer(7, 0, 0).transactional();
+    batch.append(shard.now.wall_ms, None, Some(&b"value"[..]), &[]);
+    shard.append(&batch.build());
+    shard.roll();
+    shard.advance(10_000);
+    assert_eq!(shard.take_operations(), "");
+
+    shard.append(&Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(7, 0, shard.now.wall_ms));
+    shard.advance(500);
+    assert_eq!(shard.read_remote(0).aborted, [AbortedTransaction { producer_id: 7, first: 0, last: 1 }]);
+}
+
+#[test]
+fn retention_makes_the_log_start_durable_then_trims_then_deletes() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(3);
+    shard.take_operations();
+
+    shard.is_disk_stalled = true;
+    shard.apply(&[config("retention.bytes", &(2 * segment_bytes()).to_string())]);
+    shard.advance(10_000);
+    assert_eq!((shard.take_operations().as_str(), shard.log_start()), ("plan", 2));
+
+    shard.is_disk_stalled = false;
+    shard.advance(59_000);
+    assert_eq!((shard.take_operations().as_str(), shard.extents()), ("trim", vec![0, 2, 4]));
+    shard.advance(3_600_000);
+    assert_eq!((shard.take_operations().as_str(), shard.extents()), ("trim", vec![2, 4]));
+}
+
+#[test]
+fn uploads_back_off_during_an_outage_and_skip_what_was_deleted_meanwhile() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(1);
+    shard.take_operations();
+
+    shard.is_bucket_down = true;
+    shard.write_segments(2);
+    shard.advance(60_000);
+    assert_eq!(shard.take_operations(), format!("append{}", " resume".repeat(7)));
+    let stats = shard.partitions.remote_stats();
+    assert_eq!((stats.failing.is_some(), stats.pending_upload_bytes), (true, 2 * segment_bytes()));
+
+    shard.partitions.advance_log_start(KEY, 5);
+    shard.is_bucket_down = false;
+    shard.advance(200_000);
+    assert_eq!((shard.extents(), shard.read_remote(5).offsets), (vec![5], 5..6));
+}
+
+#[test]
+fn segments_expire_without_an_upload_while_copying_is_disabled() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.apply(&[config("remote.log.copy.disable", "true"), config("retention.ms", "10000")]);
+    shard.write_segments(1);
+    shard.advance(10_000);
+    assert_eq!(shard.log_start(), 0);
+    shard.advance(1);
+    assert_eq!((shard.log_start(), shard.extents()), (2, vec![]));
+}
+
+#[test]
+fn disabling_clears_the_bucket_across_a_change_of_leader() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(2);
+    shard.apply(&[config("remote.log.delete.on.disable", "true"), config(ENABLE, "false")]);
+    shard.apply(&[record::partition(KEY.topic, 0, vec![1], 1)]);
+    assert_eq!(shard.extents(), [0, 2]);
+
+    shard.advance(61_000);
+    assert_eq!((shard.extents(), shard.partitions.remote_stats().remote_bytes), (vec![], 0));
+    assert!(shard.partitions.table[&KEY].remote.is_none());
+}
+
+#[test]
+fn an_empty_leader_continues_after_the_manifest() {
+    let mut old = Shard::new(MemoryBucket::new(), 0);
+    old.write_segments(2);
+
+    let mut shard = Shard::new(old.bucket.clone(), 1);
+    shard.advance(1000);
+    shard.write_segments(1);
+    assert_eq!((shard.log_start(), shard.extents()), (0, vec![0, 2, 4]));
+
+    // The old leader finds the later epoch, and gives up.
+    old.take_operations();
+    old.write_segments(1);
+    old.advance(3_600_000);
+    assert_eq!(old.take_operations(), "append");
+}

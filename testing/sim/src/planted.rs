@@ -5,7 +5,7 @@
 use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
-use crate::scenarios::{directories, groups, recovery, restore, retention, transactions};
+use crate::scenarios::{directories, groups, recovery, restore, retention, tiering, transactions};
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
@@ -240,6 +240,8 @@ const SCRIPTS: &[(Script, &[&str])] = &[
         transactions::truncated_marker_reopens_its_transaction,
         &["partition: keep a transaction ended whose marker was cut"],
     ),
+    (tiering::new_replica_knows_uploaded_producers, &["tiering: restart a log without its producers"]),
+    (tiering::deposed_leader_leaves_the_manifest_alone, &["tiering: ignore a higher epoch"]),
     (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
     (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),
 ];

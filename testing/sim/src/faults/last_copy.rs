@@ -206,7 +206,7 @@ async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked {
     Ok(())
 }
 
-pub(super) async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
+pub(crate) async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
     let topic = topic_name(&me.scene, key)?;
     let request = operator::reassignment(&topic, key.index, Some(target.to_vec()));
     let deadline = me.now().plus_millis(PATIENCE_MS);

@@ -14,6 +14,7 @@ mod replica;
 pub(crate) mod restore;
 pub(crate) mod retention;
 mod steps;
+pub(crate) mod tiering;
 pub(crate) mod transactions;
 #[cfg(test)]
 mod wan;

@@ -1,0 +1,123 @@
+//! Tiered storage: what must not depend on the bucket, what a new replica learns from it, and who may write to it.
+
+use super::steps::{create, produce, replica, run, state, until_exactly};
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::bucket::fault::{Episode, Fault, Trouble};
+use crate::checks::{Checked, ensure};
+use crate::clients::tiering::{self, ENABLE};
+use crate::faults::last_copy::reassign;
+use crate::faults::sickness::{Sickness, switch};
+use crate::plan::Feature;
+use crate::scene::Scene;
+use protocol::batch::BatchBuilder;
+use protocol::messages::produce::ProduceRequest;
+use std::ops::Range;
+
+const TIERED: [(&str, &str); 3] = [(ENABLE, "true"), ("local.retention.bytes", "1"), ("retention.ms", "-1")];
+/// Two of these fill a segment.
+const VALUE: [u8; 3_000] = [7; 3_000];
+const OUTAGE_MS: u64 = 20_000;
+
+/// A partition moves to a node that copies only its local log. A producer then retries a batch that only the bucket has.
+pub(crate) fn new_replica_knows_uploaded_producers() -> Checked {
+    run(&[Feature::Tiered], async |mut me| {
+        create(&mut me, &[1], &TIERED).await?;
+        let batch = me.scene.batch(BatchBuilder::new().producer(7, 0, 0), None, Some(b"once"));
+        ensure!(send(&mut me, 1, &batch).await? == 0, "the first batch is not written");
+        fill(&mut me, 1..8).await?;
+        until_exactly(&me, |scene| local_start(scene, 1) > 1).await?;
+
+        let key = me.scene.partitions()[0];
+        reassign(&mut me, key, &[2]).await?;
+        until_exactly(&me, |scene| replica(scene, 2).is_some_and(|it| it.leads)).await?;
+        ensure!(local_start(&me.scene, 2) > 1, "node 2 has copied the whole log");
+        let offset = send(&mut me, 2, &batch).await?;
+        ensure!(offset == 0, "the retry gets offset {offset}");
+        Ok(())
+    })
+}
+
+/// A leader reaches neither the bucket nor its peers. When the bucket returns, its successor has uploaded more than it has.
+pub(crate) fn deposed_leader_leaves_the_manifest_alone() -> Checked {
+    run(&[Feature::Tiered], async |mut me| {
+        create(&mut me, &[1, 2, 3], &TIERED).await?;
+        begin_outage(&me, Some(1), Fault::Stalled);
+        fill(&mut me, 0..6).await?;
+        switch(&me, 1, Sickness::Isolated, true);
+        until_exactly(&me, |scene| state(scene).leader > 1).await?;
+
+        let leader = state(&me.scene).leader;
+        until_exactly(&me, |scene| replica(scene, leader).is_some_and(|it| it.leads)).await?;
+        let batch = me.scene.batch(BatchBuilder::new(), None, Some(&VALUE));
+        for _ in 0..6 {
+            send(&mut me, leader, &batch).await?;
+        }
+        until_exactly(&me, |scene| local_start(scene, leader) > 6).await?;
+
+        me.sleep(OUTAGE_MS).await;
+        switch(&me, 1, Sickness::Isolated, false);
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        tiering::audit(&mut me).await
+    })
+}
+
+async fn fill(me: &mut Actor, offsets: Range<i64>) -> Checked {
+    for offset in offsets {
+        produce(me, offset, 0, Some(&VALUE)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the batch's offset; -1 after an error.
+async fn send(me: &mut Actor, to: i32, batch: &[u8]) -> Checked<i64> {
+    let mut request = ProduceRequest { timeout_ms: 2_000, ..requests::produce("", 0, batch) };
+    request.topic_data[0].topic_id = me.scene.partitions()[0].topic;
+    let response = me.ask(to, 13, &request).await?.ok_or("no response")?;
+    let base_offset = response.read().responses[0].partition_responses[0].base_offset;
+    Ok(base_offset)
+}
+
+fn begin_outage(me: &Actor, node: Option<i32>, fault: Fault) {
+    me.scene.bucket.begin(Episode { until: me.now().plus_millis(OUTAGE_MS), node, trouble: Trouble::Outage(fault) });
+}
+
+fn local_start(scene: &Scene, id: i32) -> i64 {
+    let key = scene.partitions()[0];
+    scene.node(id).local_start(key).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::steps::rejoin;
+    use super::*;
+
+    #[test]
+    fn a_new_replica_rejects_a_duplicate_of_an_uploaded_batch() {
+        new_replica_knows_uploaded_producers().unwrap();
+    }
+
+    #[test]
+    fn writes_elections_and_restarts_do_not_wait_for_the_bucket() {
+        let outcome = run(&[Feature::Tiered], async |mut me| {
+            create(&mut me, &[1, 2, 3], &TIERED).await?;
+            fill(&mut me, 0..6).await?;
+            until_exactly(&me, |scene| scene.ids().into_iter().all(|id| local_start(scene, id) > 0)).await?;
+
+            let end = me.now().plus_millis(OUTAGE_MS);
+            begin_outage(&me, None, Fault::Stalled);
+            fill(&mut me, 6..12).await?;
+            me.stop(&[1]).await?;
+            let leader = state(&me.scene).leader;
+            until_exactly(&me, |scene| replica(scene, leader).is_some_and(|it| it.leads)).await?;
+            let batch = me.scene.batch(BatchBuilder::new(), None, Some(&VALUE));
+            ensure!(send(&mut me, leader, &batch).await? == 12, "the new leader takes no write");
+            rejoin(&me, 1).await?;
+            ensure!(me.now() < end, "the cluster has waited for the bucket");
+
+            tiering::audit(&mut me).await?;
+            ensure!(local_start(&me.scene, leader) > 6, "the segments of the outage stay on disk");
+            Ok(())
+        });
+        outcome.unwrap();
+    }
+}

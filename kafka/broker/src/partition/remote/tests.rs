@@ -1,6 +1,8 @@
 //! The two start offsets of a tiered partition on a whole broker. The test store never makes a state file durable, so each restart
 //! here is one without that file.
 
+mod reads;
+
 use crate::config::remote::{ENABLE, EVER_TIERED, URL};
 use crate::config::resource::ResourceType;
 use crate::io::Offset;

@@ -6,16 +6,16 @@ use broker::metadata::record;
 use broker::testing::Memory;
 use protocol::batch::{BatchBuilder, Limits, iter_batches};
 
-const ENABLE: &str = "errors.deadletterqueue.group.enable";
+pub(super) const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const NAME: &str = "errors.deadletterqueue.topic.name";
 
-fn enable(q: &mut Queue<'_>) {
+pub(super) fn enable(q: &mut Queue<'_>) {
     q.rig.world.change(&[record::feature("share.version", 2)]);
     q.set(NAME, "dlq.g");
 }
 
 /// The header values and the value of each record.
-fn letters(q: &Queue<'_>) -> Vec<String> {
+pub(super) fn letters(q: &Queue<'_>) -> Vec<String> {
     let world = &q.rig.world;
     let (shard, log) = world.log_of(q.rig.topic_id("dlq.g"), 0);
     let mut letters = Vec::new();

@@ -10,3 +10,4 @@ mod lost_records;
 mod model;
 mod queue;
 mod sessions;
+mod tiered;

@@ -21,6 +21,7 @@ import zlib
 
 import pytest
 
+import buckets
 import clusters
 import needs
 import servers
@@ -179,6 +180,29 @@ def small_topic(broker, topic_name):
     """A topic of one partition."""
     make_topic(broker, topic_name, 1)
     return topic_name
+
+
+@pytest.fixture
+def directory_bucket(tmp_path):
+    return buckets.Directory(tmp_path / "bucket")
+
+
+@pytest.fixture(scope="module")
+def minio(tmp_path_factory):
+    with buckets.Minio(tmp_path_factory.mktemp("minio")) as server:
+        yield server
+
+
+@pytest.fixture
+def s3_bucket(minio):
+    return minio.new_bucket()
+
+
+@pytest.fixture
+def faulty_bucket(s3_bucket):
+    """A proxy for `s3_bucket`, with no fault yet."""
+    with buckets.BucketProxy(s3_bucket) as proxy:
+        yield proxy
 
 
 @pytest.fixture(scope="session")

@@ -159,6 +159,7 @@ conda_packages() {
 }
 
 with_conda() {
+  conda_packages minio conda.txt minio MinIO
   # Helm and Docker Compose only render files here, so they need no cluster and no container engine.
   if $full; then conda_packages deployment deployment/conda.txt deployment "Helm and Docker Compose"; fi
   if $applications; then conda_packages postgresql applications/conda.txt applications/postgresql PostgreSQL; fi

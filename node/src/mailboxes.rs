@@ -47,7 +47,7 @@ pub struct Mailboxes {
     bundles: Vec<ProduceBundle<EngineChunk>>,
     /// The shards whose bundles were started in this turn.
     bundled: Vec<ShardId>,
-    /// The rest of a bundle that the released `receive` has unpacked.
+    /// The rest of a bundle that the deprecated `receive` has unpacked.
     pub(crate) unbundled: VecDeque<(ShardId, ShardMessage<EngineChunk>)>,
     /// The total number of messages sent.
     sent: u64,

@@ -37,7 +37,7 @@ impl RescueCommand {
         RescueCommand::augment_subcommands(clap::Command::new("ringlog")).get_subcommands().cloned().collect()
     }
 
-    /// The option of `accept-loss` that its released variant has no field for.
+    /// The option of `accept-loss` that its public variant, fixed since version 0.3, has no field for.
     pub(crate) fn dry_run_flag() -> Arg {
         let help = "Print the offsets that would be given up, and change nothing";
         Arg::new(DRY_RUN).long(DRY_RUN).action(ArgAction::SetTrue).help(help)

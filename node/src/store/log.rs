@@ -28,7 +28,7 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn set_config(&mut self, log: LogId, config: &LogConfig) {
-        #[expect(deprecated, reason = "a released field")]
+        #[expect(deprecated, reason = "a public field of version 0.3")]
         let may_journal = self.metadata.as_ref().is_none_or(|(metadata, _)| *metadata != log);
         self.logs.set_config(log, LogConfig { may_journal: may_journal && config.may_journal, ..config.clone() });
     }
@@ -74,7 +74,7 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn write_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
-        #[expect(deprecated, reason = "a released field")]
+        #[expect(deprecated, reason = "a public field of version 0.3")]
         match &self.metadata {
             Some((metadata, writer)) if *metadata == log => writer.put(upto, state),
             _ => self.logs.put_snapshot(log, upto, state),

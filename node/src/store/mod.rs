@@ -52,7 +52,7 @@ pub struct EngineStore {
     unidentified_dirs: BTreeMap<PathBuf, bool>,
     /// A log that bypasses the journal, and whose snapshots go to this writer. The node sets none.
     #[deprecated(note = "the metadata log is part of `cluster`")]
-    #[allow(deprecated, reason = "a released field")]
+    #[allow(deprecated, reason = "a public field of version 0.3")]
     pub metadata: Option<(LogId, Rc<crate::metadata_log::snapshots::Writer>)>,
     /// The shard's other files: the metadata log and checkpoints.
     pub cluster: Option<Rc<ClusterFiles>>,
@@ -75,7 +75,7 @@ impl EngineStore {
             missing_logs: Vec::new(),
             removed_logs: BTreeMap::new(),
             unidentified_dirs: BTreeMap::new(),
-            #[expect(deprecated, reason = "a released field")]
+            #[expect(deprecated, reason = "a public field of version 0.3")]
             metadata: None,
             cluster: None,
             produced_bytes: 0,

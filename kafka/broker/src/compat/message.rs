@@ -164,7 +164,7 @@ fn convert_responses<T: Into<U>, U, A: Into<B>, B>(parts: Vec<(T, A)>) -> Vec<(U
 
 impl<S: Storage> Broker<S> {
     /// Handles [`Input::Peer`](crate::Input::Peer).
-    pub(crate) fn handle_released_message(&mut self, from: ShardId, message: Message<S::Chunk>) {
+    pub(crate) fn handle_deprecated_message(&mut self, from: ShardId, message: Message<S::Chunk>) {
         if let Some(message) = message.into_shard_message() {
             self.dispatch_message(from, message);
         }

@@ -40,7 +40,7 @@ impl StoreEvent {
 impl<S: Storage> Broker<S> {
     /// Converts and dispatches the event. The fields that the released form lacks stay empty: the broker reads none of
     /// them.
-    pub(crate) fn handle_released_store_event(&mut self, event: StoreEvent) {
+    pub(crate) fn handle_deprecated_store_event(&mut self, event: StoreEvent) {
         let id = event.log();
         let event = match event {
             StoreEvent::Durable { upto, .. } => StorageEvent::Durable { id, upto },

@@ -233,7 +233,8 @@ pub(crate) enum FetchClient {
     Follower(ReplicaFetch),
 }
 
-/// One partition of a Fetch response. With an error, the offsets are -1.
+/// One partition of a Fetch response. With an error, the offsets are -1, except for the log start offset in a follower's
+/// OFFSET_OUT_OF_RANGE for lost segments (`repair/missing_start.rs`).
 #[derive(Clone, Debug)]
 pub(crate) struct FetchResult<C> {
     pub(crate) code: ErrorCode,

@@ -196,8 +196,8 @@ impl<S: Storage> Broker<S> {
             Input::Closed { conn } => self.handle_closed(conn),
             Input::Frame { conn, seq, frame } => self.receive_frame(conn, seq, frame),
             Input::SplitFrame { conn, seq, frame, records } => self.receive_split_frame(conn, seq, frame, records),
-            Input::Peer { from, msg } => self.handle_released_message(from, msg),
-            Input::Store(event) => self.handle_released_store_event(event),
+            Input::Peer { from, msg } => self.handle_deprecated_message(from, msg),
+            Input::Store(event) => self.handle_deprecated_store_event(event),
             Input::ReadDone { ticket, result } => {
                 self.partitions.handle_disk_read(ticket, result);
                 self.drain_partitions();
@@ -236,8 +236,8 @@ impl<S: Storage> Broker<S> {
         self.now
     }
 
-    /// Equivalent to [`Broker::handle`] with an [`Input::Frame`], the most frequent input, without moving that large
-    /// enum.
+    /// The fast path for an [`Input::Frame`], the most frequent input. It avoids moving that large enum, and only sets
+    /// the time: the input that opened the connection has already applied the first metadata image.
     pub fn handle_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, now: Now) {
         (self.now, self.partitions.now_ms) = (self.image.time(now), now.mono_ms);
         self.receive_frame(conn, seq, frame);

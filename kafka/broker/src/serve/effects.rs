@@ -1,7 +1,7 @@
 //! The broker's interface to its host: the events that it handles, and the actions that it asks for.
 //!
 //! An effect that has a result carries a `ticket`: an id that the host passes back in the input with that result.
-#![allow(deprecated, reason = "`Input` and `Effect` are released types that name `Message` and `StoreEvent`")]
+#![allow(deprecated, reason = "`Input` and `Effect` must keep version 0.3's variants, which name `Message` and `StoreEvent`")]
 
 use crate::Message;
 use crate::cluster::{ClusterEffect, ClusterInput};
@@ -54,14 +54,14 @@ pub enum Input<C: Chunk> {
         /// The record set. Storage may take over its memory instead of copying it.
         records: C,
     },
-    /// A message from another shard's broker, in the released form. The node uses `Broker::handle_message` instead.
+    /// A message from another shard's broker. Kept for API compatibility: the node uses `Broker::handle_message` instead.
     Peer {
         /// The sending shard.
         from: ShardId,
         /// The message.
         msg: Message<C>,
     },
-    /// An event from storage, in the released form. The node uses `Broker::handle_storage_event` instead.
+    /// An event from storage. Kept for API compatibility: the node uses `Broker::handle_storage_event` instead.
     Store(StoreEvent),
     /// The result of [`Effect::ReadDisk`].
     ReadDone {

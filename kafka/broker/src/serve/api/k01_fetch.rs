@@ -25,8 +25,9 @@
 //! KIPs: 74 (limits), 227 (sessions), 320 (leader epochs), 392 (fetch from follower), 516 (topic ids), 595 (diverging epoch).
 //!
 //! Deviations: a batch that does not fit a limit is left out, never sent in part. The shards divide `max_bytes` by their partitions, so a
-//! response may be smaller than that although there are more records. A consumer over its quota gets its records and is then throttled;
-//! Kafka responds without them. An unknown partition beside known ones does not complete a delayed fetch. A large fetch is not delayed
+//! response may be smaller than that although there are more records. A consumer over its quota gets a smaller response and is then
+//! throttled, and gets no records only once its debt has reached the limit; Kafka responds without records at once.
+//! An unknown partition beside known ones does not complete a delayed fetch. A large fetch is not delayed
 //! while `responses.bytes.max` is used up.
 
 mod delayed;

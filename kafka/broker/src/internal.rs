@@ -4,6 +4,7 @@
 //! The same holds for the methods of public types that are hidden from the documentation.
 
 pub use crate::cluster::tiered::{refuse as refuse_tiered_topics, topics as tiered_topics};
+pub use crate::config::snapshot_cipher::SnapshotCipher;
 pub use crate::controller::plan::rebuild::rebuilt_image;
 pub use crate::memory::{MemoryLimit, MemoryUsage};
 pub use crate::metadata::recovery::{KEY as RECOVERY_KEY, Recovery};

@@ -6,6 +6,7 @@
 pub mod acl;
 pub mod client;
 pub mod listener;
+pub mod password_cipher;
 pub mod sasl;
 pub mod settings;
 pub mod tls;

@@ -55,6 +55,16 @@ pub enum Request {
         /// The probe's object is stored under this cluster id.
         cluster_id: Arc<str>,
     },
+    /// Writes the head of the cluster's backup. Only the active controller sends it, one at a time. Returns
+    /// [`Response::RestorePoint`].
+    RestorePoint {
+        /// The cluster's id.
+        cluster_id: Arc<str>,
+        /// The controller.
+        writer: crate::backup::Writer,
+        /// What to write.
+        operation: crate::backup::Operation,
+    },
     /// Concerns one partition.
     Partition(RemotePartition, Operation),
     /// Marks each manifest as deleted, so that no stale leader can continue it, and deletes all other objects. It can
@@ -153,6 +163,8 @@ pub struct NewExtent {
 pub enum Response {
     /// There is nothing to return.
     Done,
+    /// What became of a backup's head.
+    RestorePoint(crate::backup::Outcome),
     /// The manifest, after the operation.
     Summary(Summary),
     /// A point at which a log or its upload can continue.

@@ -4,6 +4,7 @@
 //! [metadata image](crate::metadata).
 
 pub mod alter;
+pub(crate) mod backup;
 pub mod balancer;
 pub mod broker;
 pub mod cleaner;
@@ -16,6 +17,7 @@ pub mod legacy_clients;
 pub(crate) mod region;
 pub(crate) mod remote;
 pub mod resource;
+pub(crate) mod snapshot_cipher;
 pub mod topic;
 pub mod topic_settings;
 pub mod value;

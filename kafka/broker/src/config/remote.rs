@@ -2,6 +2,7 @@
 //!
 //! The controller validates them in `controller/plan/tiered.rs`. The node reads the keys that describe the bucket.
 
+use super::backup::BackupSettings;
 use super::layers::{Layers, Values};
 use super::topic_settings::TopicSettings;
 use super::value::boolean;
@@ -26,6 +27,8 @@ pub(crate) const SAME_AS_TOTAL: i64 = -2;
 pub(crate) struct RemoteTopicConfig {
     /// The topic is tiered, even if this node has no bucket.
     pub(crate) is_enabled: bool,
+    /// The cluster's backup is running. It covers every topic, tiered or not.
+    pub(crate) is_backed_up: bool,
     /// `remote.log.copy.disable`.
     pub(crate) is_copy_disabled: bool,
     /// It applies whatever `cleanup.policy` is. Unless segments are uploaded, it is the total retention.
@@ -77,6 +80,7 @@ impl RemoteTopicConfig {
 
         Self {
             is_enabled,
+            is_backed_up: false,
             is_copy_disabled: settings.remote_log_copy_disable,
             local_retention_ms,
             local_retention_bytes,
@@ -104,6 +108,10 @@ pub(crate) struct RemoteSettings {
     pub(crate) fetch_bytes_per_s: u64,
     /// `follower.fetch.last.tiered.offset.enable`.
     pub(crate) follower_starts_at_tiered_end: bool,
+    /// Present while the cluster's backup is running. It tells the cluster from another one with the same cluster id.
+    pub(crate) backup_id: Option<u64>,
+    /// `remote.log.backup.interval.ms`.
+    pub(crate) backup_interval_ms: u64,
 }
 
 impl RemoteSettings {
@@ -121,6 +129,8 @@ impl RemoteSettings {
             copy_bytes_per_s: rate("remote.log.manager.copy.max.bytes.per.second"),
             fetch_bytes_per_s: rate("remote.log.manager.fetch.max.bytes.per.second"),
             follower_starts_at_tiered_end: tail_only.is_some_and(|(value, _)| is_true(&value)),
+            backup_id: None,
+            backup_interval_ms: BackupSettings::resolve(layers).interval_ms,
         }
     }
 }

@@ -17,6 +17,7 @@ mod records;
 mod remote;
 mod shards;
 
+use super::backup::PHASE;
 use super::quorum::QuorumState;
 use super::record::METADATA_VERSION;
 use crate::config::resource::ResourceType;
@@ -383,7 +384,9 @@ impl MetadataImage {
     /// Whether brokers are configured as in `other`.
     pub fn has_same_broker_configs(&self, other: &Self) -> bool {
         let (own, others) = (self.layers(), other.layers());
-        own.broker == others.broker && own.cluster == others.cluster
+        own.broker == others.broker
+            && own.cluster == others.cluster
+            && self.backup_value(PHASE) == other.backup_value(PHASE)
     }
 
     /// The first producer id that is not in an allocated block.

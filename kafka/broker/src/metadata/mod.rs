@@ -5,6 +5,7 @@
 //! [`released`] reads the log of the first release. Who writes records is the [controller](crate::controller)'s business, who
 //! follows images `serve`'s.
 
+pub(crate) mod backup;
 pub mod batches;
 pub(crate) mod clock;
 mod coordinated;

@@ -1,5 +1,6 @@
 //! The bytes of the objects in a bucket, as `FORMAT.md` specifies them. Decoding trusts nothing.
 
+pub(crate) mod backup;
 mod codec;
 pub(crate) mod extent;
 mod manifest;

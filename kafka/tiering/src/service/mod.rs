@@ -8,6 +8,7 @@ mod load;
 mod probe;
 mod queue;
 mod read;
+mod restore_point;
 mod resume;
 mod retention;
 mod upload;
@@ -85,6 +86,11 @@ impl Service {
         match request {
             Request::Probe { cluster_id } => {
                 Box::pin(async move { inner.probe(&cluster_id).await.map(|()| Response::Done) })
+            }
+            Request::RestorePoint { cluster_id, writer, operation } => {
+                Box::pin(
+                    async move { inner.write_backup(&cluster_id, writer, operation).await.map(Response::RestorePoint) },
+                )
             }
             Request::Partition(partition, operation) => dispatch(inner, partition, operation),
             Request::DeleteTopic { topic, partition_count } => {

@@ -16,12 +16,17 @@ impl TopicImage {
 impl MetadataImage {
     /// A topic's tiered storage settings. They are parsed on each call.
     pub(crate) fn remote_config(&self, topic: &TopicImage) -> RemoteTopicConfig {
-        RemoteTopicConfig::resolve(self.layers(), &topic.overrides, &topic.settings)
+        let config = RemoteTopicConfig::resolve(self.layers(), &topic.overrides, &topic.settings);
+        if self.is_backup_claimed() {
+            // The restored cluster reads the same extents.
+            return RemoteTopicConfig { retention_ms: -1, retention_bytes: -1, ..config };
+        }
+        RemoteTopicConfig { is_backed_up: self.running_backup().is_some(), ..config }
     }
 
     /// This broker's tiered storage settings. They are parsed on each call.
     pub(crate) fn remote_settings(&self) -> RemoteSettings {
-        RemoteSettings::resolve(self.layers())
+        RemoteSettings { backup_id: self.running_backup(), ..RemoteSettings::resolve(self.layers()) }
     }
 
     /// Whether a broker has a bucket.

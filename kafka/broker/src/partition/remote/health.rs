@@ -30,6 +30,7 @@ impl Access {
         match request {
             Request::Partition(_, Operation::Append { .. } | Operation::Trim { .. })
             | Request::Probe { .. }
+            | Request::RestorePoint { .. }
             | Request::DeleteTopic { .. } => Access::Write,
             Request::Partition(..) => Access::Read,
         }

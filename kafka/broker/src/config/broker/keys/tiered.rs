@@ -3,7 +3,7 @@
 use super::{BrokerKey, boolean, int, long, password, short, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{MANIFESTS, REMOTE_FETCHES, REMOTE_MEMORY, REMOTE_PLUGIN, REMOTE_RATES, THREADS};
-use crate::config::value::Rule::{Any, Min, OneOf};
+use crate::config::value::Rule::{Any, Min, OneOf, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("follower.fetch.last.tiered.offset.enable", Some("false"), Any, Cluster)
@@ -16,6 +16,17 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(REMOTE_FETCHES, "Maximum time that a fetch waits for tiered storage."),
     long("remote.list.offsets.request.timeout.ms", Some("30000"), Min(1), Cluster)
         .used("Maximum time that ListOffsets waits for tiered storage."),
+    long("remote.log.backup.deleted.retention.ms", Some("86400000"), Min(0), Cluster)
+        .used("Ringlog only: how long a deleted topic stays in the backup."),
+    boolean("remote.log.backup.enable", Some("false"), Any, Cluster).used(
+        "Ringlog only: whether all topics, offsets and metadata are backed up to the bucket. The active controller's \
+         value decides.",
+    ),
+    long("remote.log.backup.interval.ms", Some("30000"), Range(100, 120_000), Cluster)
+        .used("Ringlog only: the interval between uploads of new records to the backup, and between restore points."),
+    password("remote.log.backup.password", None, Any, Fixed).used(
+        "Ringlog only: the password with which controllers encrypt the backup's metadata. A restore needs it.",
+    ),
     long("remote.log.index.file.cache.total.size.bytes", Some("1073741824"), Min(1), Cluster)
         .unused(REMOTE_MEMORY, "Disk space for indexes of tiered segments."),
     int("remote.log.manager.copier.thread.pool.size", Some("10"), Min(1), Cluster)

@@ -67,6 +67,7 @@ impl LogView {
         LogView {
             now: Now { mono_ms: 1000, wall_ms: 1000 },
             config: RemoteTopicConfig {
+                is_backed_up: false,
                 is_enabled: true,
                 is_copy_disabled: false,
                 local_retention_ms: -1,

@@ -26,7 +26,8 @@ fn a_result_wakes_the_shard_that_requested_it() {
 
     ports[1].submit(7, probe());
     assert_eq!(woken.recv_timeout(TIMEOUT), Ok(1));
-    assert!(matches!(ports[1].poll(), Some((7, Ok(Response::Done)))));
+    let result = ports[1].poll();
+    assert!(matches!(result, Some((7, Ok(Response::Done)))), "{result:?}");
     assert!(ports.iter_mut().all(|port| port.poll().is_none()));
     assert!(host.counters().put.requests.load(Ordering::Relaxed) > 0);
 

@@ -60,6 +60,11 @@ async fn check_conformance(bucket: &dyn Bucket) {
         assert_eq!(bucket.get("c/t/0/a", Some(range)).await.unwrap().bytes, bytes.as_bytes());
     }
 
+    // Nothing is below an object.
+    assert_eq!(list(bucket, "c/t/0/a/").await, []);
+    assert_eq!(bucket.get("c/t/0/a/b", None).await.unwrap_err(), BucketError::Missing);
+    bucket.delete(vec!["c/t/0/a/b".into()]).await.unwrap();
+
     // Listings and deletions.
     put("c/t/1/b", "b", Condition::None).await.unwrap();
     put("c/t2/0/c", "cc", Condition::None).await.unwrap();

@@ -80,6 +80,10 @@ impl Reader {
             let batches = match self.fetch().await {
                 Err(Error::OffsetOutOfRange { available, .. }) if self.may_skip => {
                     self.fetch_offset = available.start;
+                    // The old end may be deleted too, and a partition that always had records must not read as empty.
+                    if let End::At(end) = &mut self.end {
+                        *end = available.end;
+                    }
                     continue;
                 }
                 fetched => fetched?,

@@ -1,10 +1,12 @@
 //! Truncation and topic deletion, also across crashes: what was removed stays removed, and nothing else is lost.
 
 use super::{assert_error, names, on_faulty_disk, open, open_new, spawn_this_test, topic, until, values};
-use engine::{Engine, Error, Retention, Wait};
+use engine::{Engine, Error, Retention, Start, Wait};
 use faultfs::{Fault, FaultFs, OpKind};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 /// Makes the test the writer, in this directory.
@@ -30,6 +32,23 @@ fn truncation_is_exact_and_offsets_continue() {
     let (engine, partition) = open(&dir);
     assert_eq!(engine.findings(), []);
     assert_eq!(partition.append("d").wait().unwrap(), 3);
+}
+
+#[test]
+fn a_reader_that_a_snapshot_overtakes_before_its_first_record_gets_the_snapshot() {
+    let (_dir, _engine, partition) = open_new();
+    partition.append("event").wait().unwrap();
+    for _ in 0..50 {
+        // The first poll asks for the end offset. Unless the shard answers at once, the fetch follows the truncation.
+        let mut reader = partition.read(Start::Earliest);
+        let is_waiting = pin!(reader.recv()).poll(&mut Context::from_waker(Waker::noop())).is_pending();
+
+        let snapshot = partition.append("snapshot").wait().unwrap();
+        partition.truncate_before(snapshot).wait().unwrap();
+        if is_waiting {
+            reader.next().expect("the partition was never empty").unwrap();
+        }
+    }
 }
 
 #[test]

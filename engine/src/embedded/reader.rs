@@ -20,7 +20,9 @@ pub enum Start {
     Offset(u64),
     /// At the end that the partition has when the reader is created.
     Latest,
-    /// At the first record that was submitted in this millisecond or later. Without one, at the partition's end.
+    /// At the first record that was submitted in this millisecond or later. A [`tail`](Partition::tail) waits for one.
+    ///
+    /// If the search meets damage, the reader scans from the oldest record, and returns [`Error::Corrupt`] on its way.
     Time(SystemTime),
 }
 
@@ -41,8 +43,8 @@ pub struct Reader {
     start: Option<Start>,
     /// The offset after `buffered`.
     fetch_offset: u64,
-    /// It has fetched no record yet, and accepts a later one if its first is deleted.
-    may_skip: bool,
+    /// The lowest timestamp of its first record, until it has found one. Meanwhile it passes over deleted records.
+    seeking_ms: Option<i64>,
     end: End,
     buffered: VecDeque<Record>,
     /// Requests in flight outlive a cancelled `recv`, so that even the shortest timeouts make progress.
@@ -78,7 +80,7 @@ impl Reader {
 
         while self.buffered.is_empty() && !self.is_at_end() {
             let batches = match self.fetch().await {
-                Err(Error::OffsetOutOfRange { available, .. }) if self.may_skip => {
+                Err(Error::OffsetOutOfRange { available, .. }) if self.seeking_ms.is_some() => {
                     self.fetch_offset = available.start;
                     // The old end may be deleted too, and a partition that always had records must not read as empty.
                     if let End::At(end) = &mut self.end {
@@ -88,7 +90,6 @@ impl Reader {
                 }
                 fetched => fetched?,
             };
-            self.may_skip &= batches.is_empty();
             self.decode(&batches).map_err(|error| Error::corrupt_at(&self.partition.name, self.fetch_offset, error))?;
         }
         Ok(self.buffered.pop_front())
@@ -114,16 +115,17 @@ impl Reader {
     pub(super) fn new(partition: Partition, start: Start, end: End) -> Reader {
         // The shard answers this before it sees any later append. If it is gone, the first `recv` finds out again.
         let offsets_lookup = if start == Start::Latest { partition.request_offsets().ok() } else { None };
-        let (fetch_offset, unresolved) = match start {
-            Start::Earliest => (0, None),
-            Start::Offset(offset) => (offset, None),
-            Start::Latest | Start::Time(_) => (0, Some(start)),
+        let (fetch_offset, unresolved, seeking_ms) = match start {
+            Start::Earliest => (0, None, Some(i64::MIN)),
+            Start::Offset(offset) => (offset, None, None),
+            Start::Latest => (0, Some(start), None),
+            Start::Time(time) => (0, Some(start), Some(timestamp_ms(time))),
         };
         Reader {
             partition,
             start: unresolved,
             fetch_offset,
-            may_skip: matches!(start, Start::Earliest | Start::Time(_)),
+            seeking_ms,
             end,
             buffered: VecDeque::new(),
             fetch: None,
@@ -146,8 +148,12 @@ impl Reader {
         let (Partition { log, shard, .. }, timestamp_ms) = (&self.partition, timestamp_ms(time));
         loop {
             let send = || shard.send(|reply| Request::FindTime { log: *log, timestamp_ms, reply });
-            if let Some(offset) = resume(&mut self.time_lookup, send).await? {
-                return Ok(offset);
+            match resume(&mut self.time_lookup, send).await {
+                Ok(Some(offset)) => return Ok(offset),
+                Ok(None) => {}
+                // The lookup cannot pass damage. A scan meets it at an offset, where `skip_damage` can.
+                Err(Error::Corrupt { .. }) => return Ok(0),
+                Err(error) => return Err(error),
             }
         }
     }
@@ -177,7 +183,9 @@ impl Reader {
             let batch = batch?;
             for record in &batch.records(&Limits::default())? {
                 let record = record?;
-                if record.offset as u64 >= self.fetch_offset {
+                let is_too_early = self.seeking_ms.is_some_and(|lowest| record.timestamp < lowest);
+                if record.offset as u64 >= self.fetch_offset && !is_too_early {
+                    self.seeking_ms = None;
                     self.buffered.push_back(Record::decode(&record));
                     self.fetch_offset = record.offset as u64 + 1;
                 }

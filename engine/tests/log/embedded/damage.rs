@@ -1,11 +1,12 @@
 //! Damage is reported by `open` or by a read, and affects neither other partitions nor retention.
 
 use super::{assert_error, names, on_faulty_disk, open, open_new, topic, until, values};
-use engine::{Engine, Error, FindingKind, Partition, Retention, Wait};
+use engine::{Engine, Error, FindingKind, Partition, Retention, Start, Wait};
 use faultfs::{Fault, OpKind};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 const BATCHES: u64 = 4;
 const BATCH_RECORDS: usize = 3;
@@ -62,6 +63,25 @@ fn a_reader_locates_damage_and_skips_exactly_that() {
         assert_eq!(reader.skip_damage().wait().unwrap(), 6..6);
         assert_eq!(Vec::from_iter(reader.map(|record| record.unwrap().offset)), Vec::from_iter(6..12));
     }
+}
+
+#[test]
+fn a_reader_from_a_time_skips_damage_before_that_time() {
+    let (dir, engine, partition) = open_new();
+    for value in ["damaged", "too early"] {
+        partition.append(value).wait().unwrap();
+    }
+    let time = partition.get(1).wait().unwrap().timestamp + Duration::from_millis(1);
+    until(|| SystemTime::now() > time);
+    partition.append("wanted").wait().unwrap();
+    drop(engine);
+    overwrite(&segment(dir.path(), 0), 70, &[0xFF]);
+
+    let (_engine, partition) = open(&dir);
+    let mut reader = partition.read(Start::Time(time));
+    assert_error!(reader.recv().wait(), Error::Corrupt { offset: Some(0), .. });
+    assert_eq!(reader.skip_damage().wait().unwrap(), 0..1);
+    assert_eq!(Vec::from_iter(reader.map(|record| record.unwrap().offset)), [2]);
 }
 
 #[test]

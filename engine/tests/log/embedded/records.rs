@@ -105,3 +105,13 @@ fn a_reader_starts_at_a_time() {
     drop(engine);
     check(&open(&dir).1);
 }
+
+#[test]
+fn a_tail_from_a_future_time_passes_over_earlier_records() {
+    let (_dir, _engine, partition) = open_new();
+    let mut tail = partition.tail(Start::Time(SystemTime::now() + Duration::from_hours(1)));
+    for _ in 0..3 {
+        partition.append("too early").wait().unwrap();
+        assert!(tail.recv().wait_timeout(Duration::from_millis(50)).is_none());
+    }
+}

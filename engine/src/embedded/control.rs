@@ -2,6 +2,7 @@
 
 use super::builder::Access;
 use super::catalog::{Catalog, TopicEntry};
+use super::checkpoints;
 use super::directory::Directory;
 use super::limits::{DEFAULT_SHARDS_MAX, RESERVE_RETRY};
 use super::recovery::Inventory;
@@ -91,6 +92,7 @@ impl Control {
 
         let is_new = stored.is_none();
         let catalog = stored.unwrap_or(Catalog::new(shards));
+        let lost_checkpoints = checkpoints::findings(&path, &catalog.topics);
         let (scan, strays) = directory.scan(&catalog)?;
         let mut control = Control { directory, catalog, topics: Vec::new(), shards: Vec::new(), rotation: 0, handle };
         let devices = Devices::new(shards, FlushPolicy::default());
@@ -114,6 +116,7 @@ impl Control {
         }
         let mut findings = control.open_logs(&Inventory::new(scan))?;
         findings.extend(strays);
+        findings.extend(lost_checkpoints);
         findings.iter().for_each(|finding| tracing::warn!("{finding}"));
         Ok((control, findings))
     }

@@ -39,6 +39,9 @@ pub enum FindingKind {
     /// the directory `path`, which is reported until it is removed. A read-only engine creates that directory in memory only.
     #[non_exhaustive]
     SetAside { path: PathBuf },
+    /// A checkpoint was damaged beyond repair. Truncated records may be back, an empty partition may have restarted at a lower
+    /// offset, and the loss of its newest records cannot be detected. Every partition has this finding.
+    CheckpointLost,
 }
 
 impl fmt::Display for Finding {
@@ -50,6 +53,7 @@ impl fmt::Display for Finding {
             FindingKind::Damaged { offsets } => write!(f, "offsets {offsets:?} are damaged"),
             FindingKind::Unreadable => write!(f, "the partition is unreadable"),
             FindingKind::SetAside { path } => write!(f, "records are set aside in {}", path.display()),
+            FindingKind::CheckpointLost => write!(f, "a checkpoint is lost, so check the first and the next offset"),
         }?;
         write!(f, ": {}", self.reason)
     }

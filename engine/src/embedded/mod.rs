@@ -23,6 +23,7 @@ mod wait;
 
 // The threads behind it, and their files.
 mod catalog;
+mod checkpoints;
 mod control;
 mod directory;
 mod recovery;

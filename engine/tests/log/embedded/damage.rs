@@ -28,6 +28,21 @@ fn a_tail_that_recovery_drops_is_reported_once() {
 }
 
 #[test]
+fn a_lost_checkpoint_is_reported_once_for_every_partition() {
+    let (dir, _) = filled();
+    let private = dir.path().join(".ringlog");
+    for name in names(&private).iter().filter(|name| name.ends_with(".rckp")) {
+        fs::write(private.join(name), "").unwrap();
+    }
+
+    let (engine, _) = open(&dir);
+    let found = Vec::from_iter(engine.findings().iter().map(|it| (it.partition, it.kind.clone())));
+    assert_eq!(found, [0, 1].map(|partition| (partition, FindingKind::CheckpointLost)));
+    drop(engine);
+    assert_eq!(open(&dir).0.findings(), []);
+}
+
+#[test]
 fn preallocated_space_is_no_finding() {
     let (dir, batch_bytes) = filled();
     forget_shutdown(dir.path());

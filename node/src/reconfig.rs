@@ -131,7 +131,8 @@ fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
         named.is_some_and(|(named, _)| !names.any(|name| name.eq_ignore_ascii_case(named)))
     };
     let is_internal = |key: &str| {
-        key.starts_with(ensemble::PREFIX) || [features::UPGRADE_PENDING, broker::internal::RECOVERY_KEY].contains(&key)
+        key.starts_with(ensemble::PREFIX)
+            || [features::UPGRADE_PENDING, broker::internal::RECOVERY_KEY, broker::internal::RESTORE_KEY].contains(&key)
     };
     let mut ignored =
         layers.broker.iter().chain(layers.cluster).filter(|(key, _)| !is_internal(key)).filter(|(key, value)| {

@@ -17,6 +17,7 @@ pub mod names;
 pub mod plan;
 pub mod producer_ids;
 pub mod recovery;
+pub(crate) mod restore_steps;
 pub mod sessions;
 pub(crate) mod tagged;
 

@@ -19,12 +19,14 @@ pub(crate) mod rebuild;
 mod region;
 mod region_clients;
 mod reports;
+mod restore;
 pub(crate) mod single_node;
 mod summary;
 mod takeover;
 mod tiered;
 mod upgrade;
 
+pub(super) use configs::is_cluster_state;
 pub use configs::{How, Target};
 pub(crate) use features::Direction;
 pub(crate) use inherited::passed_over;

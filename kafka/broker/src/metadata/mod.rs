@@ -22,6 +22,7 @@ pub mod region;
 pub mod released;
 pub(crate) mod remote_deletion;
 pub mod replay;
+pub(crate) mod restore;
 pub(crate) mod shadow;
 pub mod snapshot;
 

@@ -95,10 +95,10 @@ impl fmt::Display for Recovery {
 }
 
 impl MetadataImage {
-    /// Whether the quorum was recovered, and the operator has yet to confirm that this metadata is right.
+    /// Whether the quorum was recovered or the cluster restored, and the operator has yet to confirm that this metadata is right.
     #[doc(hidden)]
     pub fn is_recovering(&self) -> bool {
-        self.layers().cluster.contains_key(KEY)
+        self.layers().cluster.contains_key(KEY) || self.is_restoring()
     }
 
     /// That recovery.

@@ -16,7 +16,9 @@ impl<S: Storage> Partitions<S> {
         let offset = if offset == -1 { high_watermark } else { Offset(offset) };
 
         // In a follower region it is refused, because after a promotion the other region would adopt this log start offset.
-        let read_only = partition.region.is_read_only().then_some(ErrorCode::PolicyViolation);
+        // A restore uses it to set the old log start offset.
+        let is_refused = partition.region.is_read_only() && !partition.region.is_restoring();
+        let read_only = is_refused.then_some(ErrorCode::PolicyViolation);
         let out_of_range = (offset.0 < 0 || offset > high_watermark).then_some(ErrorCode::OffsetOutOfRange);
         if let Some(code) = partition.check_leader(-1).err().or(read_only).or(out_of_range) {
             return self.respond(reply_to, PartitionResponse::DeleteRecords(Err(code)));

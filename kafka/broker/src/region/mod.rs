@@ -7,7 +7,7 @@ pub(crate) mod catalog;
 mod checkpoint;
 pub(crate) mod clients;
 pub(crate) mod context;
-mod cut;
+pub(crate) mod cut;
 mod lead;
 mod offsets;
 mod promotion;

@@ -7,6 +7,7 @@ use crate::Broker;
 use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
 use crate::controller::plan::rebuild::warn_of_disabled_retention;
+use crate::controller::producer_ids::Block;
 use crate::log_dirs::DirId;
 use crate::metadata::health::DirHealth;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard, directory_of};
@@ -68,6 +69,11 @@ impl<S: Storage> Broker<S> {
             if self.shard == CONTROLLER {
                 self.effects.push_back(Effect::Reconfigured);
             }
+        }
+
+        // The restored logs may have the producer ids that were reserved before.
+        if self.image.is_restoring() {
+            self.producer_ids.block = Block::default();
         }
 
         self.partitions.apply_baselines(&self.image);

@@ -4,12 +4,13 @@ use crate::Broker;
 use crate::connections::heartbeat_wait::{Ending, HeartbeatWait, OpenHeartbeat};
 use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
-use crate::metadata::Coordinated;
+use crate::metadata::{Coordinated, restore};
 use crate::request::{Disconnect, Request};
 use crate::serve::shard_message::ShardMessage;
 use crate::share_state::Caller;
 use crate::store::Storage;
 use protocol::ErrorCode;
+use security::acl::Operation;
 use std::net::IpAddr;
 
 /// Passes a request about one group to this shard's coordinator.
@@ -39,6 +40,10 @@ impl<S: Storage> Broker<S> {
         request: &Request<S::Chunk>,
         handle: GroupHandler<S>,
     ) -> Result<(), Disconnect> {
+        if self.awaits_restore(request) {
+            self.deny(request, ErrorCode::CoordinatorLoadInProgress);
+            return Ok(());
+        }
         match handle(self, request) {
             Ok(()) => self.drain_groups(),
             Err(Unserved::Malformed(reason)) => return Err(reason),
@@ -46,6 +51,13 @@ impl<S: Storage> Broker<S> {
             Err(Unserved::Forward(owner)) => self.forward(owner, request),
         }
         Ok(())
+    }
+
+    /// Whether a request to a coordinator must be retried later. A consumer that found no offset would reset it.
+    pub(crate) fn awaits_restore(&self, request: &Request<S::Chunk>) -> bool {
+        self.image.is_restoring()
+            && (request.header.client_id.as_deref() != Some(restore::CLIENT_ID)
+                || !self.access(request).may_on_cluster(Operation::ClusterAction))
     }
 
     /// Succeeds if the client is authorized for the group and this shard owns it. A group without an owner is served

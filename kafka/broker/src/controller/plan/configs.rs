@@ -194,11 +194,12 @@ fn starts_tiering(how: &How, before: &Values, after: &Values) -> bool {
 }
 
 /// Whether a cluster-wide key holds the cluster's own state. A tool that replaces all configs does not mean to delete those.
-fn is_cluster_state(key: &str) -> bool {
+pub(in crate::controller) fn is_cluster_state(key: &str) -> bool {
     STATE_KEYS.contains(&key)
         || key == MANUAL_MOVES
         || key == protocol::duplicate::KEY
         || key == crate::metadata::recovery::KEY
+        || key == crate::metadata::restore::KEY
         || ["ringlog.upgrade.", "zookeeper.mode."].iter().any(|prefix| key.starts_with(prefix))
 }
 

@@ -6,7 +6,7 @@ use crate::config::{Values, remote, topic};
 use crate::controller::producer_ids;
 use crate::metadata::record::{self, Record};
 use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole};
-use crate::metadata::{INTERNAL_TOPICS, PartitionImage};
+use crate::metadata::{INTERNAL_TOPICS, PartitionImage, restore};
 use protocol::btree::CollectBTree;
 use protocol::region::LOCAL_KEYS;
 use protocol::{ErrorCode, Uuid};
@@ -99,6 +99,10 @@ impl Plan {
 
     /// Whether clients may make this topic, or add partitions to it.
     pub(super) fn check_region_writes(&self, name: &str) -> Result<(), Rejection> {
+        if self.image.is_restoring() && !INTERNAL_TOPICS.contains(&name) {
+            let message = "This cluster is being restored from a backup: wait until `ringlog restore` has ended";
+            return Err(Rejection::new(ErrorCode::PolicyViolation, message));
+        }
         if self.image.region_role().is_read_only() && !INTERNAL_TOPICS.contains(&name) {
             let message = "This region is a read-only follower of the primary region: make the change there";
             return Err(Rejection::new(ErrorCode::PolicyViolation, message));
@@ -136,6 +140,10 @@ impl Plan {
                 format!("This region follows, or is switching over to, cluster {rival}")
             } else if value(GENERATION) != self.image.region_value(GENERATION) {
                 format!("{GENERATION} can be changed only by the controller")
+            } else if value(restore::KEY) != self.image.region_value(restore::KEY) {
+                format!("{} can be changed only by `ringlog restore`", restore::KEY)
+            } else if value(ROLE).is_some() && self.image.is_restoring() {
+                "This cluster is being restored from a backup, and cannot be a region yet".to_owned()
             } else {
                 return Ok(());
             };

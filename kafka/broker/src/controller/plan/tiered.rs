@@ -163,7 +163,7 @@ impl Plan {
     }
 
     /// Every registered broker counts, even a fenced one, because it may get a replica.
-    fn check_cluster_can_tier(&self) -> Result<(), Rejection> {
+    pub(super) fn check_cluster_can_tier(&self) -> Result<(), Rejection> {
         let brokers = self.image.brokers();
         let lacking = Vec::from_iter(brokers.iter().copied().filter(|id| !self.image.has_bucket(*id)));
         let kafka = Vec::from_iter(lacking.iter().copied().filter(|id| !self.image.is_ringlog(*id)));

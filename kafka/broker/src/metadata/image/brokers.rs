@@ -56,7 +56,8 @@ impl MetadataImage {
     }
 
     fn names_other_region(&self) -> bool {
-        self.region_value(region::PEER).is_some() || self.generation() > 0
+        // A restore raises the generation too.
+        self.region_value(region::PEER).is_some() || self.generation() > self.restore().map_or(0, |it| it.generation)
     }
 
     /// Ids of all brokers, alive or not.

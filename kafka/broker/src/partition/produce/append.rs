@@ -57,7 +57,10 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get_mut(&key) else {
             return Err(self.not_open_error().into());
         };
-        partition.check_produce(&params.records, params.acks, now)?;
+        if let Err(error) = partition.check_produce(&params.records, params.acks, now) {
+            let is_restoring = partition.region.is_restoring();
+            return if is_restoring { self.try_append_restored(now, reply_to, key, params) } else { Err(error) };
+        }
         if params.mirror_end_offset.is_some() || partition.rules.is_mirrored {
             return self.try_append_mirrored(now, reply_to, key, params);
         }

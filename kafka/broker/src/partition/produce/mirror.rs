@@ -2,7 +2,7 @@
 //! are trusted as a follower trusts its leader, so the request needs the CLUSTER_ACTION permission.
 //!
 //! Each request states the log end offset that it expects. So no batch is appended twice, or behind a lost one, however many mirror
-//! processes run.
+//! processes run. `ringlog restore` appends in the same way, but its batches also keep their leader epochs.
 
 use super::{Attempt, storage_error};
 use crate::io::{Now, Offset};
@@ -40,6 +40,27 @@ impl<S: Storage> Partitions<S> {
         }
         Ok(attempt)
     }
+
+    /// Any produce to a partition that is being restored.
+    #[cold]
+    pub(super) fn try_append_restored(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        key: PartitionKey,
+        params: &mut ProduceParams<S::Chunk>,
+    ) -> Result<Attempt, ProduceError> {
+        // The error is retriable, because brokers do not learn of the restore's end at the same moment.
+        if params.mirror_end_offset.is_none() {
+            return reject(ErrorCode::LeaderNotAvailable, "this cluster is being restored from a backup");
+        }
+        let partition = self.partition(&key)?;
+        partition.check_can_append(params.acks)?;
+        if partition.disk.is_full() {
+            return Err(storage_error(AppendRefused::Full));
+        }
+        self.try_append_mirrored(now, reply_to, key, params)
+    }
 }
 
 /// Checks that both the request and the topic are a mirror's, and that they agree on the log end offset.
@@ -50,7 +71,7 @@ fn check_end_offset<C>(partition: &Partition<C>, expected: Option<i64>) -> Resul
             ErrorCode::PolicyViolation,
             "this topic mirrors another, and is read-only until `ringlog mirror cutover`",
         ),
-        Some(_) if !partition.rules.is_mirrored => {
+        Some(_) if !partition.rules.is_mirrored && !partition.region.is_restoring() => {
             reject(ErrorCode::PolicyViolation, "this topic is not a mirror, or has been cut over")
         }
         Some(expected) if expected != log_end => {
@@ -70,7 +91,8 @@ fn append_batches<S: Storage>(
     while !rest.is_empty() {
         let (batch, after) =
             BatchView::parse(rest).map_err(|error| ProduceError::new(ErrorCode::CorruptMessage, error.to_string()))?;
-        if batch.leader_epoch() != partition.metadata.leader_epoch().0 {
+        let own_epoch = partition.metadata.leader_epoch().0;
+        if batch.leader_epoch() > own_epoch || (batch.leader_epoch() < own_epoch && !partition.region.is_restoring()) {
             return reject(ErrorCode::FencedLeaderEpoch, "the batch is for another epoch of this leader");
         } else if batch.base_offset() > OFFSET_MAX {
             return reject(ErrorCode::CorruptMessage, &format!("no log reaches offset {}", batch.base_offset()));

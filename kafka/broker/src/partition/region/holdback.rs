@@ -148,6 +148,11 @@ impl<S: Storage> Partitions<S> {
 impl<C> Partition<C> {
     /// The offset below which records may be compacted: the last stable offset, or less for the sake of a region failover.
     pub(in crate::partition) fn compactable_end(&mut self, region: &ShardRegion, now_ms: u64) -> Offset {
+        // The revocations of a restore come last.
+        if self.region.is_restoring() {
+            return Offset(0);
+        }
+
         let (baselines, mut end) = (&region.baselines, self.last_stable_offset());
         if baselines.round.is_some()
             && (INTERNAL_TOPICS.contains(&&*self.name) || self.producers.has_transactions())

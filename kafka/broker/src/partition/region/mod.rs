@@ -24,6 +24,8 @@ pub(super) struct RegionMode {
     role: RegionRole,
     /// A failover is reading the logs, so nothing more is replicated.
     is_frozen: bool,
+    /// The cluster is being restored from a backup.
+    is_restoring: bool,
 }
 
 /// The region state of one shard.
@@ -63,6 +65,8 @@ enum Access {
     ReadOnly,
     /// From another region, and this replica, the leader, fetches them.
     Observing(Box<Observer>),
+    /// From a backup. `ringlog restore` appends them, and consumers wait.
+    Restoring,
 }
 
 impl RegionState {
@@ -72,17 +76,22 @@ impl RegionState {
     }
 
     #[inline]
+    pub(super) fn is_restoring(&self) -> bool {
+        matches!(self.access, Access::Restoring)
+    }
+
+    #[inline]
     pub(super) fn observer(&self) -> Option<&Observer> {
         match &self.access {
             Access::Observing(observer) => Some(observer),
-            Access::Writable | Access::ReadOnly => None,
+            Access::Writable | Access::ReadOnly | Access::Restoring => None,
         }
     }
 
     pub(super) fn observer_mut(&mut self) -> Option<&mut Observer> {
         match &mut self.access {
             Access::Observing(observer) => Some(observer),
-            Access::Writable | Access::ReadOnly => None,
+            Access::Writable | Access::ReadOnly | Access::Restoring => None,
         }
     }
 
@@ -99,9 +108,11 @@ impl RegionState {
 
 impl<C> Partition<C> {
     /// Derives the partition's [`Access`] from the region's mode and the replica's role. Call it when either has changed.
-    pub(super) fn apply_region_mode(&mut self, RegionMode { role, is_frozen }: RegionMode) {
-        self.region.access = if !role.is_read_only() || INTERNAL_TOPICS.contains(&&*self.name) {
+    pub(super) fn apply_region_mode(&mut self, RegionMode { role, is_frozen, is_restoring }: RegionMode) {
+        self.region.access = if !(role.is_read_only() || is_restoring) || INTERNAL_TOPICS.contains(&&*self.name) {
             Access::Writable
+        } else if is_restoring {
+            Access::Restoring
         } else if role.follows() && self.status.is_leader() {
             let may_truncate = role == RegionRole::Cutting || is_shadow_name(&self.name);
             let old = self.region.observer().copied().unwrap_or_default();
@@ -115,7 +126,11 @@ impl<C> Partition<C> {
 impl<S: Storage> Partitions<S> {
     /// Applies the cluster's role among regions to all partitions.
     pub(super) fn apply_region_role(&mut self, image: &MetadataImage) {
-        let mode = RegionMode { role: image.region_role(), is_frozen: image.is_region_frozen() };
+        let mode = RegionMode {
+            role: image.region_role(),
+            is_frozen: image.is_region_frozen(),
+            is_restoring: image.is_restoring(),
+        };
         if std::mem::replace(&mut self.region.mode, mode) != mode {
             self.needs_replica_check = true;
             self.table.update_all(|partition| partition.apply_region_mode(mode));

@@ -220,8 +220,10 @@ impl Evidence {
             if is_settled {
                 self.settled.raise(txn);
             } else if state.state == State::PrepareCommit {
+                // A backup has the offsets topic itself.
+                let offsets_topic = image.shadow(SHADOW_OFFSETS).map_or(OFFSETS_TOPIC, |_| SHADOW_OFFSETS);
                 let partitions = state.partitions.iter().map(|at| {
-                    key_of(image, if &*at.topic == OFFSETS_TOPIC { SHADOW_OFFSETS } else { &at.topic }, at.partition)
+                    key_of(image, if &*at.topic == OFFSETS_TOPIC { offsets_topic } else { &at.topic }, at.partition)
                 });
                 self.entries += 1;
                 self.needs_offsets |= state.partitions.iter().any(|at| &*at.topic == OFFSETS_TOPIC);

@@ -5,6 +5,7 @@
 //! ListOffsets, OffsetFetch ─► ListOffsets, DescribeProducers ─► Fetch … ─► OffsetCommit ─► WriteTxnMarkers ─► promoted
 //! ```
 
+pub(crate) mod backup;
 mod choose;
 mod evidence;
 

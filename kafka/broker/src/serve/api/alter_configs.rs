@@ -5,6 +5,7 @@ use super::controller_request::{Planning, invalid};
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::{How, Plan, Rejection, Target};
+use crate::controller::restore_steps::RestoreStep;
 use crate::loggers::{LoggerError, Loggers};
 use crate::metadata::{MetadataImage, region, remote_deletion};
 use crate::request::{Disconnect, Request};
@@ -16,6 +17,10 @@ use protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::{ApiKey, ErrorCode};
 use security::acl;
 use std::collections::HashMap;
+
+/// A restore adds ACLs and users, changes settings, and writes to logs as a node does.
+const RESTORE_PERMISSIONS: [acl::Operation; 3] =
+    [acl::Operation::Alter, acl::Operation::AlterConfigs, acl::Operation::ClusterAction];
 
 /// What happens to the keys that a request does not name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +62,12 @@ pub(crate) fn plan(planning: &Planning<'_>, resources: &[Resource<'_>], mode: Mo
     resources.iter().for_each(|it| *occurrences.entry((it.resource_type, &*it.resource_name)).or_default() += 1);
     let outcomes = resources.iter().map(|resource| {
         let (kind, name) = (resource.resource_type, &*resource.resource_name);
+        if let Some(step) = RestoreStep::decode(resource).filter(|_| mode == Mode::Incremental) {
+            let may = RESTORE_PERMISSIONS.into_iter().all(|operation| planning.access.may_on_cluster(operation));
+            let message = "A restore needs the ALTER, ALTER_CONFIGS and CLUSTER_ACTION permissions on the cluster.";
+            let denial = || Rejection::new(ErrorCode::ClusterAuthorizationFailed, message);
+            return if may { plan.restore(&step) } else { Err(denial()) };
+        }
         if occurrences.get(&(kind, name)) != Some(&1) {
             return Err(invalid("Each resource must appear at most once."));
         }

@@ -39,6 +39,12 @@ const TOP_ERROR_SINCE: i16 = 2;
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetFetchRequest::decode)?;
     let version = request.header.version;
+    if broker.awaits_restore(request) {
+        let response = loading_response(&body, version);
+        broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+        return Ok(());
+    }
+
     let queries: Vec<_> = if version >= GROUPS_SINCE {
         let groups = distinct_by(&body.groups, |&group| &group.group_id);
         groups.map(|group| group_query(broker, request.origin, group, version, body.require_stable)).collect()
@@ -62,6 +68,27 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 
     broker.query_groups(request, queries.into_iter().map(GroupQuery::Fetch).collect());
     Ok(())
+}
+
+/// Makes the client retry. The request has either groups or topics.
+fn loading_response<'a>(body: &OffsetFetchRequest<'a>, version: i16) -> OffsetFetchResponse<'a> {
+    let error_code = ErrorCode::CoordinatorLoadInProgress.code();
+    let groups = body.groups.iter().map(|group| OffsetFetchResponseGroup {
+        group_id: group.group_id.clone(),
+        error_code,
+        ..OffsetFetchResponseGroup::default()
+    });
+    let topics = body.topics.iter().flatten().map(|topic| {
+        let partitions = topic.partition_indexes.iter().map(|&partition_index| OffsetFetchResponsePartition {
+            partition_index,
+            committed_offset: -1,
+            error_code,
+            ..OffsetFetchResponsePartition::default()
+        });
+        OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+    });
+    let error_code = if (TOP_ERROR_SINCE..GROUPS_SINCE).contains(&version) { error_code } else { 0 };
+    OffsetFetchResponse { error_code, groups: groups.collect(), topics: topics.collect(), ..Default::default() }
 }
 
 fn group_query<S: Storage>(

@@ -40,6 +40,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         respond_with_id(broker, origin, &request.header, Err(code));
     } else if is_incomplete {
         respond_with_id(broker, origin, &request.header, Err(ErrorCode::InvalidRequest));
+    } else if broker.image.is_restoring() {
+        respond_with_id(broker, origin, &request.header, Err(ErrorCode::CoordinatorLoadInProgress));
     } else if let Some(id) = &body.transactional_id {
         let current = (body.producer_id != NONE).then_some((body.producer_id, body.producer_epoch));
         let init = TxnRequest::Init { timeout_ms: body.transaction_timeout_ms, current };

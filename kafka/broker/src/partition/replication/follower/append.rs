@@ -83,9 +83,9 @@ fn compare_with_log<S: Storage>(
         && batch.is_committed
         && batch.producer_batch.as_ref().is_some_and(|it| partition.is_committed_here_but_revoked(store, it));
 
-    // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike.
+    // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike. Nothing is compacted during a restore.
     let is_live_mirror = partition.rules.is_mirrored && partition.offsets.log_end().0 >= response.high_watermark;
-    let is_gap_harmless = batch.is_log_fresh || is_live_mirror;
+    let is_gap_harmless = batch.is_log_fresh || is_live_mirror || partition.region.is_restoring();
     let gap = if is_gap_harmless { None } else { find_gap(store, partition, last_epoch, &batch.view, now) };
 
     IncomingBatch {

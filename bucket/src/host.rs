@@ -102,7 +102,7 @@ impl ServiceThread {
         };
 
         LocalSet::new().block_on(&runtime, async move {
-            let service = Service::new(store.into_bucket(), Rc::new(SystemClock { start: Instant::now() }), counters);
+            let service = Service::new(store.into_bucket(), Rc::new(SystemClock::new()), counters);
             while let Some(Job { request, reply }) = jobs.recv().await {
                 // The service orders appends by this call, so it is made here and not in the task.
                 let outcome = service.handle(request);
@@ -142,8 +142,14 @@ impl Port for ShardPort {
     }
 }
 
-struct SystemClock {
+pub(crate) struct SystemClock {
     start: Instant,
+}
+
+impl SystemClock {
+    pub(crate) fn new() -> SystemClock {
+        SystemClock { start: Instant::now() }
+    }
 }
 
 impl Clock for SystemClock {

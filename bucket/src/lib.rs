@@ -10,11 +10,13 @@ mod cloud;
 mod directory;
 mod store;
 
+mod blocking;
 mod host;
 
 #[cfg(test)]
 mod tests;
 
+pub use blocking::BlockingService;
 pub use host::{Host, ServiceThread};
 pub use settings::{Settings, SettingsError, keys};
 pub use store::Store;

@@ -4,6 +4,7 @@ mod cache;
 mod calls;
 mod commit;
 mod delete;
+mod inherit;
 mod load;
 mod probe;
 mod queue;

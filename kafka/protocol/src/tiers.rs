@@ -76,6 +76,22 @@ pub struct Report {
     pub disk_full_in_ms: Option<u64>,
     /// The tiered partitions in the request's scope.
     pub partitions: Vec<PartitionTiers>,
+    /// Present if the cluster's backup is enabled. It comes from the metadata, so all nodes report the same.
+    pub backup: Option<BackupStatus>,
+}
+
+/// The state of a cluster's continuous backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupStatus {
+    /// Whether a restore point has been written since the backup was enabled.
+    pub has_restore_point: bool,
+    /// The age of the restore point or, without one, the time since the backup was enabled.
+    pub age_ms: u64,
+    /// The age is well above what the backup's interval explains.
+    pub is_stale: bool,
+    /// What stops or delays the backup, or what its restore point lacks.
+    pub problem: Option<String>,
 }
 
 /// A period in which the bucket is unavailable, refuses requests, has a corrupt object, or is not configured.
@@ -125,6 +141,7 @@ impl Report {
         self.set_aside_bytes = self.set_aside_bytes.saturating_add(other.set_aside_bytes);
         self.disk_full_in_ms = self.disk_full_in_ms.into_iter().chain(other.disk_full_in_ms).min();
         self.partitions.extend(other.partitions);
+        self.backup = self.backup.take().or(other.backup);
     }
 
     /// The entry names of a response.
@@ -137,6 +154,7 @@ impl Report {
         ];
         lines.extend(self.disk_full_in_ms.map(|ms| format!("full-in {ms}")));
         lines.extend(self.outage.as_ref().map(|outage| format!("outage {} {}", outage.duration_ms, outage.cause)));
+        lines.extend(self.backup.as_ref().map(BackupStatus::encode));
         lines.extend(self.partitions.iter().map(PartitionTiers::encode));
         lines
     }
@@ -155,11 +173,29 @@ impl Report {
                     let fields = rest.split_once(' ');
                     report.outage = fields.and_then(|(ms, cause)| Some(Outage::new(ms.parse().ok()?, cause)));
                 }
+                "backup" => report.backup = BackupStatus::decode(rest),
                 "partition" => report.partitions.extend(PartitionTiers::decode(rest)),
                 _ => {}
             }
         }
         report
+    }
+}
+
+impl BackupStatus {
+    fn encode(&self) -> String {
+        let BackupStatus { has_restore_point, age_ms, is_stale, problem } = self;
+        format!("backup {has_restore_point} {age_ms} {is_stale} {}", problem.as_deref().unwrap_or_default())
+    }
+
+    fn decode(text: &str) -> Option<BackupStatus> {
+        let mut fields = text.splitn(4, ' ');
+        Some(BackupStatus {
+            has_restore_point: fields.next()?.parse().ok()?,
+            age_ms: fields.next()?.parse().ok()?,
+            is_stale: fields.next()?.parse().ok()?,
+            problem: fields.next().filter(|problem| !problem.is_empty()).map(str::to_owned),
+        })
     }
 }
 
@@ -209,6 +245,12 @@ mod tests {
             set_aside_bytes: 30,
             disk_full_in_ms,
             partitions: vec![PartitionTiers { tiered_end: None, ..partition.clone() }, partition],
+            backup: Some(BackupStatus {
+                has_restore_point: true,
+                age_ms: 40,
+                is_stale: false,
+                problem: disk_full_in_ms.map(|_| cause.to_owned()),
+            }),
         }
     }
 
@@ -218,7 +260,7 @@ mod tests {
             let request = Request::new(3, scope);
             assert_eq!(Request::decode(&request.encode()), Some(request));
         }
-        for report in [Report::default(), report(7, "no such bucket: a b", Some(8))] {
+        for report in [Report::default(), report(7, "no such bucket: a b", Some(8)), report(7, "a", None)] {
             assert_eq!(Report::decode(&report.encode()), report);
         }
     }

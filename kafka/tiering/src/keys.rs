@@ -1,5 +1,6 @@
 //! The names of objects. A reader takes an extent's key from the manifest, and never derives it.
 
+use crate::journal::StreamId;
 use crate::request::{RemotePartition, RemoteTopic};
 
 /// Longer topic names are truncated, so that a name and an id fit the 255 bytes of a file name in a directory bucket.
@@ -33,6 +34,25 @@ pub fn page(partition: &RemotePartition, base_offset: i64, leader_epoch: i32, ra
 /// The key of an object that tests conditional writes. Each probe has its own, so that nodes do not disturb each other.
 pub fn probe(cluster_id: &str, random: u64) -> String {
     format!("{cluster_id}/probe-{random:016x}")
+}
+
+/// `<cluster id>/journal/`
+pub fn journal_directory(cluster_id: &str) -> String {
+    format!("{cluster_id}/journal/")
+}
+
+/// The key of a journal object.
+pub fn journal_object(cluster_id: &str, stream: StreamId, sequence: u64) -> String {
+    format!("{}{:010}-{:016x}-{sequence:020}.journal", journal_directory(cluster_id), stream.number, stream.random)
+}
+
+/// The stream and the sequence of a journal object; `None` for any other key.
+pub fn journal_name(cluster_id: &str, key: &str) -> Option<(StreamId, u64)> {
+    let (number, rest) = key.rsplit('/').next()?.strip_suffix(".journal")?.split_once('-')?;
+    let (random, sequence) = rest.split_once('-')?;
+    let stream = StreamId { number: number.parse().ok()?, random: u64::from_str_radix(random, 16).ok()? };
+    let sequence = sequence.parse().ok()?;
+    (journal_object(cluster_id, stream, sequence) == key).then_some((stream, sequence))
 }
 
 /// The epoch of the leader that uploaded an extent or a page; `None` for any other key.

@@ -8,6 +8,7 @@ pub mod bucket;
 pub mod clock;
 pub mod counters;
 pub mod format;
+pub mod journal;
 pub mod keys;
 pub mod manifest;
 pub mod memory;

@@ -1,5 +1,6 @@
 //! What a shard asks of the tiering service, and the results. Every request gets exactly one result, in bounded time.
 
+use crate::journal::{JournalRequest, Survey};
 use crate::summary::{EpochStart, RetentionLimits, Summary};
 use records::batch::AbortedTransaction;
 use std::ops::Range;
@@ -67,6 +68,8 @@ pub enum Request {
     },
     /// Concerns one partition.
     Partition(RemotePartition, Operation),
+    /// Concerns the backup journal.
+    Journal(JournalRequest),
     /// Marks each manifest as deleted, so that no stale leader can continue it, and deletes all other objects. It can
     /// be repeated. Returns [`Response::Done`].
     DeleteTopic {
@@ -103,6 +106,17 @@ pub enum Operation {
         /// The time, in milliseconds since the Unix epoch.
         now_ms: i64,
         /// The records.
+        extent: NewExtent,
+    },
+    /// Uploads an extent of a compacted log, and puts it in the place of the extents with its offsets. Returns
+    /// [`Response::Summary`].
+    Rewrite {
+        /// The leader's epoch.
+        leader_epoch: i32,
+        /// The time, in milliseconds since the Unix epoch.
+        now_ms: i64,
+        /// It begins at the manifest's log start offset, or where the previous rewrite ended. So a tombstone never leaves the
+        /// bucket before the records that it deletes.
         extent: NewExtent,
     },
     /// Finds the log start offset that retention calls for, and changes nothing. Returns [`Response::LogStart`].
@@ -175,6 +189,13 @@ pub enum Response {
     Block(Block),
     /// One verified batch, if any matches.
     Batch(Option<Vec<u8>>),
+    /// The state of the backup journal.
+    Survey(Survey),
+    /// The journal's unneeded objects are deleted.
+    Collected {
+        /// How many streams it had.
+        stream_count: usize,
+    },
 }
 
 /// The state of a partition at the end of an extent.

@@ -26,6 +26,9 @@ pub(crate) const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// Ringlog's sentinel for a region failover: the log end offset, once replication is frozen and every in-sync replica ends there.
 pub(crate) const FROZEN_END: i64 = -7_000;
 
+/// Ringlog's sentinel for backup: the journaled end, below which every offset is deleted or in the bucket.
+pub(crate) const JOURNALED: i64 = -7_001;
+
 /// The replica id of a debugging tool, which may query any replica.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 
@@ -191,6 +194,7 @@ pub(super) fn check_can_list<C>(partition: &Partition<C>, params: &ListOffsetsPa
     let is_behind = partition.offsets.high_watermark() < leader.epoch_start_offset();
     let is_unknown = match params.timestamp {
         EARLIEST_LOCAL => false,
+        JOURNALED => true,
         EARLIEST => !is_log_start_known(partition),
         LATEST | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => is_behind,
         _ => is_behind || !is_log_start_known(partition),

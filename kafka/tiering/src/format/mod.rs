@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 mod codec;
 pub(crate) mod extent;
+pub(crate) mod journal;
 mod manifest;
 
 use records::crc::crc32c;

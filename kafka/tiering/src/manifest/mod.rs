@@ -2,6 +2,7 @@
 
 mod change;
 mod divergence;
+mod rewrite;
 
 pub(crate) use change::{Addition, Kept, push_epoch};
 pub(crate) use divergence::divergence;

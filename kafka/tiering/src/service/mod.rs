@@ -5,6 +5,7 @@ mod calls;
 mod commit;
 mod delete;
 mod inherit;
+mod journal;
 mod load;
 mod probe;
 mod queue;
@@ -12,6 +13,7 @@ mod read;
 mod restore_point;
 mod resume;
 mod retention;
+mod rewrite;
 mod upload;
 
 use crate::bucket::Bucket;
@@ -94,6 +96,7 @@ impl Service {
                 )
             }
             Request::Partition(partition, operation) => dispatch(inner, partition, operation),
+            Request::Journal(request) => Box::pin(async move { inner.handle_journal(request).await }),
             Request::DeleteTopic { topic, partition_count } => {
                 Box::pin(async move { inner.delete_topic(&topic, partition_count).await.map(|()| Response::Done) })
             }
@@ -115,6 +118,10 @@ fn dispatch(inner: Rc<Inner>, partition: RemotePartition, operation: Operation) 
         Operation::Append { leader_epoch, log_start, now_ms, extent } => {
             let place = Place::for_append(&inner.queues, partition, leader_epoch);
             Box::pin(async move { inner.append(&place, extent, log_start, now_ms).await.map(Response::Summary) })
+        }
+        Operation::Rewrite { leader_epoch, now_ms, extent } => {
+            let place = Place::for_other_write(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.rewrite(&place, extent, now_ms).await.map(Response::Summary) })
         }
         Operation::PlanRetention(limits) => {
             Box::pin(async move { inner.plan_retention(&partition, limits).await.map(Response::LogStart) })

@@ -23,7 +23,7 @@ struct Write {
 }
 
 enum State {
-    /// A resume or a trim.
+    /// A resume, a rewrite or a trim.
     Other,
     Uploading,
     Uploaded(Box<Addition>),

@@ -128,6 +128,9 @@ fn describe_request(request: &Request) -> String {
             let (offsets, aborted) = (&extent.offsets, &extent.aborted);
             format!("{name} Append {offsets:?} in epoch {leader_epoch}, log start {log_start}, aborted {aborted:?}")
         }
+        Operation::Rewrite { leader_epoch, extent, .. } => {
+            format!("{name} Rewrite {:?} in epoch {leader_epoch}", extent.offsets)
+        }
         _ => format!("{name} {operation:?}"),
     }
 }

@@ -4,6 +4,7 @@
 //! a leader alternates between the two. An outage also ends once nothing has failed for a while, since the request that failed may
 //! never be repeated.
 
+use tiering::journal::JournalRequest;
 use tiering::request::{Failure, Operation, Request};
 
 /// Longer than a read that times out, plus the longest backoff before it.
@@ -28,11 +29,12 @@ pub(super) enum Access {
 impl Access {
     pub(super) fn of(request: &Request) -> Access {
         match request {
-            Request::Partition(_, Operation::Append { .. } | Operation::Trim { .. })
+            Request::Partition(_, Operation::Append { .. } | Operation::Rewrite { .. } | Operation::Trim { .. })
+            | Request::Journal(JournalRequest::Write(..))
             | Request::Probe { .. }
             | Request::RestorePoint { .. }
             | Request::DeleteTopic { .. } => Access::Write,
-            Request::Partition(..) => Access::Read,
+            Request::Partition(..) | Request::Journal(_) => Access::Read,
         }
     }
 }

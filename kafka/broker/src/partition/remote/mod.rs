@@ -148,7 +148,10 @@ impl<S: Storage> Partitions<S> {
         let remote = &mut self.remote;
         let key = match &request {
             Request::Partition(id, _) => remote.by_remote_id.get(id).copied(),
-            Request::Probe { .. } | Request::RestorePoint { .. } | Request::DeleteTopic { .. } => None,
+            Request::Probe { .. }
+            | Request::Journal(_)
+            | Request::RestorePoint { .. }
+            | Request::DeleteTopic { .. } => None,
         };
         let replica = key.and_then(|key| Some((key, *remote.replicas.get(&key)?)));
 

@@ -120,7 +120,7 @@ fn partition_request<C>(
 fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {
     let since = match timestamp {
         0.. | list_offsets::LATEST | list_offsets::EARLIEST => 0,
-        list_offsets::MAX_TIMESTAMP | list_offsets::FROZEN_END => 7,
+        list_offsets::MAX_TIMESTAMP | list_offsets::FROZEN_END | list_offsets::JOURNALED => 7,
         list_offsets::EARLIEST_LOCAL => 8,
         list_offsets::LATEST_TIERED => 9,
         list_offsets::EARLIEST_PENDING_UPLOAD => 11,

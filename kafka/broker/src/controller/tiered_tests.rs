@@ -193,8 +193,15 @@ fn only_a_topic_that_was_ever_tiered_leaves_a_pending_deletion() {
 fn a_new_cluster_with_a_bucket_needs_no_finalization() {
     for (url, level) in [("", 0), ("file:///bucket", 2)] {
         let settings = BrokerSettings::new(1, Vec::new(), values(&[(URL, url)]));
-        let mut plan = Plan::new(MetadataImage::new(Arc::new(settings)));
+        let image = MetadataImage::new(Arc::new(settings));
+        let mut plan = Plan::new(image.clone());
         plan.activate();
         assert_eq!(plan.level(RINGLOG_VERSION), level);
+
+        // A single node's log has its levels before any controller is active.
+        let mut replay = crate::metadata::replay::Replay::default();
+        let segment = crate::metadata::first_segment::encode(&replay, &image);
+        replay.batches(&segment).unwrap();
+        assert_eq!(Plan::new(replay.image().clone()).level(RINGLOG_VERSION), level);
     }
 }

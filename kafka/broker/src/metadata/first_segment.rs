@@ -5,6 +5,7 @@
 
 use super::MetadataImage;
 use super::batches::{Batches, NO_TIMESTAMP};
+use super::features::{RINGLOG_VERSION, TIERED_STORAGE_SINCE};
 use super::record::{self, FEATURES, METADATA_VERSIONS, Record, config_changes};
 use super::replay::Replay;
 use crate::config::resource::ResourceType;
@@ -42,7 +43,11 @@ pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
     if level == 0 {
         level = record::DEFAULT_METADATA_VERSION;
         let group_types = record::GROUP_TYPE_FEATURES.into_iter().filter(|_| target.version() == 0);
-        out.data(FEATURES.into_iter().chain(group_types).map(|(name, level)| record::feature(name, level)), level);
+        let tiering = target.begins_with_tiered_storage().then_some((RINGLOG_VERSION, TIERED_STORAGE_SINCE));
+        out.data(
+            FEATURES.into_iter().chain(group_types).chain(tiering).map(|(name, level)| record::feature(name, level)),
+            level,
+        );
     }
     // The note comes last: it alone says which topics' folders may be removed.
     out.data(changes(before, target).into_iter().chain(target.note()), level);

@@ -1,7 +1,6 @@
 //! Feature levels: those that a cluster begins with, and changes of them.
 
 use super::{Plan, Rejection};
-use crate::config::remote;
 use crate::config::resource::ResourceType;
 use crate::controller::elect::Election;
 use crate::metadata::features::{
@@ -50,10 +49,7 @@ impl Plan {
                 }
             }
 
-            // A new cluster with a bucket has nothing to roll back to. Rebuilt metadata may have tiered topics already.
-            let is_new_with_bucket =
-                self.image.topic_count() == 0 && remote::has_bucket(&self.image.settings().statics);
-            if is_new_with_bucket || self.image.topics().any(|topic| remote::is_tiered(&topic.overrides)) {
+            if self.image.begins_with_tiered_storage() {
                 self.push_level(RINGLOG_VERSION, TIERED_STORAGE_SINCE);
             }
             self.add_kafkas_first_users();

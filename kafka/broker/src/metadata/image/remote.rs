@@ -29,6 +29,13 @@ impl MetadataImage {
         RemoteSettings { backup_id: self.running_backup(), ..RemoteSettings::resolve(self.layers()) }
     }
 
+    /// Whether a new metadata log with these topics begins at the `ringlog.version` of tiered storage. A new cluster with
+    /// a bucket has nothing to roll back to, and rebuilt metadata may have tiered topics already.
+    pub(crate) fn begins_with_tiered_storage(&self) -> bool {
+        (self.topic_count() == 0 && remote::has_bucket(&self.settings.statics))
+            || self.topics().any(|topic| remote::is_tiered(&topic.overrides))
+    }
+
     /// Whether a broker has a bucket.
     pub(crate) fn has_bucket(&self, id: i32) -> bool {
         // This node's registration may still be that of its previous process.

@@ -2,6 +2,7 @@
 
 use super::features::MIN_ISR;
 use super::{Layout, Plan, auto_topic};
+use crate::config::remote::EVER_TIERED;
 use crate::config::resource::ResourceType;
 use crate::config::{Source, Values, topic};
 use crate::metadata::batches::{Batches, NO_TIMESTAMP};
@@ -36,7 +37,12 @@ impl Plan {
         // So does a share group that has acknowledged them.
         let needs_epoch = can_replicate || before.topic(SHARE_STATE_TOPIC).is_some();
         self.records.reserve(if needs_epoch { before.partitions().count() } else { 0 });
-        for own in before.partitions().filter(|it| it.leader != me || it.replicas != [me] || needs_epoch) {
+        // And so does a manifest, whose epoch also fences the last process's writes, and marks its uploads as orphans.
+        let is_tiered = |id| before.topic_by_id(id).is_some_and(|topic| topic.overrides.contains_key(EVER_TIERED));
+        for own in before
+            .partitions()
+            .filter(|it| it.leader != me || it.replicas != [me] || needs_epoch || is_tiered(it.topic_id))
+        {
             let change = PartitionChangeRecord {
                 topic_id: own.topic_id,
                 partition_id: own.partition_id,

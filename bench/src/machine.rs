@@ -13,6 +13,7 @@ pub fn facts(ringlog: &Path) -> Value {
         "memory": first_after("/proc/meminfo", "MemTotal"),
         "kernel": fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim(),
         "congestion_control": fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control").unwrap_or_default().trim(),
+        "version": protocol::build::VERSION,
         "commit": commit(),
         "binary": fingerprint(ringlog),
     })

@@ -1,4 +1,4 @@
-"""The benchmark scripts share their pages with `bench`, so each must change only its own table."""
+"""The benchmark scripts share a page, so each must change only its own table."""
 import figures
 import pytest
 import servers
@@ -7,9 +7,9 @@ ROWS = [("Scrape time", "7 ms")]
 TABLE = "| Metric | Result |\n|---|--:|\n| Scrape time | 7 ms |\n\nMeasured on a test machine.\n"
 
 
-@pytest.mark.parametrize(("name", "section"), [("performance.md", "console"), ("performance-cluster.md", "migration")])
-def test_only_the_scripts_own_table_changes(tmp_path, name, section):
-    page, text = tmp_path / name, (servers.ROOT / "docs" / name).read_text()
+@pytest.mark.parametrize("section", ["console", "migration"])
+def test_only_the_scripts_own_table_changes(tmp_path, section):
+    page, text = tmp_path / "RESULTS.md", (servers.ROOT / "bench" / "RESULTS.md").read_text()
     page.write_text(text)
     figures.write_section(page, section, ROWS, "a test machine")
     old = text.split(f"<!-- figures: {section} -->\n")[1].split(figures.END)[0]

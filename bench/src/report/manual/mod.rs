@@ -1,4 +1,4 @@
-//! The tables and plots of the manual's performance pages. Goals and verdicts stay in the terminal and HTML reports.
+//! The tables and plots of the manual's performance page. Goals and verdicts stay in the terminal and HTML reports.
 //!
 //! A page `NAME.md` keeps its results in `NAME.results.jsonl`, one record per line, and its plots in `NAME.PLOT.svg`. Every record has a
 //! `section`, a `name` that is unique within it, and the `setup` that it was measured on. A section's table goes between
@@ -7,6 +7,7 @@
 pub mod comparison;
 mod labels;
 mod plots;
+mod published;
 pub mod queues;
 pub mod security;
 pub mod wan;
@@ -16,6 +17,7 @@ mod tests;
 
 use super::markdown::between;
 use super::{Row, figure};
+use published::published;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -49,10 +51,11 @@ pub fn publish(page: &Path, new: Vec<Value>) -> Result<(), String> {
         }
     }
 
-    let text = render(&text, &records).map_err(|why| failed(page, why))?;
+    let shown = published(&records);
+    let text = render(&text, &shown).map_err(|why| failed(page, why))?;
     // Parsing can change a float's last digit, so redrawing a page leaves its results untouched.
     let results = has_new.then(|| (store, records.iter().map(|record| record.to_string() + "\n").collect()));
-    let plots = plots::draw(&records).into_iter().chain(wan::plots(&records));
+    let plots = plots::draw(&shown).into_iter().chain(wan::plots(&shown));
     let plots = plots.map(|(name, svg)| (page.with_extension(format!("{name}.svg")), svg));
     for (path, content) in results.into_iter().chain([(page.to_owned(), text)]).chain(plots) {
         fs::write(&path, content).map_err(|error| failed(&path, error.to_string()))?;
@@ -63,12 +66,13 @@ pub fn publish(page: &Path, new: Vec<Value>) -> Result<(), String> {
 /// `text` with the tables of `rows` between its markers. Sections without rows stay as they are.
 pub fn into_page(text: &str, rows: &[Row<'_>]) -> Result<String, String> {
     comparison::check_page(text)?;
-    render(text, &comparison::records(rows))
+    render(text, &published(&comparison::records(rows)))
 }
 
 /// Released commands name pages that are now sections of `performance.md`.
 fn current_path(page: &Path) -> PathBuf {
-    let merged = ["disk", "quic", "security", "transactions"].map(|name| format!("performance-{name}.md"));
+    let merged =
+        ["cluster", "disk", "quic", "security", "transactions", "wan"].map(|name| format!("performance-{name}.md"));
     let is_merged = !page.exists() && merged.iter().any(|name| page.ends_with(name));
     if is_merged { page.with_file_name("performance.md") } else { page.to_owned() }
 }
@@ -149,7 +153,9 @@ fn setup(facts: &Value) -> String {
     }
     let kernel: Vec<&str> = field(facts, "kernel").split('.').take(2).collect();
     let commit = field(facts, "commit").replace('+', " with local changes");
-    format!("{out}, Linux {}; commit {commit}", kernel.join("."))
+    // Results that release 0.3 stored have no version.
+    let version = facts["version"].as_str().map(|version| format!("version {version}, ")).unwrap_or_default();
+    format!("{out}, Linux {}; {version}commit {commit}", kernel.join("."))
 }
 
 fn field<'a>(record: &'a Value, key: &str) -> &'a str {

@@ -6,13 +6,13 @@ use crate::warm_up::COMPILER_SHARE_MAX;
 use serde_json::{Value, json};
 
 pub(super) const SECTION: &str = "bench queues";
+pub(super) const COLD_JVM_NOTE: &str = "the JVM was still compiling, so a longer warm-up may raise its figures";
 
 /// The record of one run, from the machine's `facts`.
 pub fn record(facts: &Value, system: System, plan: &Plan, figures: &Figures) -> Value {
     let samples = || figures.per_cpu_s_samples.iter().copied();
     let notes = [
-        (figures.compiler_busy > COMPILER_SHARE_MAX)
-            .then_some("the JVM was still compiling, so a longer warm-up may raise its figures"),
+        (figures.compiler_busy > COMPILER_SHARE_MAX).then_some(COLD_JVM_NOTE),
         (figures.load_busy > 0.9).then_some("the load generator limited the throughput"),
     ];
     json!({

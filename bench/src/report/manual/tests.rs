@@ -7,17 +7,18 @@ use crate::scenario::table;
 use serde_json::json;
 use tempfile::TempDir;
 
-const PAGES: [&str; 3] = ["performance.md", "performance-cluster.md", "performance-wan.md"];
+const PAGE: &str = "performance.md";
+const RESULTS: &str = "performance.results.jsonl";
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 
-/// A temporary copy of the pages and their results, without the plots.
+/// A temporary copy of the page and its results, without the plots.
 struct Manual(TempDir);
 
 impl Manual {
     fn new() -> Manual {
         let directory = tempfile::tempdir().unwrap();
-        for name in PAGES.iter().flat_map(|page| [(*page).to_owned(), page.replace(".md", ".results.jsonl")]) {
-            fs::copy(Path::new(DOCS).join(&name), directory.path().join(&name)).unwrap();
+        for name in [PAGE, RESULTS] {
+            fs::copy(Path::new(DOCS).join(name), directory.path().join(name)).unwrap();
         }
         Manual(directory)
     }
@@ -60,15 +61,13 @@ fn assert_contains(text: &str, expected: &[&str]) {
 }
 
 #[test]
-fn committed_pages_and_plots_match_the_stored_results() {
+fn the_committed_page_and_plots_match_the_stored_results() {
     let manual = Manual::new();
-    for page in PAGES {
-        manual.publish(page, Vec::new()).unwrap();
-    }
+    manual.publish(PAGE, Vec::new()).unwrap();
     for entry in fs::read_dir(manual.0.path()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let committed = fs::read_to_string(Path::new(DOCS).join(&name)).unwrap();
-        assert!(manual.read(&name) == committed, "docs/{name} is stale: run `bench docs docs/performance*.md`");
+        assert!(manual.read(&name) == committed, "docs/{name} is stale: run `bench docs docs/performance.md`");
     }
 }
 
@@ -78,7 +77,7 @@ fn a_sweep_shows_only_the_rates_that_most_runs_sustained() {
     let low = json!({"mb_per_s": 7, "p99_at_5_us": 1_234});
     let high = json!({"mb_per_s": 12, "p99_at_5_us": 1_234, "p99_at_10_us": 9_000});
     let pairs = [&low, &low, &high].map(|ours| [ours.clone(), high.clone()]);
-    let page = manual.publish(PAGES[0], compared("sweep-1n", &pairs)).unwrap();
+    let page = manual.publish(PAGE, compared("sweep-1n", &pairs)).unwrap();
     assert_contains(&page, &["| p99 at 5 MB/s, ms | 1.23 | 1.23 |"]);
 
     // The legend has one more dot for each system.
@@ -89,13 +88,15 @@ fn a_sweep_shows_only_the_rates_that_most_runs_sustained() {
 #[test]
 fn a_merged_page_is_still_accepted() {
     let manual = Manual::new();
-    publish(&manual.0.path().join("performance-disk.md"), Vec::new()).unwrap();
+    for name in ["performance-cluster.md", "performance-disk.md", "performance-wan.md"] {
+        publish(&manual.0.path().join(name), Vec::new()).unwrap();
+    }
     assert_contains(&manual.read("performance.latency.svg"), &["<svg"]);
     assert!(manual.publish("performance-typo.md", Vec::new()).is_err());
 }
 
 #[test]
-fn every_scenario_appears_on_one_page_without_goals() {
+fn every_scenario_appears_once_without_goals() {
     let (manual, scenarios) = (Manual::new(), table::all());
     let mut records = Vec::new();
     for scenario in &scenarios {
@@ -103,13 +104,14 @@ fn every_scenario_appears_on_one_page_without_goals() {
         records.extend(compared(&scenario.name, &[[figures.clone(), figures]]));
     }
 
-    assert!(manual.publish(PAGES[2], records.clone()).is_err(), "the WAN page has no section for them");
-    let pages = [PAGES[0], PAGES[1]].map(|page| manual.publish(page, records.clone()).unwrap());
+    manual.write("wan.md", "<!-- figures: bench wan -->\n<!-- end of figures -->\n");
+    assert!(manual.publish("wan.md", records.clone()).is_err(), "that page has no section for them");
+    let page = manual.publish(PAGE, records).unwrap();
     for scenario in &scenarios {
         let name = format!("(`{}`) |", scenario.name);
-        assert_eq!(pages.iter().filter(|page| page.contains(&name)).count(), 1, "{name}");
+        assert_eq!(page.matches(&name).count(), 1, "{name}");
     }
-    for word in pages.iter().flat_map(|page| page.split(|c: char| !c.is_alphabetic())) {
+    for word in page.split(|c: char| !c.is_alphabetic()) {
         assert!(!["goal", "goals", "met", "missed"].contains(&word), "{word}");
     }
 }
@@ -117,9 +119,9 @@ fn every_scenario_appears_on_one_page_without_goals() {
 #[test]
 fn a_new_result_replaces_its_own_rows_and_shows_its_losses_and_setup() {
     let manual = Manual::new();
-    let before = manual.read(PAGES[0]);
+    let before = manual.read(PAGE);
     let pair = |mb| [json!({"mb_per_s": mb, "p99_us": 7770, "steal": 0.2}), json!({"mb_per_s": 100, "p99_us": 3330})];
-    let after = manual.publish(PAGES[0], compared("16k-one", &[pair(200), pair(400)])).unwrap();
+    let after = manual.publish(PAGE, compared("16k-one", &[pair(200), pair(400)])).unwrap();
 
     assert_contains(
         &after,
@@ -137,6 +139,38 @@ fn a_new_result_replaces_its_own_rows_and_shows_its_losses_and_setup() {
 }
 
 #[test]
+fn a_cold_jvm_is_stored_but_not_compared_with() {
+    let manual = Manual::new();
+    let pair = [json!({"mb_per_s": 200}), json!({"mb_per_s": 123.5, "warm_up_limit_s": 30})];
+    let page = manual.publish(PAGE, compared("16k-one", &[pair])).unwrap();
+
+    assert_contains(&page, &["(`16k-one`) | Throughput, MB/s | 200 | – | – |"]);
+    assert!(page.lines().any(|line| line.contains("`16k-one`") && line.contains("Kafka is left out")));
+    assert!(!manual.read("performance.throughput.svg").contains("Produce 16 KB, 1 connection"));
+    assert_contains(&manual.read(RESULTS), &[r#""mb_per_s":123.5"#]);
+}
+
+#[test]
+fn a_disk_read_has_a_throughput_only_up_to_that_of_fio() {
+    let shown = |of_fio: f64| {
+        let figures = json!({"ringlog": {"mb_per_s": 9, "of_fio": of_fio}, "kafka": {"mb_per_s": 8}});
+        published(&[json!({"name": "cold-one", "figures": figures})])[0]["figures"].to_string().contains("mb_per_s")
+    };
+    assert_eq!([0.9, 1.1].map(shown), [true, false]);
+}
+
+#[test]
+fn a_version_is_shown_in_place_of_its_commit() {
+    let mut facts = facts();
+    facts["version"] = "9.8.7".into();
+    let manual = Manual::new();
+    let page = manual.publish(PAGE, vec![security::record(&facts, &json!({}), &Value::Null)]).unwrap();
+
+    assert_contains(&page, &["Linux 6.1; version 9.8.7; medians of 2 rounds"]);
+    assert_contains(&manual.read(RESULTS), &["version 9.8.7, commit abc"]);
+}
+
+#[test]
 fn a_page_with_only_the_general_marker_gets_all_single_broker_results() {
     let manual = Manual::new();
     manual.write("own.md", "Before.\n<!-- figures: bench -->\nold\n<!-- end of figures -->\nAfter.\n");
@@ -151,14 +185,14 @@ fn a_page_with_only_the_general_marker_gets_all_single_broker_results() {
 #[test]
 fn security_results_are_converted_to_the_units_of_the_table() {
     let figures = json!({"p99_us": [500, 1500], "rules": [0.75, 0.25]});
-    let page = Manual::new().publish(PAGES[0], vec![security::record(&facts(), &figures, &Value::Null)]).unwrap();
+    let page = Manual::new().publish(PAGE, vec![security::record(&facts(), &figures, &Value::Null)]).unwrap();
     assert_contains(&page, &["half load, TLS, ms | 1.5 | – |", "ACLs, % | 50 [25, 75] | – |", "medians of 2 rounds"]);
 }
 
 #[test]
 fn the_latest_wan_result_replaces_its_cell() {
     let result = |goodput| json!({"contender": "quic", "kind": "line", "loss": 0.0, "burst": 1.0, "full": {"goodput": goodput}, "facts": facts()});
-    let page = Manual::new().publish(PAGES[2], wan::records(&[result(0.1), result(0.2)])).unwrap();
+    let page = Manual::new().publish(PAGE, wan::records(&[result(0.1), result(0.2)])).unwrap();
     assert_contains(&page, &["| QUIC | 20.0 |", "`quic, 0% loss`: 4 cores of Test CPU"]);
     assert_eq!(page.matches("`quic, 0% loss`").count(), 1);
 }
@@ -168,15 +202,15 @@ fn bad_input_is_reported_and_leaves_the_page_unchanged() {
     let check = |file: &str, edit: fn(String) -> String, expected: &str| {
         let manual = Manual::new();
         manual.write(file, &edit(manual.read(file)));
-        let before = manual.read(PAGES[0]);
+        let before = manual.read(PAGE);
         let record = security::record(&facts(), &Value::Null, &Value::Null);
-        assert_contains(&manual.publish(PAGES[0], vec![record]).unwrap_err(), &[expected]);
-        assert_eq!(manual.read(PAGES[0]), before);
+        assert_contains(&manual.publish(PAGE, vec![record]).unwrap_err(), &[expected]);
+        assert_eq!(manual.read(PAGE), before);
     };
-    check(PAGES[0], |text| text.replace("figures: bench security", ""), "bench security");
-    check(PAGES[0], |text| text.replacen("<!-- end of figures -->", "", 1), "end of figures");
-    check("performance.results.jsonl", |text| text.replacen('{', "", 1), "record 1");
-    check("performance.results.jsonl", |text| text.replace("16k-one", "other"), "unknown scenario 'other'");
+    check(PAGE, |text| text.replace("figures: bench security", ""), "bench security");
+    check(PAGE, |text| text.replacen("<!-- end of figures -->", "", 1), "end of figures");
+    check(RESULTS, |text| text.replacen('{', "", 1), "record 1");
+    check(RESULTS, |text| text.replace("16k-one", "other"), "unknown scenario 'other'");
     assert!(into_page("# Performance\n", &[]).is_err());
 }
 

@@ -9,6 +9,11 @@ pub(super) const SECTION: &str = "bench wan";
 /// One record per result, in the same order.
 pub fn records(results: &[Value]) -> Vec<Value> {
     let late = results.iter().filter_map(|result| result["full"]["late_packets"].as_f64()).fold(0.0, f64::max);
+    let lateness = if late >= 0.005 {
+        format!(". The emulator delivered up to {:.0}% of a run's packets more than 1 ms late", late * 100.0)
+    } else {
+        String::new()
+    };
     let record = |result: &Value| {
         let mut record = result.clone();
         let facts = record["facts"].take();
@@ -17,12 +22,7 @@ pub fn records(results: &[Value]) -> Vec<Value> {
         }
         record["section"] = SECTION.into();
         record["name"] = name(result).into();
-        record["setup"] = Value::from(format!(
-            "{}; one run of {} s per cell. The emulator delivered up to {:.0}% of a run's packets more than 1 ms late",
-            setup(&facts),
-            facts["seconds"],
-            late * 100.0
-        ));
+        record["setup"] = format!("{}; one run of {} s per cell{lateness}", setup(&facts), facts["seconds"]).into();
         record
     };
     results.iter().filter(|result| result.is_object()).map(record).collect()

@@ -320,6 +320,15 @@ def test_a_broker_on_a_free_port(network, page):
     assert host.run(f"echo hello | ringlog produce greetings -b {address} && ringlog consume greetings --exit -b {address}") == "hello\n"
 
 
+@follows(GETTING_STARTED, "Keep old records in a bucket")
+def test_a_first_tiered_topic(network, page):
+    host = network("host1")
+    host.serve(page.take("remote.log.storage.url"))
+    host.run(page.take("topics create"))
+    wait_for(lambda: host.topic("history").get("tiers"))
+    assert (host.home / "bucket").is_dir()
+
+
 @follows(GETTING_STARTED, "Try a failover")
 def test_a_failover_on_one_machine(network, page):
     host = network("host1")

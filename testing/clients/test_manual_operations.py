@@ -14,8 +14,9 @@ from test_manual import FOLLOWED, commands_of, create_orders, follows, propertie
 pytestmark = pytest.mark.ours
 network = test_manual.network
 
-PRODUCTION, METRICS, TROUBLESHOOTING, COMPATIBILITY, CONFIGURATION, CONTAINERS, MIGRATION, UPGRADE = PAGES = (
-    "production.md", "metrics.md", "troubleshooting.md", "compatibility.md", "configuration.md", "deployment.md", "migration.md", "upgrade.md")
+PRODUCTION, METRICS, TROUBLESHOOTING, COMPATIBILITY, CONFIGURATION, CONTAINERS, MIGRATION, UPGRADE, TIERED = PAGES = (
+    "production.md", "metrics.md", "troubleshooting.md", "compatibility.md", "configuration.md", "deployment.md", "migration.md", "upgrade.md",
+    "tiered-storage.md")
 #: Sections whose examples are not run: the reason.
 NOT_FOLLOWED = {
     (PRODUCTION, "Install"): "packaging/debian/check installs the package",
@@ -25,6 +26,7 @@ NOT_FOLLOWED = {
     (CONTAINERS, "TLS and SASL"): "needs Kubernetes; test_helm.py runs the chart's pods",
     (MIGRATION, "Move controllers to new machines"): "needs six nodes; test_migrate.py runs it",
     (MIGRATION, "If every `dataDir` is lost"): "a fragment of a broker's configuration",
+    (TIERED, "S3, GCS and Azure"): "needs a cloud account",
 }
 
 
@@ -290,3 +292,29 @@ def test_secured_zookeeper_mode(network, page):
     host.serve("ringlog server.properties")
     host.run("ringlog topics create orders -b localhost:9092 --command-config client")
     wait_for(lambda: "[orders]" in host.poll("ringlog zookeeper-shell localhost:2181 ls /brokers/topics").stdout)
+
+
+@follows(TIERED, "Tiered storage", "Retention", "If the bucket is unavailable", "Disable tiering")
+def test_tiered_storage(network, page):
+    host = network("host1")
+    prompt = ["log.retention.check.interval.ms=200", "log.initial.task.delay.ms=0", "remote.log.manager.task.interval.ms=200"]
+    host.serve(" --override ".join([page.take("remote.log.storage.url"), *prompt]))
+    host.run(page.take("topics create"))
+    host.run(page.take("produce"))
+    wait_for(lambda: host.topic("events")["tiers"]["local_start"] == 500_000, seconds=60)
+    assert "LOCAL START" in host.run(page.take("topics describe"))
+    assert host.run(page.take("consume")) == "1\n2\n3\n"
+    host.run(page.take("retention.ms=365d"))
+
+    bucket, away = host.home / "bucket", host.home / "away"
+    bucket.rename(away)
+    host.run("seq 500000 | ringlog produce events")
+    status = page.take("cluster status")
+    wait_for(lambda: (done := host.poll(status)).returncode == 1 and "waiting for upload" in done.stdout + done.stderr, seconds=60)
+    away.rename(bucket)
+    host.await_healthy(status)
+
+    host.run(page.take("copy.disable"))
+    assert host.run("ringlog consume events --max 1") == "1\n"
+    host.run(page.take("delete.on.disable"))
+    wait_for(lambda: json.loads(host.poll("ringlog consume events --max 1 -o json").stdout or "{}").get("offset") == 500_000, seconds=60)

@@ -8,8 +8,8 @@
 //!
 //! An object's version is its modification time, which each write sets above all earlier ones of that key.
 //!
-//! The first call creates the root. From then on, a root without `.ringlog` is an outage and not an empty bucket: it
-//! was moved, or its file system was unmounted.
+//! The first write creates the root. Once a client has seen `.ringlog`, a root without it is an outage and not an empty
+//! bucket: it was moved, or its file system was unmounted.
 
 use crate::host::BLOCKING_THREADS_MAX;
 use crate::settings::is_relative_path;
@@ -53,13 +53,17 @@ impl DirectoryBucket {
         DirectoryBucket { directory, threads: Arc::new(Semaphore::new(BLOCKING_THREADS_MAX)) }
     }
 
-    fn call<T: Send + 'static>(&self, work: impl FnOnce(&Directory) -> io::Result<T> + Send + 'static) -> Call<T> {
+    fn call<T: Send + 'static>(
+        &self,
+        access: Access,
+        work: impl FnOnce(&Directory) -> io::Result<T> + Send + 'static,
+    ) -> Call<T> {
         let (directory, threads) = (Arc::clone(&self.directory), Arc::clone(&self.threads));
         Box::pin(async move {
             let permit = threads.acquire_owned().await;
             let task = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                directory.run(work)
+                directory.run(access, work)
             });
             task.await.unwrap_or_else(|error| Err(BucketError::Unknown(error.to_string())))
         })
@@ -69,24 +73,30 @@ impl DirectoryBucket {
 impl Bucket for DirectoryBucket {
     fn put(&self, key: &str, body: Bytes, condition: Condition) -> Call<Version> {
         let key = key.to_owned();
-        let call = self.call(move |directory| directory.put(&key, &body, &condition));
+        let call = self.call(Access::Write, move |directory| directory.put(&key, &body, &condition));
         Box::pin(async { call.await?.ok_or(BucketError::ConditionFailed) })
     }
 
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Call<Object> {
         let key = key.to_owned();
-        let call = self.call(move |directory| directory.get(&key, range));
+        let call = self.call(Access::Read, move |directory| directory.get(&key, range));
         Box::pin(async { call.await?.ok_or(BucketError::Missing) })
     }
 
     fn list(&self, directory: &str) -> Call<Vec<Listed>> {
         let prefix = directory.trim_end_matches('/').to_owned();
-        self.call(move |directory| directory.list(prefix))
+        self.call(Access::Read, move |directory| directory.list(prefix))
     }
 
     fn delete(&self, keys: Vec<String>) -> Call<()> {
-        self.call(move |directory| directory.delete(&keys))
+        self.call(Access::Write, move |directory| directory.delete(&keys))
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
 }
 
 /// The blocking operations.
@@ -96,7 +106,14 @@ struct Directory {
 }
 
 impl Directory {
-    fn run<T>(&self, work: impl FnOnce(&Directory) -> io::Result<T>) -> Result<T, BucketError> {
+    fn run<T>(&self, access: Access, work: impl FnOnce(&Directory) -> io::Result<T>) -> Result<T, BucketError> {
+        // A read must leave nothing in the place of a bucket that is away.
+        if access == Access::Read
+            && !self.is_created.load(Ordering::Acquire)
+            && !fs::exists(self.root.join(PRIVATE_DIR)).map_err(|error| self.error(&error))?
+        {
+            return work(self).map_err(|error| self.error(&error));
+        }
         self.create_once().map_err(|error| self.error(&error))?;
 
         // A missing file means a missing object only if the bucket was there before and after.

@@ -8,6 +8,7 @@ mod settings;
 
 mod cloud;
 mod directory;
+mod known;
 mod store;
 
 mod blocking;

@@ -2,12 +2,17 @@
 
 use crate::cloud::CloudBucket;
 use crate::directory::DirectoryBucket;
+use crate::known::KnownBucket;
 use crate::settings::{Location, Settings, SettingsError};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tiering::bucket::Bucket;
 
 /// The client of a bucket, which has not contacted it yet.
-pub struct Store(Kind);
+pub struct Store {
+    kind: Kind,
+    log_dir: Option<PathBuf>,
+}
 
 enum Kind {
     Cloud(CloudBucket),
@@ -18,17 +23,28 @@ impl Store {
     /// Creates the client. `variable` returns an environment variable by name. This reads the certificates and key
     /// files, but makes no request and changes nothing.
     pub fn open(settings: &Settings, variable: &dyn Fn(&str) -> Option<String>) -> Result<Store, SettingsError> {
-        Ok(Store(match settings.location() {
+        let kind = match settings.location() {
             Location::Directory(root) => Kind::Directory(DirectoryBucket::new(root.clone())),
             Location::Cloud(location) => Kind::Cloud(CloudBucket::new(location, settings.access(location, variable)?)?),
-        }))
+        };
+        Ok(Store { kind, log_dir: None })
+    }
+
+    /// Makes the client refuse any other bucket than the one that the node with this first log directory has used.
+    #[must_use]
+    pub fn for_node(self, log_dir: &Path) -> Store {
+        Store { log_dir: Some(log_dir.to_owned()), ..self }
     }
 
     /// The bucket. Its calls must be made within a tokio runtime.
     pub(crate) fn into_bucket(self) -> Rc<dyn Bucket> {
-        match self.0 {
+        let bucket: Rc<dyn Bucket> = match self.kind {
             Kind::Cloud(bucket) => Rc::new(bucket),
             Kind::Directory(bucket) => Rc::new(bucket),
+        };
+        match self.log_dir {
+            Some(log_dir) => Rc::new(KnownBucket::new(bucket, log_dir)),
+            None => bucket,
         }
     }
 }

@@ -148,7 +148,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         tracing::warn!("{warning}");
     }
 
-    let (budget, remote) = start_tiering(bucket, shard_count, &machine).map_err(system("start a thread"))?;
+    let (budget, remote) = start_tiering(bucket, &paths[0], shard_count, &machine).map_err(system("start a thread"))?;
     let sizing = settings::Sizing { shards: shard_count, budget };
     let mut settings = settings::for_shards(sizing, &config, &machine, &identity, &choice, &dirs, &sockets)?;
     let environment = Environment::of_start(args);
@@ -248,13 +248,14 @@ fn warn_of_memory(shards: usize, machine: &Machine) {
 /// Starts the tiering service if there is a bucket. Returns it with each shard's budget for everything else.
 fn start_tiering(
     bucket: Option<ConfiguredBucket>,
+    log_dir: &Path,
     shards: usize,
     machine: &Machine,
 ) -> io::Result<(ShardBudget, Option<RemoteStorage>)> {
     let budget = ShardBudget::share(machine.memory_bytes, shards);
     let Some(bucket) = bucket else { return Ok((budget, None)) };
     let (local, remote) = budget.split_for_tiering();
-    Ok((local, Some(bucket.start(shards, remote)?)))
+    Ok((local, Some(bucket.start(log_dir, shards, remote)?)))
 }
 
 /// Binds the first controller listener. Returns `None` if the node has none, or if an optional one cannot be bound.

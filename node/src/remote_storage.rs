@@ -8,6 +8,7 @@ use crate::sys;
 use bucket::{Host, Settings, SettingsError, Store};
 use engine::io::Waker;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use tiering::counters::Counters;
 use tiering::request::{Failure, Request};
@@ -29,9 +30,9 @@ impl ConfiguredBucket {
         Ok(Some(ConfiguredBucket { settings, store }))
     }
 
-    /// Starts the service for `shards` shards, each with `budget`.
-    pub(crate) fn start(self, shards: usize, budget: RemoteBudget) -> io::Result<RemoteStorage> {
-        let (host, service) = Host::new(self.store, shards);
+    /// Starts the service for `shards` shards, each with `budget`. `log_dir` is the node's first log directory.
+    pub(crate) fn start(self, log_dir: &Path, shards: usize, budget: RemoteBudget) -> io::Result<RemoteStorage> {
+        let (host, service) = Host::new(self.store.for_node(log_dir), shards);
         sys::spawn_without_signals("tiering", move || {
             sys::lower_priority(NICENESS);
             service.run();

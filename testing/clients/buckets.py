@@ -43,7 +43,7 @@ class Directory:
 
     @contextlib.contextmanager
     def outage(self) -> Iterator[None]:
-        """Every request fails. No node may start meanwhile, because it would create an empty bucket."""
+        """Every request fails. A node that starts meanwhile creates an empty bucket, unless it has used a manifest before."""
         away = self.path.rename(self.path.with_name(f"{self.path.name}-away"))
         try:
             yield

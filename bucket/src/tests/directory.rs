@@ -14,10 +14,11 @@ fn at(root: &Path) -> Rc<dyn Bucket> {
 }
 
 #[tokio::test]
-async fn a_directory_is_created_on_first_use_and_conforms() {
+async fn a_directory_is_created_by_the_first_write_and_conforms() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("new/bucket");
     let bucket = at(&root);
+    assert_eq!(list(&*bucket, "c/").await, []);
     assert!(!root.exists());
     check_conformance(&*bucket).await;
     assert_eq!(fs::read(root.join("c/t2/0/c")).unwrap(), b"cc");

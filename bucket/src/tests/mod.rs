@@ -6,6 +6,7 @@ mod azure;
 mod credentials;
 mod directory;
 mod host;
+mod known;
 mod mock;
 mod s3;
 

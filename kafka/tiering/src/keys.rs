@@ -21,6 +21,11 @@ pub fn manifest(partition: &RemotePartition) -> String {
     format!("{}manifest", partition_directory(partition))
 }
 
+/// Whether `key` is that of a partition's manifest.
+pub fn is_manifest(key: &str) -> bool {
+    key.ends_with("/manifest")
+}
+
 /// The key of a new extent. The epoch is that of the leader that uploads it.
 pub fn extent(partition: &RemotePartition, base_offset: i64, leader_epoch: i32, random: u64) -> String {
     format!("{}{base_offset:020}-{leader_epoch}-{random:016x}.extent", partition_directory(partition))

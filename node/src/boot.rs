@@ -193,7 +193,6 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     };
     print(&banner.text_with_bucket(remote.as_ref().map(RemoteStorage::location)));
     if let Some(remote) = &remote {
-        remote.probe(&identity.cluster_id);
         monitoring.attach_bucket(remote.counters());
     }
 

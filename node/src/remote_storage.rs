@@ -11,7 +11,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tiering::counters::Counters;
-use tiering::request::{Failure, Request};
 
 /// The service's threads yield to the shards on their cores, but get a quarter of the CPU, so that uploads keep up.
 const NICENESS: i32 = 5;
@@ -62,19 +61,5 @@ impl RemoteStorage {
     /// Connects a shard to the service.
     pub(crate) fn attach(&self, shard: &mut Shard, waker: Arc<dyn Waker>) {
         shard.attach_bucket(self.host.port(move || waker.wake()), self.budget);
-    }
-
-    /// Checks the bucket in the background and logs the result, so that a mistake shows before the first upload is due.
-    pub(crate) fn probe(&self, cluster_id: &str) {
-        let location = self.location.clone();
-        self.host.submit(Request::Probe { cluster_id: cluster_id.into() }, move |result| match result {
-            Ok(_) => tracing::info!("tiered storage is ready: {location} is writable and supports conditional writes"),
-            Err(Failure::Unavailable(cause)) => tracing::warn!(
-                "tiered storage cannot reach {location}: {cause}. Segments stay on the local disk until it can"
-            ),
-            Err(failure) => tracing::error!(
-                "tiered storage cannot use {location}: {failure}. Segments stay on the local disk until it can"
-            ),
-        });
     }
 }

@@ -14,6 +14,11 @@ impl Shard {
         self.remote = Some(port);
     }
 
+    /// Checks the bucket at `location` in the background.
+    pub(crate) fn probe_bucket(&mut self, location: &str) {
+        self.broker.probe_bucket(location);
+    }
+
     pub(super) fn receive_remote_results(&mut self, now: Now) {
         let Some(port) = &mut self.remote else { return };
         while let Some((ticket, result)) = port.poll() {

@@ -89,6 +89,9 @@ impl ShardThread {
         shard.set_probes(probes, settings.pushes.clone());
         if let Some(remote) = &remote {
             remote.attach(&mut shard, io.with_driver(|driver| driver.waker()));
+            if is_first {
+                shard.probe_bucket(remote.location());
+            }
         }
         if settings.share_connections {
             shard.enable_connection_migration();

@@ -25,6 +25,12 @@ impl<S: Storage> Broker<S> {
         self.finish_input();
     }
 
+    /// Checks the bucket at `location` until it passes, and logs the result. One shard of a node does this.
+    #[doc(hidden)]
+    pub fn probe_bucket(&mut self, location: &str) {
+        self.partitions.probe_bucket(location);
+    }
+
     /// Sets this shard's memory limits for uploads and for downloaded blocks.
     #[doc(hidden)]
     pub fn set_remote_limits(&mut self, upload_bytes: usize, cache_bytes: usize) {

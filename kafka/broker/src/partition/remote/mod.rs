@@ -9,6 +9,7 @@
 //! | [`lifecycle`] | Opening a tiered replica; enabling and disabling tiering |
 //! | [`verify`] | Checking the manifest against the local log, and handling a gap between them |
 //! | [`health`] | Whether the bucket is failing, and since when |
+//! | [`probe`] | Checking the bucket at the node's start |
 //! | [`report`] | What operators see of each partition |
 //! | [`epochs`] | The leader epochs of the whole log |
 //! | [`read`] | Fetches and searches by timestamp below the local log |
@@ -21,6 +22,7 @@ mod file;
 mod health;
 pub(super) mod leader;
 mod lifecycle;
+mod probe;
 pub(super) mod read;
 mod report;
 mod restart;
@@ -39,6 +41,7 @@ use crate::io::Now;
 use crate::store::Storage;
 use health::{Access, BucketHealth};
 use leader::{LeaderCall, RemoteLeaders, TierSizes};
+use probe::Probe;
 use read::ReadCall;
 use restart::FollowerStartCall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -48,6 +51,7 @@ use verify::DescribeCall;
 /// The purpose of a request to the tiering service. It is returned with the result.
 #[derive(Debug)]
 pub(crate) enum RemoteCall {
+    Probe(Probe),
     Describe(DescribeCall),
     FollowerStart(FollowerStartCall),
     Read(ReadCall),
@@ -103,6 +107,8 @@ pub(crate) struct ShardRemote {
     awaiting_metadata: BTreeSet<PartitionKey>,
     /// When replicas read their manifests again, in monotonic milliseconds.
     manifest_checks: BTreeSet<(u64, PartitionKey)>,
+    /// Absent while the probe is in flight, and once it has passed.
+    waiting_probe: Option<Probe>,
     leaders: RemoteLeaders,
     outbox: VecDeque<(u64, Request)>,
     /// By ticket.
@@ -122,7 +128,8 @@ struct InFlight {
 impl ShardRemote {
     /// When [`Partitions::drive_remote`] is due, in monotonic milliseconds.
     pub(super) fn next_deadline(&self) -> u64 {
-        self.manifest_checks.first().map_or(u64::MAX, |(due_ms, _)| *due_ms)
+        let check_ms = self.manifest_checks.first().map_or(u64::MAX, |(due_ms, _)| *due_ms);
+        self.waiting_probe.as_ref().map_or(check_ms, |probe| check_ms.min(probe.due_ms()))
     }
 
     pub(super) fn handle_closed(&mut self, key: PartitionKey, id: &RemotePartition) {
@@ -175,6 +182,7 @@ impl<S: Storage> Partitions<S> {
         // There is no key if the replica has been removed or replaced since.
         let key = replica.filter(|(key, number)| self.remote.replicas.get(key) == Some(number)).map(|(key, _)| key);
         match (call, key) {
+            (RemoteCall::Probe(probe), _) => self.handle_probe_result(probe, result),
             (RemoteCall::Read(call), _) => self.handle_read_result(call, result),
             (RemoteCall::DeleteTopic, _) => self.remote.topic_deletion = Some(result.map(drop)),
             (RemoteCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
@@ -186,6 +194,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Runs the timers of tiered storage.
     pub(crate) fn drive_remote(&mut self, now: Now) {
+        self.drive_probe(now.mono_ms);
         self.drive_remote_reads();
         while let Some(&(due_ms, key)) = self.remote.manifest_checks.first()
             && due_ms <= now.mono_ms

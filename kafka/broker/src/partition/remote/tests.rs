@@ -165,3 +165,23 @@ fn a_gap_between_the_tiers_is_skipped_and_the_older_records_stay() {
     assert_eq!(rig.starts(), (0, 4));
     assert_eq!(rig.fetch(2), (ErrorCode::None, vec![4, 5]));
 }
+
+#[test]
+fn a_failed_probe_is_an_outage_until_it_passes() {
+    let mut rig = Rig::new();
+    rig.world.brokers[0].probe_bucket("file:///bucket");
+    let mut probe = |result: Result<Response, Failure>| {
+        rig.world.advance(60_000);
+        let broker = &mut rig.world.brokers[0];
+        let mut requests = std::iter::from_fn(|| broker.poll_remote_request());
+        let (ticket, _) = requests.find(|(_, request)| matches!(request, Request::Probe { .. }))?;
+        broker.handle_remote_result(ticket, result, rig.world.now);
+        Some(broker.remote_stats().failing.is_some())
+    };
+
+    for _ in 0..3 {
+        assert_eq!(probe(Err(Failure::Refused("access is denied".to_owned()))), Some(true));
+    }
+    assert_eq!(probe(Ok(Response::Done)), Some(false));
+    assert_eq!(probe(Ok(Response::Done)), None);
+}

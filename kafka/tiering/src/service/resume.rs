@@ -1,6 +1,7 @@
 //! The points at which a leader continues its uploads, and at which a follower begins its log.
 
 use super::Inner;
+use super::calls::ATTEMPTS;
 use super::load::ReadError;
 use super::queue::Place;
 use crate::manifest::{Extent, Kept, Manifest, divergence};
@@ -27,13 +28,26 @@ impl Inner {
         let stored = self.update(place, None, align).await?;
         let manifest = &stored.manifest;
 
-        // A leader whose log starts above the tiered end cannot continue that producer state. So deleting records is
-        // the way past a last extent that is damaged.
+        // A leader whose log starts above the tiered end cannot continue that producer state.
         if manifest.entries.is_empty() || log.start > manifest.offsets.end {
             return Ok(without_producers(manifest));
         }
         let last = self.extent_from(manifest, manifest.offsets.end - 1).await?;
-        Ok(self.state_after(partition, manifest, &last).await?)
+
+        // Uploads must not stop for good at a damaged extent. Without its producer state, a follower that starts at a
+        // later extent may accept one duplicate per producer, so damage on the way is ruled out first.
+        let mut attempt = 1;
+        loop {
+            match self.state_after(partition, manifest, &last).await.map_err(Failure::from) {
+                Err(Failure::Corrupt(_)) if attempt < ATTEMPTS => self.calls.back_off(attempt).await,
+                Err(Failure::Corrupt(cause)) => {
+                    tracing::error!("Uploads continue without the producer state of their last extent: {cause}");
+                    return Ok(without_producers(manifest));
+                }
+                result => return result,
+            }
+            attempt += 1;
+        }
     }
 
     pub(super) async fn find_follower_start(

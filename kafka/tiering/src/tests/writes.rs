@@ -265,3 +265,19 @@ fn writes_share_one_probe_that_survives_transient_faults() {
     rig.append(0, 0..2).unwrap();
     assert_eq!(rig.keys("").len(), 2);
 }
+
+#[test]
+fn a_damaged_last_extent_costs_only_its_producer_state() {
+    let old = Rig::new();
+    old.fill(2);
+    let resume = || old.other_broker().resume(1, 0..9, &[(0, 0)]).map(|resumed| (resumed.offset, resumed.producers));
+
+    old.world.inject("get extent", &[FlipBit; 4]);
+    assert_eq!(resume(), Ok((4, b"4".to_vec())));
+    old.world.inject("get extent", &[Error; 3]);
+    assert!(matches!(resume(), Err(Failure::Unavailable(_))));
+
+    old.world.store().delete_now(&old.keys(".extent")[1..]);
+    assert_eq!(resume(), Ok((4, Vec::new())));
+    assert_eq!(old.other_broker().append(1, 4..6).unwrap().offsets, 0..6);
+}

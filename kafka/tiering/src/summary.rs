@@ -40,7 +40,7 @@ pub struct OldestExtent {
     pub end: i64,
     /// The size of its batches.
     pub size_bytes: u64,
-    /// Its largest timestamp; -1 if there is none.
+    /// Its largest timestamp, or the time of its upload if it has none.
     pub max_timestamp: i64,
 }
 

@@ -207,7 +207,9 @@ impl Entry {
 
 impl Extent {
     pub(crate) fn as_oldest(&self) -> OldestExtent {
-        OldestExtent { end: self.offsets.end, size_bytes: self.size_bytes, max_timestamp: self.max_timestamp }
+        // An extent that never expires would keep all later ones too. Kafka falls back to a file's modification time.
+        let max_timestamp = if self.max_timestamp < 0 { self.uploaded_ms } else { self.max_timestamp };
+        OldestExtent { end: self.offsets.end, size_bytes: self.size_bytes, max_timestamp }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::rig::{GRACE_MS, Rig, batch, extent, history, summary};
 use super::world::Fault::*;
-use crate::request::{Failure, Operation, Response};
+use crate::request::{Failure, NewExtent, Operation, Response};
 use crate::summary::RetentionLimits;
 
 const GRACE: i64 = GRACE_MS as i64;
@@ -90,4 +90,21 @@ fn tiering_can_be_disabled_and_enabled_again() {
     assert_eq!(rig.append(0, 0..2).unwrap().offsets, 0..2);
     rig.trim(0, Some(0), GRACE).unwrap();
     assert_eq!(rig.keys("").len(), 2);
+}
+
+#[test]
+fn an_extent_without_timestamps_ages_from_its_upload() {
+    // Compaction has emptied the first segment.
+    let rig = Rig::new();
+    let empty = NewExtent { batches: Vec::new(), ..extent(0..2, 0, 1) };
+    rig.run(Operation::Append { leader_epoch: 0, log_start: 0, now_ms: 40, extent: empty }).unwrap();
+    rig.append(0, 2..4).unwrap();
+    assert_eq!(rig.append(0, 4..6).unwrap().oldest.unwrap().max_timestamp, 40);
+
+    for (before_ms, expected) in [(40, 0), (41, 4)] {
+        let expired_before_ms = Some(before_ms);
+        let limits = RetentionLimits { expired_before_ms, size_bytes_max: None, untiered_bytes: 0, tiered_end: 6 };
+        let planned = rig.run(Operation::PlanRetention(limits));
+        assert!(matches!(planned, Ok(Response::LogStart(offset)) if offset == expected), "{planned:?}");
+    }
 }

@@ -2,9 +2,14 @@
 //! records are taken out of the batches with `protocol::batch`.
 
 use super::{Client, Error, Isolation};
+use protocol::batch::iter_batches;
 use protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The pause before [`Client::fetch_existing`] repeats a fetch that has returned no records.
+const EMPTY_FETCH_PAUSE: Duration = Duration::from_millis(50);
 
 /// Where to read.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +81,59 @@ impl Client {
         Error::check(response.error_code, None, || "fetch".to_owned())?;
         Ok(Fetched::all(&response))
     }
+
+    /// Like [`Client::fetch`], for a reader that must not take an empty result for the end of the log. A partition
+    /// below its end may return nothing because the response is full, or because its records are still on their way
+    /// from tiered storage. It is fetched again, until `timeout` has been spent on waiting. `take` gets each partition's
+    /// last result.
+    pub fn fetch_existing(
+        &mut self,
+        leader: i32,
+        from: &[FetchFrom<'_>],
+        limits: &FetchLimits,
+        timeout: Duration,
+        take: impl FnMut(Fetched),
+    ) -> Result<(), Error> {
+        let limits = FetchLimits { max_wait: Duration::ZERO, ..*limits };
+        repeat_empty(from, limits.isolation, timeout, |from| self.fetch(leader, from, &limits), take)
+    }
+}
+
+fn repeat_empty<'a>(
+    from: &[FetchFrom<'a>],
+    isolation: Isolation,
+    mut wait_left: Duration,
+    mut fetch: impl FnMut(&[FetchFrom<'a>]) -> Result<Vec<Fetched>, Error>,
+    mut take: impl FnMut(Fetched),
+) -> Result<(), Error> {
+    let mut pending = from.to_vec();
+    while !pending.is_empty() {
+        // Each is removed with its result, so the list cannot grow, whatever the broker returns.
+        let mut requested: BTreeMap<(String, i32), FetchFrom<'a>> = BTreeMap::new();
+        for from in &pending {
+            requested.insert((from.topic.to_owned(), from.partition), *from);
+        }
+
+        let mut again = Vec::new();
+        for fetched in fetch(&pending)? {
+            let Some(from) = requested.remove(&(fetched.topic.clone(), fetched.partition)) else { continue };
+            let end =
+                if isolation == Isolation::ReadCommitted { fetched.last_stable_offset } else { fetched.high_watermark };
+            let has_batch = iter_batches(&fetched.records).next().is_some_and(|batch| batch.is_ok());
+            if fetched.error.is_none() && !has_batch && from.offset < end && !wait_left.is_zero() {
+                again.push(from);
+            } else {
+                take(fetched);
+            }
+        }
+
+        if again.len() == pending.len() {
+            std::thread::sleep(EMPTY_FETCH_PAUSE);
+            wait_left = wait_left.saturating_sub(EMPTY_FETCH_PAUSE);
+        }
+        pending = again;
+    }
+    Ok(())
 }
 
 /// What a leader is asked. Each request stands alone; there is no fetch session.
@@ -125,5 +183,34 @@ impl Fetched {
             aborted: aborted.collect(),
             records: row.records.bytes().unwrap_or_default().to_vec(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::batch::Marker;
+
+    #[test]
+    fn only_a_partition_below_its_end_is_fetched_again() {
+        // Partition 0 is at its end. The records of 1 arrive with the third fetch, and those of 2 never.
+        let from = [(0, 9), (1, 5), (2, 5)].map(|(partition, offset)| FetchFrom { topic: "t", partition, offset });
+        let batch = Marker { is_commit: true, coordinator_epoch: 0 }.to_batch(7, 0, 0);
+        let (mut fetch_count, mut taken) = (0, Vec::new());
+        let fetch = |from: &[FetchFrom<'_>]| {
+            fetch_count += 1;
+            let result = |from: &FetchFrom<'_>| Fetched {
+                topic: "t".to_owned(),
+                partition: from.partition,
+                high_watermark: 9,
+                records: if from.partition == 1 && fetch_count == 3 { batch.clone() } else { Vec::new() },
+                ..Fetched::default()
+            };
+            Ok(from.iter().map(result).collect())
+        };
+
+        let take = |fetched: Fetched| taken.push((fetched.partition, fetched.records.len()));
+        repeat_empty(&from, Isolation::ReadUncommitted, 2 * EMPTY_FETCH_PAUSE, fetch, take).unwrap();
+        assert_eq!((fetch_count, taken), (5, vec![(0, 0), (1, batch.len()), (2, 0)]));
     }
 }

@@ -16,6 +16,9 @@ pub const MARKERS_MAX: u64 = 4;
 /// Room for that many markers. A broker returns the first batch of a response whatever the limit.
 const FETCH_BYTES: i32 = 1024;
 
+/// The last markers of an idle partition may be only in tiered storage.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Verdict {
     /// Whether it is worth a fetch to find out if this lag is only markers.
     #[must_use]
@@ -46,7 +49,7 @@ pub fn discount(client: &mut Client, partitions: &[(String, i32, Partition)], gr
 
     let places = Vec::from_iter(suspects.iter().map(|(from, ..)| (from.topic.to_owned(), from.partition)));
     let Ok(cluster) = reset::cluster_of(client, &places) else { return };
-    let limits = FetchLimits { max_wait: Duration::ZERO, partition_max_bytes: FETCH_BYTES, ..FetchLimits::default() };
+    let limits = FetchLimits { partition_max_bytes: FETCH_BYTES, ..FetchLimits::default() };
     for leader in cluster.brokers.iter().map(|broker| broker.id) {
         let is_led = |from: &FetchFrom<'_>| cluster.leader(from.topic, from.partition).is_ok_and(|id| id == leader);
         let led = Vec::from_iter(suspects.iter().map(|(from, ..)| *from).filter(is_led));
@@ -54,7 +57,7 @@ pub fn discount(client: &mut Client, partitions: &[(String, i32, Partition)], gr
             continue;
         }
 
-        for fetched in client.fetch(leader, &led, &limits).unwrap_or_default() {
+        let _ = client.fetch_existing(leader, &led, &limits, FETCH_TIMEOUT, |fetched| {
             let suspect = suspects
                 .iter_mut()
                 .find(|(from, ..)| from.topic == fetched.topic && from.partition == fetched.partition);
@@ -63,7 +66,7 @@ pub fn discount(client: &mut Client, partitions: &[(String, i32, Partition)], gr
             {
                 verdict.discount_markers();
             }
-        }
+        });
     }
 
     let worst = group.partitions.iter().map(|(_, _, verdict)| verdict.status).max();

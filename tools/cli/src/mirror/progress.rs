@@ -13,6 +13,10 @@ use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a comparison waits for a record from tiered storage.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What is said of a partition whose source is not the log that was copied.
 pub(super) const DIVERGED: &str = "the source has lost or replaced records that the copy has, as after an unclean election. To copy it anew, delete the topic at the target";
@@ -30,25 +34,17 @@ pub(super) fn witnesses(
             Some((cluster.leader(topic, *partition).ok()?, FetchFrom { topic, partition: *partition, offset: end - 1 }))
         }));
     let limits = FetchLimits { min_bytes: 0, partition_max_bytes: 64 << 10, ..FetchLimits::default() };
-    for (leader, mut asked) in by_leader {
-        // Of batches above the limit, an answer has only the first.
-        while !asked.is_empty() {
-            let before = found.len();
-            for fetched in client.fetch(leader, &asked, &limits)? {
-                let place = (fetched.topic, fetched.partition);
-                let Some(&end) = ends.get(&place) else { continue };
-                let batches = batches::whole(fetched.records, end).unwrap_or_default();
-                match fetched.error.map(|error| error.code()) {
-                    Some(Some(ErrorCode::OffsetOutOfRange)) => _ = found.insert(place, None),
-                    None if !batches.is_empty() => _ = found.insert(place, batches::witness(&batches, end - 1)),
-                    _ => {}
-                }
+    for (leader, from) in by_leader {
+        client.fetch_existing(leader, &from, &limits, WITNESS_TIMEOUT, |fetched| {
+            let place = (fetched.topic, fetched.partition);
+            let Some(&end) = ends.get(&place) else { return };
+            let batches = batches::whole(fetched.records, end).unwrap_or_default();
+            match fetched.error.map(|error| error.code()) {
+                Some(Some(ErrorCode::OffsetOutOfRange)) => _ = found.insert(place, None),
+                None if !batches.is_empty() => _ = found.insert(place, batches::witness(&batches, end - 1)),
+                _ => {}
             }
-            asked.retain(|it| !found.contains_key(&(it.topic.to_owned(), it.partition)));
-            if found.len() == before {
-                break;
-            }
-        }
+        })?;
     }
     Ok(found)
 }

@@ -10,7 +10,6 @@ use client::admin::region::inherited_ends;
 use protocol::batch::{Marker, iter_batches};
 use protocol::region::{SET_ASIDE_MS, revoked_from};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// So many partitions fit one response with the default limits.
 const FETCH_PARTITIONS_MAX: usize = 40;
@@ -120,7 +119,9 @@ fn find(client: &mut Client, io: &mut Io<'_>) -> Result<Vec<Revoked>, Failure> {
 }
 
 fn fetch(client: &mut Client, leader: i32, from: &[FetchFrom<'_>]) -> Result<Vec<Fetched>, Failure> {
-    Ok(client.fetch(leader, from, &FetchLimits { max_wait: Duration::ZERO, ..FetchLimits::default() })?)
+    let (timeout, mut all) = (client.settings().request_timeout, Vec::new());
+    client.fetch_existing(leader, from, &FetchLimits::default(), timeout, |fetched| all.push(fetched))?;
+    Ok(all)
 }
 
 /// `outcome` is that of the transaction in the old primary.

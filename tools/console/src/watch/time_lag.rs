@@ -138,9 +138,9 @@ impl Lagging<'_> {
         budget: &mut Budget,
         fetch: &mut impl FnMut(FetchFrom<'_>, &FetchLimits) -> Option<Fetched>,
     ) -> Sample {
-        // A broker returns the first batch whatever the limits.
+        // A broker returns the first batch whatever the limits. It waits only if that is in tiered storage.
         let limits =
-            FetchLimits { max_wait: Duration::ZERO, max_bytes: 1, partition_max_bytes: 1, ..Default::default() };
+            FetchLimits { max_wait: DURATION_MAX / 2, max_bytes: 1, partition_max_bytes: 1, ..Default::default() };
         let (topic, partition) = (&*self.key.1.0, self.key.1.1);
         let mut sample = Sample { from: self.from, offset: self.from.1, timestamp_ms: None, fetched_ms: now_ms };
 

@@ -106,6 +106,11 @@ impl<S: Storage> Partitions<S> {
         result: Result<Response, Failure>,
     ) {
         let Some(partition) = self.table.get_mut(&key) else { return };
+        // The leader has uploaded records, so it has another bucket.
+        if matches!(&result, Ok(Response::Resumed(resumed)) if resumed.summary.sequence == 0) {
+            self.remote.health.handle_missing_manifest(&partition.name, key.index, self.now_ms);
+        }
+
         let is_current = partition.is_serving() && partition.log_position() == call.position;
         let Some(remote) = partition.tiered_mut().filter(|remote| remote.restart == Restart::Searching) else { return };
 

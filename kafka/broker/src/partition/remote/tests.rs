@@ -2,6 +2,7 @@
 //! here is one without that file.
 
 mod reads;
+mod replicas;
 
 use crate::config::remote::{ENABLE, EVER_TIERED, URL};
 use crate::config::resource::ResourceType;

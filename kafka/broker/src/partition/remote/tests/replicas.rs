@@ -1,0 +1,57 @@
+//! A tiered replica beside one on broker 2, which exists only in the metadata.
+
+use super::{Rig, manifest};
+use crate::io::Offset;
+use crate::metadata::MetadataImage;
+use crate::metadata::record::{self, Record};
+use crate::partition::produce::compressed::CompressedRules;
+use crate::replication::report::Kind;
+use tiering::request::{Operation, Request, Response, Resumed};
+use tiering::summary::Summary;
+
+impl Rig {
+    /// Gives the partition a new state, in which only the first replica is in sync.
+    fn assign(&mut self, replicas: [i32; 2], removing: &[i32]) -> MetadataImage {
+        let mut change = record::partition(self.key.topic, 0, replicas.to_vec(), 3);
+        let Record::Partition(state) = &mut change else { unreachable!() };
+        (state.isr, state.removing_replicas) = (vec![replicas[0]], removing.to_vec());
+
+        let old = self.world.brokers[0].image();
+        let image = old.with(&[change], old.version() + 1).unwrap();
+        let (partitions, topic) = (&mut self.world.brokers[0].partitions, image.topic_by_id(self.key.topic).unwrap());
+        partitions.apply_partition_state(self.key, topic, CompressedRules::of(&image, topic));
+        image
+    }
+
+    fn reports_intact(&mut self, image: &MetadataImage) -> bool {
+        let partitions = &mut self.world.brokers[0].partitions;
+        partitions.recheck_all_replicas();
+        partitions.replica_reports(image, image.settings().cluster()).iter().any(|report| report.kind == Kind::Intact)
+    }
+}
+
+#[test]
+fn a_reassignment_removes_no_replica_until_the_manifest_reaches_the_local_log() {
+    let mut rig = Rig::new();
+    rig.delete_locally(4);
+    let image = rig.assign([1, 2], &[2]);
+    assert!(!rig.reports_intact(&image));
+
+    assert_eq!(rig.describe(&manifest(0, 4)), 1);
+    assert!(rig.reports_intact(&image));
+}
+
+#[test]
+fn a_follower_whose_bucket_lacks_the_leaders_manifest_reports_it() {
+    let mut rig = Rig::new();
+    rig.assign([2, 1], &[]);
+    let broker = &mut rig.world.brokers[0];
+    broker.partitions.find_follower_start(rig.key, Offset(100));
+
+    let (ticket, _) = std::iter::from_fn(|| broker.poll_remote_request())
+        .find(|(_, request)| matches!(request, Request::Partition(_, Operation::FindFollowerStart { .. })))
+        .unwrap();
+    let absent = Resumed { summary: Summary::default(), offset: 0, producers: Vec::new() };
+    broker.partitions.handle_remote_result(rig.world.now, ticket, Ok(Response::Resumed(absent)));
+    assert!(broker.remote_stats().failing.unwrap().cause.contains("remote.log.storage.url"));
+}

@@ -4,9 +4,10 @@ use super::store::SegmentedStore;
 use crate::config::remote::{ENABLE, EVER_TIERED, URL};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::single_node::registration;
-use crate::io::Now;
-use crate::metadata::MetadataImage;
+use crate::io::{Now, ReadFault};
 use crate::metadata::record::{self, Record};
+use crate::metadata::shadow::ROUND;
+use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::lifecycle::configs::log_config;
 use crate::partition::produce::compressed::CompressedRules;
 use crate::partition::produce::validate::AppendRules;
@@ -56,6 +57,8 @@ struct Shard {
     operations: Vec<&'static str>,
     is_bucket_down: bool,
     is_disk_stalled: bool,
+    /// The result of every disk read, if they fail.
+    read_fault: Option<ReadFault>,
 }
 
 impl Shard {
@@ -73,6 +76,7 @@ impl Shard {
             operations: Vec::new(),
             is_bucket_down: false,
             is_disk_stalled: false,
+            read_fault: None,
         };
         shard.apply(&[
             record::topic("t", KEY.topic),
@@ -142,7 +146,7 @@ impl Shard {
         } else if let Some(output) = self.partitions.poll() {
             let PartitionOutput::ReadDisk { ticket, log, range, .. } = output else { panic!("{output:?}") };
             let chunks = self.partitions.store.read_disk(log, range);
-            self.partitions.handle_disk_read(ticket, Ok(chunks));
+            self.partitions.handle_disk_read(ticket, self.read_fault.clone().map_or(Ok(chunks), Err));
         } else if let Some((ticket, request)) = self.partitions.poll_remote_request() {
             self.operations.push(match &request {
                 Request::Partition(_, Operation::Resume { .. }) => "resume",
@@ -234,6 +238,41 @@ fn a_segment_waits_for_its_transactions_and_lists_those_that_abort_later() {
     shard.append(&Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(7, 0, shard.now.wall_ms));
     shard.advance(500);
     assert_eq!(shard.read_remote(0).aborted, [AbortedTransaction { producer_id: 7, first: 0, last: 1 }]);
+}
+
+#[test]
+fn a_committed_transaction_waits_until_no_region_failover_can_revoke_it() {
+    let (mut shard, transactions) = (Shard::new(MemoryBucket::new(), 0), Uuid([4; 16]));
+    shard.apply(&[record::topic(TRANSACTIONS_TOPIC, transactions), record::partition(transactions, 0, vec![1], 0)]);
+    let begin_round = |shard: &mut Shard, round: &str| {
+        shard.apply(&[record::config(ResourceType::Topic, TRANSACTIONS_TOPIC, ROUND, Some(round))]);
+        shard.partitions.apply_baselines(&shard.image);
+        shard.advance(1000);
+        shard.extents()
+    };
+    begin_round(&mut shard, "1");
+
+    let mut batch = BatchBuilder::new().producer(7, 0, 0).transactional();
+    batch.append(shard.now.wall_ms, None, Some(&b"value"[..]), &[]);
+    shard.append(&batch.build());
+    shard.append(&Marker { is_commit: true, coordinator_epoch: 0 }.to_batch(7, 0, shard.now.wall_ms));
+    shard.roll();
+    assert_eq!(["2", "3", "4"].map(|round| begin_round(&mut shard, round)), [vec![], vec![], vec![0]]);
+}
+
+#[test]
+fn a_read_that_storage_cannot_vouch_for_is_repeated_and_never_uploaded() {
+    for fault in [ReadFault::Corrupt("checksum".into()), ReadFault::Io("EIO".into()), ReadFault::Gone] {
+        let mut shard = Shard::new(MemoryBucket::new(), 0);
+        shard.read_fault = Some(fault);
+        shard.write_segments(2);
+        shard.advance(60_000);
+        assert_eq!(shard.take_operations(), "resume");
+
+        shard.read_fault = None;
+        shard.advance(60_000);
+        assert_eq!(shard.extents(), [0, 2]);
+    }
 }
 
 #[test]

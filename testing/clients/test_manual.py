@@ -326,7 +326,7 @@ def test_a_first_tiered_topic(network, page):
     host.serve(page.take("remote.log.storage.url"))
     host.run(page.take("topics create"))
     wait_for(lambda: host.topic("history").get("tiers"))
-    assert (host.home / "bucket").is_dir()
+    wait_for((host.home / "bucket").is_dir)
 
 
 @follows(GETTING_STARTED, "Try a failover")

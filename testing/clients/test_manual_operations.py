@@ -297,7 +297,7 @@ def test_secured_zookeeper_mode(network, page):
 @follows(TIERED, "Tiered storage", "Retention", "If the bucket is unavailable", "Disable tiering")
 def test_tiered_storage(network, page):
     host = network("host1")
-    prompt = ["log.retention.check.interval.ms=200", "log.initial.task.delay.ms=0", "remote.log.manager.task.interval.ms=200"]
+    prompt = ["log.retention.check.interval.ms=200", "remote.log.manager.task.interval.ms=200"]
     host.serve(" --override ".join([page.take("remote.log.storage.url"), *prompt]))
     host.run(page.take("topics create"))
     host.run(page.take("produce"))

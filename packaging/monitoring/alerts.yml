@@ -156,6 +156,13 @@ groups:
         annotations:
           summary: "The bucket is failing, and a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
           action: "Fix the cause that `ringlog cluster status` names, add space, or throttle the producers. A full disk refuses them."
+      - alert: RinglogBackupFailing
+        expr: min by (job) (ringlog_backup_failing) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup has had no recent, complete restore point for five minutes."
+          action: "`ringlog cluster status` names the cause and the age of the restore point. A restore would lose what is newer."
       - alert: RinglogSlowProduce
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ringlog_request_duration_seconds_bucket{api="Produce"}[5m]))) > 0.25
         for: 10m

@@ -18,7 +18,7 @@ use crate::metadata::image::UNASSIGNED_DIRECTORY;
 use crate::metadata::quorum::QuorumState;
 use crate::metadata::record::{self, METADATA_VERSION, Record, broker_version, partition_version};
 use crate::metadata::snapshot::SnapshotId;
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, remote_deletion};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, backup, remote_deletion};
 use protocol::Uuid;
 use protocol::messages::*;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
@@ -118,7 +118,7 @@ impl HandBack<'_> {
     fn is_of_own_tier(&self, config: &ConfigRecord<'_>) -> bool {
         let name = &*config.resource_name;
         match ResourceType::of(config.resource_type) {
-            Some(ResourceType::Broker) => name == remote_deletion::RESOURCE,
+            Some(ResourceType::Broker) => [remote_deletion::RESOURCE, backup::RESOURCE].contains(&name),
             Some(ResourceType::Topic) => {
                 [remote::ENABLE, remote::EVER_TIERED].contains(&&*config.name)
                     && self.image.topic(name).is_some_and(|topic| topic.overrides.contains_key(remote::EVER_TIERED))

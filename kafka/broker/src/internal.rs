@@ -38,7 +38,9 @@ pub const JOURNALED_CREATION_SINCE: i16 = features::JOURNALED_CREATION_SINCE;
 
 /// Whether the bucket may have objects of existing or deleted topics.
 pub fn may_have_remote_objects(image: &MetadataImage) -> bool {
-    image.remote_deletions().next().is_some() || image.topics().any(|topic| topic.overrides.contains_key(EVER_TIERED))
+    image.has_backup_objects()
+        || image.remote_deletions().next().is_some()
+        || image.topics().any(|topic| topic.overrides.contains_key(EVER_TIERED))
 }
 
 /// The log start offset in the payload of a replica's remote state file, or 0 if that is malformed.

@@ -199,7 +199,9 @@ pub struct Backup {
 pub enum Operation {
     /// Creates the head if the bucket has none, and takes it over from the previous controller if it is this cluster's.
     Begin,
-    /// Continues after [`Operation::Begin`], with a new restore point if there is one.
+    /// Takes over the head of a running backup, which must exist.
+    Continue,
+    /// Follows either, with a new restore point if there is one.
     Write(Option<NewPoint>),
 }
 
@@ -230,8 +232,8 @@ pub enum Outcome {
 /// Why a controller may not write the head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Denial {
-    /// Another cluster with the same cluster id wrote it, at this time.
-    OtherCluster(i64),
+    /// Another cluster with the same cluster id wrote it.
+    OtherCluster,
     /// A restore has claimed this cluster's backup.
     Claimed(Claim),
     /// A later controller of this cluster has written it.

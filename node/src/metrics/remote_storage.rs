@@ -1,7 +1,7 @@
 //! Tiered storage, for Prometheus and for the console. A node without a bucket has series only while it needs one.
 
 use super::probe::Readings;
-use client::admin::tiers::{self, Report};
+use client::admin::tiers::{self, BackupStatus, Report};
 use console::Subject;
 use console::exposition::Exposition;
 use console::exposition::Kind::{Counter, Gauge};
@@ -26,6 +26,9 @@ const SIZES: [Size; 3] = [
 /// `counters` is `None` without a bucket.
 pub(super) fn families(counters: Option<&Counters>, readings: &Readings, out: &mut Exposition<'_>) {
     let report = node_report(readings);
+    if let Some(backup) = &report.backup {
+        backup_families(backup, out);
+    }
     match counters {
         Some(counters) => request_families(counters, out),
         None if report.outage.is_none() => return,
@@ -54,13 +57,26 @@ pub(super) fn problems(readings: &Readings) -> Vec<((bool, String), Subject)> {
     let report = node_report(readings);
     let outage = tiers::describe_outage(&report).map(|text| ((true, format!("this node {text}")), Subject::Log));
     let set_aside = tiers::describe_set_aside(&report).map(|text| ((false, format!("this node {text}")), Subject::Log));
-    outage.into_iter().chain(set_aside).collect()
+    let backup = report.backup.as_ref().filter(|backup| tiers::is_backup_failing(backup));
+    let backup = backup.map(|backup| ((false, tiers::describe_backup(backup)), Subject::Log));
+    outage.into_iter().chain(set_aside).chain(backup).collect()
 }
 
 fn node_report(readings: &Readings) -> Report {
     let mut report = Report::default();
     readings.supplements.iter().for_each(|shard| report.merge(shard.tiers.clone()));
     report
+}
+
+fn backup_families(backup: &BackupStatus, out: &mut Exposition<'_>) {
+    let help = "Age of the backup's restore point or, before the first one, the time since the backup was enabled.";
+    out.family("ringlog_backup_restore_point_age_seconds", Gauge, help).series(&[], backup.age_ms as f64 / 1000.0);
+    out.family(
+        "ringlog_backup_failing",
+        Gauge,
+        "1 if the restore point is stale or incomplete, or the backup cannot run.",
+    )
+    .series(&[], u64::from(tiers::is_backup_failing(backup)));
 }
 
 fn request_families(counters: &Counters, out: &mut Exposition<'_>) {

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::{fmt, io};
 
-/// The address of this node's own controller. No real host has this empty name.
+/// The address of this node's own controller, or of its own broker. No real host has this empty name.
 pub(crate) const IN_PROCESS: Address = Address { host: String::new(), port: u16::MAX };
 /// A warning is logged once an address has been unreachable for this many milliseconds, which is longer than a restart
 /// takes.
@@ -84,6 +84,8 @@ pub(crate) enum Channel {
     RegionReports,
     /// Requests from a follower region's controller to its own brokers.
     RegionLocal,
+    /// The controller's requests to its brokers for the checkpoints of a backup.
+    Backup,
 }
 
 impl Channel {
@@ -91,7 +93,7 @@ impl Channel {
         if let Channel::CrossRegion(queue) = self { Some(queue) } else { None }
     }
 
-    fn is_to_controllers(self) -> bool {
+    pub(crate) fn is_to_controllers(self) -> bool {
         matches!(
             self,
             Channel::Elections
@@ -232,7 +234,7 @@ pub(crate) struct Links<P, C> {
     local_calls: FxHashMap<u64, (InFlight, P)>,
     /// The request frames of those calls, without length prefix. Their responses go to
     /// [`Links::handle_local_response`].
-    pub(crate) local_requests: VecDeque<(u64, C)>,
+    pub(crate) local_requests: VecDeque<(u64, Channel, C)>,
     pub(crate) effects: VecDeque<ClusterEffect>,
     pub(crate) completed: VecDeque<(P, Outcome<C>)>,
 }
@@ -256,8 +258,8 @@ impl<P, C: Chunk> Links<P, C> {
 
     /// Sends a request. If there is no response by `deadline_ms`, the connection is closed and all its calls fail.
     pub(crate) fn call(&mut self, to: &Address, channel: Channel, call: Call, purpose: P, deadline_ms: u64) {
-        if *to == IN_PROCESS && channel.is_to_controllers() {
-            return self.call_in_process(call, purpose);
+        if *to == IN_PROCESS && (channel.is_to_controllers() || channel == Channel::Backup) {
+            return self.call_in_process(channel, call, purpose);
         }
 
         let known = self.by_id.iter().find(|(_, link)| link.channel == channel && link.to == *to).map(|(id, _)| *id);
@@ -283,7 +285,7 @@ impl<P, C: Chunk> Links<P, C> {
         self.send(id);
     }
 
-    fn call_in_process(&mut self, Call { key, versions, encode }: Call, purpose: P) {
+    fn call_in_process(&mut self, channel: Channel, Call { key, versions, encode }: Call, purpose: P) {
         let request = InFlight { key, version: versions.max, correlation_id: 0 };
         let Ok(mut frame) = request.frame(&self.client_id, |w| encode(w, request.version)) else {
             return self.completed.push_back((purpose, Outcome(Err(CallError::Version))));
@@ -291,7 +293,7 @@ impl<P, C: Chunk> Links<P, C> {
 
         self.next_id += 1;
         self.local_calls.insert(self.next_id, (request, purpose));
-        self.local_requests.push_back((self.next_id, C::from_vec(frame.split_off(size_of::<u32>()))));
+        self.local_requests.push_back((self.next_id, channel, C::from_vec(frame.split_off(size_of::<u32>()))));
     }
 
     /// Handles the response frame, without length prefix, to one of `local_requests`.

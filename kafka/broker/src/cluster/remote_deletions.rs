@@ -62,7 +62,8 @@ impl RemoteDeletions {
     /// The next request to the bucket. Its result goes to [`RemoteDeletions::handle_result`].
     pub(crate) fn poll_request(&mut self, image: &MetadataImage, timer: &mut Timer) -> Option<Request> {
         let pending = image.remote_deletions().filter(|deletion| !self.completed.contains(&deletion.remote_id));
-        let next = pending.min_by_key(|deletion| (deletion.remote_id <= self.latest, deletion.remote_id))?;
+        let due = pending.filter(|deletion| !image.backup_retains(deletion));
+        let next = due.min_by_key(|deletion| (deletion.remote_id <= self.latest, deletion.remote_id))?;
         let cluster_id = image.cluster_id()?;
         if !is_responsible(image) || !self.deletion.try_start(timer) {
             return None;

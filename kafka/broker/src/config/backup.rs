@@ -10,6 +10,9 @@ pub(crate) const PASSWORD: &str = "remote.log.backup.password";
 const INTERVAL_MS: &str = "remote.log.backup.interval.ms";
 const DELETED_RETENTION_MS: &str = "remote.log.backup.deleted.retention.ms";
 
+/// Time for an election, or for a slow upload.
+const STALE_MARGIN_MS: u64 = 10_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BackupSettings {
     pub(crate) is_enabled: bool,
@@ -26,6 +29,11 @@ impl BackupSettings {
             interval_ms: number(INTERVAL_MS).max(1),
             deleted_retention_ms: number(DELETED_RETENTION_MS),
         }
+    }
+
+    /// A restore point waits up to an interval for its records, and is replaced up to an interval later.
+    pub(crate) fn is_stale(&self, age_ms: u64) -> bool {
+        age_ms > self.interval_ms.saturating_mul(4).saturating_add(STALE_MARGIN_MS)
     }
 }
 

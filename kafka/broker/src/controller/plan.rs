@@ -2,6 +2,7 @@
 //!
 //! A plan is made on top of an image and sees its own records: the second topic of a request collides with the first.
 
+mod backup;
 mod balancing;
 mod brokers;
 mod clients;

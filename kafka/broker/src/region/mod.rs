@@ -1,7 +1,9 @@
 //! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [fetchers](crate::fetcher)
 //! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`], the settings of
-//! [`clients`], the status [`report`], and a failover's consistent [`cut`].
+//! [`clients`], the status [`report`], and a failover's consistent [`cut`]. It also takes the restore points of the [`backup`], whose bucket
+//! counts as one more follower.
 
+mod backup;
 mod baseline;
 pub(crate) mod catalog;
 mod checkpoint;
@@ -59,6 +61,8 @@ pub(crate) enum RegionCall {
     /// With the [`Duties::run`] that made it.
     Duty(u64, Duty),
     Report,
+    /// To a local broker, with the run of the backup that made it.
+    Backup(u64, backup::Asked),
 }
 
 /// What the rest of the shard has to know.
@@ -149,6 +153,7 @@ pub(crate) struct Region {
     /// Those at which another cluster answers.
     strangers: Vec<Address>,
     duties: Duties,
+    pub(crate) backup: backup::Backup,
     events: VecDeque<RegionEvent>,
     is_stopped: bool,
 }
@@ -261,6 +266,7 @@ impl Region {
         self.duties.is_outdated |= is_other || role.follows() != old.region_role().follows();
         self.duties.is_outdated |= cx.image.is_region_frozen() != old.is_region_frozen();
         self.duties.has_checked_shadows = false;
+        self.backup.follow_image();
         if cx.image.region_value(TROUBLE) != old.region_value(TROUBLE) {
             self.duties.offsets.due_ms = 0; // The report repeats it.
         }
@@ -301,6 +307,9 @@ impl Region {
             duties.has_round = cx.image.round().is_some();
             cx.drop_stale_shadows();
         }
+        // A standalone broker leads a quorum of its own, in the epoch of its log.
+        let backup_epoch = controller_epoch.or(leads.then(|| LeaderEpoch(cx.image.quorum().epoch)));
+        self.backup.drive(cx, backup_epoch.filter(|_| !self.is_stopped), timer);
         if leads {
             self.advance_round(cx, timer);
         }
@@ -335,6 +344,7 @@ impl Region {
         let duties = &self.duties;
         match about {
             RegionCall::Report => {}
+            RegionCall::Backup(run, asked) => self.backup.handle_response(cx, run, asked, outcome),
             RegionCall::Look(at) => self.looked(cx, &at, outcome),
             RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
             RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(cx, &id, &topics, outcome),

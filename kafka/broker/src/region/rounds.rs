@@ -2,7 +2,7 @@
 //!
 //! The controller numbers rounds in the metadata. A follower reads the round from the catalog before it takes a checkpoint, and reports
 //! it once that checkpoint is reached. The next round begins when all followers have reported the current one, which proves without a
-//! clock that they have every record that was committed before it.
+//! clock that they have every record that was committed before it. A running [backup](super::backup) counts as a follower.
 
 use super::Region;
 use super::context::Context;
@@ -52,12 +52,14 @@ impl Region {
     /// On the active controller.
     pub(super) fn advance_round(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
         let (duties, role) = (&mut self.duties, cx.image.region_role());
-        let is_unused = (duties.reports.is_empty() || role.follows()) && !duties.has_round;
+        let backup_round = self.backup.round(cx.image).filter(|_| cx.image.topic(TRANSACTIONS_TOPIC).is_some());
+        let is_unused = ((duties.reports.is_empty() && backup_round.is_none()) || role.follows()) && !duties.has_round;
         if is_unused || !timer.is_due(duties.rounds.due_ms) {
             return;
         }
 
-        let reports: Vec<_> = duties.reports.iter().filter_map(|(ms, it)| Some((*ms, it.round?))).collect();
+        let followers = duties.reports.iter().filter_map(|(ms, it)| Some((*ms, it.round?)));
+        let reports: Vec<_> = followers.chain(backup_round.map(|round| (timer.now_ms, round))).collect();
         let current = cx.image.round();
         // An older release would reject every change to a topic with an unknown setting.
         let is_upgraded = cx.controller.as_ref().is_some_and(|it| it.newest().allows_new_formats());

@@ -55,7 +55,9 @@ impl<S: Storage> Broker<S> {
         // Replication costs nothing until some replica may have a peer.
         let is_replicated =
             |it: &PartitionChange| it.topic.partition(it.partition).is_some_and(|it| it.replicas.len() > 1);
-        let has_other_region = self.image.round().is_some() || self.image.region_role().follows();
+        // The rounds of a standalone broker can only be those of its backup.
+        let may_have_follower = self.image.round().is_some() && self.settings.has_inter_broker_listener();
+        let has_other_region = may_have_follower || self.image.region_role().follows();
         if self.image.has_peers() || has_other_region || changes.iter().any(is_replicated) {
             self.partitions.enable_replication();
         }

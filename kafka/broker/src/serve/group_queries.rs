@@ -6,6 +6,7 @@ use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{Origin, ShardId};
 use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};
+use crate::serve::cluster::IN_PROCESS_CONN;
 use crate::serve::shard_message::ShardMessage;
 use crate::store::Storage;
 
@@ -21,8 +22,8 @@ impl<S: Storage> Broker<S> {
     /// Sends each authorized query to its group's shard, and responds once all results are in. ListGroups queries every
     /// shard, or only this one where each core is a broker (`core.endpoints`).
     pub(crate) fn query_groups(&mut self, request: &Request<S::Chunk>, queries: Vec<GroupQuery>) {
-        let shards =
-            if self.settings.has_core_endpoints() { self.shard.0..self.shard.0 + 1 } else { 0..self.shard_count };
+        let is_per_core = self.settings.has_core_endpoints() && request.origin.conn != IN_PROCESS_CONN;
+        let shards = if is_per_core { self.shard.0..self.shard.0 + 1 } else { 0..self.shard_count };
         let mut routed = Vec::with_capacity(queries.len());
         for query in queries {
             match query.group() {

@@ -21,6 +21,9 @@ impl<S: Storage> Broker<S> {
         if let Some(result) = self.partitions.remote.topic_deletion.take() {
             self.handle_remote_deletion(result);
         }
+        if let Some(result) = self.partitions.remote.restore_point.take() {
+            self.handle_restore_point_result(result);
+        }
         self.drain_partitions();
         self.finish_input();
     }

@@ -24,6 +24,7 @@ impl<S: Storage> Broker<S> {
         report.pending_upload_bytes = stats.pending_upload_bytes;
         report.set_aside_bytes = stats.set_aside_bytes;
         report.disk_full_in_ms = self.cluster.disk_full_in_ms();
+        report.backup = self.image.backup_status(self.now.wall_ms);
         report
     }
 
@@ -49,7 +50,10 @@ impl<S: Storage> Broker<S> {
 
         // An empty report spares the tool a request to each other shard.
         let has_bucket = self.partitions.remote.settings.has_bucket;
-        if !has_bucket && !self.image.topics().any(|topic| is_tiered(&topic.overrides)) {
+        if !has_bucket
+            && self.image.backup_age_ms(self.now.wall_ms).is_none()
+            && !self.image.topics().any(|topic| is_tiered(&topic.overrides))
+        {
             return Ok(Report::default());
         }
 

@@ -37,7 +37,7 @@ pub fn health(picture: &Picture) -> Value {
 }
 
 /// As [`health`], with each node's `version` and `commit`, which are null if it reports none. A node that uses tiered storage
-/// also has `tiered_storage`.
+/// also has `tiered_storage`, and a cluster with a backup has `backup`.
 pub fn status(status: &Status) -> Value {
     let mut document = health(&status.picture);
     document["problems"] = json!(status.problems());
@@ -48,6 +48,12 @@ pub fn status(status: &Status) -> Value {
         if let Some(report) = status.tiers.get(id) {
             node["tiered_storage"] = node_tiers(report);
         }
+    }
+    if let Some(backup) = status.backup() {
+        document["backup"] = json!({
+            "restore_point_age_ms": backup.has_restore_point.then_some(backup.age_ms),
+            "stale": backup.is_stale, "problem": backup.problem,
+        });
     }
     document
 }

@@ -1,6 +1,6 @@
 //! Reads the brokers' [reports on tiered storage](protocol::tiers), and puts them into words. It needs DESCRIBE on the cluster.
 
-pub use protocol::tiers::{Outage, PartitionTiers, Report, Scope};
+pub use protocol::tiers::{BackupStatus, Outage, PartitionTiers, Report, Scope};
 
 use super::strays::ask_private;
 use crate::progress::bytes;
@@ -53,6 +53,25 @@ pub fn describe_set_aside(report: &Report) -> Option<String> {
             bytes(report.set_aside_bytes)
         )
     })
+}
+
+/// The age of the restore point and what is wrong, as a sentence.
+pub fn describe_backup(backup: &BackupStatus) -> String {
+    let age = duration(backup.age_ms / 1_000);
+    let state = match (backup.has_restore_point, backup.is_stale) {
+        (true, false) => format!("the backup's restore point is {age} old"),
+        (true, true) => format!("the backup is stale: its restore point is {age} old"),
+        (false, _) => format!("the backup has no restore point {age} after it was enabled"),
+    };
+    match &backup.problem {
+        Some(problem) => format!("{state}; {}", escaped(problem)),
+        None => state,
+    }
+}
+
+/// Whether the operator should look at the backup.
+pub fn is_backup_failing(backup: &BackupStatus) -> bool {
+    backup.is_stale || backup.problem.is_some()
 }
 
 #[cfg(test)]

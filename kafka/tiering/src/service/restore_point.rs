@@ -82,7 +82,7 @@ impl Inner {
     ) -> Result<Outcome, Failure> {
         self.require_probe(cluster_id).await?;
         let (old, version) = self.fetch_head(cluster_id).await?.unzip();
-        let is_beginning = matches!(operation, Operation::Begin);
+        let is_beginning = !matches!(operation, Operation::Write(_));
         let mut head = match next_head(old, writer, &operation) {
             Ok(head) => head,
             Err(denial) => return Ok(Outcome::Denied(denial)),
@@ -199,8 +199,8 @@ impl Inner {
 fn next_head(old: Option<Head>, writer: Writer, operation: &Operation) -> Result<Head, Denial> {
     match (old, operation) {
         (None, Operation::Begin) => Ok(Head { writer, sequence: 1, claim: None, point: None }),
-        (None, Operation::Write(_)) => Err(Denial::Missing),
-        (Some(old), _) if old.writer.backup_id != writer.backup_id => Err(Denial::OtherCluster(old.writer.now_ms)),
+        (None, _) => Err(Denial::Missing),
+        (Some(old), _) if old.writer.backup_id != writer.backup_id => Err(Denial::OtherCluster),
         (Some(Head { claim: Some(claim), .. }), _) => Err(Denial::Claimed(claim)),
         (Some(old), _) if old.writer.controller_epoch > writer.controller_epoch => Err(Denial::Deposed),
         (Some(old), _) => Ok(Head { writer, sequence: old.sequence + 1, ..old }),

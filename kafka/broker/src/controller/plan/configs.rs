@@ -147,10 +147,14 @@ impl Plan {
             Target::Broker(_) if changed.keys().any(|key| key.starts_with("balancer.")) => {
                 Err(invalid_request("balancer.* applies to the whole cluster; set it for the default broker."))
             }
+            Target::Broker(_) if changed.keys().any(|key| key.starts_with("remote.log.backup.")) => {
+                Err(invalid_request("remote.log.backup.* applies to the whole cluster; set it for the default broker."))
+            }
             Target::Broker(_) => of_brokers(Whose::One),
             Target::AllBrokers => {
                 of_brokers(Whose::All)?;
                 self.check_balancer_state(&changed)?;
+                self.check_backup(&changed)?;
                 self.check_region(values)
             }
             Target::Group(_) => {

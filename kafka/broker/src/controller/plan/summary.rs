@@ -7,7 +7,7 @@ use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
 use crate::controller::generations;
 use crate::metadata::record::Record;
-use crate::metadata::{MetadataImage, remote_deletion};
+use crate::metadata::{MetadataImage, backup, remote_deletion};
 use protocol::messages::{ClientQuotaRecord, ConfigRecord};
 use security::acl::Acl;
 use security::printable;
@@ -77,7 +77,8 @@ fn resource(record: &ConfigRecord<'_>) -> Option<String> {
     Some(match ResourceType::of(record.resource_type)? {
         ResourceType::Topic => format!("topic {name}"),
         ResourceType::Broker
-            if [generations::RESOURCE, remote_deletion::RESOURCE].contains(&&*record.resource_name) =>
+            if [generations::RESOURCE, remote_deletion::RESOURCE, backup::RESOURCE]
+                .contains(&&*record.resource_name) =>
         {
             return None;
         }

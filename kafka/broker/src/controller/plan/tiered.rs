@@ -8,7 +8,8 @@ use super::{Plan, Rejection, Target};
 use crate::config::alter::{Operation, Step};
 use crate::config::remote::{self, EVER_TIERED, SAME_AS_TOTAL, URL};
 use crate::config::resource::ResourceType;
-use crate::config::{InvalidValue, Layers, Source, TopicSettings, Values, topic};
+use crate::config::{InvalidValue, Layers, Source, TopicSettings, Values, backup, topic};
+use crate::metadata::backup::deleted_topic_key;
 use crate::metadata::features::{RINGLOG_VERSION, TIERED_STORAGE_SINCE};
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::remote_deletion::{self, RemoteDeletion};
@@ -122,6 +123,9 @@ impl Plan {
     /// Why `ringlog.version` cannot be lowered to `level`, if a topic is tiered. An older release, or Kafka, would take
     /// each local log for the whole log.
     pub(super) fn tiering_prevents_level(&self, level: i16) -> Option<String> {
+        if level < TIERED_STORAGE_SINCE && self.image.running_backup().is_some() {
+            return Some(format!("The backup is running. Set {}=false first.", backup::ENABLE));
+        }
         let mut topics = self.image.topics().take_while(|_| level < TIERED_STORAGE_SINCE);
         topics.find(|topic| remote::is_tiered(&topic.overrides)).map(|topic| {
             format!(
@@ -143,7 +147,7 @@ impl Plan {
     /// Records that the objects of a topic are to be deleted, if it may have any. It must precede the topic's removal:
     /// a large change is split into several batches, and a crash between them must not lose this record.
     pub(super) fn record_remote_deletion(&mut self, topic: &TopicImage, now_ms: i64) {
-        if topic.overrides.contains_key(EVER_TIERED) {
+        if self.record_backed_up_topic(topic) || topic.overrides.contains_key(EVER_TIERED) {
             self.push(RemoteDeletion::of(topic, now_ms).record());
         }
     }
@@ -157,6 +161,7 @@ impl Plan {
             let pending = self.image.configs(ResourceType::Broker, remote_deletion::RESOURCE);
             if pending.is_some_and(|pending| pending.contains_key(&step.key)) {
                 self.push(record::config(ResourceType::Broker, remote_deletion::RESOURCE, &step.key, None));
+                self.set_backup(&deleted_topic_key(&step.key), None);
             }
         }
         Ok(())

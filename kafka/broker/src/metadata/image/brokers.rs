@@ -46,8 +46,13 @@ impl MetadataImage {
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
     pub fn is_cluster_of(&self, node_id: i32) -> bool {
-        let names_others = self.names_peer_of(node_id) || self.names_other_region() || self.round().is_some();
+        let names_others = self.names_peer_of(node_id) || self.names_other_region() || self.has_follower_region();
         !names_others && self.partitions().all(|it| it.replicas == [node_id])
+    }
+
+    /// Whether a region is known to follow this one. A backup has rounds too, and hides those of a follower.
+    fn has_follower_region(&self) -> bool {
+        self.round().is_some() && !self.has_backup_objects()
     }
 
     fn names_peer_of(&self, node_id: i32) -> bool {

@@ -57,6 +57,8 @@ pub(crate) enum RemoteCall {
     Read(ReadCall),
     /// Its result goes to [`ShardRemote::topic_deletion`].
     DeleteTopic,
+    /// Its result goes to [`ShardRemote::restore_point`].
+    RestorePoint,
     Leader(LeaderCall),
 }
 
@@ -96,6 +98,8 @@ pub(crate) struct ShardRemote {
     pub(crate) limits: RemoteLimits,
     /// The result of a [`RemoteCall::DeleteTopic`], until the broker takes it.
     pub(crate) topic_deletion: Option<Result<(), Failure>>,
+    /// The same for a [`RemoteCall::RestorePoint`].
+    pub(crate) restore_point: Option<Result<Response, Failure>>,
     /// The open partitions that have a [`state::RemoteLog`], each with the number that tells it from its predecessors.
     replicas: BTreeMap<PartitionKey, u64>,
     /// The same partitions by their names in the bucket, which in a follower region have other topic ids.
@@ -184,6 +188,7 @@ impl<S: Storage> Partitions<S> {
         match (call, key) {
             (RemoteCall::Probe(probe), _) => self.handle_probe_result(probe, result),
             (RemoteCall::Read(call), _) => self.handle_read_result(call, result),
+            (RemoteCall::RestorePoint, _) => self.remote.restore_point = Some(result),
             (RemoteCall::DeleteTopic, _) => self.remote.topic_deletion = Some(result.map(drop)),
             (RemoteCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (RemoteCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),

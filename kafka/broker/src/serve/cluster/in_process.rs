@@ -1,4 +1,4 @@
-//! The link from a node to its own controller. It carries the same requests as a connection, between shards instead of
+//! The link from a node to its own controller, and back. It carries the same requests as a connection, between shards instead of
 //! sockets, so it needs no listener, credentials or reachable address.
 
 use super::Cluster;
@@ -15,11 +15,12 @@ pub(in crate::serve) const IN_PROCESS_CONN: ConnId = ConnId(u64::MAX);
 
 impl<S: Storage> Broker<S> {
     pub(super) fn send_local_requests(&mut self) {
-        while let Some((seq, frame)) = self.cluster.links.local_requests.pop_front() {
+        while let Some((seq, channel, frame)) = self.cluster.links.local_requests.pop_front() {
             // The node needs no ACL. A client's request is in an envelope, and is authorized as that client.
             let address = SocketAddr::from(([127, 0, 0, 1], 0));
             let identity = Some(Arc::new(Identity { principal: loopback::NODE_PRINCIPAL.to_owned(), by_token: false }));
-            let client = Client { identity, ..Client::at_controller(address, address) };
+            let client =
+                Client { identity, is_at_controller: channel.is_to_controllers(), ..Client::new(address, address) };
 
             let origin = Origin { shard: self.shard, conn: IN_PROCESS_CONN, seq };
             self.send(CONTROLLER, ShardMessage::ForwardedRequest { origin, client, frame });

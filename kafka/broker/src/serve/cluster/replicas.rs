@@ -4,11 +4,13 @@ use super::context;
 use crate::cluster::health::DirHealth;
 use crate::fetcher::repair;
 use crate::io::Timer;
+use crate::partition::remote::RemoteCall;
 use crate::region::context::Context;
 use crate::region::{Region, RegionEvent};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
 use crate::{Broker, Effect, PartitionKey, Storage};
+use tiering::request::{Failure, Response};
 
 impl<S: Storage> Broker<S> {
     /// The periodic pass over the replicas, like Kafka's `isr-expiration` task: advances high watermarks, finds damage,
@@ -80,6 +82,11 @@ impl<S: Storage> Broker<S> {
         }
     }
 
+    pub(in crate::serve) fn handle_restore_point_result(&mut self, result: Result<Response, Failure>) {
+        self.with_region(|region, cx| region.backup.handle_result(cx, result));
+        self.cluster.wake_ms = 0;
+    }
+
     /// Calls the region link, and then performs the metadata changes and events that result.
     pub(super) fn with_region(&mut self, call: impl FnOnce(&mut Region, &mut Context<'_>)) {
         let (links, controller) = (&mut self.cluster.links, self.controller_host.controller());
@@ -93,6 +100,9 @@ impl<S: Storage> Broker<S> {
             self.drain_quorum();
         }
 
+        if let Some(request) = self.cluster.region.backup.poll_request() {
+            self.partitions.send_remote(request, RemoteCall::RestorePoint);
+        }
         while let Some(event) = self.cluster.region.poll_event() {
             match event {
                 RegionEvent::LeadersChanged => self.cluster.fetchers.reassign_all(),

@@ -3,7 +3,7 @@
 use super::judge::{Node, Picture, Seat};
 use crate::admin::configs::resource::{BROKER_DEFAULTS, Kind, Resource};
 use crate::admin::quorum::{self, Quorum};
-use crate::admin::tiers::Report;
+use crate::admin::tiers::{BackupStatus, Report};
 use crate::admin::topics::read;
 use crate::{Address, Client, Error, Settings, Topics};
 use protocol::ErrorCode;
@@ -35,6 +35,11 @@ pub struct Status {
 }
 
 impl Status {
+    /// The state of the backup, if it is enabled, from the broker with the newest restore point.
+    pub fn backup(&self) -> Option<&BackupStatus> {
+        self.tiers.values().filter_map(|report| report.backup.as_ref()).min_by_key(|backup| backup.age_ms)
+    }
+
     /// [`Picture::problems`], followed by those that the metadata does not show, such as records that were set aside.
     pub fn problems(&self) -> Vec<String> {
         self.picture.problems().into_iter().chain(self.hidden.iter().cloned()).collect()

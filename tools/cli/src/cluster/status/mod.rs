@@ -90,6 +90,9 @@ fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
     table.print(io.out)?;
     writeln!(io.out)?;
     status.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
+    if let Some(backup) = status.backup().filter(|backup| !tiers::is_backup_failing(backup)) {
+        writeln!(io.out, "{}", tiers::describe_backup(backup))?;
+    }
 
     // They stay in the bucket for as long as the topic is tiered, so they do not make the cluster unhealthy.
     for (id, report) in &status.tiers {

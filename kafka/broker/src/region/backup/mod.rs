@@ -1,0 +1,379 @@
+//! The active controller's part of continuous backup: it treats the bucket as one more follower region. The [`sampler`] takes
+//! checkpoints, [`contents`] turns them into restore points, and this module writes those and keeps the
+//! [backup's state](crate::metadata::backup). `kafka/tiering/BACKUP.md` explains the design.
+
+mod calls;
+mod contents;
+mod groups;
+mod sampler;
+
+pub(crate) use calls::Asked;
+
+use super::context::Context;
+use crate::Chunk;
+use crate::cluster::links::Outcome;
+use crate::config::backup::{self as config, BackupSettings};
+use crate::config::remote::URL;
+use crate::config::snapshot_cipher::SnapshotCipher;
+use crate::controller::plan::Plan;
+use crate::io::{LeaderEpoch, Timer};
+use crate::metadata::MetadataImage;
+use crate::metadata::backup::{CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, RUNNING, SINCE_MS, TAKEN_MS};
+use sampler::{Sample, Sampler};
+use std::sync::Arc;
+use tiering::backup::{self as bucket, Checkpoint, Denial, NewPoint, Operation, Snapshot, Writer};
+use tiering::request::{Failure, Request, Response};
+
+/// The longest pause after a failed write.
+const RETRY_MS_MAX: u64 = 5_000;
+/// The pause before the metadata is checked again, if it does not allow a write yet.
+const RECHECK_MS: u64 = 200;
+
+/// Calling order: [`Backup::handle_response`] or [`Backup::handle_result`], then [`Backup::drive`], then [`Backup::poll_request`].
+#[derive(Debug, Default)]
+pub(crate) struct Backup {
+    /// Present while the backup is enabled and this node is the active controller.
+    term: Option<Box<Term>>,
+    /// Counts terms and samplers. Responses to an earlier one are dropped.
+    run: u64,
+    /// The run whose write is in flight. Even a new term waits for it, so that restore points are written in order.
+    writing: Option<u64>,
+    outbox: Option<Request>,
+    /// Parsed once per image.
+    settings: Option<BackupSettings>,
+    /// It outlives terms, because it has the derived key.
+    cipher: Option<Arc<SnapshotCipher>>,
+}
+
+#[derive(Debug)]
+struct Term {
+    controller_epoch: LeaderEpoch,
+    /// When the head is next written even without a new restore point, in monotonic milliseconds.
+    due_ms: u64,
+    /// Present once this controller has taken over the head.
+    running: Option<Running>,
+}
+
+#[derive(Debug)]
+struct Running {
+    sampler: Sampler,
+    /// The checkpoint of the last restore point, which may be an earlier controller's.
+    previous: Arc<Checkpoint>,
+    /// This controller's last restore point, unless a write has failed since.
+    written: Option<Point>,
+    /// The restore point that is being written, or is to be.
+    next: Option<Point>,
+    /// The round that the bucket has reached.
+    round: u64,
+}
+
+#[derive(Debug)]
+struct Point {
+    taken_ms: i64,
+    /// See [`PURGED_MS`].
+    purged_ms: i64,
+    checkpoint: Arc<Checkpoint>,
+    snapshot: Arc<Snapshot>,
+    round: Option<u64>,
+    shortfall: Option<String>,
+}
+
+impl Backup {
+    /// The [round](super::rounds) that the bucket has reached, while the backup is running; 0 if that is unknown.
+    pub(super) fn round(&self, image: &MetadataImage) -> Option<u64> {
+        let running = self.term.as_ref().and_then(|term| term.running.as_ref());
+        image.running_backup().map(|_| running.map_or(0, |running| running.round))
+    }
+
+    /// This shard has a newer image.
+    pub(super) fn follow_image(&mut self) {
+        self.settings = None;
+    }
+
+    /// The next request to the bucket. Its result goes to [`Backup::handle_result`].
+    pub(crate) fn poll_request(&mut self) -> Option<Request> {
+        self.outbox.take()
+    }
+
+    /// Does what is due. `controller_epoch` is `None` unless this node is the active controller.
+    pub(super) fn drive(&mut self, cx: &mut Context<'_>, controller_epoch: Option<LeaderEpoch>, timer: &mut Timer) {
+        let Some(controller_epoch) = controller_epoch else {
+            self.term = None;
+            return;
+        };
+        let settings = *self.settings.get_or_insert_with(|| BackupSettings::resolve(cx.image.layers()));
+        if !settings.is_enabled {
+            self.term = None;
+            return stop(cx, None);
+        }
+        if let Some(reason) = pause_reason(cx.image) {
+            self.term = None;
+            return stop(cx, Some(reason));
+        }
+
+        self.term.take_if(|term| term.controller_epoch != controller_epoch);
+        if self.term.is_none() {
+            self.run += 1;
+            self.term = Some(Box::new(Term { controller_epoch, due_ms: 0, running: None }));
+        }
+        if self.writing.is_none() {
+            self.sample(cx, settings, timer);
+            self.write(cx, settings, timer);
+        }
+    }
+
+    pub(super) fn handle_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        run: u64,
+        asked: Asked,
+        outcome: &Outcome<impl Chunk>,
+    ) {
+        if let Some(running) = self.term.as_mut().and_then(|term| term.running.as_mut()).filter(|_| run == self.run) {
+            running.sampler.handle_response(cx, asked, outcome);
+        }
+    }
+
+    pub(crate) fn handle_result(&mut self, cx: &mut Context<'_>, result: Result<Response, Failure>) {
+        let is_current = self.writing.take() == Some(self.run);
+        let Some(term) = self.term.as_mut().filter(|_| is_current) else { return };
+        let settings = BackupSettings::resolve(cx.image.layers());
+        term.due_ms = cx.now.mono_ms + heartbeat_ms(settings);
+
+        let outcome = result.and_then(|response| match response {
+            Response::RestorePoint(outcome) => Ok(outcome),
+            _ => Err(Failure::Conflict),
+        });
+        match outcome {
+            Ok(bucket::Outcome::Begun(previous)) => {
+                self.run += 1;
+                let (sampler, previous) = (Sampler::new(self.run), Arc::new(previous.unwrap_or_default()));
+                term.running = Some(Running { sampler, previous, written: None, next: None, round: 0 });
+                handle_begun(cx);
+            }
+            Ok(bucket::Outcome::Written) => term.running.iter_mut().for_each(|it| it.handle_written(cx, settings)),
+            Ok(bucket::Outcome::Denied(denial)) => {
+                // Beginning again would put an empty head in the place of a missing one, and hide the loss of the records.
+                term.running.take_if(|_| denial != Denial::Missing);
+                term.running.iter_mut().for_each(|running| (running.written, running.next) = (None, None));
+                handle_denial(cx, &denial);
+            }
+            Err(failure) => {
+                term.running.iter_mut().for_each(|running| running.written = None);
+                term.due_ms = cx.now.mono_ms + settings.interval_ms.min(RETRY_MS_MAX);
+                // A brief outage is no problem, and a conflict is explained by the next attempt.
+                if failure != Failure::Conflict && (is_stale(cx, settings) || matches!(failure, Failure::Refused(_))) {
+                    let problem = format!("the controller cannot write the restore point: {failure}");
+                    change(cx, |plan| plan.set_backup_problem(Some(&problem)));
+                }
+            }
+        }
+    }
+
+    fn sample(&mut self, cx: &mut Context<'_>, settings: BackupSettings, timer: &mut Timer) {
+        let Some(term) = self.term.as_mut().filter(|_| cx.image.running_backup().is_some()) else { return };
+        let Some(running) = &mut term.running else { return };
+        if let Some(sample) = running.sampler.poll(cx, settings.interval_ms, timer) {
+            running.next = Some(Point::of(cx, settings, sample, &running.previous));
+            term.due_ms = 0;
+        }
+    }
+
+    fn write(&mut self, cx: &mut Context<'_>, settings: BackupSettings, timer: &mut Timer) {
+        let Some(term) = &mut self.term else { return };
+        if !timer.is_due(term.due_ms) {
+            return;
+        }
+        term.due_ms = timer.after(RECHECK_MS);
+        let Some(backup_id) = prepare(cx) else { return };
+        let image = cx.image;
+        let (Some(cluster_id), Some(password)) = (image.cluster_id(), config::password(&image.settings().statics))
+        else {
+            return;
+        };
+
+        let cipher = self.cipher.get_or_insert_with(|| Arc::new(SnapshotCipher::new(password)));
+        let operation = match &term.running {
+            Some(running) => Operation::Write(running.new_point(Arc::clone(cipher))),
+            None if image.running_backup().is_some() => Operation::Continue,
+            None => Operation::Begin,
+        };
+        let writer = Writer {
+            backup_id,
+            generation: image.generation(),
+            controller_epoch: term.controller_epoch.0,
+            now_ms: cx.now.wall_ms,
+            interval_ms: heartbeat_ms(settings),
+        };
+        self.outbox = Some(Request::RestorePoint { cluster_id: cluster_id.into(), writer, operation });
+        self.writing = Some(self.run);
+    }
+}
+
+impl Running {
+    /// Leaves out what the bucket has already.
+    fn new_point(&self, cipher: Arc<SnapshotCipher>) -> Option<NewPoint> {
+        let (next, written) = (self.next.as_ref()?, self.written.as_ref());
+        Some(NewPoint {
+            taken_ms: next.taken_ms,
+            checkpoint: written.is_none_or(|it| it.checkpoint != next.checkpoint).then(|| Arc::clone(&next.checkpoint)),
+            snapshot: written.is_none_or(|it| it.snapshot != next.snapshot).then(|| Arc::clone(&next.snapshot)),
+            cipher,
+        })
+    }
+
+    fn handle_written(&mut self, cx: &mut Context<'_>, settings: BackupSettings) {
+        let Some(point) = self.next.take() else {
+            if is_stale(cx, settings) {
+                change(cx, |plan| plan.set_backup_problem(self.sampler.delay()));
+            }
+            return;
+        };
+
+        change(cx, |plan| {
+            plan.set_backup(TAKEN_MS, Some(&point.taken_ms.to_string()));
+            plan.set_backup(PURGED_MS, Some(&point.purged_ms.to_string()));
+            plan.set_backup_problem(point.shortfall.as_deref());
+        });
+        self.round = point.round.unwrap_or(self.round);
+        self.previous = Arc::clone(&point.checkpoint);
+        self.written = Some(point);
+    }
+}
+
+impl Point {
+    fn of(cx: &Context<'_>, settings: BackupSettings, sample: Sample, previous: &Checkpoint) -> Point {
+        let taken_ms = cx.now.wall_ms.saturating_sub_unsigned(cx.now.mono_ms - sample.checkpoint.started_ms);
+        let purged_ms = taken_ms.saturating_sub_unsigned(settings.deleted_retention_ms);
+        Point {
+            taken_ms,
+            purged_ms,
+            checkpoint: Arc::new(contents::checkpoint(cx.image, &sample, previous)),
+            snapshot: Arc::new(contents::snapshot(cx.image, purged_ms)),
+            round: sample.round,
+            shortfall: sample.shortfall,
+        }
+    }
+}
+
+/// A little longer than the interval, so that a write without a restore point does not just precede one with it.
+fn heartbeat_ms(settings: BackupSettings) -> u64 {
+    settings.interval_ms + settings.interval_ms / 4
+}
+
+/// Why the cluster's records cannot be backed up in its present role.
+fn pause_reason(image: &MetadataImage) -> Option<&'static str> {
+    if image.is_restoring() {
+        Some("the backup begins once the restore has finished")
+    } else {
+        image.region_role().follows().then_some("a follower region is not backed up until it is promoted")
+    }
+}
+
+/// Returns the backup id, once that is committed and nothing else is in the way.
+fn prepare(cx: &mut Context<'_>) -> Option<u64> {
+    let (image, now_ms) = (cx.image, cx.now.wall_ms);
+    let obstacle = image.backup_obstacle();
+    if obstacle.is_none()
+        && image.backup_value(SINCE_MS).is_some()
+        && let Some(id) = image.backup_number(ID)
+    {
+        return Some(id);
+    }
+
+    let controller = cx.controller.as_mut()?;
+    let mut plan = controller.plan();
+    if plan.image().backup_value(SINCE_MS).is_none() {
+        plan.set_backup(SINCE_MS, Some(&now_ms.to_string()));
+    }
+    if obstacle.is_some() {
+        plan.set_backup_problem(obstacle.as_deref());
+    } else if plan.image().backup_value(ID).is_none() {
+        plan.set_backup(ID, Some(&controller.random().next_u64().to_string()));
+    }
+    controller.stage(plan);
+    None
+}
+
+/// Ends the brokers' uploads, and leaves the bucket as it is. A claim stays in force.
+fn stop(cx: &mut Context<'_>, reason: Option<&str>) {
+    let is_stopped = cx.image.backup_value(SINCE_MS).is_some() == reason.is_some()
+        && cx.image.backup_value(PROBLEM) == reason
+        && cx.image.running_backup().is_none();
+    if is_stopped || cx.image.is_backup_claimed() {
+        return;
+    }
+
+    let since_ms = reason.map(|_| cx.image.backup_value(SINCE_MS).map_or(cx.now.wall_ms.to_string(), str::to_owned));
+    change(cx, |plan| {
+        [PHASE, TAKEN_MS, PURGED_MS].into_iter().for_each(|key| plan.set_backup(key, None));
+        if since_ms.is_none() || plan.image().backup_value(SINCE_MS).is_none() {
+            plan.set_backup(SINCE_MS, since_ms.as_deref());
+        }
+        plan.set_backup_problem(reason);
+    });
+}
+
+fn handle_begun(cx: &mut Context<'_>) {
+    if cx.image.running_backup().is_none() {
+        tracing::info!("the backup has begun");
+        change(cx, |plan| {
+            plan.set_backup(HAS_OBJECTS, Some("true"));
+            plan.set_backup(PHASE, Some(RUNNING));
+            plan.set_backup_problem(None);
+        });
+    }
+}
+
+fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
+    let cluster_id = cx.image.cluster_id().unwrap_or_default();
+    let (phase, problem) = match denial {
+        Denial::OtherCluster => (
+            cx.image.backup_value(PHASE).filter(|phase| *phase == CLAIMED),
+            format!(
+                "the bucket has the backup of another cluster with the id {cluster_id}, so this cluster is not backed up. To \
+                 restore it, start an empty cluster with another id and run `ringlog restore`. To keep both, give this cluster \
+                 another id or another {URL}. To discard it, delete backups/{cluster_id}/ in the bucket"
+            ),
+        ),
+        Denial::Claimed(claim) => (
+            Some(CLAIMED),
+            format!(
+                "cluster {} has been restored from this cluster's backup, which has therefore ended. Move all clients there, \
+                 and stop this cluster",
+                security::printable(&claim.cluster_id)
+            ),
+        ),
+        // Only a controller that is still active can commit this.
+        Denial::Deposed => (
+            cx.image.backup_value(PHASE),
+            "a controller with a later epoch has written the restore point: a copy of this cluster may be running"
+                .to_owned(),
+        ),
+        Denial::Missing => (
+            cx.image.backup_value(PHASE),
+            format!(
+                "backups/{cluster_id}/head is missing from the bucket. Check {URL} on the controllers, or disable and enable \
+                 {} to begin a new backup",
+                config::ENABLE
+            ),
+        ),
+    };
+    change(cx, |plan| {
+        plan.set_backup(PHASE, phase);
+        plan.set_backup_problem(Some(&problem));
+    });
+}
+
+fn is_stale(cx: &Context<'_>, settings: BackupSettings) -> bool {
+    cx.image.backup_age_ms(cx.now.wall_ms).is_some_and(|age_ms| settings.is_stale(age_ms))
+}
+
+/// Stages a change, if this node is the active controller.
+fn change(cx: &mut Context<'_>, edit: impl FnOnce(&mut Plan)) {
+    if let Some(controller) = &mut cx.controller {
+        let mut plan = controller.plan();
+        edit(&mut plan);
+        controller.stage(plan);
+    }
+}

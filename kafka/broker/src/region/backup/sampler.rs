@@ -1,0 +1,366 @@
+//! Takes a [`Checkpoint`] of this cluster, and waits until the bucket has reached it.
+//!
+//! ```text
+//! baseline      last stable offsets ─► high watermarks
+//! checkpoint    group offsets ─► ongoing transactions ─► high watermarks              ◄─┐ until one
+//! positions     last stable offsets ─► open transactions ─► high watermarks           ──┘ is reached
+//! coverage      journaled ends, until they have passed the positions' high watermarks
+//! ```
+//!
+//! The rule for a reached checkpoint is a follower's, applied to the leaders' own logs. It then holds for the bucket too, once
+//! that has those logs up to the same high watermarks.
+
+use super::calls::{Asked, Calls, Listing, Offsets, by_leader, leaders, partition_name};
+use super::groups;
+use crate::cluster::links::{Call, Outcome};
+use crate::io::Timer;
+use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
+use crate::region::baseline::Bounds;
+use crate::region::checkpoint::{Checkpoint, Pending, Position, Positions};
+use crate::region::context::Context;
+use crate::region::stalls::{Stalls, WAIVED_AFTER_MS};
+use crate::{Chunk, PartitionKey};
+use protocol::btree::CollectBTree;
+use protocol::messages::{DescribeProducersResponse, ListTransactionsRequest, ListTransactionsResponse};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The longest pause before a step is repeated, except that each partition adds a quarter of a millisecond.
+const PAUSE_MS_MAX: u64 = 1_000;
+
+/// A checkpoint that is reached.
+#[derive(Debug, Default)]
+pub(super) struct Sample {
+    pub(super) checkpoint: Checkpoint,
+    /// The baseline, for the partitions that had a leader when it was read.
+    pub(super) bounds: BTreeMap<PartitionKey, Bounds>,
+    /// The [round](crate::region::rounds) that the baseline covers, unless it lacks a partition.
+    pub(super) round: Option<u64>,
+    /// How far the bucket must have each partition that has a leader.
+    pub(super) high_watermarks: Offsets,
+    /// The partitions with a stall that the checkpoint has not waited for.
+    pub(super) waived: BTreeSet<PartitionKey>,
+    /// What the checkpoint lacks, for the operator.
+    pub(super) shortfall: Option<String>,
+}
+
+/// A baseline. It is valid for every checkpoint that is taken after it.
+#[derive(Debug, Default)]
+struct Baseline {
+    round: u64,
+    bounds: BTreeMap<PartitionKey, Bounds>,
+    offline: BTreeSet<PartitionKey>,
+}
+
+/// A sample, and its partitions for which the bucket is still behind.
+#[derive(Debug)]
+struct Awaited {
+    sample: Sample,
+    behind: BTreeSet<PartitionKey>,
+}
+
+/// What the sampler waits for. Times are monotonic.
+#[derive(Debug, Default)]
+enum Stage {
+    #[default]
+    Start,
+    Idle {
+        due_ms: u64,
+    },
+    ScanStarts {
+        round: u64,
+    },
+    SettledEnds {
+        round: u64,
+        scan_starts: Offsets,
+    },
+    Retry {
+        due_ms: u64,
+    },
+    Groups {
+        coordinator_epochs: Vec<i32>,
+    },
+    Transactions,
+    Ends,
+    LastStable,
+    Producers,
+    HighWatermarks,
+    JournaledEnds(Box<Awaited>),
+    Truncations(Box<Awaited>),
+    Upload {
+        awaited: Box<Awaited>,
+        due_ms: u64,
+    },
+}
+
+/// Call [`Sampler::poll`] after each response, and when the timer is due.
+#[derive(Debug, Default)]
+pub(super) struct Sampler {
+    calls: Calls,
+    stage: Stage,
+    /// When the current baseline was begun.
+    started_ms: u64,
+    baseline: Baseline,
+    checkpoint: Checkpoint,
+    positions: Positions,
+    pending: Pending,
+    stalls: Stalls,
+    /// Since when every checkpoint has been partial.
+    partial_since_ms: Option<u64>,
+    delay: Option<String>,
+}
+
+impl Sampler {
+    pub(super) fn new(run: u64) -> Sampler {
+        Sampler { calls: Calls::new(run), ..Sampler::default() }
+    }
+
+    /// What the next sample is waiting for.
+    pub(super) fn delay(&self) -> Option<&str> {
+        self.delay.as_deref()
+    }
+
+    /// Begins the next stage when the last one is over. Returns a sample once the bucket covers it, at most once per interval.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, interval_ms: u64, timer: &mut Timer) -> Option<Sample> {
+        let mut covered = None;
+        while self.calls.is_done() {
+            if let Stage::Idle { due_ms } | Stage::Retry { due_ms } | Stage::Upload { due_ms, .. } = self.stage
+                && !timer.is_due(due_ms)
+            {
+                break;
+            }
+
+            let (now_ms, listed) = (timer.now_ms, self.calls.take_listed());
+            let due_ms = now_ms + (interval_ms / 4).clamp(1, PAUSE_MS_MAX) + cx.image.partition_count() as u64 / 4;
+            self.stage = match std::mem::take(&mut self.stage) {
+                Stage::Start | Stage::Idle { .. } => {
+                    (self.started_ms, self.pending) = (now_ms, Pending::default());
+                    self.calls.list(cx, Listing::LastStable, &|_| true);
+                    Stage::ScanStarts { round: cx.image.round().unwrap_or(0) }
+                }
+                Stage::ScanStarts { round } => {
+                    self.calls.list(cx, Listing::HighWatermark, &|_| true);
+                    Stage::SettledEnds { round, scan_starts: listed }
+                }
+                Stage::SettledEnds { round, scan_starts } => match Baseline::of(cx.image, round, &scan_starts, &listed)
+                {
+                    Ok(baseline) => {
+                        self.baseline = baseline;
+                        Stage::Retry { due_ms: 0 }
+                    }
+                    Err(key) => {
+                        self.note_delay(format!("the leader of {} does not respond", partition_name(cx.image, key)));
+                        Stage::Idle { due_ms }
+                    }
+                },
+                Stage::Retry { .. } => {
+                    self.checkpoint = Checkpoint { started_ms: now_ms, ..Checkpoint::default() };
+                    groups::request(cx, &mut self.calls);
+                    Stage::Groups { coordinator_epochs: groups::coordinator_epochs(cx.image) }
+                }
+                Stage::Groups { coordinator_epochs } => {
+                    self.checkpoint.is_partial |= listed.len() != coordinator_epochs.len()
+                        || coordinator_epochs != groups::coordinator_epochs(cx.image);
+                    self.request_transactions(cx);
+                    Stage::Transactions
+                }
+                Stage::Transactions => {
+                    self.request_ends(cx);
+                    Stage::Ends
+                }
+                Stage::Ends => {
+                    self.checkpoint.ends.iter_mut().for_each(|(key, end)| *end = listed.get(key).copied());
+                    self.checkpoint.taken_ms = now_ms;
+                    self.calls.list(cx, Listing::LastStable, &|_| true);
+                    Stage::LastStable
+                }
+                Stage::LastStable => {
+                    self.request_producers(cx, &listed);
+                    Stage::Producers
+                }
+                Stage::Producers => {
+                    self.calls.list(cx, Listing::HighWatermark, &|_| true);
+                    Stage::HighWatermarks
+                }
+                Stage::HighWatermarks => match self.take_reached(cx.image, listed) {
+                    Some(sample) => Stage::Upload { awaited: Box::new(Awaited::of(sample)), due_ms: 0 },
+                    None => Stage::Retry { due_ms },
+                },
+                Stage::Upload { awaited, .. } => {
+                    self.calls.list(cx, Listing::JournaledEnd, &|key| awaited.behind.contains(&key));
+                    Stage::JournaledEnds(awaited)
+                }
+                Stage::JournaledEnds(mut awaited) => {
+                    awaited.handle_journaled_ends(cx.image, &listed);
+                    self.calls.list(cx, Listing::HighWatermark, &|key| awaited.behind.contains(&key));
+                    Stage::Truncations(awaited)
+                }
+                Stage::Truncations(mut awaited) => {
+                    awaited.handle_high_watermarks(&listed);
+                    match awaited.behind.first().copied() {
+                        None => {
+                            (covered, self.delay) = (Some(awaited.sample), None);
+                            Stage::Idle { due_ms: (self.started_ms + interval_ms).max(now_ms + 1) }
+                        }
+                        // Only new checkpoints can waive it.
+                        Some(_) if awaited.has_offline(cx.image) => Stage::Idle { due_ms },
+                        Some(key) => {
+                            self.note_delay(format!("{} is still being uploaded", partition_name(cx.image, key)));
+                            Stage::Upload { awaited, due_ms }
+                        }
+                    }
+                }
+            };
+        }
+        covered
+    }
+
+    pub(super) fn handle_response(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {
+        self.calls.handle_completed();
+        match asked {
+            Asked::Listing => self.calls.handle_listing(cx.image, outcome),
+            Asked::Permission | Asked::Groups(_) | Asked::GroupOffsets | Asked::ShareOffsets => {
+                groups::handle_response(cx, &mut self.calls, &mut self.checkpoint, asked, outcome);
+            }
+            // A failure of these two leaves an open transaction unexplained, which only delays the checkpoint.
+            Asked::Transactions => {
+                let listed = outcome.read(ListTransactionsResponse::decode).unwrap_or_default().transaction_states;
+                self.checkpoint.ongoing.extend(listed.iter().map(|it| it.producer_id));
+            }
+            Asked::Producers => {
+                self.handle_producers(cx.image, &outcome.read(DescribeProducersResponse::decode).unwrap_or_default());
+            }
+        }
+    }
+
+    fn request_transactions(&mut self, cx: &mut Context<'_>) {
+        let topic = cx.image.topic(TRANSACTIONS_TOPIC).map(|topic| topic.id);
+        for broker in by_leader(cx.image, &|key| Some(key.topic) == topic).into_keys() {
+            let request = ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..Default::default() };
+            self.calls.send(cx, broker, Call::of(request), Asked::Transactions);
+        }
+    }
+
+    /// The partitions are those that exist after the offsets were read, so they include every one with output.
+    fn request_ends(&mut self, cx: &mut Context<'_>) {
+        for (key, leader) in leaders(cx.image) {
+            self.checkpoint.ends.insert(key, None);
+            self.checkpoint.offline.extend((leader < 0).then_some(key));
+        }
+        self.calls.list(cx, Listing::HighWatermark, &|_| true);
+    }
+
+    /// Requests the open transactions of the partitions that have one below the checkpoint.
+    fn request_producers(&mut self, cx: &mut Context<'_>, last_stable: &Offsets) {
+        let ends = &self.checkpoint.ends;
+        let position = |key: &PartitionKey| Position {
+            last_stable: last_stable.get(key).copied(),
+            is_compared: true,
+            ..Position::default()
+        };
+        self.positions = ends.keys().map(|key| (*key, position(key))).collect_map();
+
+        let has_open = |key: PartitionKey| last_stable.get(&key).copied() < ends.get(&key).copied().flatten();
+        for (leader, partitions) in by_leader(cx.image, &has_open) {
+            let call = cx.producers_call(&partitions);
+            self.calls.send(cx, leader, call, Asked::Producers);
+        }
+    }
+
+    fn handle_producers(&mut self, image: &MetadataImage, response: &DescribeProducersResponse<'_>) {
+        for topic in &response.topics {
+            let Some(id) = image.topic(&topic.name).map(|topic| topic.id) else { continue };
+            for partition in &topic.partitions {
+                self.calls.note_error("topic", &topic.name, partition.error_code);
+                let key = PartitionKey { topic: id, index: partition.partition_index };
+                let Some(position) = self.positions.get_mut(&key) else { continue };
+                let all = partition.active_producers.iter().map(|it| (it.producer_id, it.current_txn_start_offset));
+                position.open = all.filter(|(_, first)| *first >= 0).collect();
+            }
+        }
+    }
+
+    /// Adds the new checkpoint to the pending ones, and returns the newest that is reached.
+    fn take_reached(&mut self, image: &MetadataImage, mut high_watermarks: Offsets) -> Option<Sample> {
+        self.positions.iter_mut().for_each(|(key, it)| it.high_watermark = high_watermarks.get(key).copied());
+        let mut checkpoint = std::mem::take(&mut self.checkpoint);
+        self.stalls.waive(&mut checkpoint, &self.positions);
+
+        let now_ms = checkpoint.taken_ms;
+        self.partial_since_ms = checkpoint.is_partial.then(|| self.partial_since_ms.unwrap_or(now_ms));
+        if let Some((key, _)) = checkpoint.blocker(&self.positions) {
+            let has_responded = checkpoint.ends[&key].is_some() && high_watermarks.contains_key(&key);
+            let why = if has_responded { "has a transaction without its marker" } else { "has no reachable leader" };
+            self.note_delay(format!("{} {why}", partition_name(image, key)));
+        } else if checkpoint.is_partial {
+            self.note_delay("a group coordinator does not respond".to_owned());
+        }
+        if self.partial_since_ms.is_none_or(|since_ms| now_ms >= since_ms + WAIVED_AFTER_MS) {
+            self.pending.push(checkpoint);
+        }
+
+        let checkpoint = self.pending.take_reached(&self.positions)?;
+        high_watermarks.retain(|key, _| checkpoint.ends.contains_key(key));
+        let stalled = self.stalls.reasons().map(|(key, _)| key);
+        let waived = stalled.chain(checkpoint.waived.iter().copied()).collect_set();
+        let shortfall = match waived.first() {
+            Some(&key) => Some(format!(
+                "the restore point has not waited for {}, which is offline or has a hanging transaction",
+                partition_name(image, key)
+            )),
+            None => checkpoint.is_partial.then(|| {
+                format!("the restore point has old offsets for some groups: {}", self.delay().unwrap_or_default())
+            }),
+        };
+
+        let Baseline { round, bounds, offline } = std::mem::take(&mut self.baseline);
+        let round = offline.is_subset(&waived).then_some(round);
+        Some(Sample { checkpoint, bounds, round, high_watermarks, waived, shortfall })
+    }
+
+    /// A broker's refusal explains more than its effect.
+    fn note_delay(&mut self, effect: String) {
+        self.delay = Some(self.calls.take_refusal().unwrap_or(effect));
+    }
+}
+
+impl Baseline {
+    /// Fails with a partition whose leader has not responded.
+    fn of(image: &MetadataImage, round: u64, scan_starts: &Offsets, ends: &Offsets) -> Result<Baseline, PartitionKey> {
+        let mut baseline = Baseline { round, ..Baseline::default() };
+        for (key, leader) in leaders(image) {
+            match (scan_starts.get(&key), ends.get(&key)) {
+                (Some(&start), Some(&end)) => {
+                    baseline.bounds.insert(key, Bounds { scan_from: start.min(end), settled_below: end });
+                }
+                _ if leader < 0 => _ = baseline.offline.insert(key),
+                _ => return Err(key),
+            }
+        }
+        Ok(baseline)
+    }
+}
+
+impl Awaited {
+    fn of(sample: Sample) -> Awaited {
+        let behind =
+            sample.high_watermarks.iter().filter(|(_, offset)| **offset > 0).map(|(key, _)| *key).collect_set();
+        Awaited { sample, behind }
+    }
+
+    /// A topic that has been deleted meanwhile is left out of the restore point.
+    fn handle_journaled_ends(&mut self, image: &MetadataImage, ends: &Offsets) {
+        let wanted = &self.sample.high_watermarks;
+        self.behind.retain(|key| ends.get(key) < wanted.get(key) && image.partition(*key).is_some());
+    }
+
+    /// Records that an unclean leader election has lost never reach the bucket.
+    fn handle_high_watermarks(&mut self, current: &Offsets) {
+        for (key, &offset) in current {
+            self.sample.high_watermarks.entry(*key).and_modify(|wanted| *wanted = offset.min(*wanted));
+        }
+    }
+
+    fn has_offline(&self, image: &MetadataImage) -> bool {
+        self.behind.iter().any(|key| image.partition(*key).is_some_and(|partition| partition.leader < 0))
+    }
+}

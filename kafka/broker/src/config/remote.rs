@@ -48,6 +48,11 @@ pub(crate) struct RemoteTopicConfig {
 }
 
 impl RemoteTopicConfig {
+    /// Whether the bucket has only a copy of the log, on which no replica depends.
+    pub(crate) fn is_backup_only(&self) -> bool {
+        self.is_backed_up && !self.is_enabled
+    }
+
     /// `settings` must be those that `layers` and `overrides` resolve to.
     pub(crate) fn resolve(layers: Layers<'_>, overrides: &Values, settings: &TopicSettings) -> Self {
         let is_enabled = is_tiered(overrides);

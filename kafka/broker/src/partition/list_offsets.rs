@@ -40,6 +40,12 @@ pub(super) enum Search {
 
 impl<S: Storage> Partitions<S> {
     pub(super) fn list_offsets(&mut self, reply_to: ReplyTo, key: PartitionKey, params: &ListOffsetsParams) {
+        if params.timestamp == JOURNALED {
+            let result = self.journaled_end(key, params.current_epoch);
+            let result = result.map(|offset| TimestampAndOffset { offset, ..TimestampAndOffset::NONE });
+            return self.respond(reply_to, PartitionResponse::ListOffsets(result));
+        }
+
         let known = self.partition(&key).and_then(|partition| {
             check_can_list(partition, params)?;
             Ok(offset_without_reading(&self.store, partition, params))
@@ -194,7 +200,6 @@ pub(super) fn check_can_list<C>(partition: &Partition<C>, params: &ListOffsetsPa
     let is_behind = partition.offsets.high_watermark() < leader.epoch_start_offset();
     let is_unknown = match params.timestamp {
         EARLIEST_LOCAL => false,
-        JOURNALED => true,
         EARLIEST => !is_log_start_known(partition),
         LATEST | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => is_behind,
         _ => is_behind || !is_log_start_known(partition),

@@ -273,7 +273,7 @@ impl<S: Storage> Partitions<S> {
         let expiration_ms = self.producer_expiration.next_check_ms(&self.settings);
         let eviction_ms = self.producer_memory.next_deadline().max(now.mono_ms);
         let due_ms = self.replays.retry_times().fold(expiration_ms.min(eviction_ms), u64::min);
-        let due_ms = due_ms.min(self.remote.next_deadline()).min(self.next_remote_leader_deadline().max(now.mono_ms));
+        let due_ms = due_ms.min(self.remote.next_deadline().min(self.next_remote_leader_deadline()).max(now.mono_ms));
         let due_ms = due_ms.min(self.remote_reads.next_deadline());
         if self.appends.has_blocked() { due_ms.min(now.mono_ms + BLOCKED_APPEND_RETRY_MS) } else { due_ms }
     }

@@ -30,6 +30,7 @@ pub(in crate::partition) enum DiskRead<C> {
     },
     Replay(LogId),
     Upload(PartitionKey, SessionId),
+    Journal,
 }
 
 /// The disk reads of one shard.
@@ -113,6 +114,7 @@ impl<S: Storage> Partitions<S> {
             }
             Some(DiskRead::Replay(log)) => self.handle_replay_read(log, read),
             Some(DiskRead::Upload(key, session)) => self.handle_upload_read(key, session, read),
+            Some(DiskRead::Journal) => self.handle_journal_read(read),
             None => {}
         }
     }

@@ -16,7 +16,7 @@ use protocol::ErrorCode;
 /// |---|---|
 /// | diverging epoch | The highest epoch up to the requested one, with its end offset |
 /// | last stable offset | The log end offset |
-/// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted |
+/// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted, or that no extent of a backup has |
 pub(super) fn read_for_repair<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
@@ -39,6 +39,7 @@ pub(super) fn read_for_repair<S: Storage>(
     let Offset(log_start) = offsets.local_start();
     if !(offsets.local_start()..offsets.durable()).contains(&offset) {
         let first_dirty = store.first_dirty_offset(partition.log).max(offsets.log_start_before_loss().0);
+        let first_dirty = first_dirty.min(partition.backup_tombstone_limit().0);
         let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
         return Ok(LogRead::Done(FetchResult { log_start, high_watermark: first_dirty, ..error }));
     }

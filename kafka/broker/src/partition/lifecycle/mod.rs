@@ -171,7 +171,7 @@ impl<S: Storage> Partitions<S> {
         let partition = self.table.remove(&key)?;
         self.repairs.handle_closed(key);
         if let Some(remote) = &partition.remote {
-            self.remote.handle_closed(key, remote.id());
+            self.remote.handle_closed(key, remote.id(), self.now_ms);
             self.remote_reads.remove_partition(key);
         }
         Some(partition.log)

@@ -63,7 +63,8 @@ impl<S: Storage> Partitions<S> {
             aborted.clear();
         }
         let Offset(upto) = partition.compactable_end(&self.region, self.now_ms);
-        self.store.set_peers_first_dirty_offset(partition.log, peers_first_dirty.0);
+        let Offset(kept_from) = peers_first_dirty.min(partition.backup_tombstone_limit());
+        self.store.set_peers_first_dirty_offset(partition.log, kept_from);
         self.store.compact(partition.log, CompactionTerms { upto, last_batches, aborted });
     }
 

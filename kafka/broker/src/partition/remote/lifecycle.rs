@@ -22,7 +22,7 @@ impl<S: Storage> Partitions<S> {
     ) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let file = self.store.remote_state(partition.log).and_then(StateFile::decode);
-        if file.is_none() && !is_tiered(&topic.overrides) {
+        if file.is_none() && !is_tiered(&topic.overrides) && image.running_backup().is_none() {
             return;
         }
 
@@ -57,7 +57,7 @@ impl<S: Storage> Partitions<S> {
         topic: &TopicImage,
     ) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        if partition.remote.is_none() && !is_tiered(&topic.overrides) {
+        if partition.remote.is_none() && !is_tiered(&topic.overrides) && image.running_backup().is_none() {
             return;
         }
         let was_enabled = partition.tiered().is_some();
@@ -76,11 +76,14 @@ impl<S: Storage> Partitions<S> {
             remote.id = id;
             self.remote.leaders.forget(key);
         }
-        remote.config = config;
+        let old = std::mem::replace(&mut remote.config, config);
         partition.record_tiered_at(image.version());
         match (was_enabled, config.is_enabled) {
             (false, true) => partition.enable_tiering(&mut self.store),
             (true, false) => partition.disable_tiering(&mut self.store),
+            // The end of a backup deletes nothing, unlike the end of tiering.
+            (false, false) if old.is_backed_up && !config.is_backed_up => return self.close_remote_log(key),
+            (false, false) | (true, true) if config.is_backed_up => return self.wake_remote_leader(key),
             (false, false) | (true, true) => return,
         }
 
@@ -99,6 +102,11 @@ impl<S: Storage> Partitions<S> {
             self.remote.settings = image.remote_settings();
             self.apply_copy_quota(image);
             keys.extend(self.remote.replicas.keys());
+            if self.remote.settings.backup_id.is_some() {
+                keys.extend(self.table.keys());
+            } else {
+                self.remote.journal.stop();
+            }
         }
         for key in keys {
             if let Some(topic) = image.topic_by_id(key.topic) {
@@ -111,8 +119,11 @@ impl<S: Storage> Partitions<S> {
     pub(in crate::partition) fn close_remote_log(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         if let Some(remote) = partition.remote.take_if(|remote| !remote.config.is_enabled) {
-            self.store.write_remote_state(partition.log, Vec::new());
-            self.remote.handle_closed(key, &remote.id);
+            // A write would create the directory of an empty log.
+            if remote.is_saving() || self.store.remote_state(partition.log).is_some() {
+                self.store.write_remote_state(partition.log, Vec::new());
+            }
+            self.remote.handle_closed(key, &remote.id, self.now_ms);
         }
     }
 }

@@ -15,11 +15,13 @@
 //! | [`read`] | Fetches and searches by timestamp below the local log |
 //! | [`restart`] | Starting a local log in the middle of the partition's history |
 //! | [`leader`] | Uploads, total retention and trimming |
+//! | [`journal`] | The backup of the records that no extent has yet |
 
 mod backoff;
 mod epochs;
 mod file;
 mod health;
+mod journal;
 pub(super) mod leader;
 mod lifecycle;
 mod probe;
@@ -40,6 +42,7 @@ use crate::config::remote::RemoteSettings;
 use crate::io::Now;
 use crate::store::Storage;
 use health::{Access, BucketHealth};
+use journal::{Journal, JournalCall};
 use leader::{LeaderCall, RemoteLeaders, TierSizes};
 use probe::Probe;
 use read::ReadCall;
@@ -60,6 +63,7 @@ pub(crate) enum RemoteCall {
     /// Its result goes to [`ShardRemote::restore_point`].
     RestorePoint,
     Leader(LeaderCall),
+    Journal(JournalCall),
 }
 
 /// The memory that one shard may use for tiered storage.
@@ -89,6 +93,8 @@ pub struct RemoteStats {
     pub set_aside_bytes: u64,
     /// The size of the sealed segments that are not known to be uploaded.
     pub pending_upload_bytes: u64,
+    /// For how long the oldest committed record that the backup lacks has been waiting; 0 if there is none.
+    pub backup_lag_ms: u64,
 }
 
 /// The tiered storage state of one shard.
@@ -114,6 +120,7 @@ pub(crate) struct ShardRemote {
     /// Absent while the probe is in flight, and once it has passed.
     waiting_probe: Option<Probe>,
     leaders: RemoteLeaders,
+    journal: Journal,
     outbox: VecDeque<(u64, Request)>,
     /// By ticket.
     in_flight: BTreeMap<u64, InFlight>,
@@ -133,10 +140,12 @@ impl ShardRemote {
     /// When [`Partitions::drive_remote`] is due, in monotonic milliseconds.
     pub(super) fn next_deadline(&self) -> u64 {
         let check_ms = self.manifest_checks.first().map_or(u64::MAX, |(due_ms, _)| *due_ms);
+        let check_ms = check_ms.min(self.journal.next_deadline());
         self.waiting_probe.as_ref().map_or(check_ms, |probe| check_ms.min(probe.due_ms()))
     }
 
-    pub(super) fn handle_closed(&mut self, key: PartitionKey, id: &RemotePartition) {
+    pub(super) fn handle_closed(&mut self, key: PartitionKey, id: &RemotePartition, now_ms: u64) {
+        self.journal.retire(key, now_ms);
         self.replicas.remove(&key);
         self.by_remote_id.remove(id);
         self.awaiting_metadata.remove(&key);
@@ -192,6 +201,7 @@ impl<S: Storage> Partitions<S> {
             (RemoteCall::DeleteTopic, _) => self.remote.topic_deletion = Some(result.map(drop)),
             (RemoteCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (RemoteCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
+            (RemoteCall::Journal(call), _) => self.handle_journal_result(now, call, result),
             (RemoteCall::Leader(call), _) => self.handle_leader_result(call, result),
             (RemoteCall::Describe(_) | RemoteCall::FollowerStart(_), None) => {}
         }
@@ -208,11 +218,13 @@ impl<S: Storage> Partitions<S> {
             self.handle_manifest_check_due(key);
         }
         self.drive_remote_leaders(now);
+        self.drive_journal(now);
     }
 
     pub(crate) fn remote_stats(&self) -> RemoteStats {
         let TierSizes { remote_bytes, set_aside_bytes, pending_bytes } = self.remote.leaders.sizes();
         let failing = self.bucket_failure();
-        RemoteStats { failing, remote_bytes, set_aside_bytes, pending_upload_bytes: pending_bytes }
+        let backup_lag_ms = self.remote.journal.lag_ms(self.now_ms);
+        RemoteStats { failing, remote_bytes, set_aside_bytes, pending_upload_bytes: pending_bytes, backup_lag_ms }
     }
 }

@@ -18,7 +18,7 @@ use std::ops::Range;
 use tiering::request::RemotePartition;
 use tiering::summary::Summary;
 
-/// The remote tier of one replica. It exists while the topic is tiered, or the bucket may still have objects of the partition.
+/// The remote tier of one replica. It exists while the topic is tiered or backed up, or the bucket may still have objects of the partition.
 #[derive(Debug)]
 pub(crate) struct RemoteLog {
     pub(super) id: RemotePartition,
@@ -153,7 +153,8 @@ impl<C> Partition<C> {
         remote.lost.take_if(|lost| lost.end <= log_start.max(file.verified_end));
 
         // The hold falls at once, but rises only when the file is durable.
-        let write = PendingWrite { bytes: file.encode(), log_start, hold: remote.confirmed_end.max(log_start) };
+        let bytes = if remote.config.is_backup_only() { Vec::new() } else { file.encode() };
+        let write = PendingWrite { bytes, log_start, hold: remote.confirmed_end.max(log_start) };
         remote.hold = remote.hold.min(write.hold);
         store.set_upload_hold(self.log, remote.config.is_enabled.then_some(remote.hold.0));
 

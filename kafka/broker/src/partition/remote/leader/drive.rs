@@ -1,5 +1,7 @@
 //! Carries out a leader's decisions: reads its log, sends its requests, and raises its log start offset.
 
+use super::backup::{BackupView, extent_age_ms};
+use super::extent::BuiltExtent;
 use super::machine::{RemoteLeader, Step, Work};
 use super::results::{CallKind, LeaderCall};
 use super::scheduler::Turn;
@@ -10,26 +12,30 @@ use super::{Led, RECHECK_MS, Term, TierSizes};
 use crate::io::{Now, Offset, ReadFault, Timer};
 use crate::partition::fetch::disk::DiskRead;
 use crate::partition::remote::RemoteCall;
+use crate::partition::remote::journal::LogState;
 use crate::partition::remote::state::RemoteLog;
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::{Storage, StoreRead};
-use tiering::request::{Operation, Request};
+use tiering::request::{NewExtent, Operation, Request};
 use tiering::summary::Summary;
 
 impl<S: Storage> Partitions<S> {
     /// Does what a partition's leader can do now. With a `turn`, it may start the operation that it has queued for.
     pub(super) fn drive_remote_leader(&mut self, now: Now, key: PartitionKey, turn: Option<Turn>) {
         let old = self.remote.leaders.remove(key);
-        let Some(partition) = self.table.get(&key).filter(|partition| partition.status.is_leader()) else { return };
+        let Some(partition) = self.table.get(&key).filter(|partition| partition.status.is_leader()) else {
+            return self.remote.journal.retire(key, now.mono_ms);
+        };
         let Some(remote) = partition.remote.as_deref() else { return };
         let term = partition.remote_term(remote);
         let mut leader = match old {
             Some(old) if old.term == term => old.leader,
             _ => RemoteLeader::new(partition.quiet_start(remote)),
         };
+        let backup = self.backup_view(now, key, &mut leader);
 
         // This comes first, so that the leader also sees the changes that it causes itself.
         self.table.subscribe(Subscriber::RemoteLeaders, &key);
@@ -37,18 +43,23 @@ impl<S: Storage> Partitions<S> {
         if let Some(session) = leader.session_mut() {
             self.continue_extent(now, key, session, &mut timer);
         }
-        let mut view = self.log_view(now, key);
+        let mut view = LogView { backup, ..self.log_view(now, key) };
+        let mut is_extent_due = false;
         if term.is_usable {
             let work = self.decide(key, &leader, &mut view, &mut timer);
+            is_extent_due = matches!(work.upload, Upload::Extent(_));
             if let Some(step) = work.step {
                 self.start_step(now, key, &mut leader, step, turn);
             }
-            if let (Upload::Extent(plan), Some(session)) = (work.upload, leader.session_mut()) {
+            if let (Upload::Extent(plan) | Upload::Rewrite(plan), Some(session)) = (work.upload, leader.session_mut()) {
                 self.start_extent(now, key, session, plan, turn, &mut timer);
             }
         }
 
-        if !term.is_enabled && leader.session().is_some_and(Session::is_bucket_empty) {
+        if backup.is_some() {
+            let session = leader.session().filter(|_| term.is_usable);
+            self.report_to_journal(key, session, is_extent_due || session.is_none_or(Session::is_uploading));
+        } else if !term.is_enabled && leader.session().is_some_and(Session::is_bucket_empty) {
             return self.close_remote_log(key);
         }
         let summary = leader.session().map(Session::summary).or(self.remote_log(key).summary());
@@ -67,7 +78,7 @@ impl<S: Storage> Partitions<S> {
         let mut work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
         if let Some(log_start) = work.log_start {
             self.expire_records(key, log_start);
-            *view = self.log_view(view.now, key);
+            *view = LogView { backup: view.backup, ..self.log_view(view.now, key) };
             work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
         }
         if self.remote.settings.has_bucket { work } else { Work::NONE }
@@ -95,7 +106,8 @@ impl<S: Storage> Partitions<S> {
                 let session = SessionId(self.remote.leaders.last_session);
                 leader.begin_resume(session);
                 let log = partition.offsets.log_start().0..partition.offsets.log_end().0;
-                let (kind, epochs) = (CallKind::Resume { log_end: log.end }, partition.leader_epochs(&self.store));
+                let (kind, epochs) =
+                    (CallKind::Resume { log_end: log.end, wall_ms: now.wall_ms }, partition.leader_epochs(&self.store));
                 (session, kind, Operation::Resume { leader_epoch, log, epochs })
             }
             (Step::PlanRetention(limits), Some(session)) => {
@@ -146,7 +158,9 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get_mut(&key) else { return true };
         let stable_end = partition.last_stable_offset().min(Offset(plan.segment.end));
         let damaged = self.store.damaged_offsets(partition.log).unwrap_or_default();
-        partition.compactable_end(&self.region, self.now_ms) < stable_end
+        // With a backup, the plan already ends below the holdback.
+        let is_backed_up = partition.remote.as_ref().is_some_and(|remote| remote.config().is_backed_up);
+        (!is_backed_up && partition.compactable_end(&self.region, self.now_ms) < stable_end)
             || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
     }
 
@@ -167,13 +181,66 @@ impl<S: Storage> Partitions<S> {
                 timer.after(0);
             }
             Some(Progress::Append(built)) => {
-                let scheduler = &self.remote.leaders.scheduler;
-                scheduler.settle_quota(built.planned_bytes, built.extent.batches.len(), now.mono_ms);
-                let (log_start, extent) = (built.log_start, built.extent);
-                let operation = Operation::Append { leader_epoch, log_start, now_ms: now.wall_ms, extent };
-                self.send_leader_request(operation, LeaderCall::new(key, session.id(), CallKind::Append, built.permit));
+                let log_start = built.log_start;
+                let append = |extent| Operation::Append { leader_epoch, log_start, now_ms: now.wall_ms, extent };
+                self.send_extent(key, session.id(), built, append);
+            }
+            Some(Progress::Rewrite(built)) => {
+                let rewrite = |extent| Operation::Rewrite { leader_epoch, now_ms: now.wall_ms, extent };
+                self.send_extent(key, session.id(), built, rewrite);
             }
         }
+    }
+
+    fn send_extent(
+        &mut self,
+        key: PartitionKey,
+        session: SessionId,
+        built: BuiltExtent,
+        operation: impl FnOnce(NewExtent) -> Operation,
+    ) {
+        self.remote.leaders.scheduler.settle_quota(built.planned_bytes, built.extent.batches.len(), self.now_ms);
+        self.send_leader_request(
+            operation(built.extent),
+            LeaderCall::new(key, session, CallKind::Append, built.permit),
+        );
+    }
+
+    /// `None` unless the partition is backed up.
+    fn backup_view(&mut self, now: Now, key: PartitionKey, leader: &mut RemoteLeader) -> Option<BackupView> {
+        let config = Some(*self.remote_log(key).config()).filter(|config| config.is_backed_up)?;
+        let schedule = leader.schedule_mut();
+
+        // Advancing the holdback counts as a change of the partition, which would keep an idle one awake.
+        let mut final_end = schedule.final_end();
+        if final_end != self.table[&key].last_stable_offset().0 {
+            final_end = self.table.get_mut(&key)?.compactable_end(&self.region, self.now_ms).0;
+        }
+        let view =
+            schedule.advance(key, final_end, now.wall_ms, extent_age_ms(self.remote.settings.backup_interval_ms));
+
+        let partition = &self.table[&key];
+        let journaled_end = self.remote.journal.journaled_end(key, partition.metadata.leader_epoch().0);
+        let may_rewrite = config.is_backup_only()
+            && partition.rules.keys_required
+            && journaled_end >= Some(self.store.first_dirty_offset(partition.log));
+        Some(BackupView { may_rewrite, ..view })
+    }
+
+    fn report_to_journal(&mut self, key: PartitionKey, session: Option<&Session>, is_uploading: bool) {
+        let partition = &self.table[&key];
+        let (Some(remote), Some(leader)) = (partition.remote.as_deref(), partition.status.as_leader()) else { return };
+        let log = LogState {
+            leader_epoch: partition.metadata.leader_epoch().0,
+            epoch_start: leader.epoch_start_offset().0,
+            // Records below it that a repair may yet restore must stay in the backup.
+            log_start: partition.offsets.log_start_before_loss().0,
+            high_watermark: partition.offsets.high_watermark().0,
+            log_end: partition.offsets.log_end().0,
+            tiered_end: session.map(|session| session.summary().offsets.end),
+            is_uploading,
+        };
+        self.remote.journal.observe(key, remote.id(), log, self.now_ms);
     }
 
     fn send_leader_request(&mut self, operation: Operation, call: LeaderCall) {
@@ -196,6 +263,7 @@ impl<S: Storage> Partitions<S> {
             high_watermark: offsets.high_watermark().0,
             permits_expiry: self.permits_expiry,
             is_read_only: partition.region.is_read_only(),
+            backup: None,
         }
     }
 

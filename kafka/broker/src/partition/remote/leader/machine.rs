@@ -10,6 +10,7 @@
 //! Until it has work, a leader decides by the replica's stored summary, and makes no request. That summary may be older
 //! than the manifest, so whatever it calls for only starts a session, which decides again.
 
+use super::backup::Schedule;
 use super::retention;
 use super::scheduler::Backoff;
 use super::session::{Session, SessionId};
@@ -46,6 +47,7 @@ impl Work {
 pub(super) struct RemoteLeader {
     state: State,
     backoff: Backoff,
+    schedule: Schedule,
 }
 
 #[derive(Debug)]
@@ -64,7 +66,11 @@ impl RemoteLeader {
     /// A leader that makes no request until it has work, or its log start offset exceeds `quiet_start`. With `None` it
     /// reads the manifest at once.
     pub(super) fn new(quiet_start: Option<i64>) -> Self {
-        RemoteLeader { state: State::Unresumed { quiet_start }, backoff: Backoff::default() }
+        RemoteLeader {
+            state: State::Unresumed { quiet_start },
+            backoff: Backoff::default(),
+            schedule: Schedule::default(),
+        }
     }
 
     pub(super) fn session(&self) -> Option<&Session> {
@@ -73,6 +79,10 @@ impl RemoteLeader {
 
     pub(super) fn session_mut(&mut self) -> Option<&mut Session> {
         if let State::Resumed(session) = &mut self.state { Some(session) } else { None }
+    }
+
+    pub(super) fn schedule_mut(&mut self) -> &mut Schedule {
+        &mut self.schedule
     }
 
     /// Whether the results of this session still count.
@@ -88,7 +98,10 @@ impl RemoteLeader {
     pub(super) fn next_work(&self, view: &LogView, stored: &Summary, timer: &mut Timer) -> Work {
         let (summary, work) = match &self.state {
             State::Unresumed { quiet_start } => {
-                let is_needed = quiet_start.is_none_or(|start| view.log_start > start) || has_work(view, stored, timer);
+                // The journal needs the tiered end at once. An empty log leaves the copy of an earlier one as it is.
+                let is_needed = (view.config.is_backed_up && view.high_watermark > 0)
+                    || (!view.config.is_backup_only()
+                        && (quiet_start.is_none_or(|start| view.log_start > start) || has_work(view, stored, timer)));
                 let is_due = is_needed && timer.is_due(self.backoff.until_ms());
                 (stored, Work { step: is_due.then_some(Step::Resume), ..Work::NONE })
             }

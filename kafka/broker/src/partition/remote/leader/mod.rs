@@ -3,7 +3,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `view`, `upload`, `retention` | The pure decisions |
+//! | `view`, `upload`, `retention`, `backup` | The pure decisions |
 //! | `machine`, `session`, `extent` | The state of one leader, of its writes to the manifest, and of one extent |
 //! | `scheduler` | The shard's timers, memory budget, copy quota and backoff |
 //! | `drive`, `results` | Carrying the decisions out, and passing results back |
@@ -12,6 +12,7 @@
 //! rising last stable offset, reach it through [`Subscriber::RemoteLeaders`]. So a produce does no work for it, and an
 //! idle partition has no timer until something expires.
 
+mod backup;
 mod drive;
 mod extent;
 mod machine;
@@ -22,10 +23,12 @@ mod session;
 mod upload;
 mod view;
 
+pub(super) use backup::extent_age_ms;
 pub(crate) use results::LeaderCall;
 pub(in crate::partition) use session::SessionId;
 
 use crate::io::{LeaderEpoch, Now};
+use crate::memory::Charge;
 use crate::metadata::MetadataImage;
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
@@ -94,6 +97,11 @@ impl RemoteLeaders {
         self.sizes
     }
 
+    /// Counts memory against the budget for uploads, without waiting for it.
+    pub(super) fn charge_memory(&self, size_bytes: usize) -> Charge {
+        self.scheduler.charge_memory(size_bytes)
+    }
+
     /// Discards a partition's leader. The results of its requests are then ignored.
     pub(super) fn forget(&mut self, key: PartitionKey) {
         self.remove(key);
@@ -124,6 +132,7 @@ impl<S: Storage> Partitions<S> {
     /// Discards a leader's state, because its log was truncated or has failed.
     pub(in crate::partition) fn reset_remote_leader(&mut self, key: PartitionKey) {
         self.remote.leaders.forget(key);
+        self.remote.journal.retire(key, self.now_ms);
         self.wake_remote_leader(key);
     }
 

@@ -1,9 +1,9 @@
 //! Passes the results of requests and disk reads to the leader that waits for them, if it still does.
 
-use super::Led;
 use super::machine::RemoteLeader;
 use super::scheduler::Permit;
 use super::session::{Session, SessionId};
+use super::{Led, backup};
 use crate::io::ReadFault;
 use crate::partition::producers::{Producers, snapshot};
 use crate::partition::remote::state::RemoteLog;
@@ -24,9 +24,10 @@ pub(crate) struct LeaderCall {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallKind {
-    /// With the log end offset that it has sent.
+    /// With the log end offset that it has sent, and the time of that.
     Resume {
         log_end: i64,
+        wall_ms: i64,
     },
     Append,
     PlanRetention,
@@ -138,8 +139,8 @@ impl<S: Storage> Partitions<S> {
         response: Response,
     ) -> Result<(), Failure> {
         match (kind, response, leader.session_mut()) {
-            (CallKind::Resume { log_end }, Response::Resumed(resumed), None) => {
-                leader.handle_resumed(self.begin_session(key, id, log_end, resumed)?);
+            (CallKind::Resume { log_end, wall_ms }, Response::Resumed(resumed), None) => {
+                leader.handle_resumed(self.begin_session(key, id, log_end, wall_ms, resumed)?);
             }
             (CallKind::Append, Response::Summary(summary), Some(session)) => {
                 session.handle_appended(summary.clone());
@@ -168,6 +169,7 @@ impl<S: Storage> Partitions<S> {
         key: PartitionKey,
         id: SessionId,
         log_end: i64,
+        wall_ms: i64,
         resumed: Resumed,
     ) -> Result<Session, Failure> {
         let partition = &self.table[&key];
@@ -211,7 +213,16 @@ impl<S: Storage> Partitions<S> {
                 Producers::default()
             }
         };
-        Ok(Session::new(id, summary, producers))
+
+        let (mut session, partition) = (Session::new(id, summary, producers), &self.table[&key]);
+        let first_dirty = self.store.first_dirty_offset(partition.log);
+        let expired_before_ms = wall_ms.saturating_sub(partition.rules.delete_retention_ms);
+        if partition.rules.keys_required
+            && backup::may_lack_tombstones(session.summary(), first_dirty, expired_before_ms)
+        {
+            session.require_rewrite();
+        }
+        Ok(session)
     }
 
     fn fail_session(&self, key: PartitionKey, leader: &mut RemoteLeader, failure: &Failure) {

@@ -134,6 +134,10 @@ impl Scheduler {
         Permit { _operation: self.operations.charge(1), memory: self.memory.charge(size_bytes) }
     }
 
+    pub(super) fn charge_memory(&self, size_bytes: usize) -> Charge {
+        self.memory.charge(size_bytes)
+    }
+
     /// Corrects the charge of an extent that was planned with `planned_bytes`.
     pub(super) fn settle_quota(&self, planned_bytes: usize, size_bytes: usize, now_ms: u64) {
         self.charge_quota(size_bytes as f64 - planned_bytes as f64, now_ms);

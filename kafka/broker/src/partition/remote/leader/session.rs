@@ -5,7 +5,7 @@ use super::machine::{Step, Work};
 use super::scheduler::{Backoff, Permit};
 use super::upload::{self, ExtentPlan, Upload};
 use super::view::LogView;
-use super::{RECHECK_MS, retention};
+use super::{RECHECK_MS, backup, retention};
 use crate::io::{ReadFault, Timer};
 use crate::partition::producers::Producers;
 use crate::store::ReadRange;
@@ -45,6 +45,8 @@ pub(super) struct Session {
     /// all that a busy partition has deleted meanwhile.
     next_plan_ms: u64,
     next_trim_ms: u64,
+    /// Where the rewrite of a compacted log continues, if one is under way.
+    rewrite_from: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -61,6 +63,8 @@ pub(super) enum Progress {
     Read(ReadRange),
     /// Send this, and call [`Session::handle_appended`].
     Append(BuiltExtent),
+    /// The same, for an extent below the tiered end.
+    Rewrite(BuiltExtent),
 }
 
 impl Session {
@@ -77,6 +81,7 @@ impl Session {
             is_cleaning: false,
             next_plan_ms: 0,
             next_trim_ms: 0,
+            rewrite_from: None,
         }
     }
 
@@ -93,14 +98,26 @@ impl Session {
         self.summary.oldest.is_none() && self.summary.set_aside_bytes == 0 && self.summary.garbage_due_ms.is_none()
     }
 
+    /// Whether an extent is being read or sent, other than for a long rewrite.
+    pub(super) fn is_uploading(&self) -> bool {
+        self.rewrite_from.is_none() && (self.append_count > 0 || !matches!(self.reading, Reading::Idle))
+    }
+
+    /// Makes the session replace all extents with the local log.
+    pub(super) fn require_rewrite(&mut self) {
+        self.rewrite_from = Some(0);
+    }
+
     /// What can start now, apart from raising the log start offset.
     pub(super) fn next_work(&self, view: &LogView, timer: &mut Timer) -> Work {
         let may_upload = matches!(self.reading, Reading::Idle)
             && self.append_count < APPENDS_MAX
             && timer.is_due(self.read_backoff.until_ms());
-        let upload = if may_upload { upload::choose(view, self.submitted_end, timer) } else { Upload::Nothing };
+        let mut upload = if may_upload { upload::choose(view, self.submitted_end, timer) } else { Upload::Nothing };
         if upload == Upload::AwaitLogStart {
             timer.after(RECHECK_MS);
+        } else if upload == Upload::Nothing && may_upload && self.append_count == 0 {
+            upload = backup::next_rewrite(view, &self.summary, self.rewrite_from).map_or(upload, Upload::Rewrite);
         }
 
         let step = if self.is_cleaning { None } else { self.next_cleanup(view, timer) };
@@ -126,10 +143,13 @@ impl Session {
         }
         let has_garbage = self.summary.garbage_due_ms.is_some_and(|due_ms| view.is_due(due_ms, timer));
 
-        if view.config.is_enabled {
+        if view.config.is_enabled || view.config.is_backed_up {
             // A higher offset would move the tiered end away from the extent that is being read.
             let log_start = replicated_start.min(self.submitted_end);
-            let has_deleted_records = has_extents && log_start > self.summary.offsets.start;
+            // The journal records a backup's log start offset, so a trim is worth a request only if it frees an extent.
+            let has_deleted_records = self.summary.oldest.is_some_and(|oldest| {
+                if view.config.is_enabled { log_start > self.summary.offsets.start } else { log_start >= oldest.end }
+            });
             (has_deleted_records || has_garbage).then_some(Step::Trim(Some(log_start)))
         } else {
             let is_unused = replicated_start >= view.log_start.min(self.submitted_end);
@@ -165,6 +185,9 @@ impl Session {
         // The skipped records may have ended transactions and advanced sequences, so no state is better than the old.
         let producers = if plan.read_start == self.submitted_end {
             self.producers.clone()
+        } else if plan.start < self.submitted_end {
+            // A rewrite. No follower starts from the extents of a compacted log.
+            Producers::default()
         } else {
             marks::reached!("tiering: an upload skipped deleted or lost records");
             Producers::default()
@@ -187,9 +210,13 @@ impl Session {
         }
 
         let (built, producers) = builder.finish(live);
-        (self.submitted_end, self.producers) = (built.extent.offsets.end, producers);
         self.append_count += 1;
         self.read_backoff = Backoff::default();
+        if built.extent.offsets.start < self.submitted_end {
+            self.rewrite_from = Some(built.extent.offsets.end).filter(|end| *end < self.submitted_end);
+            return Some(Progress::Rewrite(built));
+        }
+        (self.submitted_end, self.producers) = (built.extent.offsets.end, producers);
         Some(Progress::Append(built))
     }
 

@@ -1,5 +1,6 @@
 //! Decides what to upload next, like `RLMCopyTask.candidateLogSegments` in Kafka.
 
+use super::backup;
 use super::view::LogView;
 use crate::io::Timer;
 use crate::store::SegmentInfo;
@@ -14,6 +15,8 @@ pub(super) enum Upload {
     /// waits until the in-sync replicas have that offset.
     AwaitLogStart,
     Extent(ExtentPlan),
+    /// An extent below the tiered end, which replaces an outdated copy of a compacted log.
+    Rewrite(ExtentPlan),
 }
 
 /// An extent that is yet to be read.
@@ -42,26 +45,33 @@ impl ExtentPlan {
 
 /// The upload that continues a manifest which ends at `tiered_end`.
 pub(super) fn choose(view: &LogView, tiered_end: i64, timer: &mut Timer) -> Upload {
-    if !view.config.is_enabled || view.config.is_copy_disabled {
-        return Upload::Nothing;
-    }
-
-    // Below the last stable offset every transaction is decided, so the extent's list of aborted ones is final.
     let start = tiered_end.max(view.log_start);
-    let is_unstable_allowed = marks::planted!("tiering: upload beyond the last stable offset");
-    let stable_end = if is_unstable_allowed { view.high_watermark } else { view.last_stable_offset };
-    let is_stable = |segment: &&SegmentInfo| !segment.is_active && segment.end <= stable_end;
-    let Some(&segment) = view.segments_above(start).first().filter(is_stable) else { return Upload::Nothing };
+    let due = due_segment(view, start, timer).or_else(|| backup::due_records(view, start, timer));
+    let Some(segment) = due else { return Upload::Nothing };
 
     // Segments that are missing from both tiers may still be repaired. An extent must not claim their offsets.
     let read_start = if view.lost.contains(&start) { view.lost.end } else { start };
-    if read_start < view.local_start || !has_copy_lag_passed(view, segment, timer) {
+    if read_start < view.local_start {
         Upload::Nothing
     } else if start > tiered_end && view.replicated_start < start {
         Upload::AwaitLogStart
     } else {
         Upload::Extent(ExtentPlan { start, read_start, segment, log_start: view.replicated_start.min(start) })
     }
+}
+
+/// The sealed segment at `start`, if tiering is to upload it now.
+fn due_segment(view: &LogView, start: i64, timer: &mut Timer) -> Option<SegmentInfo> {
+    if !view.config.is_enabled || view.config.is_copy_disabled {
+        return None;
+    }
+
+    // Below the last stable offset every transaction is decided, so the extent's list of aborted ones is final.
+    let is_unstable_allowed = marks::planted!("tiering: upload beyond the last stable offset");
+    let stable_end = if is_unstable_allowed { view.high_watermark } else { view.last_stable_offset };
+    let final_end = view.backup.map_or(stable_end, |backup| backup.final_end);
+    let segment = view.segments_above(start).first().copied()?;
+    (!segment.is_active && segment.end <= final_end && has_copy_lag_passed(view, segment, timer)).then_some(segment)
 }
 
 /// Whether `remote.copy.lag.ms` or `remote.copy.lag.bytes` is reached (KIP-1241).

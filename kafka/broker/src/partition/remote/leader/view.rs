@@ -1,5 +1,6 @@
 //! What the leader's decisions know of its log. With it they are pure functions, which need no storage to be tested.
 
+use super::backup::BackupView;
 use crate::config::remote::RemoteTopicConfig;
 use crate::io::{Now, Timer};
 use crate::store::SegmentInfo;
@@ -27,6 +28,8 @@ pub(super) struct LogView {
     pub(super) permits_expiry: bool,
     /// The partition is in a follower region, which applies no retention of its own.
     pub(super) is_read_only: bool,
+    /// Present while the cluster's backup is running.
+    pub(super) backup: Option<BackupView>,
 }
 
 impl LogView {
@@ -87,6 +90,7 @@ impl LogView {
             high_watermark: 400,
             permits_expiry: true,
             is_read_only: false,
+            backup: None,
         }
     }
 

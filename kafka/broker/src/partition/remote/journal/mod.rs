@@ -1,0 +1,353 @@
+//! One shard's stream of the backup journal. `kafka/tiering/BACKUP.md` explains the design.
+//!
+//! ```text
+//!        an interval begins, with a new leader            result
+//! Idle -------------------------------------> Surveying --------> Reading ------> Writing ---+
+//!  ^ +----- an interval begins, or the last object was full -------^                        |
+//!  +-----------------------------------------------------------------------------------------+
+//! ```
+//!
+//! The [leaders](super::leader) report their partitions when those change. So a produce does no work for the journal, and an
+//! idle shard has no timer. This module is the state machine; `drive` reads the logs and sends the requests.
+
+mod draft;
+mod drive;
+#[cfg(test)]
+mod tests;
+mod track;
+
+pub(crate) use drive::JournalCall;
+pub(super) use track::LogState;
+
+use crate::io::{Now, ReadFault};
+use crate::partition::PartitionKey;
+use draft::Draft;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+use tiering::journal::{NewObject, Progress, StreamId};
+use tiering::request::RemotePartition;
+use track::Track;
+
+/// For so many intervals, footers still list a partition that has moved away.
+const RETIRED_INTERVALS: u64 = 20;
+
+/// The cluster collects garbage once in so many intervals. Its shards take turns by chance.
+const COLLECTION_INTERVALS: u64 = 30;
+
+/// A stream's first collection is spread over so many intervals, because the shards of a cluster often start together.
+const FIRST_COLLECTION_INTERVALS: u64 = 240;
+
+/// See the module comment. Times are monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct Journal {
+    cluster_id: Arc<str>,
+    tracks: BTreeMap<PartitionKey, Track>,
+    /// The last progress of the partitions that have moved away, with the time at which they did.
+    retired: BTreeMap<RemotePartition, (Progress, u64)>,
+    /// `None` until the first survey.
+    stream: Option<Stream>,
+    phase: Phase,
+    /// A track may have work.
+    is_awake: bool,
+    next_interval_ms: u64,
+    /// The partitions that have not reached their targets. Each read moves one to the back.
+    backlog: VecDeque<PartitionKey>,
+    /// A failure was logged, and no object was written since.
+    is_paused: bool,
+}
+
+#[derive(Debug)]
+struct Stream {
+    id: StreamId,
+    next_sequence: u64,
+    /// `None` while a collection is in flight.
+    next_collection_ms: Option<u64>,
+    /// Only a stream's own writes make it collect, so an idle cluster makes no request.
+    has_written: bool,
+}
+
+#[derive(Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    Surveying,
+    Reading(Draft),
+    AwaitingRead(Draft, Read),
+    Writing,
+}
+
+/// A read for the next section.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Read {
+    key: PartitionKey,
+    leader_epoch: i32,
+    offsets: Range<i64>,
+    size_bytes_max: usize,
+}
+
+/// What [`Journal::poll`] wants done.
+#[derive(Debug)]
+enum Action {
+    /// Then call [`Journal::handle_survey`].
+    Survey,
+    /// Then call [`Journal::handle_read`].
+    Read(Read),
+    /// Then call [`Journal::handle_written`] or [`Journal::handle_write_failure`].
+    Write(NewObject),
+    /// Then call [`Journal::handle_collected`].
+    Collect,
+}
+
+/// The settings that the journal depends on.
+#[derive(Clone, Copy, Debug)]
+struct Limits {
+    interval_ms: u64,
+    object_bytes_max: usize,
+}
+
+impl Journal {
+    /// Takes note of a partition that this shard leads. One that has never had a record is not in the backup.
+    pub(super) fn observe(&mut self, key: PartitionKey, id: &RemotePartition, log: LogState, now_ms: u64) {
+        let is_same = |track: &Track| track.leader_epoch() == log.leader_epoch && track.partition() == id;
+        if !self.tracks.get(&key).is_some_and(is_same) {
+            self.retire(key, now_ms);
+        }
+        if log.high_watermark == 0 {
+            return;
+        }
+
+        let track = self.tracks.entry(key).or_insert_with(|| {
+            self.cluster_id = Arc::clone(&id.topic.cluster_id);
+            Track::new(id.clone(), log)
+        });
+        track.observe(log, now_ms);
+        self.is_awake |= track.has_work();
+    }
+
+    /// This shard no longer leads the partition, or its log has changed in another way than by appends.
+    pub(super) fn retire(&mut self, key: PartitionKey, now_ms: u64) {
+        if let Some(progress) = self.tracks.remove(&key).and_then(Track::retire) {
+            self.retired.insert(progress.partition.clone(), (progress, now_ms));
+        }
+    }
+
+    /// The backup is off. What is in flight completes, and nothing follows it.
+    pub(super) fn stop(&mut self) {
+        self.tracks.clear();
+        self.retired.clear();
+        if let Some(stream) = &mut self.stream {
+            stream.has_written = false;
+        }
+    }
+
+    /// See [`Track::journaled_end`].
+    pub(super) fn journaled_end(&self, key: PartitionKey, leader_epoch: i32) -> Option<i64> {
+        self.tracks.get(&key).filter(|track| track.leader_epoch() == leader_epoch)?.journaled_end()
+    }
+
+    /// For how long the oldest committed record that the bucket lacks has been waiting.
+    pub(super) fn lag_ms(&self, now_ms: u64) -> u64 {
+        self.tracks.values().filter_map(Track::behind_since_ms).min().map_or(0, |ms| now_ms.saturating_sub(ms))
+    }
+
+    /// When [`Journal::poll`] is due.
+    #[inline]
+    pub(super) fn next_deadline(&self) -> u64 {
+        let write_ms = match self.phase {
+            Phase::Idle if !self.backlog.is_empty() => 0,
+            Phase::Idle if self.is_awake => self.next_interval_ms,
+            Phase::Reading(_) => 0,
+            Phase::Idle | Phase::Surveying | Phase::AwaitingRead(..) | Phase::Writing => u64::MAX,
+        };
+        write_ms.min(self.collection_ms())
+    }
+
+    fn collection_ms(&self) -> u64 {
+        let stream = self.stream.as_ref().filter(|stream| stream.has_written);
+        stream.and_then(|stream| stream.next_collection_ms).unwrap_or(u64::MAX)
+    }
+
+    fn poll(&mut self, now: Now, limits: Limits) -> Option<Action> {
+        if self.collection_ms() <= now.mono_ms
+            && let Some(stream) = &mut self.stream
+        {
+            (stream.next_collection_ms, stream.has_written) = (None, false);
+            return Some(Action::Collect);
+        }
+
+        if matches!(self.phase, Phase::Idle) {
+            if self.is_awake && now.mono_ms >= self.next_interval_ms {
+                (self.is_awake, self.next_interval_ms) = (false, now.mono_ms + limits.interval_ms);
+                if self.place_first_leaders() {
+                    self.phase = Phase::Surveying;
+                    return Some(Action::Survey);
+                }
+                self.begin_interval(now.mono_ms, limits);
+            } else if !self.backlog.is_empty() {
+                self.begin_object(limits);
+            }
+        }
+
+        match std::mem::take(&mut self.phase) {
+            Phase::Reading(draft) => match self.next_read(&draft) {
+                Some(read) => {
+                    self.phase = Phase::AwaitingRead(draft, read.clone());
+                    Some(Action::Read(read))
+                }
+                None => self.finish_object(draft, now, limits).map(Action::Write),
+            },
+            other => {
+                self.phase = other;
+                None
+            }
+        }
+    }
+
+    /// Places the partitions that can have no predecessor in the journal, so that new topics cost no survey. Returns whether
+    /// others are waiting.
+    fn place_first_leaders(&mut self) -> bool {
+        let mut has_others = false;
+        for track in self.tracks.values_mut().filter(|track| track.awaits_placement()) {
+            match &self.stream {
+                Some(stream) if track.is_new() && !self.retired.contains_key(track.partition()) => {
+                    track.place(stream.id, None)
+                }
+                _ => has_others = true,
+            }
+        }
+        has_others
+    }
+
+    /// `survey` is `None` after a failure. `epoch_end` finds the end of a leader epoch in a partition's log.
+    fn handle_survey(
+        &mut self,
+        survey: Option<(StreamId, &[Progress])>,
+        epoch_end: impl Fn(PartitionKey, i32) -> Option<i64>,
+        now_ms: u64,
+        limits: Limits,
+    ) {
+        assert!(matches!(self.phase, Phase::Surveying), "one survey is in flight at a time");
+        if let Some((id, newest)) = survey {
+            let first_collection_ms = now_ms + id.random % (FIRST_COLLECTION_INTERVALS * limits.interval_ms);
+            let new =
+                Stream { id, next_sequence: 0, next_collection_ms: Some(first_collection_ms), has_written: false };
+            let stream = self.stream.get_or_insert(new).id;
+
+            for (key, track) in self.tracks.iter_mut().filter(|(_, track)| track.awaits_placement()) {
+                let found = newest.binary_search_by(|progress| progress.partition.cmp(track.partition()));
+                let predecessor = found.ok().map(|index| &newest[index]);
+                track.place(stream, predecessor.and_then(|it| Some((it, epoch_end(*key, it.last_epoch)?))));
+            }
+        }
+        self.begin_interval(now_ms, limits);
+    }
+
+    /// Partitions that are left from the last interval keep their places.
+    fn begin_interval(&mut self, now_ms: u64, limits: Limits) {
+        self.begin_object(limits);
+        let queued = BTreeSet::from_iter(self.backlog.iter().copied());
+        for (key, track) in &mut self.tracks {
+            track.begin_interval(now_ms);
+            if track.backlog().is_some() && !queued.contains(key) {
+                self.backlog.push_back(*key);
+            }
+        }
+    }
+
+    fn begin_object(&mut self, limits: Limits) {
+        self.tracks.values_mut().for_each(Track::begin_object);
+        self.phase = Phase::Reading(Draft::new(limits.object_bytes_max));
+    }
+
+    fn next_read(&mut self, draft: &Draft) -> Option<Read> {
+        let size_bytes_max = draft.next_read_bytes(self.backlog.len())?;
+        while let Some(key) = self.backlog.pop_front() {
+            if let Some(track) = self.tracks.get(&key)
+                && let Some(offsets) = track.backlog()
+            {
+                return Some(Read { key, leader_epoch: track.leader_epoch(), offsets, size_bytes_max });
+            }
+        }
+        None
+    }
+
+    fn pending_read(&self) -> Option<&Read> {
+        if let Phase::AwaitingRead(_, read) = &self.phase { Some(read) } else { None }
+    }
+
+    /// After an error the partition waits for the next interval, and the others continue.
+    fn handle_read(&mut self, bytes: Result<&[u8], ReadFault>) -> Result<(), ReadFault> {
+        let Phase::AwaitingRead(mut draft, read) = std::mem::take(&mut self.phase) else {
+            unreachable!("each read completes once")
+        };
+        let track = self.tracks.get_mut(&read.key).filter(|track| track.backlog().as_ref() == Some(&read.offsets));
+        let result = track.map_or(Ok(()), |track| {
+            let (end, last_epoch) = draft.push(track.partition(), read.leader_epoch, read.offsets, bytes?)?;
+            track.extend(end, last_epoch);
+            self.backlog.extend(track.backlog().map(|_| read.key));
+            Ok(())
+        });
+        self.phase = Phase::Reading(draft);
+        result
+    }
+
+    /// The size of the batches that are held for the next object.
+    fn draft_bytes(&self) -> usize {
+        match &self.phase {
+            Phase::Reading(draft) | Phase::AwaitingRead(draft, _) => draft.size_bytes(),
+            Phase::Idle | Phase::Surveying | Phase::Writing => 0,
+        }
+    }
+
+    /// `None` if there is nothing to write.
+    fn finish_object(&mut self, draft: Draft, now: Now, limits: Limits) -> Option<NewObject> {
+        let has_news = !self.tracks.is_empty() && (!draft.is_empty() || self.tracks.values().any(Track::has_news));
+        let Some(stream) = self.stream.as_mut().filter(|_| has_news) else {
+            self.end_object();
+            return None;
+        };
+
+        let mut progress = Vec::from_iter(self.tracks.values().filter_map(Track::finish_object));
+        for listed in &progress {
+            self.retired.remove(&listed.partition);
+        }
+        self.retired.retain(|_, (_, since_ms)| now.mono_ms < *since_ms + RETIRED_INTERVALS * limits.interval_ms);
+        progress.extend(self.retired.values().map(|(retired, _)| retired.clone()));
+
+        let ((batches, sections), sequence) = (draft.finish(), stream.next_sequence);
+        stream.next_sequence += 1;
+        self.phase = Phase::Writing;
+        Some(NewObject { stream: stream.id, sequence, written_ms: now.wall_ms, batches, sections, progress })
+    }
+
+    fn handle_written(&mut self, now_ms: u64) {
+        assert!(matches!(self.phase, Phase::Writing), "one object is in flight at a time");
+        self.tracks.values_mut().for_each(|track| track.handle_written(now_ms));
+        if let Some(stream) = &mut self.stream {
+            stream.has_written |= !self.tracks.is_empty();
+        }
+        self.end_object();
+    }
+
+    /// The records are read again in the next interval, so an outage holds no memory.
+    fn handle_write_failure(&mut self) {
+        assert!(matches!(self.phase, Phase::Writing), "one object is in flight at a time");
+        self.tracks.values_mut().for_each(Track::handle_failure);
+        self.backlog.clear();
+        self.end_object();
+    }
+
+    fn end_object(&mut self) {
+        self.phase = Phase::Idle;
+        self.is_awake = self.tracks.values().any(Track::has_work);
+    }
+
+    /// `stream_count` is `None` after a failure, and the collection is then repeated.
+    fn handle_collected(&mut self, stream_count: Option<usize>, now_ms: u64, limits: Limits) {
+        let Some(stream) = &mut self.stream else { unreachable!("only a stream collects") };
+        let pause_ms = COLLECTION_INTERVALS * limits.interval_ms * stream_count.unwrap_or(1).max(1) as u64;
+        stream.next_collection_ms = Some(now_ms + pause_ms);
+        stream.has_written |= stream_count.is_none() && !self.tracks.is_empty();
+    }
+}

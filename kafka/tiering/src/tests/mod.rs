@@ -2,6 +2,7 @@
 
 mod formats;
 mod reads;
+mod restore_points;
 mod retention;
 mod rig;
 mod world;

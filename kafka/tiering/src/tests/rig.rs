@@ -58,7 +58,7 @@ pub(super) fn summary(response: Response) -> Summary {
 pub(super) struct Rig {
     pub(super) world: World,
     pub(super) counters: Arc<Counters>,
-    service: Service,
+    pub(super) service: Service,
 }
 
 impl Rig {

@@ -14,7 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Security", &["acls", "principal"]),
     (
         "Storage and recovery",
-        &["log-dirs", "strays", "skip-corrupt", "verify", "dump-log", "accept-loss", "rebuild-metadata"],
+        &["log-dirs", "restore", "strays", "skip-corrupt", "verify", "dump-log", "accept-loss", "rebuild-metadata"],
     ),
     ("Replication and migration", &["region", "mirror", "migrate", "hand-back"]),
     (

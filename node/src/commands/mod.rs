@@ -6,6 +6,7 @@ pub mod migrate;
 pub mod principal;
 mod rebuild_metadata;
 pub(crate) mod rescue;
+mod restore;
 
 use cli::failure::Failure;
 

@@ -26,6 +26,12 @@ pub enum RescueCommand {
     /// All records are kept, and so are the settings, users and ACLs in the part of the log that is still readable. Do
     /// not use it if another broker has ever joined the node, since that has a copy of the log. Use --dry-run first.
     RebuildMetadata(super::rebuild_metadata::RebuildArgs),
+    /// Restore a cluster, or one topic, from its backup in a bucket.
+    ///
+    /// A cluster is restored into a new, empty one of any size, which has the same bucket and another cluster id. Its
+    /// clients wait meanwhile. Transactions stay whole, and exactly-once jobs neither skip nor repeat input.
+    #[command(after_help = super::restore::EXAMPLES)]
+    Restore(super::restore::RestoreArgs),
     /// `accept-loss --dry-run`, with its paths.
     #[command(skip)]
     PreviewLoss(Vec<PathBuf>),
@@ -64,6 +70,7 @@ impl RescueCommand {
             RescueCommand::Strays(args) => cli::io::on_process(|io| cli::strays::run(args, io)),
             RescueCommand::SkipCorrupt(args) => cli::io::on_process(|io| cli::skip_corrupt::run(args, io)),
             RescueCommand::RebuildMetadata(args) => cli::io::on_process(|io| args.run(io)),
+            RescueCommand::Restore(args) => cli::io::on_process(|io| args.run(io)),
             RescueCommand::PreviewLoss(paths) => ExitCode::from(crate::verify::preview_all(paths).exit_code()),
         }
     }

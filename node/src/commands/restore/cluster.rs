@@ -1,0 +1,193 @@
+//! Restores a whole cluster. Its clients wait from the first step to the last.
+//!
+//! ```text
+//! claim ─► begin ─► settings, topics ─► records ─► revocations ─► group offsets ─► ACLs, users, quotas ─► finish
+//! ```
+
+use super::claim::{IfInUse, claim};
+use super::contents::{Contents, StoredLog};
+use super::metadata::{self, Mode};
+use super::source::Source;
+use super::target::{RESUME, Target, gap_marker, stopped};
+use super::workers::{self, Phase};
+use super::{RestoreArgs, report};
+use broker::internal::{BACKUP_ENABLE, BackupCut, RestoreStep};
+use bucket::BlockingService;
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::options::signs;
+use cli::progress::{Progress, Signs};
+use client::admin::configs::resource::{Kind, Resource};
+use client::{Cluster, Topics};
+use protocol::ErrorCode;
+use protocol::batch::patch;
+use protocol::btree::CollectBTree;
+use tiering::backup::{Backup, Head};
+
+/// Steps per request. A topic can have thousands of partitions, so each has its own.
+const CLIENT_STEPS_MAX: usize = 1_000;
+
+pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
+    let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
+    let (mut target, bucket) = (Target::connect(&settings)?, source.connect()?);
+    let cluster = target.client.metadata(Topics::None)?;
+    let new_id = cluster.id.as_deref().ok_or_else(|| Failure::failed("the cluster reports no cluster id"))?;
+    let old_id = choose_backup(args, source, &bucket, new_id)?;
+
+    // A claim is for good, so whatever else can refuse comes first.
+    let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
+    begin(&mut target, &backup, &contents, Mode::Validate)?;
+    claim(source, &bucket, (&old_id, new_id), if args.force { IfInUse::Force } else { IfInUse::Refuse }, signs)?;
+    if source.head(&bucket, &old_id)?.point != backup.head.point {
+        (backup, contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
+    }
+    report::print_backup(&backup, &contents, io)?;
+    let cut = contents.find_cut(source, &backup, signs)?;
+
+    begin(&mut target, &backup, &contents, Mode::Apply)?;
+    metadata::restore_settings(&mut target, &backup.snapshot, io)?;
+    create_topics(&mut target, source, &bucket, (&backup, &contents), new_id, signs)?;
+
+    let logs = Vec::from_iter(contents.of_users().filter(|log| log.offsets.end > 0));
+    let connect = || Ok((Target::connect(&settings)?, source.connect()?));
+    let size_bytes = workers::run(signs, "copying partitions", &logs, connect, |(target, bucket), log, phase| {
+        copy_log(target, source, bucket, log, new_id, phase)
+    })?;
+
+    let connect = || Target::connect(&settings);
+    let pin = RestoreStep::Cut(contents.fingerprint(&backup));
+    metadata::send(&mut target, &[pin], Mode::Apply, "the restore").map_err(stopped)?;
+    workers::run(signs, "ending transactions in partitions", &logs, connect, |target, log, _| {
+        end_transactions(target, log, &cut)
+    })?;
+    let names = backup.snapshot.topics.iter().map(|topic| (topic.id, topic.name.as_str())).collect_map();
+    workers::run(signs, "committing the offsets of groups", &cut.groups, connect, |target, group, _| {
+        metadata::commit_offsets(target, group, &names)
+    })?;
+
+    // The ACLs may take this command's permissions away, so the last of them share a request with the finish.
+    let has_backup = is_backup_enabled(&mut target, &cluster);
+    let mut steps = RestoreStep::clients(&backup.snapshot);
+    steps.push(RestoreStep::Finish);
+    for steps in steps.chunks(CLIENT_STEPS_MAX) {
+        metadata::send(&mut target, steps, Mode::Apply, "the ACLs, users and quotas").map_err(stopped)?;
+    }
+
+    report::print_restored(&backup, &contents, &cut, size_bytes, io)?;
+    if !has_backup {
+        io.notice(format!("this cluster has no backup of its own yet: set {BACKUP_ENABLE}=true"));
+    }
+    Ok(())
+}
+
+/// A backup that another cluster has claimed is superseded by that cluster's own.
+fn choose_backup(
+    args: &RestoreArgs,
+    source: &Source,
+    bucket: &BlockingService,
+    new_id: &str,
+) -> Result<String, Failure> {
+    let is_candidate = |id: &str, head: &Head| {
+        id != new_id && head.point.is_some() && head.claim.as_ref().is_none_or(|claim| claim.cluster_id == new_id)
+    };
+    source.choose(bucket, args.from.as_deref(), &is_candidate)
+}
+
+fn begin(target: &mut Target, backup: &Backup, contents: &Contents, mode: Mode) -> Outcome {
+    let step = RestoreStep::Begin {
+        source: contents.cluster_id().to_owned(),
+        generation: backup.head.writer.generation,
+        fingerprint: contents.fingerprint(backup),
+    };
+    metadata::send(target, &[step], mode, "the restore").map_err(|error| match error.code() {
+        Some(ErrorCode::TopicAlreadyExists) => Failure::failed(format!("{}; nothing was changed", error.words()))
+            .hint("start a new cluster, and keep clients away from it until the restore has begun")
+            .hint("--topic restores one topic into any cluster"),
+        Some(ErrorCode::PolicyViolation) => Failure::failed(format!("{}; nothing was changed", error.words())),
+        Some(ErrorCode::InvalidRequest) => {
+            Failure::from(error).hint("a restore needs Ringlog 0.4 or later on all nodes")
+        }
+        _ => Failure::from(error),
+    })
+}
+
+/// A tiered topic's manifests precede it, because a new leader looks for one only once.
+fn create_topics(
+    target: &mut Target,
+    source: &Source,
+    bucket: &BlockingService,
+    (backup, contents): (&Backup, &Contents),
+    new_id: &str,
+    signs: Signs,
+) -> Outcome {
+    let existing = target.retry(|target| target.client.metadata(Topics::All)).map_err(stopped)?;
+    let is_inherited = |log: &&StoredLog| log.is_inherited() && existing.topic(&log.partition.topic).is_none();
+    let inherited = Vec::from_iter(contents.of_users().filter(is_inherited));
+    workers::run(
+        signs,
+        "inheriting tiered partitions",
+        &inherited,
+        || source.connect(),
+        |bucket, log, _| {
+            bucket
+                .run(async |it| it.inherit_manifest(log.remote(), new_id).await)
+                .map_err(|error| source.explain(&error))
+        },
+    )?;
+
+    let progress = Progress::begin(signs, "creating topics");
+    for topic in Contents::user_topics(backup) {
+        progress.say(format!("creating topic {}", topic.name));
+        let what = format!("topic `{}`", topic.name);
+        metadata::send(target, &[RestoreStep::topic(topic)], Mode::Apply, &what).map_err(stopped)?;
+    }
+    Ok(())
+}
+
+/// The batches keep their offsets, leader epochs and producer ids. The new generation keeps later ones apart from them.
+fn copy_log(
+    target: &mut Target,
+    source: &Source,
+    bucket: &BlockingService,
+    log: &StoredLog,
+    new_id: &str,
+    phase: &Phase,
+) -> Outcome {
+    if log.is_tiered() {
+        target.await_adoption(&log.partition, log.tiered_end_in(source, bucket, new_id)?)?;
+    }
+    target.append_all(&log.partition, |_, position| {
+        let batches = log.read(source, bucket, position.end)?;
+        phase.add_bytes(batches.len());
+        if batches.is_empty() && position.end < log.offsets.end {
+            // The lowest epoch leaves room for records that a running cluster has yet to back up.
+            return Ok(gap_marker(log.offsets.end, if position.end == 0 { 0 } else { position.leader_epoch }));
+        }
+        Ok(batches)
+    })?;
+    target.set_log_start(&log.partition, log.offsets.start)
+}
+
+/// Appends the cut's revocations. Their offsets tell how many an interrupted run has left to do.
+fn end_transactions(target: &mut Target, log: &StoredLog, cut: &BackupCut) -> Outcome {
+    let Some(revocations) = cut.revocations.get(&log.key) else { return Ok(()) };
+    target.append_all(&log.partition, |_, position| {
+        let Ok(done_count) = usize::try_from(position.end - log.offsets.end) else {
+            return Err(Failure::failed(format!("{} has lost records during the restore", log.partition)).hint(RESUME));
+        };
+        let mut batches = Vec::new();
+        for (marker, offset) in revocations.iter().skip(done_count).zip(position.end..) {
+            let start = batches.len();
+            batches.extend_from_slice(marker);
+            patch(&mut batches[start..], offset, position.leader_epoch);
+        }
+        Ok(batches)
+    })
+}
+
+/// By one broker's settings. If they cannot be read, it is assumed.
+fn is_backup_enabled(target: &mut Target, cluster: &Cluster) -> bool {
+    let Some(broker) = cluster.brokers.first() else { return true };
+    let entry = Resource::new(Kind::Brokers, broker.id.to_string()).entry(&mut target.client, BACKUP_ENABLE);
+    entry.ok().flatten().and_then(|entry| entry.value).is_none_or(|value| value.trim().eq_ignore_ascii_case("true"))
+}

@@ -1,0 +1,62 @@
+//! `--dry-run`: reads and verifies what a restore would copy, and prints what it would lose. It writes nothing, and needs no cluster.
+
+use super::contents::{Contents, StoredLog};
+use super::source::Source;
+use super::{RestoreArgs, report, workers};
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::options::signs;
+use cli::progress::{Signs, bytes, counted};
+use tiering::backup::Head;
+
+pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
+    let (bucket, signs) = (source.connect()?, signs(io));
+    let is_candidate = |_: &str, head: &Head| head.point.is_some() && head.claim.is_none();
+    let cluster_id = source.choose(&bucket, args.from.as_deref(), &is_candidate)?;
+
+    let (contents, size_bytes) = if let Some(name) = &args.topic {
+        let (backup, _, contents) = Contents::of_topic(source, &bucket, (&cluster_id, name), args, signs)?;
+        report::print_backup(&backup, &contents, io)?;
+        let size_bytes = verify(source, &contents, &|log| log.offsets.start, signs)?;
+        (contents, size_bytes)
+    } else {
+        let (backup, contents) = Contents::of_cluster(source, &bucket, &cluster_id, args, signs)?;
+        report::print_backup(&backup, &contents, io)?;
+        report::print_deleted_topics(&backup, io)?;
+        let cut = contents.find_cut(source, &backup, signs)?;
+        let size_bytes = verify(source, &contents, &StoredLog::copy_start, signs)?;
+        report::print_cut(&contents, &cut, io)?;
+        if contents.of_users().any(StoredLog::is_inherited) {
+            writeln!(
+                io.out,
+                "The history of tiered topics is not copied, so it was not read. --topic reads all of one."
+            )?;
+        }
+        (contents, size_bytes)
+    };
+
+    let partitions = counted(contents.of_users().count() as u64, "partition");
+    Ok(writeln!(io.out, "Verified {} in {partitions}. Nothing was changed.", bytes(size_bytes))?)
+}
+
+/// Reads each log from `start` on, and returns the size of it all.
+fn verify(
+    source: &Source,
+    contents: &Contents,
+    start: &(dyn Fn(&StoredLog) -> i64 + Sync),
+    signs: Signs,
+) -> Result<u64, Failure> {
+    let logs = Vec::from_iter(contents.of_users());
+    workers::run(
+        signs,
+        "verifying partitions",
+        &logs,
+        || source.connect(),
+        |bucket, log, phase| {
+            log.scan(source, bucket, start(log), &mut |batches| {
+                phase.add_bytes(batches.len());
+                Ok(())
+            })
+        },
+    )
+}

@@ -1,0 +1,98 @@
+//! Prints what a backup holds, and what a restore has lost.
+
+use super::contents::Contents;
+use broker::internal::BackupCut;
+use cli::failure::Outcome;
+use cli::io::Io;
+use cli::progress::{bytes, counted};
+use cli::table::Table;
+use client::text::{duration, escaped};
+use client::time;
+use protocol::btree::CollectBTree;
+use tiering::backup::Backup;
+
+/// Rows of a table. A line counts the rest.
+const ROWS_MAX: usize = 50;
+
+/// The bucket cannot show what the old cluster accepted after its last upload, so the loss is stated as a time.
+pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>) -> Outcome {
+    let (taken_ms, written_ms) = (backup.taken_ms, backup.head.writer.now_ms);
+    let lag = duration(written_ms.saturating_sub(taken_ms).max(0).unsigned_abs().div_ceil(1000));
+    writeln!(io.out, "The backup of cluster {} is complete up to {}.", contents.cluster_id(), time::text(taken_ms))?;
+    writeln!(
+        io.out,
+        "Later writes may be lost. That cluster wrote to the bucket every {}, for the last time {lag} after that point.",
+        duration(backup.head.writer.interval_ms.div_ceil(1000))
+    )?;
+    contents.losses.iter().try_for_each(|loss| writeln!(io.out, "Lost: {}", escaped(loss)))?;
+    Ok(io.out.flush()?)
+}
+
+pub(super) fn print_deleted_topics(backup: &Backup, io: &mut Io<'_>) -> Outcome {
+    let rows =
+        backup.snapshot.deleted_topics.iter().map(|it| vec![it.topic.name.clone(), time::text(it.deleted_at_ms)]);
+    print_table("--topic restores these deleted topics:", &["TOPIC", "DELETED"], rows.collect(), io)
+}
+
+/// The transactions that are aborted, and whether that makes the cluster consistent.
+pub(super) fn print_cut(contents: &Contents, cut: &BackupCut, io: &mut Io<'_>) -> Outcome {
+    let rows = contents.of_users().filter_map(|log| {
+        let (first, markers) = (cut.first_revoked.get(&log.key)?, cut.revocations.get(&log.key)?);
+        Some(vec![log.partition.to_string(), first.to_string(), log.offsets.end.to_string(), markers.len().to_string()])
+    });
+    let title = "Transactions that the backup does not have in full are aborted:";
+    print_table(title, &["PARTITION", "FROM-OFFSET", "BACKUP-END", "MARKERS"], rows.collect(), io)?;
+
+    if cut.caveats.is_empty() {
+        let line =
+            "The cut is consistent: transactions are whole, and exactly-once jobs resume where their output ends.";
+        return Ok(writeln!(io.out, "{line}")?);
+    }
+    writeln!(io.out, "The cut is not fully consistent:")?;
+    Ok(cut.caveats.iter().try_for_each(|caveat| writeln!(io.out, "  {}", escaped(caveat)))?)
+}
+
+pub(super) fn print_restored(
+    backup: &Backup,
+    contents: &Contents,
+    cut: &BackupCut,
+    size_bytes: u64,
+    io: &mut Io<'_>,
+) -> Outcome {
+    print_cut(contents, cut, io)?;
+    writeln!(
+        io.out,
+        "Restored {} with {}, and the offsets of {}; {} copied. Clients can connect.",
+        counted(Contents::user_topics(backup).count() as u64, "topic"),
+        counted(contents.of_users().count() as u64, "partition"),
+        counted(cut.groups.len() as u64, "group"),
+        bytes(size_bytes)
+    )?;
+
+    let tiered = contents.of_users().filter(|log| log.is_inherited()).map(|log| log.directory()).collect_set();
+    let title =
+        "Tiered topics read their history from these directories of the old backup. Keep them until it has expired:";
+    print_table(title, &["DIRECTORY"], tiered.into_iter().map(|directory| vec![directory]).collect(), io)?;
+    writeln!(
+        io.out,
+        "Retention and compaction are suspended, because the old brokers' files may have had other defaults. Check the topics' \
+         settings, then run `ringlog cluster recover --finish`."
+    )?;
+    io.notice("delete the state.dir of Kafka Streams applications before they restart: it may hold lost updates");
+    Ok(())
+}
+
+/// Prints nothing without rows.
+fn print_table(title: &str, heads: &[&str], rows: Vec<Vec<String>>, io: &mut Io<'_>) -> Outcome {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let (mut table, rest_count) = (Table::new(heads), rows.len().saturating_sub(ROWS_MAX));
+    rows.into_iter().take(ROWS_MAX).for_each(|row| table.row(row));
+    writeln!(io.out, "\n{title}")?;
+    table.print(io.out)?;
+    if rest_count > 0 {
+        writeln!(io.out, "and {rest_count} more")?;
+    }
+    Ok(writeln!(io.out)?)
+}

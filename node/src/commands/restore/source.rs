@@ -1,0 +1,113 @@
+//! The bucket: its settings, the choice of one of its backups, and its errors.
+
+use crate::args::StartArgs;
+use crate::commands::failed;
+use crate::config::Config;
+use broker::internal::{BACKUP_PASSWORD, REMOTE_STORAGE_URL, SnapshotCipher};
+use bucket::{BlockingService, Settings, Store};
+use cli::exit::Exit;
+use cli::failure::Failure;
+use client::time;
+use std::path::PathBuf;
+use tiering::backup::{Backup, Head};
+use tiering::request::Failure as BucketFailure;
+
+const PASSWORD_VARIABLE: &str = "RINGLOG_BACKUP_PASSWORD";
+
+/// What it takes to read a backup.
+pub(super) struct Source {
+    settings: Settings,
+    cipher: SnapshotCipher,
+}
+
+impl Source {
+    /// `url` overrides the bucket in the file.
+    pub(super) fn configure(file: Option<PathBuf>, url: Option<&str>) -> Result<Source, Failure> {
+        let overrides = Vec::from_iter(url.map(|url| format!("{REMOTE_STORAGE_URL}={url}")));
+        let config = Config::load(&StartArgs { properties: file, overrides, ..StartArgs::default() })
+            .map_err(|error| Failure::usage(error.to_string()))?;
+        let settings = Settings::parse(&|key| config.statics.get(key).cloned()).map_err(failed)?.ok_or_else(|| {
+            Failure::usage("no bucket is named").hint(format!("pass a file with {REMOTE_STORAGE_URL}, or --bucket"))
+        })?;
+
+        let passwords = [std::env::var(PASSWORD_VARIABLE).ok(), config.statics.get(BACKUP_PASSWORD).cloned()];
+        let password = passwords.into_iter().flatten().find(|it| !it.trim().is_empty()).ok_or_else(|| {
+            Failure::usage("the backup's password is missing")
+                .hint(format!("pass a file with the old cluster's {BACKUP_PASSWORD}, or set {PASSWORD_VARIABLE}"))
+        })?;
+        Ok(Source { settings, cipher: SnapshotCipher::new(&password) })
+    }
+
+    /// A client for one thread.
+    pub(super) fn connect(&self) -> Result<BlockingService, Failure> {
+        let store = Store::open(&self.settings, &|name| std::env::var(name).ok()).map_err(failed)?;
+        BlockingService::new(store).map_err(|error| failed(format!("cannot start the bucket's client: {error}")))
+    }
+
+    /// The id of the cluster whose backup is meant: `from`, or else the only one that `is_candidate`.
+    pub(super) fn choose(
+        &self,
+        bucket: &BlockingService,
+        from: Option<&str>,
+        is_candidate: &dyn Fn(&str, &Head) -> bool,
+    ) -> Result<String, Failure> {
+        let mut heads = Vec::new();
+        for id in bucket.run(async |it| it.list_backups().await).map_err(|error| self.explain(&error))? {
+            if from == Some(id.as_str()) {
+                return Ok(id);
+            }
+            let head = self.head(bucket, &id)?;
+            heads.push((id, head));
+        }
+
+        let candidates = Vec::from_iter(heads.iter().filter(|(id, head)| is_candidate(id, head)));
+        let mut failure = match (from, &candidates[..]) {
+            (None, [(id, _)]) => return Ok(id.clone()),
+            _ if heads.is_empty() => {
+                return Err(Failure::not_found(format!("{} has no backup", self.settings)).hint(
+                    "check the URL with its prefix, and that the old cluster had remote.log.backup.enable=true",
+                ));
+            }
+            (Some(id), _) => Failure::not_found(format!("{} has no backup of cluster {id}", self.settings)),
+            (None, _) => Failure::usage(format!("choose one of the backups in {}", self.settings)),
+        };
+        failure.hints.extend(heads.iter().map(|(id, head)| format!("--from {id}: {}", describe(head))));
+        Err(failure)
+    }
+
+    pub(super) fn head(&self, bucket: &BlockingService, cluster_id: &str) -> Result<Head, Failure> {
+        let head =
+            bucket.run(async |it| it.read_backup_head(cluster_id).await).map_err(|error| self.explain(&error))?;
+        head.ok_or_else(|| Failure::not_found(format!("{} has no backup of cluster {cluster_id}", self.settings)))
+    }
+
+    /// A cluster's latest restore point.
+    pub(super) fn read(&self, bucket: &BlockingService, cluster_id: &str) -> Result<Backup, Failure> {
+        let backup = bucket.run(async |it| it.read_backup(cluster_id, &self.cipher).await);
+        backup.map_err(|error| self.explain(&error))?.ok_or_else(|| {
+            Failure::not_found(format!("the backup of cluster {cluster_id} has no restore point yet"))
+                .hint("its first upload has not ended. If that cluster runs, see `ringlog cluster status` there")
+        })
+    }
+
+    pub(super) fn explain(&self, error: &BucketFailure) -> Failure {
+        let message = format!("{}: {error}", self.settings);
+        match error {
+            BucketFailure::Refused(_) => Failure::new(Exit::Denied, message),
+            BucketFailure::Corrupt(_) => Failure::failed(message)
+                .hint("a cluster that runs replaces objects; then run this command again")
+                .hint("otherwise recover the object from the bucket's versions, or leave its topic out with --exclude"),
+            _ => Failure::failed(message).hint("run this command again; it continues where it stopped"),
+        }
+    }
+}
+
+fn describe(head: &Head) -> String {
+    match (&head.point, &head.claim) {
+        (None, _) => "no restore point yet".to_owned(),
+        (Some(point), None) => format!("restore point of {}", time::text(point.taken_ms)),
+        (Some(point), Some(claim)) => {
+            format!("restore point of {}, restored into cluster {}", time::text(point.taken_ms), claim.cluster_id)
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Restores one topic into any cluster. It is copied whole, as `ringlog mirror` copies one, so it depends on nothing in the old backup.
+//!
+//! Until the copy is complete the topic is a mirror: producers cannot write to it, and its mark lets a later run continue.
+
+use super::contents::{Contents, StoredLog};
+use super::source::Source;
+use super::target::{RESUME, Target, gap_marker, stopped};
+use super::workers::{self, Phase};
+use super::{RestoreArgs, report};
+use bucket::BlockingService;
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::options::signs;
+use cli::progress::{bytes, counted};
+use client::admin::configs::resource::{Change, Kind, Resource};
+use client::admin::topics::change::{self, NewTopic};
+use client::{At, Error, Isolation, TopicPartition, Topics};
+use protocol::batch::{BatchView, patch, set_producer_id};
+use protocol::{ErrorCode, Uuid};
+use std::time::{Duration, Instant};
+use tiering::backup::{Head, Topic};
+
+const MIRROR_SOURCE: &str = "mirror.source";
+const TIERED: &str = "remote.storage.enable";
+/// Set in every copied producer id, as in a mirror, so that none is taken for one of the cluster's own.
+const FOREIGN: i64 = 1 << 62;
+
+/// The least [`Backlog::step_bytes`], so that small segments do not slow the copy down.
+const BACKLOG_STEP_BYTES_MIN: u64 = 16 << 20;
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+const UPLOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'_>) -> Outcome {
+    let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
+    let (mut target, bucket) = (Target::connect(&settings)?, source.connect()?);
+    let cluster = target.client.metadata(Topics::None)?;
+
+    // The cluster's own backup is the obvious one for a topic that it has deleted.
+    let own = cluster.id.clone().filter(|id| source.head(&bucket, id).is_ok_and(|head| head.point.is_some()));
+    let is_candidate = |_: &str, head: &Head| head.point.is_some() && head.claim.is_none();
+    let old_id = source.choose(&bucket, args.from.as_deref().or(own.as_deref()), &is_candidate)?;
+    let (backup, topic, contents) = Contents::of_topic(source, &bucket, (&old_id, name), args, signs)?;
+    report::print_backup(&backup, &contents, io)?;
+
+    let new_name = args.new_name.as_deref().unwrap_or(name);
+    let mark = format!("{old_id}/{}/backup", Uuid(topic.id));
+    let resource = Resource::new(Kind::Topics, new_name);
+    create(&mut target, &topic, new_name, &mark, cluster.brokers.len(), io)?;
+    let step_bytes = target.retry(|target| backlog_step_bytes(target, &resource)).map_err(stopped)?;
+
+    let logs = Vec::from_iter(contents.of_users().filter(|log| log.offsets.end > 0));
+    let connect = || Ok((Target::connect(&settings)?, source.connect()?));
+    let size_bytes = workers::run(signs, "copying partitions", &logs, connect, |(target, bucket), log, phase| {
+        let partition = TopicPartition::new(new_name, log.partition.partition);
+        copy_log(target, source, bucket, (log, &partition), step_bytes, phase)
+    })?;
+    let release = [Change::Delete(MIRROR_SOURCE.to_owned())];
+    target.retry(|target| resource.change(&mut target.client, &release, false)).map_err(stopped)?;
+
+    let partitions = counted(contents.of_users().count() as u64, "partition");
+    writeln!(io.out, "Restored topic {new_name}: {partitions}, {} copied.", bytes(size_bytes))?;
+    writeln!(
+        io.out,
+        "Transactions that were open at the end of the backup are aborted. Group offsets are not restored."
+    )?;
+    Ok(())
+}
+
+/// Creates the topic, unless an interrupted run has.
+fn create(target: &mut Target, topic: &Topic, name: &str, mark: &str, broker_count: usize, io: &mut Io<'_>) -> Outcome {
+    // Delayed uploads would keep the whole history on disk.
+    let is_local = |key: &str| {
+        ["ringlog.", "region.", "remote.copy.", "remote.log.copy.", "mirror."].iter().any(|it| key.starts_with(it))
+            || key.ends_with(".throttled.replicas")
+    };
+    let configs = topic.configs.iter().filter(|it| !is_local(&it.key)).map(|it| (it.key.clone(), it.value.clone()));
+    let mut new = NewTopic {
+        name: name.to_owned(),
+        partitions: Some(topic.partition_count),
+        replication_factor: i16::try_from(usize::from(topic.replication_factor).min(broker_count).max(1)).ok(),
+        assignment: Vec::new(),
+        configs: configs.chain([(MIRROR_SOURCE.to_owned(), mark.to_owned())]).collect(),
+    };
+    if topic.is_compacted && new.configs.iter().all(|(key, _)| key != "cleanup.policy") {
+        new.configs.push(("cleanup.policy".to_owned(), "compact".to_owned()));
+    }
+
+    let mut result = change::create(&mut target.client, &new, false);
+    if let Err(error) = &result
+        && error.code() == Some(ErrorCode::InvalidConfig)
+        && new.configs.iter().any(|(key, _)| key == TIERED)
+    {
+        io.notice(format!("{name} is restored without tiered storage, so the disks must hold all of it: {error}"));
+        new.configs.retain(|(key, _)| !key.starts_with("remote.") && !key.starts_with("local.retention."));
+        result = change::create(&mut target.client, &new, false);
+    }
+
+    if result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::TopicAlreadyExists)) {
+        let entry = Resource::new(Kind::Topics, name).entry(&mut target.client, MIRROR_SOURCE)?;
+        if entry.and_then(|entry| entry.value).as_deref() == Some(mark) {
+            return Ok(());
+        }
+        return Err(Failure::failed(format!("the cluster already has a topic {name}; nothing was changed"))
+            .hint("restore it under another name with --as"));
+    }
+    Ok(result?)
+}
+
+/// `None` unless the new topic is tiered.
+fn backlog_step_bytes(target: &mut Target, topic: &Resource) -> Result<Option<u64>, Error> {
+    let entries = topic.read(&mut target.client, true)?;
+    let value = |key: &str| entries.iter().find(|entry| entry.name == key)?.value.as_deref();
+    let segment_bytes = value("segment.bytes").and_then(|it| it.parse::<u64>().ok());
+    Ok(segment_bytes.filter(|_| value(TIERED) == Some("true")).map(|it| it.max(BACKLOG_STEP_BYTES_MIN)))
+}
+
+fn copy_log(
+    target: &mut Target,
+    source: &Source,
+    bucket: &BlockingService,
+    (log, partition): (&StoredLog, &TopicPartition),
+    step_bytes: Option<u64>,
+    phase: &Phase,
+) -> Outcome {
+    let mut backlog = step_bytes.map(|step_bytes| Backlog { step_bytes, size_bytes: 0, step_ends: [0, 0] });
+    target.append_all(partition, |target, position| {
+        let mut batches = log.read(source, bucket, position.end)?;
+        if batches.is_empty() && position.end < log.offsets.end {
+            return Ok(gap_marker(log.offsets.end, position.leader_epoch));
+        }
+        if let Some(backlog) = &mut backlog {
+            backlog.throttle(target, partition, position.end, batches.len())?;
+        }
+        phase.add_bytes(batches.len());
+        adopt(&mut batches, position.leader_epoch);
+        Ok(batches)
+    })?;
+    target.abort_open_transactions(partition)?;
+    target.set_log_start(partition, log.offsets.start)
+}
+
+/// Gives verified batches the leader's epoch, and producer ids that the cluster never assigns.
+fn adopt(batches: &mut [u8], leader_epoch: i32) {
+    let mut start = 0;
+    while let Ok((batch, _)) = BatchView::parse(&batches[start..]) {
+        let (base_offset, producer_id, end) = (batch.base_offset(), batch.producer_id(), start + batch.size_bytes());
+        if producer_id >= 0 {
+            set_producer_id(&mut batches[start..end], producer_id | FOREIGN);
+        }
+        patch(&mut batches[start..end], base_offset, leader_epoch);
+        start = end;
+    }
+}
+
+/// Keeps the copy of a tiered partition within about three segments of its uploads, so that it fits small disks.
+struct Backlog {
+    /// At least a segment.
+    step_bytes: u64,
+    /// Appended in the current step.
+    size_bytes: u64,
+    /// Where the last two steps ended.
+    step_ends: [i64; 2],
+}
+
+impl Backlog {
+    /// Call it before each append of `size_bytes` at `end`.
+    fn throttle(&mut self, target: &mut Target, partition: &TopicPartition, end: i64, size_bytes: usize) -> Outcome {
+        self.size_bytes += size_bytes as u64;
+        if self.size_bytes < self.step_bytes {
+            return Ok(());
+        }
+        let [older, newer] = self.step_ends;
+        (self.step_ends, self.size_bytes) = ([newer, end], 0);
+
+        // The segment with `older` is sealed by now. An open transaction can hold its upload back until more is copied.
+        let mut offset = |at, isolation| target.retry(|it| it.offset(partition, at, isolation)).map_err(stopped);
+        let started = Instant::now();
+        while offset(At::Latest, Isolation::ReadCommitted)? >= newer
+            && offset(At::EarliestPendingUpload, Isolation::ReadUncommitted)?.max(0) < older
+        {
+            if started.elapsed() > UPLOAD_TIMEOUT {
+                return Err(Failure::failed(format!("the leader of {partition} does not upload to its bucket"))
+                    .hint("see `ringlog cluster status`")
+                    .hint(RESUME));
+            }
+            std::thread::sleep(UPLOAD_POLL_INTERVAL);
+        }
+        Ok(())
+    }
+}

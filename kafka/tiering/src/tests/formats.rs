@@ -16,7 +16,7 @@ fn encoded(extent: NewExtent) -> Result<Encoded, FormatError> {
 }
 
 /// Changes, removes or inserts bytes at a random position.
-fn mutate(bytes: &[u8], random: &World) -> Vec<u8> {
+pub(super) fn mutate(bytes: &[u8], random: &World) -> Vec<u8> {
     let (mut bytes, position) = (bytes.to_vec(), random.random() as usize % bytes.len());
     match random.random() % 8 {
         0 => bytes.truncate(position),

@@ -1,6 +1,7 @@
 //! Tests of the service through its requests, against a bucket with scripted faults and in virtual time.
 
 mod formats;
+mod journal;
 mod reads;
 mod restore_points;
 mod retention;

@@ -1,5 +1,7 @@
 //! Runs the partitions of a single node against the real service and a bucket in memory, in virtual time.
 
+mod backup;
+
 use super::store::SegmentedStore;
 use crate::config::remote::{ENABLE, EVER_TIERED, URL};
 use crate::config::resource::ResourceType;
@@ -23,6 +25,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tiering::clock::Clock;
+use tiering::journal::JournalRequest;
 use tiering::memory::MemoryBucket;
 use tiering::request::{Block, Failure, Operation, Request, Response};
 use tiering::service::Service;
@@ -126,7 +129,8 @@ impl Shard {
         let end_ms = self.now.mono_ms + ms;
         loop {
             while self.complete_io() {}
-            let due_ms = self.partitions.next_remote_leader_deadline().max(self.now.mono_ms);
+            let journal_ms = self.partitions.remote.journal.next_deadline();
+            let due_ms = self.partitions.next_remote_leader_deadline().min(journal_ms).max(self.now.mono_ms);
             self.now.wall_ms += (due_ms.min(end_ms) - self.now.mono_ms) as i64;
             (self.now.mono_ms, self.partitions.now_ms) = (due_ms.min(end_ms), due_ms.min(end_ms));
             if due_ms > end_ms {
@@ -153,6 +157,9 @@ impl Shard {
                 Request::Partition(_, Operation::Append { .. }) => "append",
                 Request::Partition(_, Operation::PlanRetention(_)) => "plan",
                 Request::Partition(_, Operation::Trim { .. }) => "trim",
+                Request::Journal(JournalRequest::Survey(_)) => "survey",
+                Request::Journal(JournalRequest::Write(..)) => "journal",
+                Request::Journal(JournalRequest::Collect { .. }) => "collect",
                 other => panic!("{other:?}"),
             });
             let result =

@@ -1,0 +1,138 @@
+//! A shard with a running backup: what a restore would find, and how many requests that takes.
+
+use super::*;
+use crate::metadata::backup::{ID, PHASE, RESOURCE, RUNNING};
+use crate::partition::remote::RemoteLimits;
+use std::sync::atomic::Ordering::Relaxed;
+use tiering::counters::Counters;
+use tiering::journal::Plan;
+use tiering::request::EXTENT_BYTES_MAX;
+
+const INTERVAL_MS: u64 = 30_000;
+const INTERVALS_PER_DAY: u64 = 86_400_000 / INTERVAL_MS;
+const HOUR_MS: u64 = 3_600_000;
+
+impl Shard {
+    /// The leader of a topic that is backed up, and not tiered.
+    fn with_backup() -> Shard {
+        let mut shard = Shard::new(MemoryBucket::new(), 0);
+        shard.apply(&[backup_state(ID, Some("1")), backup_state(PHASE, Some(RUNNING)), config(ENABLE, "false")]);
+        shard
+    }
+
+    fn produce(&mut self) {
+        self.append(&records(self.now.wall_ms, &["value"]));
+    }
+
+    fn journal_object_count(&self) -> usize {
+        self.bucket.keys().iter().filter(|key| key.ends_with(".journal")).count()
+    }
+
+    fn restore_plan(&self) -> Plan {
+        let id = self.partitions.table[&KEY].remote.as_ref().unwrap().id().clone();
+        let mut read = Box::pin(self.service.read_journal_index(&id.topic.cluster_id));
+        let mut context = Context::from_waker(Waker::noop());
+        let index = (0..1000).find_map(|_| match read.as_mut().poll(&mut context) {
+            Poll::Ready(index) => index.ok(),
+            Poll::Pending => None,
+        });
+
+        let described = self.call(Request::Partition(id.clone(), Operation::Describe));
+        let Ok(Response::Summary(manifest)) = described else { panic!("{described:?}") };
+        let plan = index.unwrap().plan(&id, &manifest);
+        assert!(plan.missing.is_empty(), "{plan:?}");
+        plan
+    }
+}
+
+fn backup_state(key: &str, value: Option<&str>) -> Record {
+    record::config(ResourceType::Broker, RESOURCE, key, value)
+}
+
+#[test]
+fn records_move_from_the_journal_to_an_extent_and_then_the_partition_makes_no_request() {
+    let mut shard = Shard::with_backup();
+    shard.advance(HOUR_MS);
+    assert_eq!((shard.take_operations().as_str(), shard.partitions.journaled_end(KEY, 0)), ("", Ok(0)));
+
+    shard.write_segments(2);
+    shard.advance(INTERVAL_MS + 1000);
+    assert_eq!((shard.restore_plan().offsets, shard.partitions.journaled_end(KEY, 0)), (0..4, Ok(4)));
+
+    shard.advance(9 * HOUR_MS);
+    assert_eq!((shard.restore_plan().extents, shard.extents(), shard.journal_object_count()), (0..4, vec![0], 1));
+    shard.take_operations();
+    shard.advance(24 * HOUR_MS);
+    assert_eq!(shard.take_operations(), "");
+}
+
+#[test]
+fn a_new_leader_epoch_continues_the_journal_after_an_outage() {
+    let mut shard = Shard::with_backup();
+    shard.produce();
+    shard.advance(INTERVAL_MS);
+
+    shard.is_bucket_down = true;
+    shard.produce();
+    shard.advance(10 * INTERVAL_MS);
+    assert!(shard.partitions.remote_stats().backup_lag_ms >= 9 * INTERVAL_MS);
+    shard.apply(&[record::partition(KEY.topic, 0, vec![1], 1)]);
+    shard.produce();
+    shard.advance(10 * INTERVAL_MS);
+
+    shard.is_bucket_down = false;
+    shard.advance(3 * INTERVAL_MS);
+    assert_eq!((shard.restore_plan().offsets, shard.partitions.remote_stats().backup_lag_ms), (0..3, 0));
+}
+
+#[test]
+fn the_end_of_a_backup_deletes_nothing() {
+    let mut shard = Shard::with_backup();
+    shard.produce();
+    shard.advance(7 * HOUR_MS);
+    assert_eq!(shard.extents(), [0]);
+
+    shard.take_operations();
+    shard.apply(&[backup_state(PHASE, None)]);
+    shard.produce();
+    shard.advance(24 * HOUR_MS);
+    assert_eq!(shard.take_operations(), "");
+}
+
+/// One partition on one shard stands for all, because neither count depends on the number of partitions as long as no object
+/// is full. The partition is tiered and its retention has begun, which is the case with the most requests.
+#[test]
+fn ten_thousand_active_partitions_on_24_shards_take_at_most_250_000_requests_per_day() {
+    let (partition_count, shard_count, bytes_per_s) = (10_000, 24, 10_000_000);
+    let object_bytes_max = (RemoteLimits::default().upload_bytes / 2).min(EXTENT_BYTES_MAX) as u64;
+    assert!(bytes_per_s * INTERVAL_MS / 1000 / shard_count < object_bytes_max, "a journal object is full");
+    assert!(bytes_per_s * 6 * 3600 / partition_count < object_bytes_max, "an extent is full");
+
+    let (mut shard, counters) = (Shard::with_backup(), Arc::new(Counters::default()));
+    let clock = Rc::new(StoppedClock::default());
+    shard.service = Service::new(Rc::new(shard.bucket.clone()), clock, Arc::clone(&counters));
+    shard.apply(&[config(ENABLE, "true"), config("retention.ms", &(7 * HOUR_MS).to_string())]);
+    let run = |shard: &mut Shard, interval_count: u64| {
+        for _ in 0..interval_count {
+            shard.produce();
+            shard.advance(INTERVAL_MS);
+        }
+    };
+
+    run(&mut shard, INTERVALS_PER_DAY / 3);
+    shard.take_operations();
+    counters.put.requests.store(0, Relaxed);
+    counters.list.requests.store(0, Relaxed);
+    run(&mut shard, INTERVALS_PER_DAY);
+    assert!(shard.log_start() > 0 && shard.restore_plan().offsets.end > INTERVALS_PER_DAY as i64);
+
+    // The shards share the collections, and a listing takes a request for every 1,000 keys.
+    let journal_puts = shard.take_operations().matches("journal").count() as u64;
+    let partition_puts = counters.put.requests.load(Relaxed) - journal_puts;
+    let lists = counters.list.requests.load(Relaxed) * (shard_count * INTERVALS_PER_DAY / 3).div_ceil(1000);
+    assert!(shard.journal_object_count() as u64 <= INTERVALS_PER_DAY / 3);
+
+    // Each restore point is a checkpoint and a head.
+    let total = shard_count * journal_puts + partition_count * partition_puts + lists + 2 * INTERVALS_PER_DAY;
+    assert!(total <= 250_000, "{total}: {journal_puts} per shard, {partition_puts} per partition, {lists} listings");
+}

@@ -1,0 +1,283 @@
+"""`ringlog restore`: a cluster whose disks are all gone comes back from its bucket, and so does a deleted topic."""
+import contextlib
+import itertools
+import re
+import shutil
+import sys
+import time
+
+import pytest
+import raw
+import servers
+import tiered
+import transactors
+from admin_calls import committed_offset, delete_records, delete_topic, describe_configs, set_configs
+from clusters import LONG_TIMEOUTS, QUIET, Cluster, Node
+from confluent_kafka import Consumer, KafkaException, TopicPartition
+from ours import Running, command, ours, wait_for
+from processes import Background
+from traffic import read_topic, send
+from watched import Watched, commit, produce
+
+pytestmark = pytest.mark.ours
+
+BACKUP = {"remote.log.backup.enable": "true", "remote.log.backup.password": "correct horse", "remote.log.backup.interval.ms": 400}
+SMALL = {"offsets.topic.num.partitions": 2, "transaction.state.log.num.partitions": 2, "share.coordinator.state.topic.num.partitions": 1}
+CLUSTER_IDS = (f"Ringlog_restore_test{letter}A" for letter in itertools.cycle("abcdefghijklmnopqrstuvwxyz"))
+
+
+@pytest.fixture
+def settings(directory_bucket):
+    return BACKUP | SMALL | tiered.SHORT_INTERVALS | directory_bucket.settings
+
+
+@pytest.fixture
+def restore(tmp_path, settings):
+    """Runs the command with the bucket's settings, and returns all that it has printed."""
+    def run(*options, code=0):
+        done = ours("restore", run.file, *options, timeout=180, code=code)
+        return done.out.decode() + done.err
+    run.file = tmp_path / "bucket.properties"
+    servers.write_properties(run.file, settings)
+    return run
+
+
+@contextlib.contextmanager
+def nodes(folder, settings, size=1):
+    """A new cluster with an id of its own. Leaving the `with` kills it, and wipes its disks."""
+    factors = {f"{topic}.replication.factor": size for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}
+    factors |= {"transaction.state.log.min.isr": 1, "share.coordinator.state.topic.min.isr": 1}
+    with Cluster([Node(folder, node_id) for node_id in range(1, size + 1)], LONG_TIMEOUTS | factors | settings) as cluster:
+        cluster.id, cluster.address = next(CLUSTER_IDS), cluster[1].address
+        cluster[1].format(cluster_id=cluster.id)
+        yield cluster.start()
+    for node in cluster.nodes:
+        shutil.rmtree(node.data)
+
+
+def await_backup(restore, *options):
+    """Waits for a restore point that was begun after this call."""
+    now = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
+
+    def is_newer():
+        point = re.search(r"complete up to (\S{19})", restore("--dry-run", *options, code=None))
+        return point and point[1] > now
+    wait_for(is_newer, seconds=120, every=0.5)
+
+
+def client(node):
+    return {"bootstrap.servers": node.address, **QUIET}
+
+
+def records(node, topic, partitions=1):
+    return [(it.partition(), it.offset(), it.key(), it.value()) for it in read_topic(client(node), topic, partitions)]
+
+
+def program(folder, cluster, name):
+    line = [sys.executable, servers.HERE / "exactly_once_job.py", cluster.client["bootstrap.servers"], name]
+    return Background(folder / f"{name}.log").spawn(line)
+
+
+def test_a_single_node_comes_back_with_its_records_offsets_and_settings(tmp_path, settings, restore):
+    with Watched(settings, data=tmp_path / "old") as old:
+        created = [("plain", 2, 1, [("retention.ms", "86400000")]), ("table", 1, 1, [("cleanup.policy", "compact")]), ("expired", 1, 1, [])]
+        assert not any(code for _, code, _ in raw.create(old.address, created))
+        produce(old.address, "plain", [b"%d" % number for number in range(10)])
+        produce(old.address, "table", [{"key": b"k", "value": b"v", "partition": 0}])
+        produce(old.address, "expired", [b"a", b"b"])
+        delete_records(client(old), "plain", 0, 3)
+        delete_records(client(old), "expired", 0, 2)
+        commit(old.address, "readers", "plain", {0: 7})
+        set_configs(client(old), "broker", "", {"log.retention.ms": "123456789"})
+        ours("kafka-configs", "--bootstrap-server", old.address, "--alter", "--user", "alice", "--add-config", "SCRAM-SHA-256=[password=secret]")
+        before = {topic: records(old, topic) for topic in ("plain", "table")}
+        await_backup(restore)
+        assert "is not empty" in restore("-b", old.address, "--from", re.search(r"cluster (\S+)", restore("--dry-run"))[1], code=1)
+        old.kill()
+
+    with Watched(settings, data=tmp_path / "new") as new:
+        said = restore("-b", new.address)
+        assert "Restored 3 topics with 4 partitions, and the offsets of 1 group" in said and "The cut is consistent" in said, said
+        assert {topic: records(new, topic) for topic in before} == before
+        assert [tiered.offset(new.address, "expired", at) for at in (tiered.EARLIEST, tiered.LATEST)] == [2, 2]
+        assert committed_offset(client(new), "readers", "plain") == 7
+        retention = [describe_configs(client(new), "topic", topic)["retention.ms"] for topic in before]
+        assert retention == ["86400000", "123456789"]
+        assert b"SCRAM-SHA-256" in ours("kafka-configs", "--bootstrap-server", new.address, "--describe", "--user", "alice").out
+        assert "already been restored" in restore("-b", new.address, code=1)
+        assert b"Retention and compaction resume" in ours("cluster", "recover", "--finish", "-b", new.address).out
+
+    with Watched(settings, data=tmp_path / "new") as new:
+        produce(new.address, "plain", [b"later"])
+        assert records(new, "plain") == [*before["plain"], (0, 10, None, b"later")]
+
+
+@pytest.mark.full
+def test_an_exactly_once_job_neither_skips_nor_repeats_when_all_disks_are_wiped_twice(tmp_path, settings, restore):
+    def run_until_killed(cluster):
+        with program(tmp_path, cluster, "feed"), program(tmp_path, cluster, "copy"):
+            start = cluster.end("out", 0, "read_committed")
+            wait_for(lambda: cluster.end("out", 0, "read_committed") > start + 100, seconds=120)
+            safe = cluster.read("in")[0]
+            await_backup(restore, "--from", cluster.id)
+            cluster.kill()
+        return safe
+
+    def restore_and_check(cluster, safe):
+        said = restore("-b", cluster.address)
+        assert "The cut is consistent" in said, said
+        inputs, outputs = cluster.read("in")[0], cluster.read("out")
+        assert inputs[:len(safe)] == safe
+        assert outputs[0] == outputs[1] == outputs[2] == inputs[:len(outputs[0])]
+        assert committed_offset(cluster.client, "job", "in") == len(outputs[0])
+        with program(tmp_path, cluster, "copy"):
+            wait_for(lambda: committed_offset(cluster.client, "job", "in") == len(inputs), seconds=120)
+            assert cluster.read("out") == dict.fromkeys(range(3), inputs)
+        cluster.settled("out")
+
+    with nodes(tmp_path, settings, 3) as first:
+        first.create("in", 1, 2)
+        first.create("out", 3, 2, config={"min.insync.replicas": "1"})
+        safe = run_until_killed(first)
+    with nodes(tmp_path, settings, 1) as second:
+        restore_and_check(second, safe)
+        safe = run_until_killed(second)
+    with nodes(tmp_path, settings, 2) as third:
+        restore_and_check(third, safe)
+
+
+@pytest.mark.full
+def test_a_transaction_that_one_partition_lacks_is_revoked(tmp_path, settings, restore):
+    with nodes(tmp_path, settings) as old:
+        far = old.add(Node(tmp_path, 2, "broker"))
+        old.start().create("near", 1, -1, replica_assignment=[[1]])
+        producer = transactors.initialized(old.client, "writer")
+        old.create("far", 1, -1, replica_assignment=[[2]])
+
+        def write(value):
+            transactors.begin(producer, "near", value).produce("far", value)
+            producer.commit_transaction(60)
+
+        write("whole")
+        await_backup(restore)
+        # The second broker's uploads fail from now on, as if it had died just before them.
+        far.stop()
+        far.configure(old.settings | {"remote.log.storage.url": f"file://{tmp_path}/elsewhere"})
+        old.start()
+        write("torn")
+        wait_for(lambda: "near-0" in restore("--dry-run"), seconds=60, every=0.5)
+
+    with nodes(tmp_path, settings) as new:
+        assert re.search(r"near-0 +2 ", restore("-b", new.address))
+        assert [new.read(topic)[0] for topic in ("near", "far")] == [[b"whole"]] * 2
+
+
+@pytest.mark.full
+def test_a_tiered_topic_is_restored_without_its_history_being_copied(tmp_path, settings, restore, directory_bucket):
+    def values(cluster):
+        return cluster.read("history")[0]
+
+    with nodes(tmp_path, settings, 2) as old:
+        old.create("history", 1, 2, config=tiered.TIERED)
+        tiered.write(old.client, "history", range(45))
+        tiered.await_offload(old.leader("history").address, "history", 40)
+        await_backup(restore)
+    objects = {key: (directory_bucket.path / key).read_bytes() for key in directory_bucket.keys(f"^{old.id}/")}
+
+    with nodes(tmp_path, settings, 2) as new:
+        assert f"{old.id}/history-" in restore("-b", new.address)
+        assert tiered.offset(new.leader("history").address, "history", tiered.EARLIEST_LOCAL) >= 40
+        tiered.write(new.client, "history", range(45, 65))
+        tiered.await_offload(new.leader("history").address, "history", 60)
+        assert values(new) == [tiered.value(number) for number in range(65)]
+        new.await_isr("history", 2)
+        ours("cluster", "recover", "--finish", "-b", new.address)
+        delete_records(new.client, "history", 0, 15)
+        await_backup(restore)
+
+    with nodes(tmp_path, settings) as third:
+        restore("-b", third.address)
+        assert values(third) == [tiered.value(number) for number in range(15, 65)]
+    assert {key: (directory_bucket.path / key).read_bytes() for key in directory_bucket.keys(f"^{old.id}/")} == objects
+
+
+@pytest.mark.full
+def test_a_deleted_topic_comes_back_into_the_running_cluster(tmp_path, settings, restore):
+    with nodes(tmp_path, settings) as cluster:
+        cluster.create("history", 1, 1, config=tiered.TIERED)
+        cluster.create("orders", 2, 1)
+        tiered.write(cluster.client, "history", range(25))
+        producer = transactors.begin(transactors.initialized(cluster.client, "writer"), "orders", "committed", partition=1)
+        producer.commit_transaction(60)
+        transactors.begin(producer, "orders", "open", partition=1)
+        await_backup(restore)
+        delete_topic(cluster.client, "orders")
+        wait_for(lambda: "deleted topics" in restore("--dry-run"), every=0.5)
+
+        assert "did you mean `orders`" in restore("-b", cluster.address, "--topic", "order", code=5)
+        restore("-b", cluster.address, "--topic", "orders")
+        assert cluster.write("orders", [b"later"], partition=1) == []
+        assert cluster.read("orders") == {1: [b"committed", b"later"]}
+
+        assert "--as" in restore("-b", cluster.address, "--topic", "history", code=1)
+        restore("-b", cluster.address, "--topic", "history", "--as", "copy")
+        tiered.await_offload(cluster.address, "copy", 10)
+        assert cluster.read("copy") == cluster.read("history")
+
+
+@pytest.mark.full
+def test_it_refuses_a_running_cluster_a_wrong_password_and_a_damaged_backup(tmp_path, settings, restore, directory_bucket, monkeypatch):
+    with nodes(tmp_path, settings) as old, nodes(tmp_path, settings) as new:
+        old.create("t", 1, 1)
+        for value in (b"a", b"b"):
+            assert old.write("t", [value]) == []
+            await_backup(restore, "--from", old.id)
+        assert "still writes" in restore("-b", new.address, code=1)
+        assert f"--from {old.id}" in restore("--dry-run", code=2)
+        with monkeypatch.context() as patched:
+            patched.setenv("RINGLOG_BACKUP_PASSWORD", "wrong")
+            assert "password differs" in restore("-b", new.address, code=4)
+
+        first = directory_bucket.path / next(key for key in directory_bucket.keys(f"^{old.id}/.*journal"))
+        moved = first.rename(tmp_path / "moved")
+        assert "t-0 lacks the offsets 0 to 0" in restore("-b", new.address, "--force", code=1)
+        assert "Lost: t-0" in restore("--dry-run", "--from", old.id, "--accept-loss")
+        moved.rename(first)
+
+        restore("-b", new.address, "--force")
+        assert new.read("t")[0] == [b"a", b"b"]
+        with nodes(tmp_path, settings) as third:
+            assert f"use --from {new.id}" in restore("-b", third.address, "--from", old.id, code=1)
+
+
+@pytest.mark.full
+def test_clients_wait_for_an_interrupted_restore_which_then_continues(tmp_path, settings, restore):
+    with nodes(tmp_path, settings) as old:
+        old.create("t", 1, 1)
+        tiered.write(old.client, "t", range(60))
+        commit(old.address, "readers", "t", {0: 50})
+        await_backup(restore)
+
+    with nodes(tmp_path, settings) as new:
+        # A quota on the command's client id holds it in the middle of the copy.
+        quota = ["kafka-configs", "--bootstrap-server", new.address, "--alter", "--client", "ringlog-restore"]
+        ours(*quota, "--add-config", "producer_byte_rate=1000")
+        with Running(command("restore", restore.file, "-b", new.address)):
+            wait_for(lambda: "t" in raw.metadata(new.address) and tiered.offset(new.address, "t", tiered.LATEST), seconds=60)
+        new.stop(1)
+        new.start()
+        assert 0 < new.end("t", 0, "read_uncommitted") < 60
+
+        assert send({**new.client, "message.timeout.ms": 2000}, "t", [{"value": b"early", "partition": 0}]) != []
+        assert raw.create(new.address, [("other", 1, 1, [])])[0][1] == 44
+        consumer = Consumer({**new.client, "group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": False})
+        with pytest.raises(KafkaException):
+            consumer.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
+        consumer.subscribe(["t"])
+        assert consumer.poll(2) is None
+
+        ours(*quota, "--delete-config", "producer_byte_rate")
+        restore("-b", new.address)
+        assert wait_for(lambda: consumer.poll(1), seconds=60).offset() == 50
+        consumer.close()
+        assert new.read("t")[0] == [tiered.value(number) for number in range(60)]

@@ -7,7 +7,7 @@
 //! none has them, only these offsets are given up. The log start offset stays, because raising it would delete the whole remote tier.
 
 use super::RemoteCall;
-use super::backoff::Backoff;
+use super::backoff::{Backoff, UploadWait};
 use super::epochs::epoch_at;
 use crate::io::Offset;
 use crate::partition::replica::Partition;
@@ -25,6 +25,7 @@ pub(super) struct ManifestCheck {
     backoff: Backoff,
     /// For the next request.
     next: DescribeCall,
+    upload_wait: Option<UploadWait>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,8 +83,13 @@ impl<S: Storage> Partitions<S> {
 
     /// Only the upload hold keeps a segment on disk.
     pub(in crate::partition) fn handle_upload_hold_reached(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let log_end = partition.offsets.log_end();
         // A write in progress may be about to raise the hold.
-        if self.table.get(&key).and_then(Partition::tiered).is_some_and(|remote| !remote.is_saving()) {
+        let Some(remote) = partition.tiered_mut().filter(|remote| !remote.is_saving()) else { return };
+        if let Some(wait) = UploadWait::next_read(remote.check.upload_wait, remote.confirmed_end, log_end, self.now_ms)
+        {
+            remote.check.upload_wait = Some(wait);
             self.check_manifest(key);
         }
     }
@@ -162,8 +168,10 @@ impl<S: Storage> Partitions<S> {
         let is_settled = outcome.is_ok() && partition.is_remote_tier_confirmed();
         let Some(remote) = &mut partition.remote else { return };
         remote.check.phase = Phase::Idle;
+        // After an outage the disk may be full, and the log idle for that reason.
+        remote.check.upload_wait.take_if(|_| outcome.is_err());
         if is_settled {
-            remote.check = ManifestCheck::default();
+            remote.check = ManifestCheck { upload_wait: remote.check.upload_wait, ..ManifestCheck::default() };
         } else if remote.check.backoff.extend(self.now_ms)
             && let Err(reason) = outcome
         {

@@ -45,6 +45,8 @@ const QUICK: &[&[&str]] = &[
     &["--nodes", "--seed", "4", "--seconds", "2", "--links", "tcp", "--only", "slow-flushes"],
     &["--nodes", "--seed", "2", "--seconds", "2", "--links", "tcp", "--only", "slow-dns"],
     &["--nodes", "--seed", "2", "--seconds", "2", "--links", "tcp", "--only", "wrong-clock,idempotent,commits"],
+    &["--tiered", "--seconds", "3", "--clients", "2", "--only", "consumers,retention,power-cut,flaky-bucket"],
+    &["--nodes", "--tiered", "--seconds", "3", "--links", "tcp", "--only", "transactions,reassignments,bucket-outage"],
 ];
 
 const FULL: &[&[&str]] = &[

@@ -45,6 +45,9 @@ async fn run_workload(me: &mut Actor) -> Checked {
         share::start(me).await?;
     }
     clients::spawn(me);
+    if plan.has(Feature::Tiered) {
+        me.sleep(tiering::HEAD_START_MS).await;
+    }
     let overlap = me.pick(if plan.is_single() { &[1, 1, 2] } else { &[1, 2, 3] });
     (0..overlap).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::strike));
     for fault in [Feature::FlakyBucket, Feature::BucketOutage].into_iter().filter(|it| plan.has(*it)) {

@@ -16,7 +16,8 @@ pub(crate) async fn strike(mut me: Actor) -> Checked {
     let mut faults: Vec<_> = me.scene.plan.features.range(Feature::Kill..Feature::Rot).copied().collect();
     // A single node has these throughout the run.
     faults.retain(|fault| !(is_single && matches!(fault, Feature::DiskErrors | Feature::Resets)));
-    let gap_ms = me.pick(&[200, 700, 1_500]);
+    // An upload needs a leader that lasts for a while.
+    let gap_ms = me.pick(&[200, 700, 1_500]) * if me.scene.plan.has(Feature::Tiered) { 2 } else { 1 };
     while !faults.is_empty() && !me.scene.is_ending.get() {
         me.sleep_about(gap_ms).await;
         let ambushed = if me.rng.coin() { ambush(&mut me).await } else { None };

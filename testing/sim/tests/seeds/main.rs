@@ -8,3 +8,4 @@ mod logs;
 mod produce_allocations;
 mod refused_batches;
 mod single_node;
+mod tiering;

@@ -24,6 +24,8 @@ pub(crate) const ENABLE: &str = "remote.storage.enable";
 pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The values of `local.retention.bytes`. None is above a topic's `retention.bytes`.
 pub(super) const LOCAL_BYTES: &[&str] = &["1", "8000", "20000"];
+/// The faults begin after so many milliseconds, so that they meet records that are only in the bucket.
+pub(crate) const HEAD_START_MS: u64 = 3_000;
 
 /// The settings that make a topic tiered, now or later; none for some topics. They override the usual ones.
 pub(super) fn draw_configs(me: &mut Actor, name: &str) -> Vec<(&'static str, &'static str)> {
@@ -45,9 +47,9 @@ pub(super) fn draw_configs(me: &mut Actor, name: &str) -> Vec<(&'static str, &'s
     if me.rng.below(5) == 0 {
         configs.push(("remote.copy.lag.ms", "-1"));
     }
-    // The ledger's batches are too small to fill many segments.
-    if name == LEDGER_TOPIC {
-        configs.push(("segment.ms", me.pick(&["200", "1000"])));
+    // Only the producers of a single node fill many segments.
+    if name == LEDGER_TOPIC || (!me.scene.plan.is_single() && me.rng.below(4) > 0) {
+        configs.push(("segment.ms", me.pick(&["50", "200", "600"])));
     }
     configs
 }

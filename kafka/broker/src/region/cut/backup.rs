@@ -186,3 +186,58 @@ fn group_offset((key, committed): (PartitionKey, Committed)) -> GroupOffset {
     let Committed { offset, leader_epoch, metadata } = committed;
     GroupOffset { topic_id: key.topic.0, index: key.index, offset, leader_epoch, metadata }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::region::first_epoch;
+    use protocol::batch::{BatchBuilder, Marker};
+    use tiering::backup::{Checkpoint, Head, PartitionCheckpoint, Snapshot, Topic, Writer};
+
+    const KEY: PartitionKey = PartitionKey { topic: Uuid([1; 16]), index: 0 };
+
+    /// The cut of a log with one committed transaction at the offsets 0 and 1, in a backup without a transaction log.
+    fn cut(generation: i32, batch_generation: i32, high_watermark: i64) -> BackupCut {
+        let (topic_id, index) = (KEY.topic.0, KEY.index);
+        let topic = Topic {
+            name: "t".to_owned(),
+            id: topic_id,
+            remote_id: topic_id,
+            partition_count: 1,
+            replication_factor: 1,
+            is_compacted: false,
+            configs: Vec::new(),
+        };
+        let partition =
+            PartitionCheckpoint { topic_id, index, high_watermark, scan_from: 0, settled_below: 0, is_waived: false };
+        let offsets = vec![group_offset((KEY, Committed::at(9)))];
+        let group = GroupCheckpoint { name: "g".to_owned(), is_share_group: false, offsets };
+        let writer = Writer { backup_id: 1, generation, controller_epoch: 1, now_ms: 0, interval_ms: 1 };
+        let backup = Backup {
+            head: Head { writer, sequence: 1, claim: None, point: None },
+            taken_ms: 0,
+            checkpoint: Checkpoint { partitions: vec![partition], groups: vec![group] },
+            snapshot: Snapshot { topics: vec![topic], ..Snapshot::default() },
+        };
+
+        let mut data = BatchBuilder::new().position(0, first_epoch(batch_generation)).producer(7, 0, 0).transactional();
+        data.append(0, None, Some(b"value"), &[]);
+        let mut marker = Marker { is_commit: true, coordinator_epoch: 0 }.to_batch(7, 0, 0);
+        patch(&mut marker, 1, first_epoch(batch_generation));
+
+        let mut finder = CutFinder::new(&backup, &BTreeMap::from([(KEY, 0..2)])).unwrap();
+        finder.read(KEY, &[data.build(), marker].concat()).unwrap();
+        finder.finish()
+    }
+
+    #[test]
+    fn a_commit_without_its_decision_is_revoked_unless_it_is_settled() {
+        for (generation, batch_generation, high_watermark, expected) in
+            [(0, 0, 0, Some(0)), (0, 0, 2, None), (1, 1, 0, Some(0)), (1, 0, 0, None)]
+        {
+            let cut = cut(generation, batch_generation, high_watermark);
+            assert_eq!(cut.first_revoked.get(&KEY).copied(), expected, "{generation} {batch_generation}");
+            assert_eq!((cut.groups[0].offsets[0].offset, cut.caveats.len()), (2, 0));
+        }
+    }
+}

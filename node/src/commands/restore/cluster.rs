@@ -37,6 +37,13 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     // A claim is for good, so whatever else can refuse comes first.
     let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
     begin(&mut target, &backup, &contents, Mode::Validate)?;
+    if args.from.is_none() && Contents::user_topics(&backup).next().is_none() {
+        return Err(Failure::usage(format!("the backup of cluster {old_id} has no topics; nothing was changed"))
+            .hint(
+                "if that cluster was the target of an abandoned restore, name the older backup with --from and --force",
+            )
+            .hint(format!("--from {old_id} restores it all the same")));
+    }
     claim(source, &bucket, (&old_id, new_id), if args.force { IfInUse::Force } else { IfInUse::Refuse }, signs)?;
     if source.head(&bucket, &old_id)?.point != backup.head.point {
         (backup, contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;

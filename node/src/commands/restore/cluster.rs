@@ -53,7 +53,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
 
     begin(&mut target, &backup, &contents, Mode::Apply)?;
     metadata::restore_settings(&mut target, &backup.snapshot, io)?;
-    create_topics(&mut target, source, &bucket, (&backup, &contents), new_id, signs)?;
+    create_topics(&mut target, source, &backup, &contents, new_id, signs)?;
 
     let logs = Vec::from_iter(contents.of_users().filter(|log| log.offsets.end > 0));
     let connect = || Ok((Target::connect(&settings)?, source.connect()?));
@@ -122,8 +122,8 @@ fn begin(target: &mut Target, backup: &Backup, contents: &Contents, mode: Mode) 
 fn create_topics(
     target: &mut Target,
     source: &Source,
-    bucket: &BlockingService,
-    (backup, contents): (&Backup, &Contents),
+    backup: &Backup,
+    contents: &Contents,
     new_id: &str,
     signs: Signs,
 ) -> Outcome {

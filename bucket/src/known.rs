@@ -14,7 +14,9 @@ use std::rc::Rc;
 use tiering::bucket::{Bucket, BucketError, Call, Condition, Listed, Object, Version};
 use tiering::keys;
 
-const FILE: &str = "ringlog.bucket";
+/// `hand-back` removes the private directory, after which the bucket may be emptied.
+const PRIVATE_DIR: &str = ".ringlog";
+const FILE: &str = ".ringlog/bucket";
 
 /// A bucket that must be the one which the node has used before.
 #[derive(Clone)]
@@ -121,5 +123,5 @@ fn store_key(log_dir: &Path, key: &str) -> io::Result<()> {
     let mut file = File::create(log_dir.join(FILE))?;
     file.write_all(key.as_bytes())?;
     file.sync_all()?;
-    File::open(log_dir)?.sync_all()
+    File::open(log_dir.join(PRIVATE_DIR))?.sync_all()
 }

@@ -13,6 +13,7 @@ const SECOND: &str = "c/t/1/manifest";
 
 /// The client of a node that has just started.
 fn start(root: &Path, log_dir: &Path) -> Rc<dyn Bucket> {
+    fs::create_dir_all(log_dir.join(".ringlog")).unwrap();
     store(&format!("url=file://{}", root.display()), "").unwrap().for_node(log_dir).into_bucket()
 }
 
@@ -35,7 +36,7 @@ async fn a_bucket_that_is_away_at_the_start_is_refused_until_it_returns() {
         bucket.delete(vec![FIRST.into()]).await.unwrap_err(),
     ];
     for error in errors {
-        assert!(matches!(&error, BucketError::Refused(text) if text.contains("ringlog.bucket")), "{error:?}");
+        assert!(matches!(&error, BucketError::Refused(text) if text.contains(".ringlog/bucket")), "{error:?}");
     }
     assert!(!root.exists());
 
@@ -58,7 +59,7 @@ async fn only_a_manifest_binds_a_node_to_its_bucket() {
     start(&new, follower.path()).get(FIRST, None).await.unwrap();
     assert!(put(&*start(&empty, follower.path()), FIRST).await.is_err());
 
-    fs::remove_file(follower.path().join("ringlog.bucket")).unwrap();
+    fs::remove_file(follower.path().join(".ringlog/bucket")).unwrap();
     put(&*start(&empty, follower.path()), FIRST).await.unwrap();
 }
 

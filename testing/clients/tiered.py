@@ -7,9 +7,10 @@ from collections.abc import Iterator
 import raw
 from buckets import BucketProxy, Directory, S3Bucket
 from clusters import LONG_TIMEOUTS, Cluster, Node
+from confluent_kafka import OFFSET_BEGINNING
 from processes import wait_for
-from traffic import STAMP, send
-from watched import Watched
+from traffic import STAMP, read_to_ends, send
+from watched import Watched, series
 
 Bucket = Directory | S3Bucket | BucketProxy
 
@@ -40,7 +41,8 @@ def cluster(directory: pathlib.Path, bucket: Bucket, settings: dict | None = Non
 
 def create(address: str, topic: str, configs: dict[str, str] | None = None, partitions: int = 1) -> None:
     """A tiered topic with one replica."""
-    assert raw.create(address, [(topic, partitions, 1, list((TIERED | (configs or {})).items()))], timeout_ms=60_000) == [(topic, 0, None)]
+    [(_, code, message)] = raw.create(address, [(topic, partitions, 1, list((TIERED | (configs or {})).items()))], timeout_ms=60_000)
+    assert code == 0, message
 
 
 def value(number: int) -> bytes:
@@ -51,6 +53,36 @@ def write(client: dict, topic: str, numbers: range, partition: int = 0, first_ti
     """One batch for each number, with timestamps 10 ms apart."""
     records = ({"value": value(it), "partition": partition, "timestamp": first_timestamp + 10 * it} for it in numbers)
     assert send({**client, "enable.idempotence": True, "batch.num.messages": 1}, topic, records) == []
+
+
+def read(client: dict, topic: str, end: int, start: int = OFFSET_BEGINNING) -> list[int]:
+    """The numbers of `write`'s records in partition 0. It fails at a damaged value, and where a consumer would reset its offset."""
+    values = [it.value() for it in read_to_ends({**client, "auto.offset.reset": "error"}, topic, {0: end}, start=start)]
+    assert all(it == value(int(it[:9])) for it in values)
+    return [int(it[:9]) for it in values]
+
+
+def fill(node: Watched, topic: str, count: int = 25, configs: dict[str, str] | None = None) -> None:
+    """Creates a tiered topic, and waits until only its last, incomplete segment is on disk."""
+    create(node.address, topic, configs)
+    write(node.client, topic, range(count))
+    await_offload(node.address, topic, count - count % SEGMENT_RECORDS)
+
+
+def extents(bucket: Bucket, topic: str) -> list[int]:
+    """The base offsets of the extents of partition 0, including those that no manifest lists."""
+    return [int(key.rsplit("/", 1)[1][:20]) for key in bucket.keys(rf"/{topic}-[0-9a-f]{{32}}/0/.*\.extent$")]
+
+
+def segments(data: pathlib.Path, topic: str) -> list[int]:
+    """The base offsets of the segment files of partition 0 in this log directory."""
+    return sorted(int(it.stem) for it in data.glob(f"{topic}-0/*.log"))
+
+
+def metric(node: Watched | Node, name: str, **labels: str) -> float:
+    """The sum of the series of `ringlog_remote_NAME`."""
+    text = node.scrape("ringlog") if isinstance(node, Watched) else node.get("/metrics").text
+    return sum(series(text, f"ringlog_remote_{name}", **labels))
 
 
 def list_offset(address: str, topic: str, timestamp: int, partition: int = 0) -> tuple[int, int, int, int]:

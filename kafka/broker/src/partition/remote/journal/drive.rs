@@ -72,7 +72,10 @@ impl<S: Storage> Partitions<S> {
                 };
                 journal.handle_survey(survey, epoch_end, now.mono_ms, limits);
             }
-            JournalCall::Write { .. } if result.is_ok() => journal.handle_written(now.mono_ms),
+            JournalCall::Write { .. } if result.is_ok() => {
+                journal.handle_written(now.mono_ms);
+                self.remote.leaders.end_outage();
+            }
             JournalCall::Write { .. } => journal.handle_write_failure(),
             JournalCall::Collect => {
                 let stream_count =

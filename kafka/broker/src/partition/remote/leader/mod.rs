@@ -97,6 +97,11 @@ impl RemoteLeaders {
         self.sizes
     }
 
+    /// A write of the journal has succeeded. With a backup, the next write of a leader may be hours away.
+    pub(super) fn end_outage(&mut self) {
+        self.scheduler.end_outage();
+    }
+
     /// Counts memory against the budget for uploads, without waiting for it.
     pub(super) fn charge_memory(&self, size_bytes: usize) -> Charge {
         self.scheduler.charge_memory(size_bytes)

@@ -333,7 +333,8 @@ fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
             format!(
                 "the bucket has the backup of another cluster with the id {cluster_id}, so this cluster is not backed up. To \
                  restore it, start an empty cluster with another id and run `ringlog restore`. To keep both, give this cluster \
-                 another id or another {URL}. To discard it, delete backups/{cluster_id}/ in the bucket"
+                 another id or another {URL}. To discard it, delete backups/{cluster_id}/ and \
+                 {cluster_id}/journal/ in the bucket"
             ),
         ),
         Denial::Claimed(claim) => (

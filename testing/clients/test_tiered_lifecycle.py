@@ -207,6 +207,7 @@ def test_hand_back_refuses_while_records_are_only_in_the_bucket(node, bucket):
     wait_for(lambda: tiered.extents(bucket, "t") == [])
     node.terminate()
     assert b"without tiered storage" in ours("hand-back", node.config).out
+    assert list(node.folder.rglob("*ringlog*")) == []
 
 
 @pytest.mark.full

@@ -93,7 +93,8 @@ def test_counts_are_those_of_what_was_done(watched):
 
 @pytest.fixture
 def with_bucket(tmp_path):
-    with Watched({"remote.log.storage.url": f"file://{tmp_path}/bucket"}) as broker:
+    backup = {"remote.log.backup.enable": "true", "remote.log.backup.password": "s3cret"}
+    with Watched(backup | {"remote.log.storage.url": f"file://{tmp_path}/bucket"}) as broker:
         yield broker
 
 

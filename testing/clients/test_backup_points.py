@@ -246,6 +246,7 @@ def test_an_isolated_controller_reads_its_brokers_over_tls_and_sasl(directory_bu
         commit(broker.address, "billing", "orders", {0: 4})
         wait_for(lambda: checkpoint(directory_bucket)[1] == {"billing": {0: 4}})
         await_healthy(broker.address)
+        assert "WARN backup" not in cluster[8].said()
 
 
 def test_the_alert_needs_a_lasting_failure(tmp_path):

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+const BACKUP_PASSWORD: &str = "remote.log.backup.password";
 const SUPER_USERS: &str = "super.users";
 pub(super) const REGION_JAAS: &str = "region.sasl.jaas.config";
 pub(super) const REGION_MECHANISM: &str = "region.sasl.mechanism";
@@ -93,8 +94,14 @@ pub(super) fn plan(
     let (mut security, mut warnings) = (Security::default(), Vec::new());
     let controllers = cluster.map(|it| (it.controller_listener_name.as_str(), it.controller.is_some()));
     let additional = super::cluster::additional_listeners(raw, cluster)?;
+    // A dedicated controller reads the checkpoints of a backup from the brokers. Its file need not describe their
+    // listener otherwise.
+    let brokers = cluster
+        .filter(|it| !it.is_broker && raw.value(BACKUP_PASSWORD).is_some_and(|password| !password.trim().is_empty()))
+        .map(|it| (it.inter_broker_listener_name.as_str(), false))
+        .filter(|(name, _)| !additional.contains_key(*name) && controllers.is_none_or(|(own, _)| own != *name));
     let accepting = served.iter().map(|it| &it.name).chain(additional.keys());
-    for (name, listens) in accepting.map(|name| (name.as_str(), true)).chain(controllers) {
+    for (name, listens) in accepting.map(|name| (name.as_str(), true)).chain(controllers).chain(brokers) {
         let keys = Keys::of_listener(&values, name).with_system_properties(environment.system_properties());
         let protocol = listeners::protocol(raw, name)?;
         let is_of_controllers = controllers.is_some_and(|(own, _)| own == name);

@@ -61,6 +61,12 @@ impl Calls {
         let is_own = broker == settings.node_id && settings.cluster().is_broker;
         let Some(to) = (if is_own { Some(IN_PROCESS) } else { cx.image.broker_address(broker) }) else { return false };
 
+        if let Some(fault) = cx.links.fault(&to) {
+            self.refusal = Some(format!(
+                "the controller cannot reach broker {broker} at {to}: {fault}. It needs the TLS and SASL settings of the \
+                 inter-broker listener"
+            ));
+        }
         self.outstanding += 1;
         cx.call(&to, Channel::Backup, call, RegionCall::Backup(self.run, asked));
         true

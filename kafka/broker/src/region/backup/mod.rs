@@ -273,8 +273,7 @@ fn pause_reason(image: &MetadataImage) -> Option<&'static str> {
 /// Returns the backup id, once that is committed and nothing else is in the way.
 fn prepare(cx: &mut Context<'_>) -> Option<u64> {
     let (image, now_ms) = (cx.image, cx.now.wall_ms);
-    let obstacle = image.backup_obstacle();
-    if obstacle.is_none()
+    if image.backup_obstacle().is_none()
         && image.backup_value(SINCE_MS).is_some()
         && let Some(id) = image.backup_number(ID)
     {
@@ -286,8 +285,9 @@ fn prepare(cx: &mut Context<'_>) -> Option<u64> {
     if plan.image().backup_value(SINCE_MS).is_none() {
         plan.set_backup(SINCE_MS, Some(&now_ms.to_string()));
     }
-    if obstacle.is_some() {
-        plan.set_backup_problem(obstacle.as_deref());
+    // The feature levels of a new cluster may not be committed yet.
+    if let Some(obstacle) = plan.image().backup_obstacle() {
+        plan.set_backup_problem(Some(&obstacle));
     } else if plan.image().backup_value(ID).is_none() {
         plan.set_backup(ID, Some(&controller.random().next_u64().to_string()));
     }

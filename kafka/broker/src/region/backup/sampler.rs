@@ -199,6 +199,7 @@ impl Sampler {
                     match awaited.behind.first().copied() {
                         None => {
                             (covered, self.delay) = (Some(awaited.sample), None);
+                            self.calls.take_refusal();
                             Stage::Idle { due_ms: (self.started_ms + interval_ms).max(now_ms + 1) }
                         }
                         // Only new checkpoints can waive it.

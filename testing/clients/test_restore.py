@@ -11,7 +11,7 @@ import raw
 import servers
 import tiered
 import transactors
-from admin_calls import committed_offset, delete_records, delete_topic, describe_configs, set_configs
+from admin_calls import committed_offset, delete_records, delete_topic, describe_configs
 from clusters import LONG_TIMEOUTS, QUIET, Cluster, Node
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from ours import Running, command, ours, wait_for
@@ -88,7 +88,7 @@ def test_a_single_node_comes_back_with_its_records_offsets_and_settings(tmp_path
         delete_records(client(old), "plain", 0, 3)
         delete_records(client(old), "expired", 0, 2)
         commit(old.address, "readers", "plain", {0: 7})
-        set_configs(client(old), "broker", "", {"log.retention.ms": "123456789"})
+        ours("configs", "set", "broker", "default", "log.retention.ms=123456789", "-b", old.address)
         ours("kafka-configs", "--bootstrap-server", old.address, "--alter", "--user", "alice", "--add-config", "SCRAM-SHA-256=[password=secret]")
         before = {topic: records(old, topic) for topic in ("plain", "table")}
         await_backup(restore)
@@ -162,7 +162,7 @@ def test_a_transaction_that_one_partition_lacks_is_revoked(tmp_path, settings, r
         await_backup(restore)
         # The second broker's uploads fail from now on, as if it had died just before them.
         far.stop()
-        far.configure(old.settings | {"remote.log.storage.url": f"file://{tmp_path}/elsewhere"})
+        far.configure(old.settings | {"remote.log.storage.url": f"file://{far.file}/not-a-directory"})
         old.start()
         write("torn")
         wait_for(lambda: "near-0" in restore("--dry-run"), seconds=60, every=0.5)
@@ -281,3 +281,57 @@ def test_clients_wait_for_an_interrupted_restore_which_then_continues(tmp_path, 
         assert wait_for(lambda: consumer.poll(1), seconds=60).offset() == 50
         consumer.close()
         assert new.read("t")[0] == [tiered.value(number) for number in range(60)]
+
+
+@pytest.mark.full
+def test_acls_quotas_and_share_groups_come_back(tmp_path, settings, restore):
+    settings = settings | {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+
+    def tool(cluster, name, *options):
+        return ours(name, "--bootstrap-server", cluster.address, *options).out.decode()
+
+    def described(cluster):
+        return [tool(cluster, "kafka-acls", "--list"), tool(cluster, "kafka-configs", "--describe", "--user", "alice"),
+                tool(cluster, "kafka-configs", "--describe", "--group", "queue"), tool(cluster, "kafka-share-groups", "--describe", "--group", "queue")]
+
+    with nodes(tmp_path, settings) as old:
+        old.create("t", 1, 1)
+        assert old.write("t", [b"a", b"b", b"c"]) == []
+        tool(old, "kafka-acls", "--add", "--allow-principal", "User:alice", "--operation", "Read", "--topic", "t")
+        tool(old, "kafka-configs", "--alter", "--user", "alice", "--add-config", "consumer_byte_rate=1000")
+        tool(old, "kafka-configs", "--alter", "--group", "queue", "--add-config", "share.auto.offset.reset=earliest")
+        tool(old, "kafka-share-groups", "--reset-offsets", "--group", "queue", "--topic", "t", "--to-latest", "--execute")
+        before = described(old)
+        assert all(word in text for word, text in zip(("alice", "1000", "earliest", " 3 "), before, strict=True)), before
+        await_backup(restore)
+
+    with nodes(tmp_path, settings) as new:
+        restore("-b", new.address)
+        assert described(new) == before
+
+
+@pytest.mark.full
+def test_a_compacted_topic_and_a_long_history_come_back_from_s3(tmp_path, s3_bucket, restore):
+    settings = BACKUP | SMALL | tiered.SHORT_INTERVALS | s3_bucket.settings | {"log.cleaner.backoff.ms": 100}
+    servers.write_properties(restore.file, settings)
+
+    def table(cluster):
+        latest = {key: value for _, _, key, value in records(cluster, "table")}
+        return {key: value for key, value in latest.items() if value is not None}
+
+    with nodes(tmp_path, settings) as old:
+        old.create("table", 1, 1, config={"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"})
+        old.create("history", 1, 1, config=tiered.TIERED)
+        for turn in range(6):
+            produce(old.address, "table", [{"key": b"%d" % key, "value": None if key == turn else b"%d" % turn} for key in range(turn, 10)])
+            tiered.write(old.client, "history", range(100 * turn, 100 * turn + 100))
+        wait_for(lambda: len(records(old, "table")) < 20)
+        await_backup(restore)
+
+    with nodes(tmp_path, settings) as new:
+        restore("-b", new.address)
+        assert table(new) == {b"%d" % key: b"5" for key in range(6, 10)}
+        restore("-b", new.address, "--from", old.id, "--topic", "history", "--as", "copy")
+        # The copy has waited for the upload of its first 16 MiB.
+        assert tiered.offset(new.address, "copy", tiered.EARLIEST_PENDING_UPLOAD) > 150
+        assert new.read("copy")[0] == [tiered.value(number) for number in range(600)]

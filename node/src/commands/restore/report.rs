@@ -21,7 +21,7 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
     writeln!(io.out, "The backup of cluster {} is complete up to {}.", contents.cluster_id(), time::text(taken_ms))?;
     writeln!(
         io.out,
-        "Later writes may be lost. That cluster wrote to the bucket every {}, for the last time {lag} after that point.",
+        "Later writes may be lost. That cluster wrote to the bucket at least every {}, for the last time {lag} after that point.",
         duration(backup.head.writer.interval_ms.div_ceil(1000))
     )?;
     contents.losses.iter().try_for_each(|loss| writeln!(io.out, "Lost: {}", escaped(loss)))?;

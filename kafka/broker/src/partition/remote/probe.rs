@@ -39,7 +39,7 @@ impl<S: Storage> Partitions<S> {
     pub(super) fn handle_probe_result(&mut self, mut probe: Probe, result: Result<Response, Failure>) {
         let location = &probe.location;
         let Err(failure) = result else {
-            tracing::info!("tiered storage is ready: {location} is writable and supports conditional writes");
+            tracing::info!("tiered storage is ready; {location} is writable and supports conditional writes");
             return;
         };
 

@@ -108,4 +108,9 @@ impl Follower {
     pub(super) fn reset_backoff(&mut self) {
         (self.backoff_ms, self.has_warned) = (0, false);
     }
+
+    /// The cause of the failed fetches is gone, so the next one need not wait.
+    pub(super) fn cancel_backoff(&mut self) {
+        (self.backoff_ms, self.backoff_until_ms) = (0, 0);
+    }
 }

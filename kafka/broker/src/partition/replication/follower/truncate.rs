@@ -149,6 +149,13 @@ impl<S: Storage> Partitions<S> {
         }
         partition.offsets.reload(bounds);
         partition.status.finish_truncation(log_end);
+        // The fetches before a restart at a tiered offset have all failed. During their backoff, the leader's local retention
+        // could pass the new log again.
+        if partition.is_restarting()
+            && let Some(follower) = partition.status.as_follower_mut()
+        {
+            follower.cancel_backoff();
+        }
         partition.reload_remote_state(&mut self.store);
         self.store.mark_replicated(partition.log);
         partition.update_replication_hold(&mut self.store);

@@ -54,6 +54,8 @@ const FULL: &[&[&str]] = &[
     &["--nodes", "--seeds", "500"],
     &["--nodes", "--garbled", "--seeds", "100"],
     &["--nodes", "--regions", "--seeds", "50"],
+    &["--tiered", "--seeds", "25"],
+    &["--nodes", "--tiered", "--seeds", "50"],
 ];
 
 /// Too long for the quick tier.

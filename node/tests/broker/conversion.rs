@@ -52,7 +52,7 @@ fn start(world: &SimWorld, broker: &BrokerSettings) -> bool {
     let settings = shard_settings(broker);
     let opened = run(world, |io| async move {
         let found = recover::scan(&io, &settings).await?;
-        recover::open(&io, ShardId(0), &settings, found).await.map(drop)
+        Box::pin(recover::open(&io, ShardId(0), &settings, found)).await.map(drop)
     });
     opened.map(|opened| opened.expect("the log directory opens")).is_some()
 }

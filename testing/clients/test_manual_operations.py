@@ -14,9 +14,9 @@ from test_manual import FOLLOWED, commands_of, create_orders, follows, propertie
 pytestmark = pytest.mark.ours
 network = test_manual.network
 
-PRODUCTION, METRICS, TROUBLESHOOTING, COMPATIBILITY, CONFIGURATION, CONTAINERS, MIGRATION, UPGRADE, TIERED = PAGES = (
+PRODUCTION, METRICS, TROUBLESHOOTING, COMPATIBILITY, CONFIGURATION, CONTAINERS, MIGRATION, UPGRADE, TIERED, BACKUP = PAGES = (
     "production.md", "metrics.md", "troubleshooting.md", "compatibility.md", "configuration.md", "deployment.md", "migration.md", "upgrade.md",
-    "tiered-storage.md")
+    "tiered-storage.md", "backup.md")
 #: Sections whose examples are not run: the reason.
 NOT_FOLLOWED = {
     (PRODUCTION, "Install"): "packaging/debian/check installs the package",
@@ -318,3 +318,28 @@ def test_tiered_storage(network, page):
     assert host.run("ringlog consume events --max 1") == "1\n"
     host.run(page.take("delete.on.disable"))
     wait_for(lambda: json.loads(host.poll("ringlog consume events --max 1 -o json").stdout or "{}").get("offset") == 500_000, seconds=60)
+
+
+@follows(BACKUP, "Backup and restore", "Restore a topic", "Restore a cluster")
+def test_backup(network, page):
+    host = network("host1")
+    settings = properties(page.take("remote.log.backup.enable").replace("file:///", f"file://{host.home}/"))
+    settings["remote.log.backup.interval.ms"] = 400
+    host.configure(settings | {"log.dirs": "/var/lib/old"})
+    host.serve("ringlog server.properties")
+    host.run("echo book | ringlog produce orders")
+    status, rehearse = page.take("cluster status"), page.take("--dry-run")
+    wait_for(lambda: "restore point" in host.poll(status).stdout)
+    wait_for(lambda: re.search(r"Verified [1-9]", (done := host.poll(rehearse)).stdout + done.stderr), seconds=60)
+
+    host.run(page.take("--topic"))
+    assert host.run("ringlog consume orders-copy --exit") == "book\n"
+
+    host.terminate()
+    host.configure(settings | {"log.dirs": "/var/lib/new"})
+    host.serve("ringlog server.properties")
+    host.run(page.take("restore"))
+    host.run(page.take("describe"))
+    host.run(page.take("--finish"))
+    assert host.run("ringlog consume orders --exit") == "book\n"
+    host.await_healthy()

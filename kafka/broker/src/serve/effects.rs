@@ -1,7 +1,10 @@
 //! The broker's interface to its host: the events that it handles, and the actions that it asks for.
 //!
 //! An effect that has a result carries a `ticket`: an id that the host passes back in the input with that result.
-#![allow(deprecated, reason = "`Input` and `Effect` must keep version 0.3's variants, which name `Message` and `StoreEvent`")]
+#![allow(
+    deprecated,
+    reason = "`Input` and `Effect` must keep version 0.3's variants, which name `Message` and `StoreEvent`"
+)]
 
 use crate::Message;
 use crate::cluster::{ClusterEffect, ClusterInput};

@@ -14,10 +14,12 @@ pub(crate) async fn delete_active_segments(me: &mut Actor) -> Checked {
     for key in me.scene.partitions() {
         let name = me.scene.log(key).name.clone();
         let Some(path) = files_of(&machine, &name).pop() else { continue };
-        // Sealing removes the preallocated space, and only a read or the scrubber finds a sealed segment missing.
+        // Only a read or the scrubber finds a segment missing once sealing has checked its file. That check comes before the
+        // preallocated space is removed, and may come before the next file exists, so only the node knows the active segment.
+        let is_active = me.scene.node(victim).segments(key).last().is_some_and(|it| it.base == base_of(&path));
         let (size, last_offset) = valid_part(&machine, &path)?;
-        let is_active = size < machine.read_file(&path)?.len();
-        if let Some(offset) = last_offset.filter(|_| is_active && me.scene.replica(victim, key).is_some()) {
+        let is_preallocated = size < machine.read_file(&path)?.len();
+        if let Some(offset) = last_offset.filter(|_| is_active && is_preallocated) {
             tracing::info!("{} is deleted on node {victim}", path.display());
             machine.remove_file(&path)?;
             deleted.push((key, name, offset));

@@ -216,7 +216,7 @@ impl StateLog {
 
     /// Writes even if the leader epoch is unchanged: the commit proves that this coordinator has not been replaced.
     fn read(&mut self, key: &ShareKey, leader_epoch: i32, is_exact: bool, wall_ms: i64) -> StateResult {
-        let entry = self.entries.get_mut(key).ok_or(ErrorCode::InvalidRequest)?;
+        let Some(entry) = self.entries.get_mut(key) else { return Err(self.reject_uninitialized(key, wall_ms)) };
         check_epoch(leader_epoch, entry.state.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
 
         if leader_epoch >= 0 {
@@ -227,7 +227,7 @@ impl StateLog {
     }
 
     fn write(&mut self, key: &ShareKey, change: &ShareState, is_exact: bool, wall_ms: i64) -> Result<(), ErrorCode> {
-        let entry = self.entries.get_mut(key).ok_or(ErrorCode::InvalidRequest)?;
+        let Some(entry) = self.entries.get_mut(key) else { return Err(self.reject_uninitialized(key, wall_ms)) };
         check_epoch(change.leader_epoch, entry.state.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
         check_epoch(change.state_epoch, entry.state.state_epoch, ErrorCode::FencedStateEpoch)?;
 
@@ -263,6 +263,13 @@ impl StateLog {
             _ => self.buffer.push_snapshot(key, entry, wall_ms),
         }
         Ok(())
+    }
+
+    /// The error is not retriable, and a successor may have initialized the share partition. A tombstone changes no state, and its
+    /// commit proves that this coordinator has not been replaced.
+    fn reject_uninitialized(&mut self, key: &ShareKey, wall_ms: i64) -> ErrorCode {
+        self.buffer.push(key, &Record::Tombstone, None, wall_ms);
+        ErrorCode::InvalidRequest
     }
 
     /// Writes a tombstone for an unknown key too, because an earlier one may have failed.

@@ -113,11 +113,16 @@ pub(super) fn write(rig: &mut Rig, epochs: (i32, i32), start_offset: i64, batche
     written(rig, seq).unwrap()
 }
 
-pub(super) fn read(rig: &mut Rig, leader_epoch: i32) -> Told<(i64, Vec<Batch>)> {
+pub(super) fn read_request(rig: &mut Rig, leader_epoch: i32) -> ReadShareGroupStateRequest<'static> {
     use read_share_group_state::*;
     let topic =
         ReadStateData { topic_id: rig.topic_id("t"), partitions: vec![PartitionData { partition: 0, leader_epoch }] };
-    let response = rig.ask(0, &ReadShareGroupStateRequest { group_id: GROUP.into(), topics: vec![topic] });
+    ReadShareGroupStateRequest { group_id: GROUP.into(), topics: vec![topic] }
+}
+
+pub(super) fn read(rig: &mut Rig, leader_epoch: i32) -> Told<(i64, Vec<Batch>)> {
+    let request = read_request(rig, leader_epoch);
+    let response = rig.ask(0, &request);
     let state = &response.results[0].partitions[0];
     let batches =
         state.state_batches.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));

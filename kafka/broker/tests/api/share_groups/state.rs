@@ -85,6 +85,32 @@ fn a_write_waits_for_its_commit_until_the_timeout() {
     });
 }
 
+/// A coordinator that has been replaced commits nothing, and its successor may have initialized the share partition.
+#[test]
+fn only_a_coordinator_that_can_commit_rejects_an_uninitialized_share_partition() {
+    each_group(&[("share.coordinator.write.timeout.ms", "100")], |rig| {
+        let response = rig.ask(2, &DeleteGroupsRequest { groups_names: vec![GROUP.into()] });
+        assert_eq!(told(response.results[0].error_code), Ok(()));
+
+        rig.world.flushes = false;
+        let request = read_request(rig, 0);
+        let seq = rig.send(0, &request);
+        assert!(rig.answer::<ReadShareGroupStateRequest>(0, seq).is_none());
+        rig.world.advance(100);
+        let response = rig.answer::<ReadShareGroupStateRequest>(0, seq).unwrap();
+        assert_eq!(told(response.results[0].partitions[0].error_code), Err(ErrorCode::CoordinatorNotAvailable));
+        rig.flush();
+
+        let seq = send_write(rig, EPOCHS, 1, &[]);
+        assert_eq!(written(rig, seq), None);
+        rig.flush();
+        assert_eq!(written(rig, seq), Some(Err(ErrorCode::InvalidRequest)));
+
+        rig.world.flushes = true;
+        assert_eq!(read(rig, 0), Err(ErrorCode::InvalidRequest));
+    });
+}
+
 #[test]
 fn a_failed_append_is_followed_by_a_snapshot() {
     each_group(&[], |rig| {

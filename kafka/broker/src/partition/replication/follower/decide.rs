@@ -76,7 +76,7 @@ pub(super) struct Divergence {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Truncation {
-    /// Truncate, and delete the tail. It was never committed, or the operator has agreed to lose it.
+    /// Truncate, and delete the tail. It was never committed, or the region is read-only and follows another.
     Discard,
     /// Truncate, and keep the tail in a stray directory, because it may have been acknowledged.
     Preserve,
@@ -93,14 +93,16 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     let loses_committed = log.offset < log.high_watermark;
 
     // Between regions, a tail is truncated only after the operator has agreed. It is committed, so it may have been compacted.
-    if log.has_followed_region && log.log_start < log.offset && log.offset < log.compacted_end {
+    let is_follower_region = log.has_followed_region && log.is_read_only;
+    if is_follower_region && log.log_start < log.offset && log.offset < log.compacted_end {
         return Truncation::RecopyCompacted;
     }
     let crosses_region_failover = region::generation_of(log.last_epoch.0) > region::generation_of(log.common_epoch.0);
     if crosses_region_failover && loses_committed && log.splits_aborted_transaction {
         return Truncation::RecopyAfterFailover;
     }
-    if log.has_followed_region || log.is_read_only {
+    // A promoted region or a restored cluster may have the only copy, as any other cluster may.
+    if log.is_read_only {
         return Truncation::Discard;
     }
 
@@ -264,7 +266,8 @@ mod tests {
     #[test]
     fn truncations_are_decided() {
         use Truncation::{Discard, Preserve, RecopyAfterFailover, RecopyCompacted, SetAsideLog};
-        let region = Divergence { has_followed_region: true, ..COMMITTED };
+        let promoted = Divergence { has_followed_region: true, ..COMMITTED };
+        let region = Divergence { is_read_only: true, ..promoted };
         let revoked =
             Divergence { last_epoch: LeaderEpoch(first_epoch(1)), splits_aborted_transaction: true, ..region };
 
@@ -278,6 +281,7 @@ mod tests {
             (Divergence { allows_unclean_election: true, ..COMMITTED }, Preserve),
             (Divergence { can_set_aside: false, ..COMMITTED }, Preserve),
             (Divergence { is_read_only: true, ..COMMITTED }, Discard),
+            (promoted, SetAsideLog),
             (region, Discard),
             (Divergence { compacted_end: Offset(49), ..region }, Discard),
             (Divergence { compacted_end: Offset(50), ..region }, RecopyCompacted),
@@ -292,8 +296,8 @@ mod tests {
     }
 
     #[test]
-    fn within_one_region_no_combination_deletes_committed_records() {
-        for bits in 0..32 {
+    fn a_writable_region_never_discards_committed_records() {
+        for bits in 0..64 {
             let bit = |index: u32| bits & (1 << index) != 0;
             let log = Divergence {
                 compacted_end: Offset(if bit(0) { 50 } else { 0 }),
@@ -301,6 +305,7 @@ mod tests {
                 splits_aborted_transaction: bit(2),
                 can_set_aside: bit(3),
                 allows_unclean_election: bit(4),
+                has_followed_region: bit(5),
                 ..COMMITTED
             };
             assert!(matches!(decide_truncation(&log), Truncation::Preserve | Truncation::SetAsideLog), "{log:?}");

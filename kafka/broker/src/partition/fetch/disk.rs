@@ -1,4 +1,4 @@
-//! Tracks the disk reads in flight, and routes each completion to the fetch, ListOffsets request, replay or upload that needs it.
+//! Tracks the disk reads in flight, and routes each completion to the fetch, ListOffsets request, replay, upload or backup that needs it.
 
 use super::error_log::ErrorLog;
 use crate::io::{Offset, ReadFault};
@@ -30,7 +30,8 @@ pub(in crate::partition) enum DiskRead<C> {
     },
     Replay(LogId),
     Upload(PartitionKey, SessionId),
-    Journal,
+    /// Committed batches for the continuous backup.
+    Backup,
 }
 
 /// The disk reads of one shard.
@@ -114,7 +115,7 @@ impl<S: Storage> Partitions<S> {
             }
             Some(DiskRead::Replay(log)) => self.handle_replay_read(log, read),
             Some(DiskRead::Upload(key, session)) => self.handle_upload_read(key, session, read),
-            Some(DiskRead::Journal) => self.handle_journal_read(read),
+            Some(DiskRead::Backup) => self.handle_backup_read(read),
             None => {}
         }
     }

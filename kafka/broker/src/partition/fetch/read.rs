@@ -90,7 +90,8 @@ pub(super) fn check_can_serve<C>(partition: &Partition<C>, params: &FetchParams)
     partition.check_epoch(params.current_leader_epoch)?;
     let has_offset = partition.is_serving() && partition.offsets.is_in_range(Offset(params.offset));
     match params.client {
-        // Its offset may be beyond the end so far, and the last records may yet be revoked.
+        // During a restore from backup, the fetch offset may still be above the log end offset, and the last transactions may yet
+        // be aborted.
         FetchClient::Consumer { .. } if partition.region.is_restoring() => Err(ErrorCode::NotLeaderOrFollower),
         FetchClient::Consumer { .. } if has_offset => Ok(()),
         _ if params.is_for_repair() && !partition.status.is_truncating() => Ok(()),

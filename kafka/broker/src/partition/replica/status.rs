@@ -82,7 +82,7 @@ enum LogActivity {
 /// Whether the log is known to hold every record that this replica has acknowledged. Elections compare this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Completeness {
-    /// The replica has been in the ISR since its log was recovered.
+    /// The replica has been in the ISR at least once since its log was recovered.
     Verified,
     Unverified {
         /// The tail of the log may have been lost, for example in a crash.

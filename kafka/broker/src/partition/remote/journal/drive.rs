@@ -86,7 +86,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Handles the completion of the journal's read.
-    pub(in crate::partition) fn handle_journal_read(&mut self, read: Result<Vec<S::Chunk>, ReadFault>) {
+    pub(in crate::partition) fn handle_backup_read(&mut self, read: Result<Vec<S::Chunk>, ReadFault>) {
         let Some(pending) = self.remote.journal.pending_read() else { unreachable!("each read completes once") };
 
         // A former leader may have been truncated during the read.
@@ -118,17 +118,17 @@ impl<S: Storage> Partitions<S> {
 
     fn read_for_journal(&mut self, read: &Read) {
         let Some(partition) = self.journaled_partition(read) else {
-            return self.handle_journal_read(Err(ReadFault::Gone));
+            return self.handle_backup_read(Err(ReadFault::Gone));
         };
         let (log, Offset(from)) = (partition.log, partition.skip_lost(Offset(read.offsets.start)));
         let range = ReadRange { from, upto: read.offsets.end, max_bytes: read.size_bytes_max, at_least_one: true };
 
         let found = if from < range.upto { self.store.read(log, range) } else { StoreRead::End };
         match found {
-            StoreRead::Bytes(chunks) => self.handle_journal_read(Ok(chunks)),
-            StoreRead::End => self.handle_journal_read(Ok(Vec::new())),
-            StoreRead::OutOfRange => self.handle_journal_read(Err(ReadFault::Gone)),
-            StoreRead::Disk => self.start_disk_read(log, range, DiskRead::Journal),
+            StoreRead::Bytes(chunks) => self.handle_backup_read(Ok(chunks)),
+            StoreRead::End => self.handle_backup_read(Ok(Vec::new())),
+            StoreRead::OutOfRange => self.handle_backup_read(Err(ReadFault::Gone)),
+            StoreRead::Disk => self.start_disk_read(log, range, DiskRead::Backup),
         }
     }
 

@@ -251,6 +251,19 @@ def test_it_refuses_a_running_cluster_a_wrong_password_and_a_damaged_backup(tmp_
 
 
 @pytest.mark.full
+def test_a_topic_whose_objects_are_all_gone_is_not_taken_for_an_empty_one(tmp_path, settings, restore, directory_bucket):
+    with nodes(tmp_path, settings) as old:
+        old.create("t", 1, 1)
+        assert old.write("t", [b"a"]) == []
+        await_backup(restore)
+
+    for key in directory_bucket.keys(f"^{old.id}/"):
+        (directory_bucket.path / key).unlink()
+    for options in ([], ["--topic", "t"]):
+        assert "t-0 lacks the offsets 0 to 0" in restore("--dry-run", *options, code=1)
+
+
+@pytest.mark.full
 def test_clients_wait_for_an_interrupted_restore_which_then_continues(tmp_path, settings, restore):
     with nodes(tmp_path, settings) as old:
         old.create("t", 1, 1)

@@ -61,14 +61,7 @@ impl Contents {
         }
         backup.snapshot.topics.retain(|topic| !args.exclude.contains(&topic.name));
         let mut contents = Contents::load(source, bucket, cluster_id, &backup.snapshot.topics, signs)?;
-
-        for expected in backup.checkpoint.partitions.iter().filter(|it| !it.is_waived) {
-            let log = contents.logs.get(&PartitionKey { topic: Uuid(expected.topic_id), index: expected.index });
-            if let Some(log) = log.filter(|log| log.offsets.end < expected.high_watermark) {
-                contents.losses.push(lacks(&log.partition, &(log.offsets.end..expected.high_watermark)));
-            }
-        }
-        contents.check_complete(args)?;
+        contents.check_complete(&backup, args)?;
         Ok((backup, contents))
     }
 
@@ -93,8 +86,8 @@ impl Contents {
             }
             (_, existing) => existing?.clone(),
         };
-        let contents = Contents::load(source, bucket, cluster_id, std::slice::from_ref(&topic), signs)?;
-        contents.check_complete(args)?;
+        let mut contents = Contents::load(source, bucket, cluster_id, std::slice::from_ref(&topic), signs)?;
+        contents.check_complete(&backup, args)?;
         Ok((backup, topic, contents))
     }
 
@@ -196,7 +189,15 @@ impl Contents {
         Ok(contents)
     }
 
-    fn check_complete(&self, args: &RestoreArgs) -> Outcome {
+    /// Only the checkpoint shows that a partition's newest objects are gone, so this adds those losses first.
+    fn check_complete(&mut self, backup: &Backup, args: &RestoreArgs) -> Outcome {
+        for expected in backup.checkpoint.partitions.iter().filter(|it| !it.is_waived) {
+            let log = self.logs.get(&PartitionKey { topic: Uuid(expected.topic_id), index: expected.index });
+            if let Some(log) = log.filter(|log| log.offsets.end < expected.high_watermark) {
+                self.losses.push(lacks(&log.partition, &(log.offsets.end..expected.high_watermark)));
+            }
+        }
+
         let Some(first) = self.losses.first().filter(|_| !args.accept_loss) else { return Ok(()) };
         let more = if self.losses.len() > 1 { format!(", and {} more", self.losses.len() - 1) } else { String::new() };
         Err(Failure::failed(format!("the backup is damaged: {first}{more}"))

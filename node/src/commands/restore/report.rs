@@ -9,6 +9,7 @@ use cli::table::Table;
 use client::text::{duration, escaped};
 use client::time;
 use protocol::btree::CollectBTree;
+use std::collections::BTreeSet;
 use tiering::backup::Backup;
 
 /// Rows of a table. A line counts the rest.
@@ -70,9 +71,7 @@ pub(super) fn print_restored(
     )?;
 
     let tiered = contents.of_users().filter(|log| log.is_inherited()).map(|log| log.directory()).collect_set();
-    let title =
-        "Tiered topics read their history from these directories of the old backup. Keep them until it has expired:";
-    print_table(title, &["DIRECTORY"], tiered.into_iter().map(|directory| vec![directory]).collect(), io)?;
+    print_directories(&tiered, io)?;
     writeln!(
         io.out,
         "Retention and compaction are suspended, because the old brokers' files may have had other defaults. Check the topics' \
@@ -80,6 +79,18 @@ pub(super) fn print_restored(
     )?;
     io.notice("delete the state.dir of Kafka Streams applications before they restart: it may hold lost updates");
     Ok(())
+}
+
+/// Unlike a table, the list is never shortened, because the operator deletes the directories that it lacks.
+fn print_directories(directories: &BTreeSet<String>, io: &mut Io<'_>) -> Outcome {
+    if directories.is_empty() {
+        return Ok(());
+    }
+    let title =
+        "Tiered topics read their history from these directories of the old backup. Keep them until it has expired:";
+    writeln!(io.out, "\n{title}")?;
+    directories.iter().try_for_each(|directory| writeln!(io.out, "  {}", escaped(directory)))?;
+    Ok(writeln!(io.out)?)
 }
 
 /// Prints nothing without rows.
@@ -95,4 +106,20 @@ fn print_table(title: &str, heads: &[&str], rows: Vec<Vec<String>>, io: &mut Io<
         writeln!(io.out, "and {rest_count} more")?;
     }
     Ok(writeln!(io.out)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_directory_to_keep_is_listed() {
+        let directories = (0..=ROWS_MAX).map(|number| format!("old/topic-{number}/")).collect_set();
+        let (mut out, mut err) = (Vec::<u8>::new(), Vec::<u8>::new());
+        let mut io = Io { out: &mut out, err: &mut err, watched: false, cluster: None };
+        assert!(print_directories(&directories, &mut io).is_ok());
+
+        let printed = String::from_utf8(out).unwrap();
+        assert!(directories.iter().all(|directory| printed.contains(directory.as_str())), "{printed}");
+    }
 }

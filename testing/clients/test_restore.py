@@ -215,7 +215,7 @@ def test_a_deleted_topic_comes_back_into_the_running_cluster(tmp_path, settings,
         wait_for(lambda: "deleted topics" in restore("--dry-run"), every=0.5)
 
         assert "did you mean `orders`" in restore("-b", cluster.address, "--topic", "order", code=5)
-        restore("-b", cluster.address, "--topic", "orders")
+        assert "Topic orders was deleted at" in restore("-b", cluster.address, "--topic", "orders")
         assert cluster.write("orders", [b"later"], partition=1) == []
         assert cluster.read("orders") == {1: [b"committed", b"later"]}
 

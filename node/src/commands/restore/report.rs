@@ -25,6 +25,11 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
         "Later writes may be lost. That cluster wrote to the bucket at least every {}, for the last time {lag} after that point.",
         duration(backup.head.writer.interval_ms.div_ceil(1000))
     )?;
+    let is_restored = |id: [u8; 16]| contents.of_users().any(|log| log.remote().topic.id == id);
+    for deleted in backup.snapshot.deleted_topics.iter().filter(|it| is_restored(it.topic.remote_id)) {
+        let (name, at) = (&deleted.topic.name, time::text(deleted.deleted_at_ms));
+        writeln!(io.out, "Topic {name} was deleted at {at}. Its records since the last upload before that are lost.")?;
+    }
     contents.losses.iter().try_for_each(|loss| writeln!(io.out, "Lost: {}", escaped(loss)))?;
     Ok(io.out.flush()?)
 }

@@ -290,6 +290,7 @@ def test_clients_wait_for_an_interrupted_restore_which_then_continues(tmp_path, 
         assert consumer.poll(2) is None
 
         ours(*quota, "--delete-config", "producer_byte_rate")
+        assert "has begun to restore topic t" in restore("-b", new.address, "--exclude", "t", code=1)
         restore("-b", new.address)
         assert wait_for(lambda: consumer.poll(1), seconds=60).offset() == 50
         consumer.close()

@@ -12,6 +12,7 @@ use super::target::{RESUME, Target, gap_marker, stopped};
 use super::workers::{self, Phase};
 use super::{RestoreArgs, report};
 use broker::internal::{BACKUP_ENABLE, BackupCut, RestoreStep};
+use broker::metadata::INTERNAL_TOPICS;
 use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -37,6 +38,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     // A claim is for good, so whatever else can refuse comes first.
     let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
     begin(&mut target, &backup, &contents, Mode::Validate)?;
+    check_excluded(&mut target, &args.exclude)?;
     if args.from.is_none() && Contents::user_topics(&backup).next().is_none() {
         return Err(Failure::usage(format!("the backup of cluster {old_id} has no topics; nothing was changed"))
             .hint(
@@ -116,6 +118,15 @@ fn begin(target: &mut Target, backup: &Backup, contents: &Contents, mode: Mode) 
         }
         _ => Failure::from(error),
     })
+}
+
+/// A topic that an earlier run has begun would stay incomplete, with its transactions open for good.
+fn check_excluded(target: &mut Target, excluded: &[String]) -> Outcome {
+    let existing = target.retry(|target| target.client.metadata(Topics::All)).map_err(stopped)?;
+    let is_begun = |name: &&str| !INTERNAL_TOPICS.contains(name) && existing.topic(name).is_some();
+    let Some(name) = excluded.iter().map(String::as_str).find(is_begun) else { return Ok(()) };
+    Err(Failure::failed(format!("an earlier run has begun to restore topic {name}; nothing was changed"))
+        .hint("delete that topic from the new cluster, and run this command again"))
 }
 
 /// A tiered topic's manifests precede it, because a new leader looks for one only once.

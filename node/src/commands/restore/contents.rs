@@ -138,6 +138,11 @@ impl Contents {
         )?;
 
         let mut cut = finder.into_inner().unwrap_or_else(PoisonError::into_inner).finish();
+        for log in self.of_users() {
+            if cut.first_revoked.get(&log.key).is_some_and(|first| !log.can_revoke(*first)) {
+                cut.caveats.push(format!("{} has incomplete transactions in its tiered history", log.partition));
+            }
+        }
         if !self.losses.is_empty() {
             cut.caveats.push("transactions with records or markers among the lost offsets may be torn".to_owned());
         }
@@ -236,6 +241,11 @@ impl StoredLog {
         let mut remote = self.remote.clone();
         remote.topic.cluster_id = id.into();
         Ok(describe(source, bucket, &remote)?.offsets.end)
+    }
+
+    /// An inherited extent has its own list of aborted transactions, which no later marker changes.
+    fn can_revoke(&self, offset: i64) -> bool {
+        !self.is_inherited() || offset >= self.extents.end
     }
 
     /// The next verified batches that end above `offset`. They are empty only at the end of the backup.
@@ -340,4 +350,29 @@ fn is_tiered(topic: &Topic) -> bool {
 
 fn lacks(partition: &TopicPartition, offsets: &Range<i64>) -> String {
     format!("{partition} lacks the offsets {} to {}", offsets.start, offsets.end - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_records_in_inherited_extents_cannot_be_revoked() {
+        for (is_tiered, extents, offset, expected) in
+            [(true, 0..10, 9, false), (true, 0..10, 10, true), (true, 5..5, 4, true), (false, 0..10, 9, true)]
+        {
+            let topic = RemoteTopic { cluster_id: "old".into(), name: "t".into(), id: [1; 16] };
+            let log = StoredLog {
+                key: PartitionKey { topic: Uuid(topic.id), index: 0 },
+                partition: TopicPartition::new("t", 0),
+                offsets: extents.start..20,
+                remote: RemotePartition { topic, index: 0 },
+                is_tiered,
+                manifest_sequence: 1,
+                extents,
+                pieces: Vec::new(),
+            };
+            assert_eq!(log.can_revoke(offset), expected, "{is_tiered} {:?} {offset}", log.extents);
+        }
+    }
 }

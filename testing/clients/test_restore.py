@@ -205,7 +205,7 @@ def test_a_tiered_topic_is_restored_without_its_history_being_copied(tmp_path, s
 def test_a_deleted_topic_comes_back_into_the_running_cluster(tmp_path, settings, restore):
     with nodes(tmp_path, settings) as cluster:
         cluster.create("history", 1, 1, config=tiered.TIERED)
-        cluster.create("orders", 2, 1)
+        cluster.create("orders", 2, 1, config={"retention.ms": "3600000"})
         tiered.write(cluster.client, "history", range(25))
         producer = transactors.begin(transactors.initialized(cluster.client, "writer"), "orders", "committed", partition=1)
         producer.commit_transaction(60)
@@ -215,7 +215,9 @@ def test_a_deleted_topic_comes_back_into_the_running_cluster(tmp_path, settings,
         wait_for(lambda: "deleted topics" in restore("--dry-run"), every=0.5)
 
         assert "did you mean `orders`" in restore("-b", cluster.address, "--topic", "order", code=5)
-        assert "Topic orders was deleted at" in restore("-b", cluster.address, "--topic", "orders")
+        printed = restore("-b", cluster.address, "--topic", "orders")
+        assert "Topic orders was deleted at" in printed and "It was 3600000" in printed
+        assert describe_configs(cluster.client, "topic", "orders")["retention.ms"] == "-1"
         assert cluster.write("orders", [b"later"], partition=1) == []
         assert cluster.read("orders") == {1: [b"committed", b"later"]}
 

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use tiering::backup::{Head, Topic};
 
 const MIRROR_SOURCE: &str = "mirror.source";
+const RETENTION_MS: &str = "retention.ms";
 const TIERED: &str = "remote.storage.enable";
 /// Set in every copied producer id, as in a mirror, so that none is taken for one of the cluster's own.
 const FOREIGN: i64 = 1 << 62;
@@ -63,6 +64,12 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
         io.out,
         "Transactions that were open at the end of the backup are aborted. Group offsets are not restored."
     )?;
+    let old_retention = topic.configs.iter().find(|it| it.key == RETENTION_MS);
+    writeln!(
+        io.out,
+        "Its {RETENTION_MS} is -1, so that the restored records do not expire at once. It was {}.",
+        old_retention.map_or("the brokers' default", |it| &it.value)
+    )?;
     Ok(())
 }
 
@@ -72,14 +79,17 @@ fn create(target: &mut Target, topic: &Topic, name: &str, mark: &str, broker_cou
     let is_local = |key: &str| {
         ["ringlog.", "region.", "remote.copy.", "remote.log.copy.", "mirror."].iter().any(|it| key.starts_with(it))
             || key.ends_with(".throttled.replicas")
+            || key == RETENTION_MS
     };
     let configs = topic.configs.iter().filter(|it| !is_local(&it.key)).map(|it| (it.key.clone(), it.value.clone()));
+    // The records have aged in the backup, and could otherwise expire at the next retention check.
+    let own = [(MIRROR_SOURCE.to_owned(), mark.to_owned()), (RETENTION_MS.to_owned(), "-1".to_owned())];
     let mut new = NewTopic {
         name: name.to_owned(),
         partitions: Some(topic.partition_count),
         replication_factor: i16::try_from(usize::from(topic.replication_factor).min(broker_count).max(1)).ok(),
         assignment: Vec::new(),
-        configs: configs.chain([(MIRROR_SOURCE.to_owned(), mark.to_owned())]).collect(),
+        configs: configs.chain(own).collect(),
     };
     if topic.is_compacted && new.configs.iter().all(|(key, _)| key != "cleanup.policy") {
         new.configs.push(("cleanup.policy".to_owned(), "compact".to_owned()));

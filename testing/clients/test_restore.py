@@ -1,6 +1,7 @@
 """`ringlog restore`: a cluster whose disks are all gone comes back from its bucket, and so does a deleted topic."""
 import contextlib
 import itertools
+import json
 import re
 import shutil
 import sys
@@ -225,6 +226,22 @@ def test_a_deleted_topic_comes_back_into_the_running_cluster(tmp_path, settings,
         restore("-b", cluster.address, "--topic", "history", "--as", "copy")
         tiered.await_offload(cluster.address, "copy", 10)
         assert cluster.read("copy") == cluster.read("history")
+
+
+@pytest.mark.full
+def test_a_topic_that_was_interrupted_after_its_copy_gets_no_later_records(tmp_path, settings, restore):
+    with nodes(tmp_path, settings) as cluster:
+        cluster.create("t", 1, 1)
+        assert cluster.write("t", [b"a"]) == []
+        await_backup(restore)
+        restore("-b", cluster.address, "--topic", "t", "--as", "copy")
+
+        [topic] = json.loads(ours("topics", "describe", "t", "-o", "json", "-b", cluster.address).out)["topics"]
+        ours("configs", "set", "topic", "copy", f"mirror.source={cluster.id}/{topic['id']}/backup/copied", "-b", cluster.address)
+        assert cluster.write("t", [b"b"]) == []
+        await_backup(restore)
+        restore("-b", cluster.address, "--topic", "t", "--as", "copy")
+        assert cluster.read("copy") == {0: [b"a"]}
 
 
 @pytest.mark.full

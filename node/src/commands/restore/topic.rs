@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 use tiering::backup::{Head, Topic};
 
 const MIRROR_SOURCE: &str = "mirror.source";
+/// Ends the mark of a topic in [`Stage::Aborting`].
+const COPIED: &str = "/copied";
 const RETENTION_MS: &str = "retention.ms";
 const TIERED: &str = "remote.storage.enable";
 /// Set in every copied producer id, as in a mirror, so that none is taken for one of the cluster's own.
@@ -30,6 +32,14 @@ const FOREIGN: i64 = 1 << 62;
 const BACKLOG_STEP_BYTES_MIN: u64 = 16 << 20;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 const UPLOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How far a restore of the topic has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Copying,
+    /// Abort markers take offsets that a live topic's backup may use later, so no run copies after the first of them.
+    Aborting,
+}
 
 pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'_>) -> Outcome {
     let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
@@ -46,14 +56,23 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
     let new_name = args.new_name.as_deref().unwrap_or(name);
     let mark = format!("{old_id}/{}/backup", Uuid(topic.id));
     let resource = Resource::new(Kind::Topics, new_name);
-    create(&mut target, &topic, new_name, &mark, cluster.brokers.len(), io)?;
+    let stage = create(&mut target, &topic, new_name, &mark, cluster.brokers.len(), io)?;
     let step_bytes = target.retry(|target| backlog_step_bytes(target, &resource)).map_err(stopped)?;
 
     let logs = Vec::from_iter(contents.of_users().filter(|log| log.offsets.end > 0));
     let connect = || Ok((Target::connect(&settings)?, source.connect()?));
-    let size_bytes = workers::run(signs, "copying partitions", &logs, connect, |(target, bucket), log, phase| {
-        let partition = TopicPartition::new(new_name, log.partition.partition);
-        copy_log(target, source, bucket, (log, &partition), step_bytes, phase)
+    let partition_of = |log: &StoredLog| TopicPartition::new(new_name, log.partition.partition);
+    let mut size_bytes = 0;
+    if stage == Stage::Copying {
+        size_bytes = workers::run(signs, "copying partitions", &logs, connect, |(target, bucket), log, phase| {
+            copy_log(target, source, bucket, (log, &partition_of(log)), step_bytes, phase)
+        })?;
+        let finish = [Change::Set(MIRROR_SOURCE.to_owned(), format!("{mark}{COPIED}"))];
+        target.retry(|target| resource.change(&mut target.client, &finish, false)).map_err(stopped)?;
+    }
+
+    workers::run(signs, "aborting open transactions", &logs, connect, |(target, _), log, _| {
+        target.abort_open_transactions(&partition_of(log))
     })?;
     let release = [Change::Delete(MIRROR_SOURCE.to_owned())];
     target.retry(|target| resource.change(&mut target.client, &release, false)).map_err(stopped)?;
@@ -74,7 +93,14 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
 }
 
 /// Creates the topic, unless an interrupted run has.
-fn create(target: &mut Target, topic: &Topic, name: &str, mark: &str, broker_count: usize, io: &mut Io<'_>) -> Outcome {
+fn create(
+    target: &mut Target,
+    topic: &Topic,
+    name: &str,
+    mark: &str,
+    broker_count: usize,
+    io: &mut Io<'_>,
+) -> Result<Stage, Failure> {
     // Delayed uploads would keep the whole history on disk.
     let is_local = |key: &str| {
         ["ringlog.", "region.", "remote.copy.", "remote.log.copy.", "mirror."].iter().any(|it| key.starts_with(it))
@@ -107,13 +133,16 @@ fn create(target: &mut Target, topic: &Topic, name: &str, mark: &str, broker_cou
 
     if result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::TopicAlreadyExists)) {
         let entry = Resource::new(Kind::Topics, name).entry(&mut target.client, MIRROR_SOURCE)?;
-        if entry.and_then(|entry| entry.value).as_deref() == Some(mark) {
-            return Ok(());
-        }
-        return Err(Failure::failed(format!("the cluster already has a topic {name}; nothing was changed"))
-            .hint("restore it under another name with --as"));
+        let found = entry.and_then(|entry| entry.value).unwrap_or_default();
+        return match found.strip_prefix(mark) {
+            Some("") => Ok(Stage::Copying),
+            Some(COPIED) => Ok(Stage::Aborting),
+            _ => Err(Failure::failed(format!("the cluster already has a topic {name}; nothing was changed"))
+                .hint("restore it under another name with --as")),
+        };
     }
-    Ok(result?)
+    result?;
+    Ok(Stage::Copying)
 }
 
 /// `None` unless the new topic is tiered.
@@ -145,7 +174,6 @@ fn copy_log(
         adopt(&mut batches, position.leader_epoch);
         Ok(batches)
     })?;
-    target.abort_open_transactions(partition)?;
     target.set_log_start(partition, log.offsets.start)
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct LogState {
 /// How far a log can be trusted to still hold what its replica has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
-    /// The replica has been in the ISR at least once since its broker started.
+    /// The replica has been in the ISR at least once since its log was recovered.
     Verified = 0,
     /// The log was read from disk after a clean shutdown, and recovery found nothing wrong.
     Recovered = 1,

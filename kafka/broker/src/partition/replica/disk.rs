@@ -8,7 +8,8 @@ const MOVE_GAP_MS: u64 = 600_000;
 pub(crate) struct DiskState {
     /// The log directory has only its reserve left.
     is_full: bool,
-    /// Storage has refused an append for any reason but being busy, or has dropped records that it could not write.
+    /// Storage has refused an append to a replicated partition for any reason but being busy, or has dropped a follower's records
+    /// that it could not write.
     has_append_failed: bool,
     /// The last read from disk failed.
     has_read_failed: bool,

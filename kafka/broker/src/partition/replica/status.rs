@@ -49,7 +49,7 @@ pub(crate) enum Role {
 /// |---|---|
 /// | `Unwritable` | `Health::Unwritable` or worse, once `StorageEvent::Unwritable` has arrived |
 /// | `Truncating`, at the broker's request | [`LogActivity::Truncating`]; any health |
-/// | `Draining`, `Suspended`, or `Truncating` after a shortage | Appends fail, which [`DiskState`](super::disk::DiskState) records; any health |
+/// | `Draining`, `Suspended`, or `Truncating` after a shortage | Appends fail (see [`DiskState`](super::disk::DiskState)); any health |
 /// | `Switching` | Appends are blocked and retried; any health |
 /// | `Deleting` | The replica is closed |
 /// | `Online` | Any health: `Damaged` logs accept appends, and the last three variants are the broker's own verdicts |

@@ -101,7 +101,8 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     if crosses_region_failover && loses_committed && log.splits_aborted_transaction {
         return Truncation::RecopyAfterFailover;
     }
-    // A promoted region or a restored cluster may have the only copy, as any other cluster may.
+    // A read-only partition is a copy of another region's. A promoted region or a restored cluster is writable, so the rules below
+    // protect its records.
     if log.is_read_only {
         return Truncation::Discard;
     }

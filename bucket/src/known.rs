@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tiering::bucket::{Bucket, BucketError, Call, Condition, Listed, Object, Version};
 use tiering::keys;
+use tokio::sync::Mutex;
 
 /// `hand-back` removes the private directory, after which the bucket may be emptied.
 const PRIVATE_DIR: &str = ".ringlog";
@@ -24,6 +25,8 @@ pub(crate) struct KnownBucket {
     bucket: Rc<dyn Bucket>,
     log_dir: PathBuf,
     state: Rc<RefCell<State>>,
+    /// Held during a check, so that the first requests after a start share one.
+    checking: Rc<Mutex<()>>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -41,10 +44,11 @@ impl KnownBucket {
     pub(crate) fn new(bucket: Rc<dyn Bucket>, log_dir: PathBuf) -> KnownBucket {
         let key = fs::read_to_string(log_dir.join(FILE)).ok().filter(|key| keys::is_manifest(key));
         let state = Rc::new(RefCell::new(key.map_or(State::Unused, State::Expecting)));
-        KnownBucket { bucket, log_dir, state }
+        KnownBucket { bucket, log_dir, state, checking: Rc::default() }
     }
 
     async fn verify(&self) -> Result<(), BucketError> {
+        let _checking = self.checking.lock().await;
         let state = self.state.borrow().clone();
         let State::Expecting(key) = state else { return Ok(()) };
         match self.bucket.get(&key, Some(0..1)).await {

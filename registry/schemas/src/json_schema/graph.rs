@@ -1,0 +1,161 @@
+//! A schema as a graph of subschemas, with references resolved and every draft translated into the keywords of 2020-12.
+
+use super::keywords::{CONSTRAINTS, Draft, LISTS, MAPS, SINGLE, is_schema};
+use super::resolve::{Location, Resolver};
+use super::validate::check_against_metaschema;
+use crate::Strictness;
+use crate::document::Json;
+use std::collections::{BTreeMap, HashMap};
+
+/// The index of a node in its [`Graph`].
+pub(super) type NodeId = usize;
+
+/// The node that accepts every value.
+pub(super) const ANYTHING: NodeId = 0;
+/// The node that accepts no value.
+pub(super) const NOTHING: NodeId = 1;
+
+#[derive(Debug)]
+pub(super) struct Graph {
+    pub(super) root: NodeId,
+    pub(super) nodes: Vec<Node>,
+}
+
+/// A subschema. A `$ref` appears as one more member of `allOf`.
+#[derive(Debug, Default)]
+pub(super) struct Node {
+    pub(super) has_default: bool,
+    pub(super) constraints: BTreeMap<&'static str, Json>,
+    pub(super) single: BTreeMap<&'static str, NodeId>,
+    pub(super) lists: BTreeMap<&'static str, Vec<NodeId>>,
+    pub(super) maps: BTreeMap<&'static str, BTreeMap<String, NodeId>>,
+}
+
+impl Node {
+    pub(super) fn list(&self, keyword: &str) -> &[NodeId] {
+        self.lists.get(keyword).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn map(&self, keyword: &str) -> &BTreeMap<String, NodeId> {
+        static EMPTY: BTreeMap<String, NodeId> = BTreeMap::new();
+        self.maps.get(keyword).unwrap_or(&EMPTY)
+    }
+
+    /// The subschema of a keyword that allows anything when it is absent.
+    pub(super) fn single_or_anything(&self, keyword: &str) -> NodeId {
+        self.single.get(keyword).copied().unwrap_or(ANYTHING)
+    }
+}
+
+impl Graph {
+    pub(super) fn build(root: &Json, references: &[(&str, Json)], strictness: Strictness) -> Result<Graph, String> {
+        if !is_schema(root) {
+            return Err("a JSON Schema must be an object, `true` or `false`".to_owned());
+        }
+        if strictness == Strictness::New {
+            check_against_metaschema(root)?;
+        }
+
+        let mut builder =
+            Builder { resolver: Resolver::new(root, references)?, ids: HashMap::new(), found: Vec::new() };
+        let root = builder.id(Location { document: 0, json: root });
+
+        // A work list instead of recursion: a chain of references is deep, although its JSON is flat.
+        let mut nodes = vec![Node::default(), Node::default()];
+        while let Some(&location) = builder.found.get(nodes.len() - Builder::FIRST_ID) {
+            nodes.push(builder.translate(location)?);
+        }
+        Ok(Graph { root, nodes })
+    }
+}
+
+struct Builder<'a> {
+    resolver: Resolver<'a>,
+    /// By the subschema's address.
+    ids: HashMap<*const Json, NodeId>,
+    /// In the order of their ids.
+    found: Vec<Location<'a>>,
+}
+
+impl<'a> Builder<'a> {
+    const FIRST_ID: NodeId = NOTHING + 1;
+
+    fn id(&mut self, location: Location<'a>) -> NodeId {
+        match location.json {
+            Json::Bool(false) => NOTHING,
+            Json::Object(members) if !members.is_empty() => {
+                *self.ids.entry(std::ptr::from_ref(location.json)).or_insert_with(|| {
+                    self.found.push(location);
+                    Self::FIRST_ID + self.found.len() - 1
+                })
+            }
+            _ => ANYTHING,
+        }
+    }
+
+    fn translate(&mut self, location: Location<'a>) -> Result<Node, String> {
+        let (json, draft) = (location.json, self.resolver.draft(location));
+        let mut node = Node { has_default: json.get("default").is_some(), ..Node::default() };
+
+        // Up to draft 7, the siblings of a `$ref` are ignored.
+        if draft >= Draft::V2019 || json.get("$ref").and_then(Json::as_str).is_none() {
+            for (keyword, value) in json.as_object().unwrap_or_default() {
+                self.add_keyword(&mut node, keyword, Location { json: value, ..location });
+            }
+            upgrade_tuple(&mut node);
+            upgrade_exclusive_bounds(&mut node);
+        }
+
+        // A dynamic reference resolves to its initial target, which is exact unless another schema extends this one.
+        for keyword in ["$ref", "$recursiveRef", "$dynamicRef"] {
+            if let Some(reference) = json.get(keyword).and_then(Json::as_str) {
+                let target = self.resolver.resolve(location, reference)?;
+                node.lists.entry("allOf").or_default().push(self.id(target));
+            }
+        }
+        Ok(node)
+    }
+
+    fn add_keyword(&mut self, node: &mut Node, keyword: &str, value: Location<'a>) {
+        let among = |keywords: &[&'static str]| keywords.iter().copied().find(|it| *it == keyword);
+        let mut id = |json: &'a Json| self.id(Location { json, ..value });
+
+        match (value.json, among(&SINGLE), among(&LISTS), among(&MAPS)) {
+            // A definition matters only where it is referenced.
+            _ if matches!(keyword, "$defs" | "definitions") => {}
+            (Json::Array(items), _, Some(keyword), _) => {
+                drop(node.lists.insert(keyword, items.iter().map(id).collect()))
+            }
+            (Json::Object(members), _, _, Some(keyword)) => {
+                let (schemas, names): (Vec<_>, Vec<_>) = members.iter().partition(|it| is_schema(&it.1));
+                if keyword == "dependencies" && !names.is_empty() {
+                    node.constraints.insert("dependentRequired", Json::Object(names.into_iter().cloned().collect()));
+                }
+                let keyword = if keyword == "dependencies" { "dependentSchemas" } else { keyword };
+                node.maps.entry(keyword).or_default().extend(schemas.into_iter().map(|it| (it.0.clone(), id(&it.1))));
+            }
+            (json, Some(keyword), _, _) if is_schema(json) => drop(node.single.insert(keyword, id(json))),
+            (json, ..) => node.constraints.extend(among(&CONSTRAINTS).map(|keyword| (keyword, json.clone()))),
+        }
+    }
+}
+
+/// Before 2020-12, a tuple is an array in `items`, and `additionalItems` applies to the elements after it.
+fn upgrade_tuple(node: &mut Node) {
+    let additional = node.single.remove("additionalItems");
+    if let Some(tuple) = node.lists.remove("items") {
+        node.lists.insert("prefixItems", tuple);
+        node.single.extend(additional.map(|it| ("items", it)));
+    }
+}
+
+/// In draft 4, `exclusiveMaximum` is a Boolean that modifies `maximum`.
+fn upgrade_exclusive_bounds(node: &mut Node) {
+    for (exclusive, inclusive) in [("exclusiveMaximum", "maximum"), ("exclusiveMinimum", "minimum")] {
+        let Some(is_exclusive) = node.constraints.get(exclusive).and_then(Json::as_bool) else { continue };
+        node.constraints.remove(exclusive);
+        if is_exclusive && let Some(bound) = node.constraints.remove(inclusive) {
+            node.constraints.insert(exclusive, bound);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Finds the target of a `$ref` among a schema and its registered references. Nothing else can be a target.
+
+use super::keywords::{Draft, is_schema, walk};
+use crate::document::Json;
+use std::collections::HashMap;
+
+/// A subschema, with the index of the document that contains it.
+#[derive(Clone, Copy)]
+pub(super) struct Location<'a> {
+    pub(super) document: usize,
+    pub(super) json: &'a Json,
+}
+
+pub(super) struct Resolver<'a> {
+    documents: Vec<(&'a Json, Draft)>,
+    /// Documents by reference name, and subschemas by `$id`.
+    by_url: HashMap<&'a str, Location<'a>>,
+    /// The same by the last segment of the URL, for relative references. `None` if two have that name.
+    by_file_name: HashMap<&'a str, Option<Location<'a>>>,
+    anchors: HashMap<(usize, &'a str), &'a Json>,
+    /// The members of each object that a pointer has passed through, by the object's address. It keeps lookups from being quadratic.
+    members: HashMap<*const Json, HashMap<&'a str, &'a Json>>,
+}
+
+impl<'a> Resolver<'a> {
+    pub(super) fn new(root: &'a Json, references: &'a [(&'a str, Json)]) -> Result<Self, String> {
+        let documents = std::iter::once(root).chain(references.iter().map(|it| &it.1));
+        let mut resolver = Resolver {
+            documents: documents.map(|it| (it, Draft::of(it))).collect(),
+            by_url: HashMap::new(),
+            by_file_name: HashMap::new(),
+            anchors: HashMap::new(),
+            members: HashMap::new(),
+        };
+
+        // The names of references come first, so that an `$id` cannot shadow one.
+        for (index, (name, json)) in references.iter().enumerate() {
+            resolver.add_url(name, Location { document: index + 1, json });
+        }
+        for (document, (json, draft)) in resolver.documents.clone().into_iter().enumerate() {
+            walk(json, &mut String::new(), &mut |_, json| {
+                resolver.add_identifiers(Location { document, json }, draft);
+                Ok(())
+            })?;
+        }
+        Ok(resolver)
+    }
+
+    pub(super) fn draft(&self, location: Location<'a>) -> Draft {
+        self.documents[location.document].1
+    }
+
+    /// The subschema that `reference` names, as seen from `from`.
+    pub(super) fn resolve(&mut self, from: Location<'a>, reference: &str) -> Result<Location<'a>, String> {
+        let (url, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+        let base = if url.is_empty() {
+            Some(Location { document: from.document, json: self.documents[from.document].0 })
+        } else {
+            self.by_url.get(url).copied().or_else(|| *self.by_file_name.get(file_name(url))?)
+        };
+        let Some(base) = base else {
+            return Err(format!(
+                "the $ref {reference:?} names no reference of this schema; register that schema, and list it in `references` with \
+                 the name {url:?}"
+            ));
+        };
+
+        let target = match fragment.strip_prefix('/') {
+            Some(pointer) => self.follow(base.json, pointer),
+            None if fragment.is_empty() => Some(base.json),
+            None => self.anchors.get(&(base.document, fragment)).copied(),
+        };
+        let target = target.filter(|it| is_schema(it)).map(|json| Location { document: base.document, json });
+        target.ok_or_else(|| format!("the $ref {reference:?} points at no schema; check the part after `#`"))
+    }
+
+    fn add_identifiers(&mut self, location: Location<'a>, draft: Draft) {
+        let text = |keyword: &str| location.json.get(keyword).and_then(Json::as_str);
+        let id = text(if draft == Draft::V4 { "id" } else { "$id" }).unwrap_or_default();
+        let (url, fragment) = id.split_once('#').unwrap_or((id, ""));
+        if !url.is_empty() {
+            self.add_url(url, location);
+        }
+        for anchor in [Some(fragment), text("$anchor"), text("$dynamicAnchor")].into_iter().flatten() {
+            self.anchors.entry((location.document, anchor)).or_insert(location.json);
+        }
+    }
+
+    fn add_url(&mut self, url: &'a str, location: Location<'a>) {
+        let url = url.trim_end_matches('#');
+        self.by_url.entry(url).or_insert(location);
+        let named = self.by_file_name.entry(file_name(url)).or_insert(Some(location));
+        *named = named.filter(|it| std::ptr::eq(it.json, location.json));
+    }
+
+    /// Follows a JSON pointer (RFC 6901) that lacks its first slash.
+    fn follow(&mut self, root: &'a Json, pointer: &str) -> Option<&'a Json> {
+        pointer.split('/').try_fold(root, |json, token| {
+            let token = percent_encoding::percent_decode_str(token).decode_utf8_lossy();
+            let token = token.replace("~1", "/").replace("~0", "~");
+            match json {
+                Json::Array(items) => items.get(token.parse::<usize>().ok()?),
+                Json::Object(members) => {
+                    let index = || members.iter().map(|(name, value)| (name.as_str(), value)).collect();
+                    self.members.entry(std::ptr::from_ref(json)).or_insert_with(index).get(token.as_str()).copied()
+                }
+                _ => None,
+            }
+        })
+    }
+}
+
+fn file_name(url: &str) -> &str {
+    url.rsplit_once('/').map_or(url, |it| it.1)
+}

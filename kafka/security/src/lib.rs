@@ -20,6 +20,12 @@ pub use http::post_json;
 pub use listener::{ListenerSecurity, Protocol};
 pub use settings::{Keys, SettingError};
 
+/// For Ringlog's own crates. Unsupported: it can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::http::http_agent;
+}
+
 /// A value that no log line shows.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret<T>(pub T);

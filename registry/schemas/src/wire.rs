@@ -20,6 +20,15 @@ pub enum SchemaId {
     Guid([u8; 16]),
 }
 
+impl std::fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match *self {
+            SchemaId::Id(id) => write!(f, "{id}"),
+            SchemaId::Guid(guid) => f.write_str(&format_guid(guid)),
+        }
+    }
+}
+
 /// Splits a key, a value or a header into its schema id and the rest. A match is only a hint: a big-endian counter also starts with 0.
 pub fn split(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     match bytes.split_first()? {

@@ -28,6 +28,12 @@ pub fn post_json(url: &str, document: &str) -> Result<(), String> {
     body(agent.post(url).content_type("application/json").send(document)).map(drop)
 }
 
+/// An agent for `url` that keeps its connections, with the `ssl.*` settings among `keys`. It reads their files, so it blocks.
+pub fn http_agent(url: &str, keys: crate::Keys<'_>) -> Result<ureq::Agent, String> {
+    let tls = TlsConnector::read(keys, url).map_err(|error| error.to_string())?;
+    Ok(Endpoint::new(url, tls)?.agent(0))
+}
+
 impl Endpoint {
     pub(crate) fn new(url: &str, tls: TlsConnector) -> Result<Endpoint, &'static str> {
         let is_known = ["file:", "http://", "https://"].iter().any(|scheme| url.starts_with(scheme));

@@ -3,15 +3,6 @@
 //! Each `in_*` module is re-exported by the module that had its items.
 
 use crate::io::uring::{Kernel, Ring, UringDriver, UringRefused};
-use crate::log::{AppendError, Shortage};
-
-impl AppendError {
-    /// The disk has no room. As a constant, it still works in patterns.
-    #[doc(hidden)]
-    #[deprecated(note = "use `AppendError::Short(Shortage::Room)`")]
-    #[expect(non_upper_case_globals, reason = "it stands in for a variant")]
-    pub const Full: AppendError = AppendError::Short(Shortage::Room);
-}
 
 mod log_event;
 mod log_set;

@@ -77,7 +77,8 @@ pub struct Origin {
 
 /// Why reading from disk failed.
 ///
-/// It narrows the engine's `ReadError`: the broker knows no files or byte positions, and gets them only as text.
+/// This is not the engine's `ReadError`, which describes one attempt on one file: the host plans a stale read again, and reports
+/// only the final result here. The broker also uses it for batches that it finds invalid itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadFault {
     /// The bytes do not match their checksum. The text names the file, position and offsets.

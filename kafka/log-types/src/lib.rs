@@ -4,8 +4,10 @@
 
 mod batches;
 mod compaction;
+mod compat;
 mod config;
 mod damage;
+mod error;
 mod event;
 mod ids;
 mod offsets;
@@ -17,6 +19,7 @@ pub use batches::{Append, BatchMetadata, ReadRange};
 pub use compaction::CompactionTerms;
 pub use config::{Durability, LogConfig};
 pub use damage::Damage;
+pub use error::{AppendError, FollowerAppendError};
 pub use event::StorageEvent;
 pub use ids::{LeaderEpoch, LogId, Offset};
 pub use offsets::{LogBounds, LogOffsets};

@@ -7,10 +7,10 @@ use broker::internal::{DirStorage, LogStorage, Native, RepairStorage, Storage};
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
-    Append, AppendRefused, BatchFacts, CompactionTerms, FollowerAppendRefused, KnownTransactions, LogId, LogOffsets,
-    LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent, StoreRead,
+    Append, AppendRefused, BatchFacts, CompactionTerms, KnownTransactions, LogId, LogOffsets, LogPlace, LogSettings,
+    LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
-use engine::log::{CheckpointedLog, LogConfig, LogEvent, Read, ReadError};
+use engine::log::{AppendError, CheckpointedLog, LogConfig, LogEvent, Read, ReadError};
 use engine::mem::Slice;
 use protocol::batch::BatchView;
 use std::collections::BTreeMap;
@@ -53,7 +53,9 @@ pub fn config(settings: &LogSettings) -> LogConfig {
 pub fn store_event(event: &LogEvent) -> Option<StoreEvent> {
     Some(match *event {
         LogEvent::Durable { id, upto } => StoreEvent::Durable { log: id, upto },
-        LogEvent::Rejected { id, from, shortage } => StoreEvent::Rejected { log: id, from, why: shortage.into() },
+        LogEvent::Rejected { id, from, shortage } => {
+            StoreEvent::Rejected { log: id, from, why: AppendError::Short(shortage).into() }
+        }
         LogEvent::Fenced { id, .. } => StoreEvent::Fenced { log: id },
         LogEvent::StartMoved { id, start } => StoreEvent::StartMoved { log: id, start },
         LogEvent::Sealed { id, .. } => StoreEvent::Sealed { log: id },
@@ -141,23 +143,23 @@ impl Store for EngineStore {
     }
 
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::append(self, log, batch.into())
+        LogStorage::<Native>::append(self, log, batch.into()).map_err(Into::into)
     }
 
     fn append_chunk(&mut self, log: LogId, records: &mut Mem, facts: BatchFacts) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::append_chunk(self, log, records, facts.into())
+        LogStorage::<Native>::append_chunk(self, log, records, facts.into()).map_err(Into::into)
     }
 
-    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused> {
-        LogStorage::<Native>::append_as_follower(self, log, batch)
+    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
+        LogStorage::<Native>::append_as_follower(self, log, batch).map_err(Into::into)
     }
 
     fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::truncate_by_epoch(self, log, epoch, end)
+        LogStorage::<Native>::truncate_by_epoch(self, log, epoch, end).map_err(Into::into)
     }
 
     fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::truncate_fully_and_start_at(self, log, offset)
+        LogStorage::<Native>::truncate_fully_and_start_at(self, log, offset).map_err(Into::into)
     }
 
     fn retain_from(&mut self, log: LogId, offset: i64) {
@@ -361,6 +363,7 @@ mod tests {
         of_broker: (LogId, LogOffsets, ReadRange, CompactionTerms, KnownTransactions),
         enums_of_broker: (Durability, RepairPolicy, RepairEvent, RepairError),
         of_engine: (log::Append<'_>, log::LogConfig, log::Shortage, log::Damage),
+        errors_of_engine: (log::AppendError, log::VerbatimError),
     ) {
         let (
             log::LogId(_),
@@ -409,5 +412,12 @@ mod tests {
             log::Shortage::Room | log::Shortage::Files | log::Shortage::Memory,
             log::Damage { position: _, bytes: _, base_offset: _, end_offset: _, reason: _ },
         ) = of_engine;
+        let (
+            log::AppendError::Fenced | log::AppendError::Short(_) | log::AppendError::Busy | log::AppendError::Deleted,
+            log::VerbatimError::Refused(_)
+            | log::VerbatimError::Checksum
+            | log::VerbatimError::BelowEnd { got: _, end: _ }
+            | log::VerbatimError::OlderEpoch { got: _, last: _ },
+        ) = errors_of_engine;
     }
 }

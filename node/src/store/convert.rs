@@ -1,17 +1,7 @@
-//! Narrows the engine's errors to what the broker acts on, and reports to clients. Each of the broker's types says what
-//! it leaves out.
+//! Reports the engine's failed disk reads to the broker.
 
 use broker::io::ReadFault;
-use broker::store::AppendRefused;
-use engine::log::{AppendError, ReadError};
-
-pub(super) fn append_refused(error: AppendError) -> AppendRefused {
-    match error {
-        AppendError::Fenced | AppendError::Deleted => AppendRefused::Fenced,
-        AppendError::Short(shortage) => shortage.into(),
-        AppendError::Busy => AppendRefused::Busy,
-    }
-}
+use engine::log::ReadError;
 
 pub(crate) fn read_fault(error: ReadError) -> ReadFault {
     match error {

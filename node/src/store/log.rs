@@ -1,12 +1,11 @@
 //! Implements [`LogStorage`]: the broker's appends, reads and truncations enter the engine here.
 
-use super::convert::append_refused;
 use super::{EngineChunk, EngineStore, into_chunks};
 use broker::config::CleanerSettings;
 use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog, SegmentInfo};
-use broker::store::{AppendRefused, FollowerAppendRefused, ReadRange, StoreRead};
+use broker::store::{ReadRange, StoreRead};
 use engine::internal::RetentionHold;
-use engine::log::{Append, CompactionTerms, FollowerAppendError, LeasedAppend, LogConfig, LogId, Read};
+use engine::log::{Append, AppendError, CompactionTerms, FollowerAppendError, LeasedAppend, LogConfig, LogId, Read};
 use engine::mem::{Buf, Slice};
 use protocol::batch::BatchView;
 
@@ -46,17 +45,12 @@ impl LogStorage<Native> for EngineStore {
         self.logs.is_unwritable(log)
     }
 
-    fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
-        self.logs.append(log, batch).map(drop).map_err(append_refused)
+    fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendError> {
+        self.logs.append(log, batch).map(drop)
     }
 
     #[inline(always)]
-    fn append_chunk(
-        &mut self,
-        log: LogId,
-        records: &mut EngineChunk,
-        batch: BatchMetadata,
-    ) -> Result<(), AppendRefused> {
+    fn append_chunk(&mut self, log: LogId, records: &mut EngineChunk, batch: BatchMetadata) -> Result<(), AppendError> {
         let bytes = records.len() as u64;
         let result = match records {
             EngineChunk::Slice(slice) => LogStorage::<Native>::append(self, log, batch.with_bytes(slice)),
@@ -66,11 +60,8 @@ impl LogStorage<Native> for EngineStore {
         result
     }
 
-    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused> {
-        self.logs.append_as_follower(log, batch).map(drop).map_err(|error| match error {
-            FollowerAppendError::Refused(error) => append_refused(error).into(),
-            invalid => FollowerAppendRefused::Batch(invalid.to_string()),
-        })
+    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendError> {
+        self.logs.append_as_follower(log, batch).map(drop)
     }
 
     fn write_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
@@ -120,12 +111,12 @@ impl LogStorage<Native> for EngineStore {
         self.converted.bytes()
     }
 
-    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
-        self.logs.truncate_by_epoch(log, epoch, end).map_err(append_refused)
+    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendError> {
+        self.logs.truncate_by_epoch(log, epoch, end)
     }
 
-    fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
-        self.logs.truncate_fully_and_start_at(log, offset).map_err(append_refused)
+    fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendError> {
+        self.logs.truncate_fully_and_start_at(log, offset)
     }
 
     fn advance_log_start(&mut self, log: LogId, offset: i64) {
@@ -195,7 +186,7 @@ impl EngineStore {
         log: LogId,
         records: &mut EngineChunk,
         batch: BatchMetadata,
-    ) -> Result<(), AppendRefused> {
+    ) -> Result<(), AppendError> {
         let lease = match std::mem::replace(records, EngineChunk::Slice(Slice::empty())).into_lease() {
             Ok(lease) => lease,
             Err(shared) => {
@@ -213,7 +204,7 @@ impl EngineStore {
             Err((error, append)) => {
                 // The broker may retry, so it gets the batch back.
                 *records = EngineChunk::leased(append.lease);
-                Err(append_refused(error))
+                Err(error)
             }
         }
     }

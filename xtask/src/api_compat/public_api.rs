@@ -28,7 +28,8 @@ const REEXPORTED: &[(&str, &str)] = &[
     ),
     (
         "engine",
-        "Append CompactionTerms Damage Durability KnownTransactions LogConfig LogId LogOffsets RepairError RepairEvent RepairPolicy Shortage",
+        "Append AppendError CompactionTerms Damage Durability KnownTransactions LogConfig LogId LogOffsets RepairError \
+         RepairEvent RepairPolicy Shortage VerbatimError",
     ),
 ];
 

@@ -10,6 +10,7 @@ pub(crate) mod partition;
 mod serve;
 pub(crate) mod store;
 mod store_adapter;
+mod store_error;
 mod store_event;
 
 use crate::store::{LogId, Storage};

@@ -5,14 +5,14 @@ use crate::config::{CleanerSettings, TopicSettings};
 use crate::log_dirs::DirId;
 use crate::store::interface::{Native, Storage};
 use crate::store::{
-    AppendRefused, BatchMetadata, Chunk, CompactionTerms, Durability, FollowerAppendRefused, KnownTransactions,
-    LogConfig, LogId, LogOffsets, MoveRefused, NewLog, ReadRange, RepairEvent, RepairPolicy, StoreRead,
+    BatchMetadata, Chunk, CompactionTerms, Durability, KnownTransactions, LogConfig, LogId, LogOffsets, MoveRefused,
+    NewLog, ReadRange, RepairEvent, RepairPolicy, StoreRead,
 };
 use protocol::batch::BatchView;
 
+pub use super::store_error::{AppendRefused, VerbatimRefused};
 pub use super::store_event::StoreEvent;
 pub use crate::store::dirs::{DirChoice as Home, FutureReplica as Future, LogLocation as LogPlace};
-pub use crate::store::log::FollowerAppendRefused as VerbatimRefused;
 
 /// Every `Store` implements [`Storage`], through `store_adapter`.
 #[doc(hidden)]
@@ -32,7 +32,7 @@ pub trait Store {
     fn append_chunk(&mut self, log: LogId, records: &mut Self::Chunk, facts: BatchFacts) -> Result<(), AppendRefused> {
         self.append(log, facts.with(records))
     }
-    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused>;
+    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused>;
     fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused>;
     fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused>;
     fn retain_from(&mut self, log: LogId, offset: i64);

@@ -3,13 +3,14 @@
 //! A store that has a native storage, as the node's does, gets each call unchanged. For any other, the call is
 //! translated, and the operations that were added since 0.3 do nothing, like the methods that it leaves at their defaults.
 
-use super::store::Store;
+use super::store::{Store, VerbatimRefused};
+use super::store_error::invalid_batch_cause;
 use crate::config::CleanerSettings;
 use crate::log_dirs::DirId;
 use crate::store::dirs::DirStorage;
 use crate::store::interface::Native;
 use crate::store::repair::RepairStorage;
-use crate::store::{AppendRefused, FollowerAppendRefused, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead};
+use crate::store::{AppendError, FollowerAppendError, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead};
 use log_types::{
     Append, BatchMetadata, CompactionTerms, KnownTransactions, LogBounds, LogConfig, LogId, ReadRange, RepairEvent,
     RepairPolicy, SegmentInfo,
@@ -66,25 +67,23 @@ impl<T: Store> LogStorage for T {
         Store::is_fenced(self, log)
     }
 
-    fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
+    fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendError> {
         forward!(self.native_storage_mut(), LogStorage::append(log, batch));
-        Store::append(self, log, batch.into())
+        Store::append(self, log, batch.into()).map_err(AppendError::from)
     }
 
     #[inline(always)]
-    fn append_chunk(
-        &mut self,
-        log: LogId,
-        records: &mut Self::Chunk,
-        batch: BatchMetadata,
-    ) -> Result<(), AppendRefused> {
+    fn append_chunk(&mut self, log: LogId, records: &mut Self::Chunk, batch: BatchMetadata) -> Result<(), AppendError> {
         forward!(self.native_storage_mut(), LogStorage::append_chunk(log, records, batch));
-        Store::append_chunk(self, log, records, batch.into())
+        Store::append_chunk(self, log, records, batch.into()).map_err(AppendError::from)
     }
 
-    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused> {
+    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendError> {
         forward!(self.native_storage_mut(), LogStorage::append_as_follower(log, batch));
-        Store::append_verbatim(self, log, batch)
+        Store::append_verbatim(self, log, batch).map_err(|refused| match refused {
+            VerbatimRefused::Log(refused) => FollowerAppendError::Refused(refused.into()),
+            VerbatimRefused::Batch(_) => invalid_batch_cause(&*self, log, batch),
+        })
     }
 
     fn write_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
@@ -132,14 +131,14 @@ impl<T: Store> LogStorage for T {
         Store::rebuilt_bytes(self)
     }
 
-    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
+    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendError> {
         forward!(self.native_storage_mut(), LogStorage::truncate_by_epoch(log, epoch, end));
-        Store::truncate_by_epoch(self, log, epoch, end)
+        Store::truncate_by_epoch(self, log, epoch, end).map_err(AppendError::from)
     }
 
-    fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
+    fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendError> {
         forward!(self.native_storage_mut(), LogStorage::truncate_fully_and_start_at(log, offset));
-        Store::empty_at(self, log, offset)
+        Store::empty_at(self, log, offset).map_err(AppendError::from)
     }
 
     fn advance_log_start(&mut self, log: LogId, offset: i64) {

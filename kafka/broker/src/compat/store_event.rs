@@ -1,8 +1,9 @@
 //! The released form of [`StorageEvent`], which [`Input::Store`](crate::Input::Store) carries.
 
+use super::store_error::AppendRefused;
 use crate::Broker;
 use crate::io::Offset;
-use crate::store::{AppendRefused, Storage, StorageEvent};
+use crate::store::{Storage, StorageEvent};
 use log_types::{Damage, LogId, Shortage};
 use std::path::PathBuf;
 
@@ -70,7 +71,7 @@ impl<S: Storage> Broker<S> {
     /// Handles dropped records whose cause is not a [`Shortage`], so that producers still get its message.
     fn drop_non_durable(&mut self, log: LogId, log_end: Offset, cause: AppendRefused) {
         let Some(key) = self.partitions.key_of(log) else { return };
-        self.partitions.handle_records_dropped(key, log_end, cause);
+        self.partitions.handle_records_dropped(key, log_end, cause.into());
         self.drain_partitions();
         self.retry_blocked();
     }

@@ -4,7 +4,8 @@ use super::dirs::DirChoice;
 use super::interface::Chunk;
 use crate::config::CleanerSettings;
 use log_types::{
-    Append, BatchMetadata, CompactionTerms, LogBounds, LogConfig, LogId, ReadRange, SegmentInfo, Shortage,
+    Append, AppendError, BatchMetadata, CompactionTerms, FollowerAppendError, LogBounds, LogConfig, LogId, ReadRange,
+    SegmentInfo, Shortage,
 };
 use protocol::batch::BatchView;
 
@@ -44,22 +45,17 @@ pub trait LogStorage<Impl = ()> {
     // Appends
 
     /// Appends a batch in memory, as the leader. [`StorageEvent::Durable`](super::StorageEvent::Durable) follows.
-    fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused>;
+    fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendError>;
 
     /// Like [`append`](Self::append), for a batch that fills `records`.
     ///
     /// Storage may take over the buffer instead of copying it, and then leaves `records` empty. After an error it is
     /// unchanged.
-    fn append_chunk(
-        &mut self,
-        log: LogId,
-        records: &mut Self::Chunk,
-        batch: BatchMetadata,
-    ) -> Result<(), AppendRefused>;
+    fn append_chunk(&mut self, log: LogId, records: &mut Self::Chunk, batch: BatchMetadata) -> Result<(), AppendError>;
 
     /// Appends a fetched batch with the offsets and leader epoch that it has. It must start at or above the log end
     /// offset.
-    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused>;
+    fn append_as_follower(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendError>;
 
     /// Stores a producer state snapshot that covers the offsets below `upto`. Recovery returns the newest usable one.
     fn write_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>);
@@ -96,11 +92,11 @@ pub trait LogStorage<Impl = ()> {
 
     /// Truncates the log to where it diverges from a leader on which `epoch` ends at `end`. Neither may be negative.
     /// [`StorageEvent::Truncated`](super::StorageEvent::Truncated) follows.
-    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused>;
+    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendError>;
 
     /// Removes all batches and restarts the log at `offset`, which may not be negative.
     /// [`StorageEvent::Truncated`](super::StorageEvent::Truncated) follows.
-    fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused>;
+    fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendError>;
 
     // Retention
 
@@ -184,50 +180,13 @@ pub enum StoreRead<C> {
     OutOfRange,
 }
 
-/// Why storage rejected an append or a truncation. The log is unchanged. Producers receive the message.
-///
-/// It narrows the engine's `AppendError`: to a client a deleted log is just unwritable, and the messages name the broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AppendRefused {
-    /// The log is unwritable after an I/O error or corruption, until a repair or a restart has verified it. Despite the
-    /// name, this has nothing to do with epochs.
-    #[error("the replica is offline; the broker's log has the cause")]
-    Fenced,
-    /// The disk is full. Appends resume once there is space.
-    #[error("the disk is full")]
-    Full,
-    /// No file descriptor is available. Appends resume once one is.
-    #[error("the broker has too many open files")]
-    NoFiles,
-    /// The system is out of memory. Appends resume once it has some.
-    #[error("the broker's system is short of memory")]
-    NoMemory,
-    /// The shard's write buffers are full, the log is being truncated, or it is switching to its copy in another log
-    /// directory. Retry in a later iteration of the event loop.
-    #[error("the memory budget is exhausted")]
-    Busy,
-}
-
-impl From<Shortage> for AppendRefused {
-    fn from(shortage: Shortage) -> AppendRefused {
-        match shortage {
-            Shortage::Room => AppendRefused::Full,
-            Shortage::Files => AppendRefused::NoFiles,
-            Shortage::Memory => AppendRefused::NoMemory,
-        }
+/// The message for producers and operators. The error's own is worded for a program that embeds the engine.
+pub(crate) fn append_error_message(error: AppendError) -> &'static str {
+    match error {
+        AppendError::Fenced | AppendError::Deleted => "the replica is offline; the broker's log has the cause",
+        AppendError::Short(Shortage::Room) => "the disk is full",
+        AppendError::Short(Shortage::Files) => "the broker has too many open files",
+        AppendError::Short(Shortage::Memory) => "the broker's system is short of memory",
+        AppendError::Busy => "the memory budget is exhausted",
     }
-}
-
-/// Why a follower's append of a fetched batch was rejected.
-///
-/// It narrows the engine's `FollowerAppendError`: the broker treats all invalid batches alike, including those that it
-/// could not decode itself.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FollowerAppendRefused {
-    /// The log accepts no appends at present.
-    #[error(transparent)]
-    Log(#[from] AppendRefused),
-    /// The batch is corrupt, or its offset or leader epoch is below the log's last.
-    #[error("{0}")]
-    Batch(String),
 }

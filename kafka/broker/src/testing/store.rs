@@ -10,8 +10,8 @@ use crate::io::ReadFault;
 use crate::log_dirs::DirId;
 use crate::store::dirs::FutureReplica;
 use crate::store::{
-    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, DirChoice, FollowerAppendRefused, LogConfig, LogId,
-    LogLocation, LogOffsets, LogSettings, LogSpec, MoveRefused, NewLog, ReadRange, Store, StoreEvent, StoreRead,
+    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, DirChoice, LogConfig, LogId, LogLocation, LogOffsets,
+    LogSettings, LogSpec, MoveRefused, NewLog, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
 use protocol::batch::{BatchView, ProducerBatch, patch};
 use std::collections::BTreeMap;
@@ -377,10 +377,10 @@ impl Store for Memory {
         Ok(())
     }
 
-    fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused> {
+    fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
         let (base_offset, last_offset, leader_epoch) = (batch.base_offset(), batch.last_offset(), batch.leader_epoch());
         if base_offset != self.offsets(id).end || batch.check_crc().is_err() {
-            return Err(FollowerAppendRefused::Batch("damaged, or not at the end".to_owned()));
+            return Err(VerbatimRefused::Batch("damaged, or not at the end".to_owned()));
         }
         let facts = BatchFacts { base_offset, last_offset, leader_epoch, max_timestamp: batch.max_timestamp() };
         Ok(self.append(id, facts.with(batch.bytes()))?)

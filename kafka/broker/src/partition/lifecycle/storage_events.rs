@@ -3,7 +3,7 @@
 use crate::io::{Now, Offset};
 use crate::partition::replica::status::Health;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{CompactionTerms, Storage, StorageEvent};
+use crate::store::{AppendError, CompactionTerms, Storage, StorageEvent};
 
 impl<S: Storage> Partitions<S> {
     pub(crate) fn handle_storage_event(&mut self, now: Now, key: PartitionKey, event: &StorageEvent) {
@@ -14,7 +14,7 @@ impl<S: Storage> Partitions<S> {
                 self.handle_log_unwritable(now, key);
             }
             StorageEvent::NonDurableDropped { from, shortage, .. } => {
-                self.handle_records_dropped(key, Offset(from), shortage.into())
+                self.handle_records_dropped(key, Offset(from), AppendError::Short(shortage))
             }
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StorageEvent::SegmentSealed { .. } => {

@@ -10,7 +10,7 @@ use crate::partition::producers::{BatchSequence, RetainedBatch, SequenceError};
 use crate::partition::replica::Partition;
 use crate::partition::request::{Acks, ProduceError, ProduceParams, ProduceResult, ReplyTo, TxnVerification};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{AppendRefused, BatchMetadata, Storage};
+use crate::store::{AppendError, BatchMetadata, Shortage, Storage};
 use protocol::ErrorCode;
 use protocol::batch::NO_TIMESTAMP;
 use std::borrow::Cow;
@@ -100,7 +100,7 @@ impl<S: Storage> Partitions<S> {
                 self.appends.acknowledge_or_delay(partition, reply_to, params.acks, end, result);
                 Ok(Attempt::Done)
             }
-            Err(AppendRefused::Busy) => {
+            Err(AppendError::Busy) => {
                 marks::reached!("broker: an append waited for memory");
                 Ok(Attempt::Blocked)
             }
@@ -140,7 +140,7 @@ fn append_as_leader<S: Storage>(
     info: &AppendInfo,
     shard_total: &mut Appended,
     now_ms: i64,
-) -> Result<ProduceResult, AppendRefused> {
+) -> Result<ProduceResult, AppendError> {
     let Offset(base_offset) = partition.offsets.log_end();
     let last_offset = base_offset + i64::from(info.last_offset_delta);
     let (leader_epoch, max_timestamp) = (partition.metadata.leader_epoch().0, info.max_timestamp);
@@ -206,7 +206,7 @@ impl<C> Partition<C> {
                 if let Some(batch) = &batch {
                     self.producers.note_refusal(batch, now.wall_ms);
                 }
-                return Err(storage_error(AppendRefused::Full));
+                return Err(storage_error(AppendError::Short(Shortage::Room)));
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use crate::partition::replica::purgatory::{QueuedAppend, Waiter};
 use crate::partition::replica::status::Health;
 use crate::partition::request::{Acks, PartitionResponse, ProduceError, ProduceResult, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{AppendRefused, Storage};
+use crate::store::{AppendError, Storage};
 use protocol::ErrorCode;
 
 impl AppendQueues {
@@ -79,7 +79,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Storage lacked a resource to write the records from `log_end` on, and has dropped them. None of them was acknowledged.
-    pub(crate) fn handle_records_dropped(&mut self, key: PartitionKey, log_end: Offset, cause: AppendRefused) {
+    pub(crate) fn handle_records_dropped(&mut self, key: PartitionKey, log_end: Offset, cause: AppendError) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         partition.offsets.drop_non_durable(log_end);
         partition.truncate_derived_state(log_end);

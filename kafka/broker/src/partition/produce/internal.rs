@@ -5,7 +5,7 @@ use crate::io::{Now, Offset};
 use crate::partition::replica::purgatory::{QueuedAppend, Waiter};
 use crate::partition::request::{Acks, ProduceError, TxnVerification};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{AppendRefused, BatchMetadata, Storage};
+use crate::store::{AppendError, BatchMetadata, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, ProducerBatch};
 
@@ -87,8 +87,8 @@ impl<S: Storage> Partitions<S> {
         let metadata = BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp };
         match self.store.append(partition.log, metadata.with_bytes(bytes)) {
             Ok(()) => partition.offsets.advance_log_end(Offset(last_offset + 1)),
-            Err(AppendRefused::Busy) => return Ok(Attempt::Blocked),
-            Err(AppendRefused::Fenced | AppendRefused::Full | AppendRefused::NoFiles | AppendRefused::NoMemory) => {
+            Err(AppendError::Busy) => return Ok(Attempt::Blocked),
+            Err(AppendError::Fenced | AppendError::Deleted | AppendError::Short(_)) => {
                 return Err(ErrorCode::KafkaStorageError);
             }
         }

@@ -9,7 +9,7 @@ use crate::io::{Now, Offset};
 use crate::partition::replica::Partition;
 use crate::partition::request::{ProduceError, ProduceParams, ProduceResult, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{AppendRefused, Chunk, FollowerAppendRefused, Storage};
+use crate::store::{AppendError, Chunk, FollowerAppendError, Shortage, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, NO_TIMESTAMP, ProducerBatch};
 
@@ -57,7 +57,7 @@ impl<S: Storage> Partitions<S> {
         let partition = self.partition(&key)?;
         partition.check_can_append(params.acks)?;
         if partition.disk.is_full() {
-            return Err(storage_error(AppendRefused::Full));
+            return Err(storage_error(AppendError::Short(Shortage::Room)));
         }
         self.try_append_mirrored(now, reply_to, key, params)
     }
@@ -100,14 +100,14 @@ fn append_batches<S: Storage>(
 
         match store.append_as_follower(partition.log, &batch) {
             Ok(()) => partition.offsets.advance_log_end(Offset(batch.next_offset())),
-            Err(FollowerAppendRefused::Log(AppendRefused::Busy)) => {
+            Err(FollowerAppendError::Refused(AppendError::Busy)) => {
                 let remaining = params.records.len() - rest.len()..params.records.len();
                 params.records = params.records.slice(remaining);
                 params.mirror_end_offset = Some(partition.offsets.log_end().0);
                 return Ok(Attempt::Blocked);
             }
-            Err(FollowerAppendRefused::Log(refused)) => return Err(storage_error(refused)),
-            Err(FollowerAppendRefused::Batch(reason)) => return reject(ErrorCode::CorruptMessage, &reason),
+            Err(FollowerAppendError::Refused(refused)) => return Err(storage_error(refused)),
+            Err(invalid) => return reject(ErrorCode::CorruptMessage, &invalid.to_string()),
         }
 
         if let Some(producer_batch) = ProducerBatch::of(&batch) {

@@ -23,7 +23,7 @@ use super::request::{ProduceError, ProduceParams, ProduceResult, ReplyTo};
 use super::{PartitionKey, Partitions};
 use crate::io::Now;
 use crate::limits::COPIED_RECORDS_BYTES_MAX;
-use crate::store::{AppendRefused, Chunk, LogId, Storage};
+use crate::store::{AppendError, Chunk, LogId, Storage, append_error_message};
 use internal::AppendCallback;
 use protocol::ErrorCode;
 use std::collections::{BTreeSet, VecDeque};
@@ -58,7 +58,7 @@ impl AppendQueues {
 pub(super) enum Attempt {
     /// The response is sent, or waits in the purgatory.
     Done,
-    /// Storage is [busy](AppendRefused::Busy), or there is no memory to convert a legacy message set. The append must be retried.
+    /// Storage is [busy](AppendError::Busy), or there is no memory to convert a legacy message set. The append must be retried.
     Blocked,
 }
 
@@ -198,6 +198,6 @@ pub(crate) fn overtaking_error() -> ProduceError {
     ProduceError::new(ErrorCode::NotLeaderOrFollower, message.to_owned())
 }
 
-fn storage_error(refused: AppendRefused) -> ProduceError {
-    ProduceError::new(ErrorCode::KafkaStorageError, refused.to_string())
+fn storage_error(error: AppendError) -> ProduceError {
+    ProduceError::new(ErrorCode::KafkaStorageError, append_error_message(error).to_owned())
 }

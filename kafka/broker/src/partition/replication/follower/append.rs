@@ -8,7 +8,7 @@ use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN};
 use crate::metadata::region;
 use crate::partition::replica::Partition;
 use crate::partition::request::FetchHint;
-use crate::store::{FollowerAppendRefused, Storage};
+use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
@@ -40,12 +40,12 @@ pub(super) fn append_records<S: Storage>(
 
     // A Kafka leader may still have legacy message sets in its log.
     let records = upgrade_fetched(response.records.bytes().unwrap_or_default(), partition.offsets.log_end().0)
-        .map_err(|error| FollowerAppendRefused::Batch(error.to_string()))?;
+        .map_err(|error| FollowerError::InvalidBatch(error.to_string()))?;
     for batch in iter_batches(&records) {
         let view = match batch {
             // Kafka's responses may end in the middle of a batch.
             Err(error) if error.is_partial() => break,
-            batch => batch.map_err(|error| FollowerAppendRefused::Batch(error.to_string()))?,
+            batch => batch.map_err(|error| FollowerError::InvalidBatch(error.to_string()))?,
         };
         let batch = FetchedBatch {
             producer_batch: ProducerBatch::of(&view),

@@ -28,7 +28,7 @@ use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::report::Condition;
 use crate::replication::session::{has_error_or_divergence, offset_and_epochs};
-use crate::store::{AppendRefused, FollowerAppendRefused, Storage};
+use crate::store::{AppendError, FollowerAppendError, Storage, append_error_message};
 use decide::ResponseKind;
 use protocol::ErrorCode;
 use protocol::messages::fetch::{FetchPartition, PartitionData};
@@ -45,13 +45,19 @@ enum FollowerError {
     LeaderLacksCommitted(Offset),
     #[error("its controller has not reached the other region yet")]
     UnknownRegionGeneration,
-    #[error(transparent)]
-    Storage(#[from] FollowerAppendRefused),
+    /// A batch is corrupt, or its offset or leader epoch is below the log's last.
+    #[error("{0}")]
+    InvalidBatch(String),
+    #[error("{}", append_error_message(*.0))]
+    Storage(#[from] AppendError),
 }
 
-impl From<AppendRefused> for FollowerError {
-    fn from(refused: AppendRefused) -> Self {
-        FollowerError::Storage(refused.into())
+impl From<FollowerAppendError> for FollowerError {
+    fn from(error: FollowerAppendError) -> Self {
+        match error {
+            FollowerAppendError::Refused(error) => FollowerError::Storage(error),
+            invalid => FollowerError::InvalidBatch(invalid.to_string()),
+        }
     }
 }
 
@@ -198,12 +204,12 @@ impl<S: Storage> Partitions<S> {
                 self.degrade(key, Health::NeedsRecopy);
             }
             // This is no failure: storage frees memory as its writes complete, and a move pauses appends only briefly.
-            Err(FollowerError::Storage(FollowerAppendRefused::Log(AppendRefused::Busy))) => follower.pause(self.now_ms),
+            Err(FollowerError::Storage(AppendError::Busy)) => follower.pause(self.now_ms),
             Err(error) => {
                 if follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms) {
                     tracing::warn!("{}-{} cannot catch up with its leader: {error}", partition.name, key.index);
                 }
-                if let FollowerError::Storage(FollowerAppendRefused::Log(_)) = error {
+                if let FollowerError::Storage(_) = error {
                     partition.disk.record_append_failure();
                     self.needs_replica_check = true;
                 }

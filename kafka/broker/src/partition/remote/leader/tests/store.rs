@@ -4,7 +4,7 @@ use crate::config::CleanerSettings;
 use crate::log_dirs::DirId;
 use crate::store::dirs::DirStorage;
 use crate::store::repair::RepairStorage;
-use crate::store::{AppendRefused, FollowerAppendRefused, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead};
+use crate::store::{AppendError, FollowerAppendError, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead};
 use crate::testing::{Memory, MemoryChunk};
 use log_types::{
     Append, BatchMetadata, CompactionTerms, KnownTransactions, LogBounds, LogConfig, LogId, ReadRange, RepairEvent,
@@ -72,7 +72,7 @@ macro_rules! forward_mut {
 impl LogStorage for SegmentedStore {
     type Chunk = MemoryChunk;
 
-    fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
+    fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<(), AppendError> {
         if self.segments.is_empty() {
             self.segments.push(empty_segment(batch.base_offset));
         }
@@ -89,7 +89,7 @@ impl LogStorage for SegmentedStore {
         StoreRead::Disk
     }
 
-    fn truncate_fully_and_start_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendRefused> {
+    fn truncate_fully_and_start_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
         self.segments.clear();
         self.events.push_back(StorageEvent::Truncated { id, end: offset });
         <Memory as LogStorage>::truncate_fully_and_start_at(&mut self.memory, id, offset)
@@ -138,11 +138,11 @@ impl LogStorage for SegmentedStore {
         set_config(log: LogId, config: &LogConfig);
         mark_replicated(log: LogId);
         delete(log: LogId);
-        append_chunk(log: LogId, records: &mut MemoryChunk, batch: BatchMetadata) -> Result<(), AppendRefused>;
-        append_as_follower(log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendRefused>;
+        append_chunk(log: LogId, records: &mut MemoryChunk, batch: BatchMetadata) -> Result<(), AppendError>;
+        append_as_follower(log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendError>;
         write_snapshot(log: LogId, upto: i64, state: Vec<u8>);
         track_converted(bytes: Vec<u8>) -> MemoryChunk;
-        truncate_by_epoch(log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused>;
+        truncate_by_epoch(log: LogId, epoch: i32, end: i64) -> Result<(), AppendError>;
         advance_log_start(log: LogId, offset: i64);
         set_replication_hold(log: LogId, offset: i64);
         set_upload_hold(log: LogId, offset: Option<i64>);

@@ -1,0 +1,95 @@
+//! The errors of release 0.3's [`Store`], and their conversions from and to those of the storage interface.
+
+use super::store::Store;
+use log_types::{AppendError, FollowerAppendError, LogId, Shortage};
+use protocol::batch::BatchView;
+
+#[doc(hidden)]
+#[deprecated(note = "use `engine::log::AppendError`")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AppendRefused {
+    #[error("the replica is offline; the broker's log has the cause")]
+    Fenced,
+    #[error("the disk is full")]
+    Full,
+    #[error("the broker has too many open files")]
+    NoFiles,
+    #[error("the broker's system is short of memory")]
+    NoMemory,
+    #[error("the memory budget is exhausted")]
+    Busy,
+}
+
+impl From<AppendError> for AppendRefused {
+    fn from(error: AppendError) -> AppendRefused {
+        match error {
+            AppendError::Fenced | AppendError::Deleted => AppendRefused::Fenced,
+            AppendError::Short(Shortage::Room) => AppendRefused::Full,
+            AppendError::Short(Shortage::Files) => AppendRefused::NoFiles,
+            AppendError::Short(Shortage::Memory) => AppendRefused::NoMemory,
+            AppendError::Busy => AppendRefused::Busy,
+        }
+    }
+}
+
+impl From<AppendRefused> for AppendError {
+    fn from(refused: AppendRefused) -> AppendError {
+        match refused {
+            AppendRefused::Fenced => AppendError::Fenced,
+            AppendRefused::Full => AppendError::Short(Shortage::Room),
+            AppendRefused::NoFiles => AppendError::Short(Shortage::Files),
+            AppendRefused::NoMemory => AppendError::Short(Shortage::Memory),
+            AppendRefused::Busy => AppendError::Busy,
+        }
+    }
+}
+
+#[doc(hidden)]
+#[deprecated(note = "use `engine::log::FollowerAppendError`")]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VerbatimRefused {
+    #[error(transparent)]
+    Log(#[from] AppendRefused),
+    #[error("{0}")]
+    Batch(String),
+}
+
+impl From<FollowerAppendError> for VerbatimRefused {
+    fn from(error: FollowerAppendError) -> VerbatimRefused {
+        match error {
+            FollowerAppendError::Refused(error) => VerbatimRefused::Log(error.into()),
+            invalid => VerbatimRefused::Batch(invalid.to_string()),
+        }
+    }
+}
+
+/// Finds out why `store` has rejected `batch` as invalid, which [`VerbatimRefused::Batch`] says only in words.
+pub(super) fn invalid_batch_cause(store: &impl Store, log: LogId, batch: &BatchView<'_>) -> FollowerAppendError {
+    if batch.check_crc().is_err() {
+        return FollowerAppendError::Checksum;
+    }
+
+    let got = batch.leader_epoch();
+    match store.end_of_epoch(log, i32::MAX) {
+        Some((last, _)) if got < last => FollowerAppendError::OlderEpoch { got, last },
+        _ => FollowerAppendError::BelowEnd { got: batch.base_offset(), end: store.offsets(log).end },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::append_error_message;
+
+    #[test]
+    fn a_released_error_converts_back_and_producers_get_its_message() {
+        use AppendRefused::{Busy, Fenced, Full, NoFiles, NoMemory};
+
+        for refused in [Fenced, Full, NoFiles, NoMemory, Busy] {
+            let error = AppendError::from(refused);
+            assert_eq!(AppendRefused::from(error), refused);
+            assert_eq!(append_error_message(error), refused.to_string());
+        }
+        assert_eq!(append_error_message(AppendError::Deleted), Fenced.to_string());
+    }
+}

@@ -4,7 +4,7 @@
 //! Segments are made and removed one by one, each durably, so a crash leaves no hole. `acknowledged` records how far the log was
 //! flushed, `inspect` checks the files against that, `refetch` replaces a damaged log, `merge` rebuilds it when all voters' are
 //! damaged, `lost_files` notices files that disappear at run time, and `reserve` keeps it writable on a full disk.
-//! `scrub` finds corruption at run time.
+//! `scrub` finds corruption at run time. `startup` opens the log, and `fetch` reads from it.
 //!
 //! The log of a node that has never had a controller listener is *private*:
 //!
@@ -14,6 +14,7 @@
 //! | retains all its segments | No other node has a copy, and no heartbeats or elections make it grow |
 
 mod acknowledged;
+mod fetch;
 mod inspect;
 mod lost_files;
 mod merge;
@@ -22,6 +23,7 @@ mod refetch;
 pub(crate) mod reserve;
 mod scrub;
 mod segment;
+mod startup;
 pub(crate) mod verify;
 
 pub(crate) use acknowledged::ACKNOWLEDGED;
@@ -30,25 +32,20 @@ pub use inspect::Inspected;
 pub use merge::Merged;
 pub use scrub::scrub;
 
-use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER, MetadataLogError, at, share};
+use crate::metadata_log::{self, FILE_BYTES_MAX};
 use acknowledged::Acknowledged;
-use broker::cluster::FoundMetadata;
-use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
 use broker::metadata::snapshot::SnapshotId;
-use broker::settings::ClusterSettings;
 use engine::io::{FileId, Op, OpenMode};
 use engine::log;
-use engine::mem::Buf;
 use engine::shard::{Io, join_bounded};
 use engine::time::Mono;
 use inspect::StateFile;
-use protocol::batch::BatchView;
 use raft::{DiskOp, OffsetAndEpoch, VoterSet};
 use reserve::Reserve;
 use segment::{Segment, batch_ends};
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// In the data folder: an offset below which the log is durable, in the envelope of a copy. It is itself flushed only before it falls.
 /// Release 19c43844 knows only this mark. It stands still during a refetch, so that release refuses the incomplete log.
@@ -102,137 +99,6 @@ pub struct QuorumLog {
 }
 
 impl QuorumLog {
-    /// Opens or makes the folder in the data folder `data`. Fails if the log lacks records that the node has acknowledged.
-    pub async fn open(io: &Io, data: &Path) -> io::Result<(QuorumLog, FoundMetadata)> {
-        let inspected = Inspected::read(io, data).await?;
-        if let Some(refusal) = inspected.refusal().filter(|_| inspected.is_only_voter()) {
-            return Err(io::Error::other(refusal));
-        }
-        if let Some(reason) = inspected.incompleteness() {
-            return Err(io::Error::other(format!("{reason}. Start the node first, and wait until it is ready")));
-        }
-        QuorumLog::resume(io, inspected, None).await
-    }
-
-    /// Opens the log of a node that starts. A damaged log is set aside, so the quorum must be told of [`QuorumLog::loss`].
-    pub async fn start(
-        io: &Io,
-        data: &Path,
-        cluster: &ClusterSettings,
-    ) -> Result<(QuorumLog, FoundMetadata), MetadataLogError> {
-        let inspected = Inspected::read(io, data).await.map_err(at(&data.join(FOLDER)))?;
-        let dir = inspected.dir.clone();
-        inspected.check_startable(cluster).map_err(at(&dir))?;
-        let inspected = inspected.without_damage(io).await.map_err(at(&dir))?;
-
-        let bytes_between =
-            inspected.private_from.map_or(cluster.bytes_between_snapshots, |_| Some(SNAPSHOT_EVERY_BYTES));
-        let reserve = Reserve::open(io, &inspected.data, bytes_between).await.map_err(at(&dir))?;
-        reserve.refill().await;
-        QuorumLog::resume(io, inspected, Some(reserve)).await.map_err(at(&dir))
-    }
-
-    /// Truncates a torn tail, and makes the rest of an undamaged log durable.
-    pub(crate) async fn resume(
-        io: &Io,
-        inspected: Inspected,
-        reserve: Option<Reserve>,
-    ) -> io::Result<(QuorumLog, FoundMetadata)> {
-        assert!(inspected.damage.is_none(), "a damaged log is never written to");
-        let (end, end_of_segments) = (inspected.end(), inspected.end_of_segments());
-        let Inspected { data, found, segments, snapshots, acknowledged, state_file, .. } = inspected;
-        let flushed = inspected.flushed.max(found.log_start);
-        if inspected.dir != data.join(FOLDER) {
-            share::finish(io, &data).await.map_err(io::Error::other)?;
-        }
-
-        let mut log = QuorumLog {
-            io: io.clone(),
-            dir: data.join(FOLDER),
-            segments,
-            active: None,
-            rolls: snapshots.last().is_some_and(|newest| newest.end_offset == end_of_segments),
-            end: end_of_segments,
-            snapshots,
-            flushed: open(io, data.join(FLUSHED), OpenMode::Write).await?,
-            acknowledged: Acknowledged { state: found.state, ..acknowledged.unwrap_or_default() },
-            acknowledged_file: if inspected.private_from.is_some() {
-                None
-            } else {
-                Some(open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?)
-            },
-            corrupt_snapshots: BTreeSet::new(),
-            on_shortage: None,
-            has_lost_files: false,
-            wants_snapshot: false,
-            has_replaced_files: false,
-            lost_reader: None,
-            excused_since: None,
-            failed_reads: None,
-            reserve,
-        };
-
-        // A process that was killed may have left names that are not durable.
-        log.call(Op::MakeDir { path: log.dir.clone() }).await?;
-        let flushes = [data.join(".ringlog"), data, log.dir.clone()].map(|path| log.call(Op::SyncDir { path }));
-        join_bounded(flushes.len(), flushes).await.into_iter().collect::<io::Result<()>>()?;
-        log.restore_text_files(state_file).await?;
-        for (path, error) in inspected.unusable_snapshots {
-            if let Some(error) = error {
-                tracing::warn!("{}: {error}; another snapshot or the log is read instead", path.display());
-            }
-            log::unlink(io, &path).await?;
-            log.sync_dir().await?;
-        }
-        if let Some(damage) = inspected.covered_damage {
-            tracing::warn!(
-                "{}: {damage}. The snapshot at offset {} replaces that part",
-                log.dir.display(),
-                found.log_start
-            );
-            log.drop_covered_segments(&found).await?;
-        }
-
-        log.open_last().await?;
-        if let (Some(last), Some((file, _))) = (log.segments.last(), log.active)
-            && last.base.max(flushed) < log.end
-        {
-            // After a flush that failed, the page cache shows records which no later flush would write.
-            let (_, at) = last.below(flushed);
-            let tail = found.log[found.log.len() - (last.size_bytes - at) as usize..].to_vec();
-            log.call(Op::WriteV { file, at, bufs: vec![tail.into()] }).await?;
-            log.flush().await?;
-        }
-
-        if let Some(file) = log.acknowledged_file {
-            log.call(Op::SetLen { file, len: log.acknowledged.encode().len() as u64 }).await?;
-        }
-        log.acknowledge(end).await?;
-        if log.acknowledged.is_refetching {
-            log.store_acknowledged().await?;
-        }
-        Ok((log, found))
-    }
-
-    /// Makes the log start at its snapshot. Until the last deletion, a restart finds damage again and repeats this.
-    async fn drop_covered_segments(&mut self, found: &FoundMetadata) -> io::Result<()> {
-        let (start, first) = (found.log_start, &self.segments[0]);
-        let batches = &found.log[..(first.size_bytes - first.below(start).1) as usize];
-        if first.base < start || batches.is_empty() {
-            self.replace(&metadata_log::segment_name(start), batches).await?;
-        }
-        self.segments[0] = Segment::new(start);
-        assert_eq!(self.segments[0].note(batches), batches.len(), "they were checked");
-
-        let entries = metadata_log::list(&self.io, &self.dir).await.map_err(io::Error::other)?;
-        for (base, _) in metadata_log::segments(&self.dir, &entries) {
-            if base < start && !self.is_private() {
-                self.remove(&metadata_log::segment_name(base)).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Whether this is the log of a node without a controller listener.
     pub fn is_private(&self) -> bool {
         self.acknowledged_file.is_none()
@@ -469,63 +335,6 @@ impl QuorumLog {
         self.call(Op::SetLen { file, len: last.size_bytes }).await
     }
 
-    async fn read_batches(&self, offset: i64, bytes_max: usize) -> io::Result<Vec<u8>> {
-        let Some(segment) = self.segments.iter().find(|segment| (segment.base..segment.end()).contains(&offset)) else {
-            return Ok(Vec::new());
-        };
-        let (first, from) = segment.below(offset);
-        let fitting = segment.batches.partition_point(|(_, position)| *position <= from + bytes_max as u64);
-        let size_bytes = (segment.batches[fitting.max(first + 1) - 1].1 - from) as usize;
-        let name = metadata_log::segment_name(segment.base);
-        let active = self.segments.last().zip(self.active).map(|(last, (_, reader))| (last.base, reader));
-        let mut bytes = match active.into_iter().chain(self.lost_reader).find(|(base, _)| *base == segment.base) {
-            Some((_, file)) => self.read(file, from, size_bytes).await?,
-            None => self.read_file(&name, from, size_bytes).await?,
-        };
-
-        let mut read = Segment::new(offset);
-        read.note(&bytes);
-        let valid =
-            read.batches.iter().zip(&segment.batches[first..]).take_while(|(read, written)| read.0 == written.0);
-        if let Some(((_, size_bytes), _)) = valid.last() {
-            bytes.truncate(*size_bytes as usize);
-            return Ok(bytes);
-        }
-
-        // The only voter could not start again, so it keeps running for as long as its followers can reject the batch themselves.
-        let is_rejected = BatchView::parse(&bytes)
-            .is_ok_and(|(batch, _)| batch.base_offset() == offset && batch.check_crc().is_err());
-        if is_rejected && self.acknowledged.membership.is_only_voter {
-            Ok(bytes)
-        } else {
-            Err(corrupt(&format!("{name} at byte {from}")))
-        }
-    }
-
-    /// A leader with a corrupt snapshot must make way for another, or no follower that needs the snapshot ever catches up.
-    async fn check_snapshot(&self, id: OffsetAndEpoch) -> io::Result<()> {
-        if self.acknowledged.membership.is_only_voter {
-            return Ok(());
-        }
-        let name = name_of(id).file_name();
-        let bytes = log::read_whole(&self.io, &self.dir.join(&name), FILE_BYTES_MAX).await?;
-        read::check_snapshot(id, &bytes).map(drop).map_err(|_| corrupt(&name))
-    }
-
-    async fn read_file(&self, name: &str, at: u64, size_bytes: usize) -> io::Result<Vec<u8>> {
-        let file = open(&self.io, self.dir.join(name), OpenMode::Read).await?;
-        let bytes = self.read(file, at, size_bytes).await;
-        self.io.detach(Op::Close { file });
-        bytes
-    }
-
-    async fn read(&self, file: FileId, at: u64, size_bytes: usize) -> io::Result<Vec<u8>> {
-        let done = self.io.call(Op::Read { file, at, buf: Buf::with_capacity(size_bytes) }).await;
-        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
-        done.result?;
-        Ok(buf.as_slice().get(..size_bytes).ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
-    }
-
     async fn flush(&self) -> io::Result<()> {
         let Some((file, _)) = self.active else { return Ok(()) };
         self.call(Op::SyncData { file }).await
@@ -604,10 +413,4 @@ fn name_of(id: OffsetAndEpoch) -> SnapshotId {
 
 fn id_of(name: &SnapshotId) -> OffsetAndEpoch {
     OffsetAndEpoch { offset: name.end_offset, epoch: name.epoch }
-}
-
-fn corrupt(place: &str) -> io::Error {
-    io::Error::other(format!(
-        "{place} is corrupt. Start this node again: it fetches the metadata log from the other voters, if any"
-    ))
 }

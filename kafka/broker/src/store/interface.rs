@@ -8,8 +8,13 @@ use std::ops::{Deref, Range};
 
 /// The storage of one shard. No method has a default, so an implementation cannot omit one by accident.
 ///
-/// The broker calls `Storage<()>`, which every implementation of release 0.3's `Store` trait has. For the node's store,
-/// each such call is forwarded unchanged, at compile time, to the same method of its `Storage<Native>`.
+/// The node's store implements `Storage<Native>`. The broker calls `Storage<()>`, which `compat` provides for every
+/// implementation of release 0.3's `Store`. For the node's store it forwards each call unchanged, at compile time.
+///
+/// This one step through `compat` cannot be removed while 0.3 is supported. That release's `Shard::broker` returns a
+/// reference to the running `Broker<EngineStore>`, and code that is generic over `S: Store` must accept it. So the
+/// running broker is one that works for any `Store`, and without specialization only `Store` can lead it to a native
+/// storage. A wrapper type under the released name would not help, because `Shard::broker` would have none to return.
 pub trait Storage<Impl = ()>: LogStorage<Impl> + RepairStorage<Impl> + DirStorage<Impl> {}
 
 impl<Impl, T: LogStorage<Impl> + RepairStorage<Impl> + DirStorage<Impl>> Storage<Impl> for T {}

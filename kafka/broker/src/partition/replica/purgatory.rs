@@ -51,6 +51,9 @@ struct WaitQueue(VecDeque<(Offset, Waiter)>);
 ///
 /// It has no timers. A timeout applies to a whole request, whose partitions may be on several shards, and only the shard with the
 /// connection can respond. So the deadlines are there, one per request, in `serve::pending_produces` and `serve::pending_requests`.
+/// A deadline here would cost a timer per partition of each request, and could not fire while this shard is stalled or has yet to
+/// receive the operation.
+///
 /// A fetch that times out is cancelled here. Any other operation stays until it completes or fails, and its late result is ignored.
 #[derive(Debug)]
 pub(crate) struct Purgatory<C> {

@@ -4,9 +4,12 @@
 //! Logging never blocks: see [`output`]. `RUST_LOG` sets the initial levels, and clients can change them through the
 //! `BROKER_LOGGER` config resource.
 
+mod renamed;
+
 use crate::output;
 use broker::loggers::{Level, Loggers, ROOT};
 use client::text::is_control;
+use renamed::with_new_names;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io::IsTerminal;
@@ -57,7 +60,7 @@ impl Write for Escaping<'_> {
 /// Sends events to standard error, filtered by RUST_LOG.
 pub fn init() {
     let (filter, rust_log, error) = match std::env::var("RUST_LOG") {
-        Ok(text) => match EnvFilter::try_new(&text) {
+        Ok(text) => match EnvFilter::try_new(with_new_names(&text)) {
             Ok(filter) => (filter, text, None),
             Err(error) => {
                 let error = format!("RUST_LOG={text}: {error}; using {DEFAULT}");
@@ -91,7 +94,7 @@ pub fn set(loggers: &Loggers) {
     let Some((handle, initial_filter)) = FILTER.get() else { return };
     *CHANGED.lock().unwrap_or_else(PoisonError::into_inner) = Some(loggers.clone());
     let text = directives(&initial_filter.others, loggers);
-    match EnvFilter::try_new(&text) {
+    match EnvFilter::try_new(with_new_names(&text)) {
         Ok(filter) => match handle.reload(filter) {
             Ok(()) => tracing::warn!("log levels were changed by a client: {text}"),
             Err(error) => tracing::warn!("log levels could not be changed: {error}"),

@@ -154,8 +154,8 @@ impl Connection {
     /// Passes quinn's internal events between the connection and its endpoint.
     pub(crate) fn exchange_endpoint_events(&mut self, endpoint: &mut Endpoint) {
         while let Some(event) = self.quic.poll_endpoint_events() {
-            if let Some(answer) = endpoint.handle_event(self.handle, event) {
-                self.quic.handle_event(answer);
+            if let Some(connection_event) = endpoint.handle_event(self.handle, event) {
+                self.quic.handle_event(connection_event);
             }
         }
     }

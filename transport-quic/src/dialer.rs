@@ -284,7 +284,7 @@ impl ClientConnection {
     ) -> Result<(), ConnectionError> {
         loop {
             while let Some(event) = self.quic.poll_endpoint_events() {
-                endpoint.handle_event(self.handle, event).into_iter().for_each(|answer| self.quic.handle_event(answer));
+                endpoint.handle_event(self.handle, event).into_iter().for_each(|reply| self.quic.handle_event(reply));
             }
             match self.quic.poll() {
                 None => return Ok(()),
@@ -363,7 +363,7 @@ impl Channel {
         // The connection transmits in this turn anyway.
         let _ = chunks.finalize();
         for frame in frames {
-            let ReceivedFrame::Frame(frame) = frame else { unreachable!("no answer is placed") };
+            let ReceivedFrame::Frame(frame) = frame else { unreachable!("a response is never received in place") };
             on_frame(frame);
         }
         outcome

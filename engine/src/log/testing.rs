@@ -100,8 +100,8 @@ pub fn named_offset(name: &str) -> Option<(i64, String)> {
 }
 
 /// The topic and partition in a partition directory's name.
-pub fn topic_partition(folder: &str) -> Option<(&str, i32)> {
-    names::parse_partition_dir(folder)
+pub fn topic_partition(dir_name: &str) -> Option<(&str, i32)> {
+    names::parse_partition_dir(dir_name)
 }
 
 /// Base offset, last offset, largest timestamp and bytes of the batch at the front, as the hot path reads them from

@@ -103,7 +103,7 @@ impl RingSockets {
                 let idle = self.udp.remove(socket.0).is_some_and(|udp| udp.pending == 0);
                 assert!(idle, "a datagram socket is closed once, when nothing is pending on it");
             }
-            other => unreachable!("{other:?} waits for somebody"),
+            other => unreachable!("{other:?} waits for a peer"),
         }
         Ok(0)
     }

@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     fn key(names: &Names, path: &str) -> Key {
-        names.parent(Path::new(path)).expect("the folder is there")
+        names.parent(Path::new(path)).expect("the directory exists")
     }
 
     fn names_after_crash(names: &mut Names) -> Vec<Vec<String>> {

@@ -347,12 +347,12 @@ impl Net {
     pub(super) fn end(&mut self, machine: usize, end: End) -> Vec<ConnId> {
         self.listeners.retain(|_, listener| listener.machine != machine);
         self.datagrams.end(machine);
-        let mut tell = Vec::new();
+        let mut to_notify = Vec::new();
         for (id, conn) in self.conns.iter_mut().filter(|(_, conn)| conn.machine == machine) {
             (conn.recv, conn.send) = (None, None);
             conn.close_by_node();
             if conn.remote.is_some() {
-                tell.push(ConnId(*id));
+                to_notify.push(ConnId(*id));
             } else {
                 conn.reset = true;
                 self.touched.push(ConnId(*id));
@@ -360,6 +360,6 @@ impl Net {
         }
         let is_silent = |conn: &Conn| conn.remote.is_some() && end == End::PowerCut;
         self.conns.retain(|_, conn| conn.machine != machine || !conn.peer_gone && !is_silent(conn));
-        tell
+        to_notify
     }
 }

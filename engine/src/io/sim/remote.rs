@@ -150,8 +150,8 @@ impl Net {
     /// Removes a closed connection once its FIN or RST has arrived.
     pub(super) fn remove_if_closed(&mut self, id: ConnId) {
         let is_over = |conn: &Conn| {
-            let told = |remote: &RemoteEnd| remote.has_sent_close && remote.in_flight.is_empty();
-            conn.released && conn.remote.as_ref().is_some_and(told)
+            let has_delivered_close = |remote: &RemoteEnd| remote.has_sent_close && remote.in_flight.is_empty();
+            conn.released && conn.remote.as_ref().is_some_and(has_delivered_close)
         };
         if self.conns.get(&id.0).is_some_and(is_over) {
             self.conns.remove(&id.0);

@@ -119,8 +119,8 @@ fn start(args: &ClusterStartArgs, io: &mut Io<'_>) -> Outcome {
 /// A channel with one message per stop signal.
 fn stops() -> Result<Receiver<()>, Failure> {
     let signals = Signals::block().map_err(|error| Failure::failed(format!("signals: {error}")))?;
-    let (tell, stops) = mpsc::channel();
-    std::thread::spawn(move || while signals.wait() == Signal::Counts || tell.send(()).is_ok() {});
+    let (stop_sender, stops) = mpsc::channel();
+    std::thread::spawn(move || while signals.wait() == Signal::Counts || stop_sender.send(()).is_ok() {});
     Ok(stops)
 }
 

@@ -79,7 +79,9 @@ pub(super) fn invalid_batch_cause(store: &impl Store, log: LogId, batch: &BatchV
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::append_error_message;
+    use crate::store::{DirChoice, LogConfig, LogStorage, NewLog, append_error_message};
+    use crate::testing::Memory;
+    use protocol::batch::{BatchBuilder, patch};
 
     #[test]
     fn a_released_error_converts_back_and_producers_get_its_message() {
@@ -91,5 +93,28 @@ mod tests {
             assert_eq!(append_error_message(error), refused.to_string());
         }
         assert_eq!(append_error_message(AppendError::Deleted), Fenced.to_string());
+    }
+
+    #[test]
+    fn a_batch_that_a_released_store_rejects_gets_its_cause() {
+        let (mut store, config) = (Memory::default(), LogConfig::default());
+        let new_log = NewLog { topic: "t".into(), topic_id: [1; 16], partition: 0, config, dir: DirChoice::Any };
+        let log = <Memory as LogStorage>::create(&mut store, &new_log);
+
+        for (epoch, flipped_bits, expected) in [
+            (3, 0, Ok(())),
+            (3, 1, Err(FollowerAppendError::Checksum)),
+            (2, 0, Err(FollowerAppendError::OlderEpoch { got: 2, last: 3 })),
+            (3, 0, Err(FollowerAppendError::BelowEnd { got: 0, end: 1 })),
+        ] {
+            let mut builder = BatchBuilder::new();
+            builder.append(5, None, Some(b"a"), &[]);
+            let mut bytes = builder.build();
+            patch(&mut bytes, 0, epoch);
+            *bytes.last_mut().unwrap() ^= flipped_bits;
+
+            let (batch, _) = BatchView::parse(&bytes).unwrap();
+            assert_eq!(<Memory as LogStorage>::append_as_follower(&mut store, log, &batch), expected);
+        }
     }
 }

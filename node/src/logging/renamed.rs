@@ -3,6 +3,7 @@
 
 /// Each logger of release 0.3 that was renamed, with a logger that has its events now.
 const RENAMED: &[(&str, &str)] = &[
+    ("engine::embedded::recovery", "engine::embedded::control"),
     ("engine::io::uring::end", "engine::io::uring::teardown"),
     ("engine::log::journal::replay", "engine::log::recovery::journal"),
     ("engine::log::place", "engine::log::dirs::partition_dir"),

@@ -221,7 +221,6 @@ def test_a_snapshot_of_the_only_replica_waits_for_the_original(cluster, tmp_path
     node.start().ready()
     assert cluster.read("single") == {0: [*VALUES, b"last"]}
     assert "Changed the configuration" not in cluster[9].said()
-    assert "Changed the configuration" not in cluster[9].said()
 
 
 @pytest.mark.full

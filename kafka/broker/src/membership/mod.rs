@@ -142,7 +142,8 @@ impl Membership {
 
     /// Takes what the previous process has left, before any other call. See [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
     pub(crate) fn adopt_past(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
-        (self.member.probe_files, self.screen.stored_committed) = (ProbeFiles::new(probe_contents), committed);
+        self.member.probe_files = ProbeFiles::new(probe_contents, self.member.incarnation);
+        self.screen.stored_committed = committed;
     }
 
     pub(crate) fn quorum(&self) -> &Quorum {

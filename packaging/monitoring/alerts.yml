@@ -130,11 +130,11 @@ groups:
           summary: "Writes have failed on {{ $labels.instance }}."
           action: "If the disk is full, free space and writes resume. Otherwise check the device, then restart."
       - alert: RinglogDiskNearlyFull
-        expr: ringlog_disk_free_bytes / ringlog_disk_size_bytes < 0.1
+        expr: ringlog_disk_free_bytes / ringlog_disk_size_bytes < 0.1 and ringlog_disk_free_bytes < 20 * 2^30
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.folder }} of {{ $labels.instance }} has less than 10 % free."
+          summary: "{{ $labels.folder }} of {{ $labels.instance }} has less than 10 % and less than 20 GiB free."
           action: "`ringlog log-dirs --partitions` shows what is large. Lower its retention, or add space."
       - alert: RinglogDiskFills
         expr: predict_linear(ringlog_disk_free_bytes[1h], 6 * 3600) < 0

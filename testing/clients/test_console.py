@@ -89,9 +89,9 @@ class Console:
         return self
 
     def is_healthy(self):
-        """The overview reports no problem, other than the host's disk when that really is close to the 10 % threshold or below."""
+        """The overview reports no problem, other than the host's disk when that really is close to 10 % and 20 GiB, or below."""
         disk = shutil.disk_usage(self.broker.folder)
-        if disk.free > 0.12 * disk.total:
+        if disk.free > min(0.12 * disk.total, 24 << 30):
             return self.says("Healthy")
         expect(self.main.locator(".verdict h2")).to_be_visible()
         expect(self.main.locator(".verdict li", has_not_text=f"the disk of {self.broker.folder}")).to_have_count(0)

@@ -6,6 +6,12 @@ use broker::counters::BOUNDS_US;
 use console::{Folder, ShardSummary, Subject, Summary};
 use protocol::ApiKey;
 
+/// A disk is low on space below this percentage, unless that is still [`ENOUGH_FREE_BYTES`]. `RinglogDiskNearlyFull` in
+/// `packaging/monitoring/alerts.yml` has the same rule.
+const LOW_FREE_PERCENT: u64 = 10;
+/// Twenty segments of the default size.
+const ENOUGH_FREE_BYTES: u64 = 20 << 30;
+
 /// Whether clients are affected and the text, then the subject.
 type Problem = ((bool, String), Subject);
 
@@ -93,12 +99,13 @@ fn node_problems(
     problems.extend(super::remote_storage::problems(readings));
 
     for folder in folders {
-        let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);
         if !folder.is_online {
             problems.push(((true, format!("log directory {} is offline; see Log", folder.path)), Subject::Log));
-        } else if percent < 10 {
-            let text = format!("the disk of {} has {percent} % left: lower retention, or add space", folder.path);
-            problems.push(((percent < 2, text), Subject::Broker(readings.image().settings().node_id)));
+        } else if is_low_on_space(folder.free_bytes, folder.total_bytes) {
+            // Clients are affected only once producers are refused, which is one of the health causes above.
+            let mib = folder.free_bytes >> 20;
+            let text = format!("the disk of {} has {mib} MiB left: lower retention, or add space", folder.path);
+            problems.push(((false, text), Subject::Broker(readings.image().settings().node_id)));
         }
     }
 
@@ -112,4 +119,22 @@ fn node_problems(
         problems.push(((false, text), Subject::Settings("max.connections")));
     }
     problems
+}
+
+fn is_low_on_space(free_bytes: u64, total_bytes: u64) -> bool {
+    free_bytes < (total_bytes / 100 * LOW_FREE_PERCENT).min(ENOUGH_FREE_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_low_only_by_both_its_share_and_its_bytes() {
+        for (free_gib, total_gib, is_low) in
+            [(1, 20, true), (3, 20, false), (19, 16_000, true), (160, 16_000, false), (0, 0, false)]
+        {
+            assert_eq!(is_low_on_space(free_gib << 30, total_gib << 30), is_low, "{free_gib} of {total_gib} GiB");
+        }
+    }
 }

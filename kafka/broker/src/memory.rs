@@ -8,6 +8,7 @@
 
 use crate::config::Values;
 use crate::config::broker::HOST_DEFAULT_PREFIX;
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -94,8 +95,8 @@ pub struct MemoryUsage {
 pub(crate) struct Pool {
     used: Arc<AtomicUsize>,
     max: usize,
-    warned_ms: Option<u64>,
-    refused_ms: Option<u64>,
+    warned_ms: Cell<Option<u64>>,
+    refused_ms: Cell<Option<u64>>,
 }
 
 impl Default for Pool {
@@ -109,7 +110,12 @@ impl Pool {
     pub(crate) const UNLIMITED: usize = usize::MAX / 4;
 
     pub(crate) fn new(max: usize) -> Self {
-        Pool { used: Arc::default(), max: max.min(Pool::UNLIMITED), warned_ms: None, refused_ms: None }
+        Pool {
+            used: Arc::default(),
+            max: max.min(Pool::UNLIMITED),
+            warned_ms: Cell::new(None),
+            refused_ms: Cell::new(None),
+        }
     }
 
     /// Counts together with every pool that is given the same counter. Call it before the first charge.
@@ -150,7 +156,7 @@ impl Pool {
 
     /// Logs the consequence of reaching the limit, at most once a minute.
     #[cold]
-    pub(crate) fn warn(&mut self, now_ms: u64, limit: MemoryLimit, consequence: &str) {
+    pub(crate) fn warn(&self, now_ms: u64, limit: MemoryLimit, consequence: &str) {
         if self.should_warn(now_ms) {
             let (used, max) = (self.used(), self.max);
             tracing::warn!(used, max, "{consequence}: the memory of {} is used up. {}", limit.key(), limit.remedy());
@@ -159,15 +165,15 @@ impl Pool {
 
     /// When a request last found no room.
     pub(crate) fn refused_ms(&self) -> Option<u64> {
-        self.refused_ms
+        self.refused_ms.get()
     }
 
     /// Records that a request has found no room. Returns true at most once a minute.
-    pub(crate) fn should_warn(&mut self, now_ms: u64) -> bool {
-        self.refused_ms = Some(now_ms);
-        let is_due = self.warned_ms.is_none_or(|warned| now_ms >= warned + WARNING_MS);
+    pub(crate) fn should_warn(&self, now_ms: u64) -> bool {
+        self.refused_ms.set(Some(now_ms));
+        let is_due = self.warned_ms.get().is_none_or(|warned| now_ms >= warned + WARNING_MS);
         if is_due {
-            self.warned_ms = Some(now_ms);
+            self.warned_ms.set(Some(now_ms));
         }
         is_due
     }

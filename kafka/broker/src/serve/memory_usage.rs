@@ -21,20 +21,20 @@ impl<S: Storage> Broker<S> {
             (MemoryLimit::Transactions, &self.coordinators.transactions.coordinator.memory),
             (MemoryLimit::Producers, &self.partitions.producer_memory.pool),
             (MemoryLimit::FetchSessions, fullest_session_pool),
-            (MemoryLimit::Responses, &self.response_memory.waiting),
         ];
         let reported = pools
             .into_iter()
             .filter(|(limit, _)| self.shard.0 == 0 || !matches!(limit, MemoryLimit::Members | MemoryLimit::Offsets));
-        reported.map(|(limit, pool)| MemoryUsage { limit, used_bytes: pool.used(), max_bytes: pool.max() }).collect()
+        let (used_bytes, max_bytes) = (self.response_memory.used_bytes(), self.response_memory.bytes_max());
+        let responses = MemoryUsage { limit: MemoryLimit::Responses, used_bytes, max_bytes };
+        let usage = reported.map(|(limit, pool)| MemoryUsage { limit, used_bytes: pool.used(), max_bytes: pool.max() });
+        usage.chain([responses]).collect()
     }
 
     /// Shares this shard's latest refusal with the others, since a status request may arrive at any of them.
     pub(super) fn publish_memory_refusals(&self) {
         let groups = &self.coordinators.groups.coordinator;
         let [members, offsets] = groups.pools();
-
-        // Fetch sessions and waiting fetches are left out: without memory for them, a consumer still gets its records.
         let pools = [
             members,
             offsets,
@@ -42,7 +42,11 @@ impl<S: Storage> Broker<S> {
             &self.coordinators.transactions.coordinator.memory,
             &self.coordinators.share_state.memory,
             &self.partitions.producer_memory.pool,
+            &self.fetch_sessions.memory,
+            &self.fetch_sessions.node_memory,
+            &self.fetch_sessions.share_memory,
             &self.fetch_sessions.share_partition_memory,
+            &self.response_memory.waiting,
         ];
         if let Some(refused_ms) = pools.into_iter().filter_map(Pool::refused_ms).max() {
             let until_ms = &self.settings.security.meters.memory_limit_until_ms;

@@ -31,6 +31,16 @@ impl ResponseMemory {
         self.taken_bytes = self.taken_bytes.saturating_add(std::mem::take(&mut self.queued_bytes));
     }
 
+    /// The larger of the responses' and the delayed fetches' usage, since each has the whole limit.
+    pub(super) fn used_bytes(&self) -> usize {
+        (self.queued_bytes + self.overcommitted_bytes).max(self.waiting.used())
+    }
+
+    /// Records that a response has found no room.
+    pub(crate) fn note_refusal(&self, now_ms: u64, consequence: &str) {
+        self.waiting.warn(now_ms, MemoryLimit::Responses, consequence);
+    }
+
     /// The limit for one response.
     pub(crate) fn bytes_max(&self) -> usize {
         self.waiting.max()
@@ -45,7 +55,7 @@ impl ResponseMemory {
         } else if self.waiting.used() == 0 || self.waiting.has_room(bytes) {
             Some(self.waiting.charge(bytes))
         } else {
-            self.waiting.warn(now_ms, MemoryLimit::Responses, "a large fetch is answered without waiting for records");
+            self.note_refusal(now_ms, "a large fetch is answered without waiting for records");
             None
         }
     }
@@ -80,6 +90,8 @@ impl<S: Storage> Broker<S> {
         let has_room = is_for_node || memory.queued_bytes + memory.overcommitted_bytes < memory.bytes_max();
         if has_room {
             memory.queued_bytes += bytes;
+        } else {
+            memory.note_refusal(self.now.mono_ms, "a large response has closed its connection");
         }
         has_room
     }

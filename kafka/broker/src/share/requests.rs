@@ -92,7 +92,7 @@ impl<C: Chunk> Requests<C> {
         let (id, mut ends_session) = (self.next_id, request.body.epoch == FINAL_EPOCH);
         let mut pending = Pending::new(request, cx.now_ms);
 
-        match self.sessions.update(cx.image, cx.session_memory, &pending.request) {
+        match self.sessions.update(cx.image, cx.session_memory, &pending.request, cx.now_ms) {
             Ok(session) => {
                 pending.lock_ms = session.config.lock_ms;
                 let mut previous = None;

@@ -3,7 +3,7 @@
 use super::config::ShareConfig;
 use super::limits::{SESSION_BYTES, SESSION_PARTITION_BYTES};
 use super::message::{Failure, ShareRequest};
-use crate::memory::{Charge, Pool};
+use crate::memory::{Charge, MemoryLimit, Pool};
 use crate::metadata::MetadataImage;
 use crate::quota::SessionSlot;
 use crate::{Origin, PartitionKey, ShardId};
@@ -61,10 +61,11 @@ impl Sessions {
         image: &MetadataImage,
         memory: &Pool,
         request: &ShareRequest,
+        now_ms: u64,
     ) -> Result<&mut Session, Failure> {
         let (key, body) = (&request.session, &request.body);
         if body.epoch == INITIAL_EPOCH {
-            self.open(image, memory, request)?;
+            self.open(image, memory, request, now_ms)?;
         }
         let session = self.0.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         session.config.refresh(image, &key.group);
@@ -76,7 +77,7 @@ impl Sessions {
 
         if body.budget.is_some() && body.epoch != INITIAL_EPOCH {
             let added = body.partitions.iter().filter(|(key, _)| !session.partitions.contains_key(key)).count();
-            check_room(memory, added * SESSION_PARTITION_BYTES)?;
+            check_room(memory, added * SESSION_PARTITION_BYTES, now_ms)?;
         }
 
         session.next_epoch = body.epoch.checked_add(1).unwrap_or(1);
@@ -99,7 +100,13 @@ impl Sessions {
         self.0.iter().filter(|(_, session)| session.connection == connection).map(|(key, _)| key.clone()).collect()
     }
 
-    fn open(&mut self, image: &MetadataImage, memory: &Pool, request: &ShareRequest) -> Result<(), Failure> {
+    fn open(
+        &mut self,
+        image: &MetadataImage,
+        memory: &Pool,
+        request: &ShareRequest,
+        now_ms: u64,
+    ) -> Result<(), Failure> {
         if request.body.budget.is_none() {
             return Err(ErrorCode::InvalidShareSessionEpoch.into());
         } else if request.body.has_acknowledgements() {
@@ -110,7 +117,8 @@ impl Sessions {
         }
 
         let bytes = request.session.session_bytes(request.body.partitions.len());
-        check_room(memory, bytes.saturating_sub(self.0.get(&request.session).map_or(0, |old| old.charge.bytes())))?;
+        let old_bytes = self.0.get(&request.session).map_or(0, |old| old.charge.bytes());
+        check_room(memory, bytes.saturating_sub(old_bytes), now_ms)?;
 
         // As in Kafka, a member that replaces its session keeps its locks.
         let (slot, fetch) = match self.0.remove(&request.session) {
@@ -140,7 +148,10 @@ impl Sessions {
     }
 }
 
-fn check_room(memory: &Pool, bytes: usize) -> Result<(), Failure> {
-    let message = "Share sessions have reached fetch.sessions.bytes.max.";
-    if memory.has_room(bytes) { Ok(()) } else { Err(Failure::new(ErrorCode::ShareSessionLimitReached, message)) }
+fn check_room(memory: &Pool, bytes: usize, now_ms: u64) -> Result<(), Failure> {
+    if memory.has_room(bytes) {
+        return Ok(());
+    }
+    memory.warn(now_ms, MemoryLimit::FetchSessions, "a share session was refused");
+    Err(Failure::new(ErrorCode::ShareSessionLimitReached, "Share sessions have reached fetch.sessions.bytes.max."))
 }

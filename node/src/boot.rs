@@ -195,6 +195,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     if let Some(remote) = &remote {
         monitoring.attach_bucket(remote.counters());
     }
+    monitoring.attach_starting(shards.supplements[0].clone());
 
     match shards.serve() {
         Ok(counts) => {

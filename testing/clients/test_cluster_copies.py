@@ -11,7 +11,7 @@ from clusters import CLUSTER_ID, LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
 from test_cluster_faults import VALUES
 from test_cluster_identity import create, snapshot, swap, unclean, waiting
-from watched import series
+from watched import address_in, http, series
 
 pytestmark = pytest.mark.ours
 cluster = faults.cluster
@@ -91,6 +91,12 @@ def test_a_restored_only_voter_is_reported_and_recovers_the_brokers_metadata(tmp
             status = ours("cluster", "status", "-b", broker.address, code=1)
             assert "node 3 does not fetch the metadata log" in status.out.decode() + status.err
             wait_for(lambda: series(broker.get("/metrics").text, "ringlog_metadata_conflict") == [1])
+
+            # After a restart it never becomes ready.
+            broker.kill()
+            broker.start().says(LACKS)
+            metrics = wait_for(lambda: "  metrics " in broker.said() and address_in(broker.said(), "metrics"))
+            wait_for(lambda: series(http(f"{metrics}/metrics").text, "ringlog_metadata_conflict") == [1])
         cluster.kill()
 
         assert b"it waits for nodes [3]" in ours("cluster", "recover", voter.file, "--yes").out

@@ -23,8 +23,13 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
     .series(&[], hiding);
     out.family("ringlog_job_stalled", Gauge, "1 on the active controller while its job makes no progress.")
         .series(&[], u8::from(job_stall(readings).is_some()));
+    conflict_family(has_metadata_conflict(readings), out);
+}
+
+/// Also exposed during startup, which a node with a conflict does not finish.
+pub(super) fn conflict_family(has_conflict: bool, out: &mut Exposition<'_>) {
     out.family("ringlog_metadata_conflict", Gauge, "1 while a controller lacks metadata that this node has committed.")
-        .series(&[], u8::from(has_metadata_conflict(readings)));
+        .series(&[], u8::from(has_conflict));
 }
 
 pub(super) fn problems(readings: &Readings) -> Vec<String> {

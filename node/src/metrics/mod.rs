@@ -61,6 +61,8 @@ pub struct NodeMonitor {
     has_caught_up: AtomicBool,
     /// Set if the node has a bucket.
     bucket_counters: OnceLock<Arc<Counters>>,
+    /// Shard 0's, which it keeps current by itself until it serves.
+    first_supplement: OnceLock<SupplementSlot>,
     /// Set once all shards serve.
     running: OnceLock<Running>,
 }
@@ -96,6 +98,7 @@ pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::R
         latency_window: Mutex::default(),
         has_caught_up: AtomicBool::new(false),
         bucket_counters: OnceLock::new(),
+        first_supplement: OnceLock::new(),
         running: OnceLock::new(),
     });
     let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
@@ -171,6 +174,11 @@ impl Monitoring {
     /// Adds the metrics of tiered storage.
     pub(crate) fn attach_bucket(&self, counters: Arc<Counters>) {
         let _ = self.monitor.bucket_counters.set(counters);
+    }
+
+    /// Adds the metrics that explain why the shards do not serve yet.
+    pub(crate) fn attach_starting(&self, first_supplement: SupplementSlot) {
+        let _ = self.monitor.first_supplement.set(first_supplement);
     }
 
     /// Connects the metrics to the shards, once they serve.
@@ -275,7 +283,12 @@ impl Node for NodeMonitor {
     fn expose(&self, native: bool, jmx: bool, out: &mut Exposition<'_>) {
         let read = self.read(true);
         families::of_process(self, read.is_some(), out);
-        let Some((running, readings)) = read else { return };
+        let Some((running, readings)) = read else {
+            if native && let Some(supplement) = self.first_supplement.get() {
+                latent_problems::conflict_family(supplement.lock().is_ok_and(|it| it.has_metadata_conflict), out);
+            }
+            return;
+        };
         if native {
             families::native(&readings, running, &self.certificates(), out);
             latent_problems::families(&readings, out);

@@ -19,6 +19,13 @@ impl Shard {
     }
 
     pub(super) fn serve_probes(&mut self) {
+        // No probes arrive before the node is ready, and a conflict keeps it from becoming so.
+        if !self.broker.is_ready()
+            && let Ok(mut slot) = self.supplement.lock()
+        {
+            slot.has_metadata_conflict = self.broker.has_metadata_conflict();
+        }
+
         while let Some(probe) = self.probes.as_ref().and_then(|probes| probes.try_recv().ok()) {
             // The requester may have timed out, so a failed send is ignored.
             match probe {

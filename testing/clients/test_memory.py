@@ -76,6 +76,7 @@ def test_pipelined_responses_are_served_one_at_a_time_or_refused(node):
             for _ in range(100):
                 raw.response(sock)
     wait_for(lambda: "responses.bytes.max" in node.said().split("ready: ")[-1])
+    wait_for(lambda: b"memory_limit" in ours("cluster", "status", "-b", node.address, "-o", "json", code=None).out, seconds=30)
     assert raw.ask(node.address, 14, 0, sync + raw.array([])).take("h") == 0
 
 

@@ -327,6 +327,10 @@ def test_a_single_node_starts_on_its_log_directory_that_had_vanished(tmp_path):
         node.data.mkdir(exist_ok=True)
         node.says("its log directory was unmounted, moved or deleted")
         assert not (node.data / "__cluster_metadata-0").exists()
+        wait_for(lambda: node.status()["nodes"][0]["causes"] == ["directory_gone"], seconds=60)
+        status = ours("cluster", "status", "-b", node.address, code=1)
+        said = status.out.decode() + status.err
+        assert "put it back" in said and "skip-corrupt" not in said
 
         node.terminate()
         shutil.rmtree(node.data)

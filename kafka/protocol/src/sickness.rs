@@ -48,6 +48,8 @@ pub enum Sickness {
     MemoryLimit = 8192,
     /// It cannot use the bucket of tiered storage. Tools derive this from the node's [report](crate::tiers).
     BucketFailing = 16384,
+    /// A single node's log directory was unmounted, moved or deleted while it runs.
+    DirectoryGone = 32768,
 }
 
 impl Sickness {
@@ -62,8 +64,14 @@ impl Sickness {
         Self::DiskSlow,
     ];
 
-    const WITHOUT_BIT: [Sickness; 5] =
-        [Self::ClockSkew, Self::ClockUnconfirmed, Self::NewerMetadata, Self::RecoveryUnfinished, Self::MemoryLimit];
+    const WITHOUT_BIT: [Sickness; 6] = [
+        Self::DirectoryGone,
+        Self::ClockSkew,
+        Self::ClockUnconfirmed,
+        Self::NewerMetadata,
+        Self::RecoveryUnfinished,
+        Self::MemoryLimit,
+    ];
 
     /// The features that name the causes that hold and have no bit.
     pub fn feature_names(holds: impl Fn(Sickness) -> bool) -> Vec<String> {
@@ -110,6 +118,7 @@ impl Sickness {
             Self::NewerMetadata => "newer_metadata",
             Self::MemoryLimit => "memory_limit",
             Self::BucketFailing => "bucket_failing",
+            Self::DirectoryGone => "directory_gone",
         }
     }
 
@@ -135,6 +144,9 @@ impl Sickness {
             }
             Self::MemoryLimit => {
                 "it has refused clients at a memory limit in the last minute (the node's log names the setting)"
+            }
+            Self::DirectoryGone => {
+                "a log directory was unmounted, moved or deleted: stop the node, put it back, and start it"
             }
             Self::BucketFailing => "its tiered storage is failing",
             Self::ClockUnconfirmed => {

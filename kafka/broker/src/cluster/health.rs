@@ -78,6 +78,8 @@ struct Watched {
     forecast: DiskForecast,
     /// When the current run of failed probes began.
     failing_since_ms: Option<u64>,
+    /// See [`Watchdog::note_presence`].
+    is_gone: bool,
 }
 
 impl Watchdog {
@@ -100,7 +102,8 @@ impl Watchdog {
     pub(crate) fn health(&self) -> NodeHealth {
         let is_slow = self.dirs.iter().any(|dir| dir.latency_ms >= SLOW_MS);
         let free_percents = self.dirs.iter().filter(|_| self.dirs.len() > 1).map(|dir| dir.free_percent).collect();
-        NodeHealth { dirs: self.dirs().collect(), free_percents, is_slow, ..NodeHealth::default() }
+        let is_dir_gone = self.dirs.iter().any(|dir| dir.is_gone);
+        NodeHealth { dirs: self.dirs().collect(), free_percents, is_slow, is_dir_gone, ..NodeHealth::default() }
     }
 
     /// How long a flush takes in the slowest directory. A probe in flight counts with its age.
@@ -147,6 +150,23 @@ impl Watchdog {
             }
         }
         None
+    }
+
+    /// Records whether a single node's probe has found its directory, whose logs look corrupt while it is gone.
+    pub(crate) fn note_presence(&mut self, id: DirId, result: &Probed) {
+        let Some(dir) = self.dirs.get_mut(usize::from(id.0)) else { return };
+        match result {
+            Probed::Gone(_) if !dir.is_gone => {
+                dir.is_gone = true;
+                tracing::error!(
+                    "log directory {} has vanished, so its records cannot be read. Stop the node, put the directory back, and \
+                     start it. Do not give up records that are reported as damaged meanwhile",
+                    dir.path
+                );
+            }
+            Probed::Written(_) => dir.is_gone = false,
+            _ => {}
+        }
     }
 
     /// Returns how long the probe took, in milliseconds.

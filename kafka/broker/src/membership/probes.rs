@@ -41,6 +41,10 @@ impl Membership {
             self.is_log_full = false;
         }
 
+        if !self.replica.image().has_peers() {
+            self.watchdog.note_presence(dir, result);
+        }
+
         // If no other broker could take over, a directory that cannot write stays online for reads.
         let stays_online = match result {
             Probed::Failed(_) => !self.replica.image().has_peers(),

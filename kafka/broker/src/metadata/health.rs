@@ -32,6 +32,8 @@ pub struct NodeHealth {
     pub(crate) free_percents: Vec<Option<u8>>,
     /// No controller has responded to its heartbeats for longer than its session lasts.
     pub has_lost_controller: bool,
+    /// It is a single node, and a log directory has vanished. If that is its only one, it stays online for reads.
+    pub(crate) is_dir_gone: bool,
     /// Recent flushes were slow in some directory.
     pub(crate) is_slow: bool,
     /// A disk hangs, and the controller has fenced the broker. It does not if the other brokers' disks are as slow.
@@ -64,6 +66,7 @@ impl NodeHealth {
             Sickness::DiskHanging => self.has(DirHealth::Hanging),
             Sickness::DiskFailed => self.has(DirHealth::Failed),
             Sickness::DiskFull => self.has(DirHealth::Full),
+            Sickness::DirectoryGone => self.is_dir_gone,
             Sickness::NoController => self.has_lost_controller,
             Sickness::CutOff => self.is_cut_off,
             Sickness::DiskSlow => self.is_slow,

@@ -23,7 +23,8 @@ impl Faults {
     /// Whether the node has this fault.
     pub(in crate::serve) fn has(&self, image: &MetadataImage, cause: Sickness) -> bool {
         match cause {
-            Sickness::ReplicaDamaged => !self.damaged_shards.is_empty(),
+            // The remedy for damage would give up records that return with the directory.
+            Sickness::ReplicaDamaged => !self.damaged_shards.is_empty() && !image.health().is_dir_gone,
             Sickness::NotVoter => self.has_lost_vote,
             Sickness::RecoveryUnfinished => image.is_recovering(),
             Sickness::NewerMetadata => image.recovery().is_some_and(|it| !it.refused.is_empty()),

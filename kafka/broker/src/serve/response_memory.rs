@@ -37,7 +37,7 @@ impl ResponseMemory {
     }
 
     /// Records that a response has found no room.
-    fn note_refusal(&self, now_ms: u64, consequence: &str) {
+    pub(super) fn note_refusal(&self, now_ms: u64, consequence: &str) {
         self.waiting.warn(now_ms, MemoryLimit::Responses, consequence);
     }
 

@@ -78,6 +78,7 @@ with_maven() {
   jars kafka pom.xml kafka/libs dependency:copy-dependencies
   jars kafka-4.4 pom-kafka-4.4.xml kafka-4.4/libs dependency:copy-dependencies
   jars ecosystem pom-ecosystem.xml ecosystem/libs dependency:copy-dependencies -DexcludeTransitive=true
+  jars avro pom-avro.xml avro/libs dependency:copy-dependencies -DexcludeTransitive=true
   jars legacy-java legacy/pom.xml legacy/java dependency:copy
   if $applications; then application_jars; fi
   $full || return 0

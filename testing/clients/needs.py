@@ -26,6 +26,7 @@ PACKAGES = {
 INSTALLED = {
     "kafka/libs": "Kafka's jars (Debian package maven, then install.sh)",
     "kafka-4.4/libs": "the jars of Kafka 4.4 (Debian package maven, then install.sh)",
+    "avro/libs": "the jar of Apache Avro (Debian package maven, then install.sh)",
     "npm/node_modules": "kafkajs and axe-core (Debian package npm, then install.sh)",
     "legacy/venv": "kafka-python 1.4.7 (install.sh)",
     "prometheus/usr/bin": "Prometheus (Debian package prometheus, then install.sh)",

@@ -11,7 +11,7 @@ from clusters import CLUSTER_ID, LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
 from test_cluster_faults import VALUES
 from test_cluster_identity import create, snapshot, swap, unclean, waiting
-from watched import series
+from watched import address_in, http, series
 
 pytestmark = pytest.mark.ours
 cluster = faults.cluster
@@ -91,6 +91,12 @@ def test_a_restored_only_voter_is_reported_and_recovers_the_brokers_metadata(tmp
             status = ours("cluster", "status", "-b", broker.address, code=1)
             assert "node 3 does not fetch the metadata log" in status.out.decode() + status.err
             wait_for(lambda: series(broker.get("/metrics").text, "ringlog_metadata_conflict") == [1])
+
+            # After a restart it never becomes ready.
+            broker.kill()
+            broker.start().says(LACKS)
+            metrics = wait_for(lambda: "  metrics " in broker.said() and address_in(broker.said(), "metrics"))
+            wait_for(lambda: series(http(f"{metrics}/metrics").text, "ringlog_metadata_conflict") == [1])
         cluster.kill()
 
         assert b"it waits for nodes [3]" in ours("cluster", "recover", voter.file, "--yes").out
@@ -221,7 +227,6 @@ def test_a_snapshot_of_the_only_replica_waits_for_the_original(cluster, tmp_path
     node.start().ready()
     assert cluster.read("single") == {0: [*VALUES, b"last"]}
     assert "Changed the configuration" not in cluster[9].said()
-    assert "Changed the configuration" not in cluster[9].said()
 
 
 @pytest.mark.full
@@ -322,6 +327,10 @@ def test_a_single_node_starts_on_its_log_directory_that_had_vanished(tmp_path):
         node.data.mkdir(exist_ok=True)
         node.says("its log directory was unmounted, moved or deleted")
         assert not (node.data / "__cluster_metadata-0").exists()
+        wait_for(lambda: node.status()["nodes"][0]["causes"] == ["directory_gone"], seconds=60)
+        status = ours("cluster", "status", "-b", node.address, code=1)
+        said = status.out.decode() + status.err
+        assert "put it back" in said and "skip-corrupt" not in said
 
         node.terminate()
         shutil.rmtree(node.data)

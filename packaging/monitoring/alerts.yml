@@ -48,7 +48,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The controller quorum was recovered, and retention is suspended."
+          summary: "The controller quorum was recovered or the cluster restored, and retention is suspended."
           action: "Check the topics and their settings, then run `ringlog cluster recover --finish`. Until then the disks fill."
       - alert: RinglogBrokerFenced
         expr: max by (job) (ringlog_fenced_brokers) > 0

@@ -8,7 +8,7 @@ use crate::messages::api_versions::ApiVersionsResponse;
 /// Selects that meaning of the field.
 pub const CLIENT_SOFTWARE_NAME: &str = "ringlog-health";
 
-/// The cluster-wide broker config that exists while [`Sickness::RecoveryUnfinished`] holds.
+/// The cluster-wide broker config that exists until the operator confirms a recovery or a restore.
 pub const RECOVERY_KEY: &str = "ringlog.recovery";
 
 /// Followed by a cause's label.
@@ -48,6 +48,8 @@ pub enum Sickness {
     MemoryLimit = 8192,
     /// It cannot use the bucket of tiered storage. Tools derive this from the node's [report](crate::tiers).
     BucketFailing = 16384,
+    /// The cluster is being restored from a backup, or the operator has not confirmed the result. All nodes report this.
+    RestoreUnfinished = 32768,
 }
 
 impl Sickness {
@@ -62,8 +64,14 @@ impl Sickness {
         Self::DiskSlow,
     ];
 
-    const WITHOUT_BIT: [Sickness; 5] =
-        [Self::ClockSkew, Self::ClockUnconfirmed, Self::NewerMetadata, Self::RecoveryUnfinished, Self::MemoryLimit];
+    const WITHOUT_BIT: [Sickness; 6] = [
+        Self::ClockSkew,
+        Self::ClockUnconfirmed,
+        Self::NewerMetadata,
+        Self::RecoveryUnfinished,
+        Self::MemoryLimit,
+        Self::RestoreUnfinished,
+    ];
 
     /// The features that name the causes that hold and have no bit.
     pub fn feature_names(holds: impl Fn(Sickness) -> bool) -> Vec<String> {
@@ -107,6 +115,7 @@ impl Sickness {
             Self::ClockSkew => "clock_skew",
             Self::ClockUnconfirmed => "clock_unconfirmed",
             Self::RecoveryUnfinished => "recovery_unfinished",
+            Self::RestoreUnfinished => "restore_unfinished",
             Self::NewerMetadata => "newer_metadata",
             Self::MemoryLimit => "memory_limit",
             Self::BucketFailing => "bucket_failing",
@@ -128,6 +137,10 @@ impl Sickness {
             Self::RecoveryUnfinished => {
                 "the quorum was recovered, and retention is suspended: check the topics and their settings, then run \
                  `ringlog cluster recover --finish`"
+            }
+            Self::RestoreUnfinished => {
+                "a restore from a backup has suspended retention: once `ringlog restore` has ended, check the topics and \
+                 their settings, then run `ringlog cluster recover --finish`"
             }
             Self::NewerMetadata => {
                 "a node cannot join, because it has newer metadata than the recovered quorum (the active controller's log names it): \

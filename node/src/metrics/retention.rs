@@ -22,8 +22,8 @@ pub(super) fn problems(readings: &Readings) -> Vec<(String, Subject)> {
     for cause in OF_CLOCK.into_iter().filter(|cause| image.health().suffers(*cause)) {
         problems.push((format!("this node: {}; see Log", cause.description()), Subject::Log));
     }
-    if image.is_recovering() {
-        problems.push((Sickness::RecoveryUnfinished.description().to_owned(), Subject::Cluster));
+    if let Some(cause) = image.unfinished_recovery() {
+        problems.push((cause.description().to_owned(), Subject::Cluster));
     }
     problems
 }

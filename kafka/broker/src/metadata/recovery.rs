@@ -6,9 +6,13 @@ use super::record::{self, Record};
 use super::region::generation_of;
 use crate::config::resource::ResourceType;
 pub use protocol::sickness::RECOVERY_KEY as KEY;
+use protocol::sickness::Sickness;
 use raft::OffsetAndEpoch;
 use std::collections::BTreeSet;
 use std::fmt;
+
+/// The config's value after a restore from a backup.
+pub(crate) const RESTORED: &str = "restored";
 
 /// Leader elections of one partition that the survivor may have missed. A region's generation has room for a hundred such gaps.
 pub(crate) const LEADER_EPOCH_GAP: i32 = 10_000;
@@ -99,6 +103,14 @@ impl MetadataImage {
     #[doc(hidden)]
     pub fn is_recovering(&self) -> bool {
         self.layers().cluster.contains_key(KEY) || self.is_restoring()
+    }
+
+    /// Which of the two it is.
+    #[doc(hidden)]
+    pub fn unfinished_recovery(&self) -> Option<Sickness> {
+        let is_restore = self.is_restoring() || self.layers().cluster.get(KEY).is_some_and(|value| value == RESTORED);
+        let cause = if is_restore { Sickness::RestoreUnfinished } else { Sickness::RecoveryUnfinished };
+        self.is_recovering().then_some(cause)
     }
 
     /// That recovery.

@@ -24,7 +24,7 @@ pub fn finish(cluster: &ClusterArgs, consent: Consent, io: &mut Io<'_>) -> Outco
     let mut client = cluster.connect(io)?;
     let picture = health::describe(&mut client)?;
     // Releases up to 0.3 store the config, but report nothing.
-    let is_reported = picture.reports(Sickness::RecoveryUnfinished);
+    let is_reported = picture.reports(Sickness::RecoveryUnfinished) || picture.reports(Sickness::RestoreUnfinished);
     if !is_reported && BROKER_DEFAULTS.entry(&mut client, RECOVERY_KEY)?.is_none() {
         return Ok(writeln!(io.out, "The cluster has no unfinished recovery.")?);
     }

@@ -23,7 +23,7 @@ impl Plan {
             (RestoreStep::Begin { source, fingerprint, .. }, Some(restore)) => {
                 check_resumable(restore, source, *fingerprint)
             }
-            (RestoreStep::Finish, Some(Restore { stage: Stage::Done, .. })) => Ok(()),
+            _ if self.repeats_finish(step) => Ok(()),
             (_, None | Some(Restore { stage: Stage::Done, .. })) => Err(refusal("no restore is under way")),
             (RestoreStep::Topic(topic), Some(_)) => self.restore_topic(topic),
             (RestoreStep::Client(record), Some(_)) => self.restore_client(record),
@@ -34,11 +34,18 @@ impl Plan {
             }
             (RestoreStep::Finish, Some(restore)) => {
                 // The topics may have relied on defaults in the old brokers' files, which no backup has.
-                self.push(record::config(ResourceType::Broker, "", recovery::KEY, Some("restored")));
+                self.push(record::config(ResourceType::Broker, "", recovery::KEY, Some(recovery::RESTORED)));
                 self.push(Restore { stage: Stage::Done, ..restore }.record());
                 Ok(())
             }
         }
+    }
+
+    /// Whether the step repeats the last request of a finished restore, whose response was lost. That changes nothing, and so
+    /// needs no permission: the restored ACLs may have taken the sender's away.
+    pub(crate) fn repeats_finish(&self, step: &RestoreStep) -> bool {
+        matches!(step, RestoreStep::Client(_) | RestoreStep::Finish)
+            && self.image.restore().is_some_and(|restore| restore.stage == Stage::Done)
     }
 
     fn begin_restore(&mut self, source: &str, old_generation: i32) -> Result<(), Rejection> {
@@ -150,6 +157,22 @@ fn refusal(message: impl Into<String>) -> Rejection {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::MetadataImage;
+    use protocol::sickness::Sickness;
+
+    #[test]
+    fn the_last_request_can_be_repeated_after_the_finish() {
+        let cutting = Restore { source: "old", generation: 1, stage: Stage::Cutting(1) };
+        let mut plan = Plan::new(MetadataImage::default().with(&[cutting.record()], 1).unwrap());
+        assert!(!plan.repeats_finish(&RestoreStep::Finish) && plan.restore(&RestoreStep::Finish).is_ok());
+        assert_eq!(plan.image().unfinished_recovery(), Some(Sickness::RestoreUnfinished));
+
+        for (step, expected) in
+            [(RestoreStep::Client(vec![1]), true), (RestoreStep::Finish, true), (RestoreStep::Cut(1), false)]
+        {
+            assert_eq!((plan.repeats_finish(&step), plan.restore(&step).is_ok()), (expected, expected), "{step:?}");
+        }
+    }
 
     #[test]
     fn only_the_same_backup_continues_a_restore() {

@@ -25,7 +25,7 @@ impl Faults {
         match cause {
             Sickness::ReplicaDamaged => !self.damaged_shards.is_empty(),
             Sickness::NotVoter => self.has_lost_vote,
-            Sickness::RecoveryUnfinished => image.is_recovering(),
+            Sickness::RecoveryUnfinished | Sickness::RestoreUnfinished => image.unfinished_recovery() == Some(cause),
             Sickness::NewerMetadata => image.recovery().is_some_and(|it| !it.refused.is_empty()),
             _ => image.health().suffers(cause),
         }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const FETCH_AGE_MS_MAX: i64 = 5000;
 
 /// Every node reports these, and none is at fault.
-const OF_CLUSTER: [Sickness; 2] = [Sickness::NewerMetadata, Sickness::RecoveryUnfinished];
+const OF_CLUSTER: [Sickness; 3] = [Sickness::NewerMetadata, Sickness::RecoveryUnfinished, Sickness::RestoreUnfinished];
 
 /// What the cluster says of itself.
 #[derive(Debug, Default)]

@@ -146,8 +146,26 @@ impl<S: Storage> Partitions<S> {
 }
 
 impl<C> Partition<C> {
-    /// The offset below which records may be compacted: the last stable offset, or less for the sake of a region failover.
+    /// The offset below which records may be compacted.
     pub(in crate::partition) fn compactable_end(&mut self, region: &ShardRegion, now_ms: u64) -> Offset {
+        let end = self.final_end(region, now_ms);
+        if !self.metadata.has_followed_region()
+            || self.region.is_read_only()
+            || marks::planted!("region: compact what a failover may revoke")
+        {
+            return end;
+        }
+
+        // Compaction removes aborted records, so the operator gets time to save those that a failover or a restore has revoked.
+        let Some(first) = self.producers.first_revoked().map(Offset) else { return end };
+        let (_, since_ms) = self.region.revoked.filter(|(known, _)| *known == first).unwrap_or((first, now_ms));
+        self.region.revoked = Some((first, since_ms));
+        let held_ms = SET_ASIDE_MS.min(self.rules.delete_retention_ms.unsigned_abs());
+        if now_ms < since_ms + held_ms { end.min(first) } else { end }
+    }
+
+    /// The offset below which no failover or restore revokes a transaction. It is at most the last stable offset.
+    pub(in crate::partition) fn final_end(&mut self, region: &ShardRegion, now_ms: u64) -> Offset {
         // The revocations of a restore come last.
         if self.region.is_restoring() {
             return Offset(0);
@@ -161,16 +179,12 @@ impl<C> Partition<C> {
             end = self.region.removal_limit.advance(end, baselines, now_ms);
         }
 
-        if !self.metadata.has_followed_region() || marks::planted!("region: compact what a failover may revoke") {
-            end
-        } else if !self.region.is_read_only() {
-            // Compaction removes aborted records, so the operator gets time to save those that the failover has revoked.
-            let Some(first) = self.producers.first_revoked().map(Offset) else { return end };
-            let (_, since_ms) = self.region.revoked.filter(|(known, _)| *known == first).unwrap_or((first, now_ms));
-            self.region.revoked = Some((first, since_ms));
-            let held_ms = SET_ASIDE_MS.min(self.rules.delete_retention_ms.unsigned_abs());
-            if now_ms < since_ms + held_ms { end.min(first) } else { end }
-        } else if baselines.stored.is_some() && (is_shadow_name(&self.name) || self.producers.has_transactions()) {
+        if self.metadata.has_followed_region()
+            && self.region.is_read_only()
+            && baselines.stored.is_some()
+            && (is_shadow_name(&self.name) || self.producers.has_transactions())
+            && !marks::planted!("region: compact what a failover may revoke")
+        {
             self.region.removal_limit.advance(end, baselines, now_ms)
         } else {
             end

@@ -153,14 +153,14 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Whether the segment waits for a repair, or for the other region. A region failover may revoke the transactions
-    /// that compaction must still spare, and an extent's list of aborted transactions cannot change.
+    /// above the final end, and an extent's list of aborted transactions cannot change.
     fn is_upload_blocked(&mut self, key: PartitionKey, plan: &ExtentPlan) -> bool {
         let Some(partition) = self.table.get_mut(&key) else { return true };
         let stable_end = partition.last_stable_offset().min(Offset(plan.segment.end));
         let damaged = self.store.damaged_offsets(partition.log).unwrap_or_default();
         // With a backup, the plan already ends below the holdback.
         let is_backed_up = partition.remote.as_ref().is_some_and(|remote| remote.config().is_backed_up);
-        (!is_backed_up && partition.compactable_end(&self.region, self.now_ms) < stable_end)
+        (!is_backed_up && partition.final_end(&self.region, self.now_ms) < stable_end)
             || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
     }
 
@@ -214,7 +214,7 @@ impl<S: Storage> Partitions<S> {
         // Advancing the holdback counts as a change of the partition, which would keep an idle one awake.
         let mut final_end = schedule.final_end();
         if final_end != self.table[&key].last_stable_offset().0 {
-            final_end = self.table.get_mut(&key)?.compactable_end(&self.region, self.now_ms).0;
+            final_end = self.table.get_mut(&key)?.final_end(&self.region, self.now_ms).0;
         }
         let view =
             schedule.advance(key, final_end, now.wall_ms, extent_age_ms(self.remote.settings.backup_interval_ms));

@@ -1,4 +1,5 @@
 """`ringlog restore`: a cluster whose disks are all gone comes back from its bucket, and so does a deleted topic."""
+import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -106,6 +107,8 @@ def test_a_single_node_comes_back_with_its_records_offsets_and_settings(tmp_path
         assert retention == ["86400000", "123456789"]
         assert b"SCRAM-SHA-256" in ours("kafka-configs", "--bootstrap-server", new.address, "--describe", "--user", "alice").out
         assert "already been restored" in restore("-b", new.address, code=1)
+        status = ours("cluster", "status", "-b", new.address, code=1).out.decode()
+        assert "a restore from a backup" in status and "quorum was recovered" not in status, status
         assert b"Retention and compaction resume" in ours("cluster", "recover", "--finish", "-b", new.address).out
 
     with Watched(settings, data=tmp_path / "new") as new:
@@ -151,7 +154,7 @@ def test_an_exactly_once_job_neither_skips_nor_repeats_when_all_disks_are_wiped_
 def test_a_transaction_that_one_partition_lacks_is_revoked(tmp_path, settings, restore):
     with nodes(tmp_path, settings) as old:
         far = old.add(Node(tmp_path, 2, "broker"))
-        old.start().create("near", 1, -1, replica_assignment=[[1]])
+        old.start().create("near", 1, -1, replica_assignment=[[1]], config=tiered.TIERED)
         producer = transactors.initialized(old.client, "writer")
         old.create("far", 1, -1, replica_assignment=[[2]])
 
@@ -172,18 +175,27 @@ def test_a_transaction_that_one_partition_lacks_is_revoked(tmp_path, settings, r
         assert re.search(r"near-0 +2 ", restore("-b", new.address))
         assert [new.read(topic)[0] for topic in ("near", "far")] == [[b"whole"]] * 2
 
+        # Compaction spares revoked records for an hour, but uploads do not wait for that.
+        tiered.write(new.client, "near", range(25))
+        wait_for(lambda: (tiered.offset(new.address, "near", tiered.EARLIEST_LOCAL) or 0) > 10, seconds=120)
+        assert new.read("near")[0] == [b"whole", *map(tiered.value, range(25))]
+
 
 @pytest.mark.full
 def test_a_tiered_topic_is_restored_without_its_history_being_copied(tmp_path, settings, restore, directory_bucket):
     def values(cluster):
         return cluster.read("history")[0]
 
+    def old_objects():
+        """All but the manifests, which a restore claims."""
+        return {key: (directory_bucket.path / key).read_bytes() for key in directory_bucket.keys(f"^{old.id}/") if not key.endswith("/manifest")}
+
     with nodes(tmp_path, settings, 2) as old:
         old.create("history", 1, 2, config=tiered.TIERED)
         tiered.write(old.client, "history", range(45))
         tiered.await_offload(old.leader("history").address, "history", 40)
         await_backup(restore)
-    objects = {key: (directory_bucket.path / key).read_bytes() for key in directory_bucket.keys(f"^{old.id}/")}
+    objects = old_objects()
 
     with nodes(tmp_path, settings, 2) as new:
         assert f"{old.id}/history-" in restore("-b", new.address)
@@ -197,9 +209,10 @@ def test_a_tiered_topic_is_restored_without_its_history_being_copied(tmp_path, s
         await_backup(restore)
 
     with nodes(tmp_path, settings) as third:
-        restore("-b", third.address)
+        said = restore("-b", third.address)
+        assert f"{old.id}/history-" in said and f"{new.id}/history-" in said, said
         assert values(third) == [tiered.value(number) for number in range(15, 65)]
-    assert {key: (directory_bucket.path / key).read_bytes() for key in directory_bucket.keys(f"^{old.id}/")} == objects
+    assert old_objects() == objects
 
 
 @pytest.mark.full
@@ -245,7 +258,7 @@ def test_a_topic_that_was_interrupted_after_its_copy_gets_no_later_records(tmp_p
 
 
 @pytest.mark.full
-def test_it_refuses_a_running_cluster_a_wrong_password_and_a_damaged_backup(tmp_path, settings, restore, directory_bucket, monkeypatch):
+def test_it_refuses_a_running_cluster_and_a_wrong_password(tmp_path, settings, restore, monkeypatch):
     with nodes(tmp_path, settings) as old, nodes(tmp_path, settings) as new:
         old.create("t", 1, 1)
         for value in (b"a", b"b"):
@@ -257,16 +270,73 @@ def test_it_refuses_a_running_cluster_a_wrong_password_and_a_damaged_backup(tmp_
             patched.setenv("RINGLOG_BACKUP_PASSWORD", "wrong")
             assert "password differs" in restore("-b", new.address, code=4)
 
-        first = directory_bucket.path / next(key for key in directory_bucket.keys(f"^{old.id}/.*journal"))
-        moved = first.rename(tmp_path / "moved")
-        assert "t-0 lacks the offsets 0 to 0" in restore("-b", new.address, "--force", code=1)
-        assert "Lost: t-0" in restore("--dry-run", "--from", old.id, "--accept-loss")
-        moved.rename(first)
-
         restore("-b", new.address, "--force")
         assert new.read("t")[0] == [b"a", b"b"]
         with nodes(tmp_path, settings) as third:
             assert f"use --from {new.id}" in restore("-b", third.address, "--from", old.id, code=1)
+
+
+@pytest.mark.full
+def test_it_refuses_brokers_that_upload_with_the_backup_off(tmp_path, settings, restore):
+    with nodes(tmp_path, settings) as old, nodes(tmp_path, settings) as new:
+        old.create("history", 1, 1, config=tiered.TIERED)
+        tiered.write(old.client, "history", range(25))
+        tiered.await_offload(old.address, "history", 20)
+        await_backup(restore, "--from", old.id)
+        ours("configs", "set", "broker", "default", "remote.log.backup.enable=false", "-b", old.address)
+
+        wait_for(lambda: describe_configs(old.client, "broker", "1")["remote.log.backup.enable"] == "false")
+
+        # Each turn seals a segment, which the old cluster uploads.
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            refusal = pool.submit(restore, "--from", old.id, "-b", new.address, code=1)
+            while not refusal.done():
+                tiered.write(old.client, "history", range(tiered.SEGMENT_RECORDS))
+                concurrent.futures.wait([refusal], timeout=0.2)
+            assert "still writes" in refusal.result()
+
+        restore("--from", old.id, "--force", "-b", new.address)
+        assert new.read("history")[0][:25] == [tiered.value(number) for number in range(25)]
+
+
+@pytest.mark.full
+def test_a_damaged_backup_is_refused_unless_the_loss_is_accepted(tmp_path, settings, restore, directory_bucket):
+    values = [b"the first record", b"the second record"]
+    with nodes(tmp_path, settings) as old:
+        old.create("t", 1, 1)
+        for value in values:
+            assert old.write("t", [value]) == []
+            await_backup(restore)
+
+    # The record may have reached an extent too, at any time, and that may have both.
+    for path in [directory_bucket.path / key for key in directory_bucket.keys(rf"^{old.id}/.*\.(journal|extent)$")]:
+        if values[0] in path.read_bytes():
+            path.unlink()
+    loss = re.search(r"t-0 lacks the offsets 0 to ([01])", restore("--dry-run", code=1))
+    assert f"Lost: {loss[0]}" in restore("--dry-run", "--accept-loss")
+
+    with nodes(tmp_path, settings) as new:
+        assert loss[0] in restore("-b", new.address, code=1)
+        assert f"Lost: {loss[0]}" in restore("-b", new.address, "--accept-loss")
+        assert new.read("t").get(0, []) == values[int(loss[1]) + 1:]
+
+
+@pytest.mark.full
+def test_accepting_the_loss_gets_past_a_missing_extent(tmp_path, settings, restore, directory_bucket):
+    with nodes(tmp_path, settings) as old:
+        old.create("history", 1, 1, config=tiered.TIERED)
+        for end in (15, 35):
+            tiered.write(old.client, "history", range(old.end("history", 0, "read_uncommitted"), end))
+            tiered.await_offload(old.address, "history", end - 5)
+        await_backup(restore)
+    for key in directory_bucket.keys(r"/history-.*/0{20}-.*\.extent$"):
+        (directory_bucket.path / key).unlink()
+
+    with nodes(tmp_path, settings) as new:
+        options = ["-b", new.address, "--from", old.id, "--topic", "history"]
+        loss = re.search(r"history-0 lacks the offsets 0 to (\d+)", restore(*options, code=1))
+        assert f"Lost: {loss[0]}" in restore(*options, "--accept-loss")
+        assert int(loss[1]) < 15 and new.read("history")[0] == [tiered.value(number) for number in range(int(loss[1]) + 1, 35)]
 
 
 @pytest.mark.full

@@ -11,6 +11,11 @@ pub fn topic_directory(topic: &RemoteTopic) -> String {
     format!("{}/{:.TOPIC_NAME_CHARS_MAX$}-{:032x}/", topic.cluster_id, topic.name, u128::from_be_bytes(topic.id))
 }
 
+/// The topic directory of an extent, a page or a manifest.
+pub(crate) fn topic_directory_of(key: &str) -> Option<&str> {
+    key.rmatch_indices('/').nth(1).map(|(at, _)| &key[..=at])
+}
+
 /// `<topic directory><partition index>/`
 pub fn partition_directory(partition: &RemotePartition) -> String {
     format!("{}{}/", topic_directory(&partition.topic), partition.index)

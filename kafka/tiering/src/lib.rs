@@ -13,6 +13,7 @@ pub mod keys;
 pub mod manifest;
 pub mod memory;
 pub mod request;
+pub mod restore;
 pub mod service;
 pub mod summary;
 

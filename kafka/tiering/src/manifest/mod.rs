@@ -13,6 +13,9 @@ use crate::summary::{EpochStart, OldestExtent, Summary};
 use records::batch::NO_TIMESTAMP;
 use std::ops::Range;
 
+/// The leader epoch with which a restore claims a manifest. It fences every leader.
+pub(crate) const CLAIMED_EPOCH: i32 = i32::MAX;
+
 /// What the bucket holds of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
@@ -139,6 +142,11 @@ impl Manifest {
     pub(crate) fn fences(&self, leader_epoch: i32) -> bool {
         let is_superseded = self.leader_epoch > leader_epoch && !marks::planted!("tiering: ignore a higher epoch");
         self.is_deleted || is_superseded
+    }
+
+    /// Whether a restored cluster has inherited its extents.
+    pub(crate) fn is_claimed(&self) -> bool {
+        self.leader_epoch == CLAIMED_EPOCH && !self.is_deleted
     }
 
     /// What replicas keep of it.

@@ -88,6 +88,13 @@ impl Inner {
     }
 
     async fn delete_partition(&self, partition: RemotePartition) -> Result<(), Failure> {
+        // A restored cluster reads the extents of a claimed manifest. A damaged manifest must not stop the purge.
+        match self.fetch_manifest(&partition).await {
+            Ok(stored) if stored.manifest.is_claimed() => return Ok(()),
+            Ok(_) | Err(Failure::Corrupt(_)) => {}
+            Err(failure) => return Err(failure),
+        }
+
         // The marker stays for good. Without it a stale leader could create a manifest, or on some stores replace the
         // missing one. It needs no condition, because it supersedes whatever is there.
         let (key, marker) = (keys::manifest(&partition), Manifest::deleted(&partition));

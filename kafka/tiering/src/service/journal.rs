@@ -57,6 +57,12 @@ impl Service {
         Ok(index)
     }
 
+    /// The sequence of the newest object in each stream of a cluster's journal. It rises while a broker writes.
+    pub async fn read_journal_ends(&self, cluster_id: &str) -> Result<Vec<(StreamId, u64)>, Failure> {
+        let streams = self.0.list_journal(cluster_id).await?;
+        Ok(streams.values().filter_map(|objects| Some(objects.last()?.name)).collect())
+    }
+
     /// The verified batches of a piece. `None` if a running cluster has deleted its object; a plan with a newer index and
     /// manifest then has the records elsewhere.
     pub async fn read_journal_piece(&self, piece: &Piece) -> Result<Option<Vec<u8>>, Failure> {

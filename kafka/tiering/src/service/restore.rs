@@ -1,33 +1,185 @@
-//! How a restore takes over the records of a backup: it inherits extents, and reads the journal.
+//! How a restore takes over the records of a backup: it reads its logs, and claims and inherits their extents.
 
 use super::Service;
-use crate::journal::Piece;
+use super::calls::ATTEMPTS;
+use super::load::ReadError;
+use crate::bucket::{BucketError, Condition};
+use crate::journal::{Index, Piece};
 use crate::keys;
-use crate::manifest::Manifest;
+use crate::manifest::{CLAIMED_EPOCH, Kept, Manifest};
 use crate::request::{Failure, RemotePartition};
-use futures_util::future::try_join_all;
+use crate::restore::{BackupLog, BackupRead};
+use futures_util::future::join_all;
+use records::batch::iter_batches;
+use std::collections::BTreeSet;
+
+/// Stored batches that may begin below the requested offset, or why they cannot be read. Either has the offset after it.
+type Download = (Result<Vec<u8>, String>, i64);
 
 impl Service {
+    /// Reads a partition's manifest, and combines it with an earlier `index`. A purged topic is [`Failure::Fenced`].
+    pub async fn find_backup_log(&self, index: &Index, partition: RemotePartition) -> Result<BackupLog, Failure> {
+        let manifest = self.0.fetch_manifest(&partition).await?.live()?.summary();
+        Ok(BackupLog { plan: index.plan(&partition, &manifest), partition, manifest })
+    }
+
+    /// The next batches that end above `offset`.
+    pub async fn read_backup_log(&self, log: &BackupLog, offset: i64) -> Result<BackupRead, Failure> {
+        let (mut from, log_end) = (offset.max(log.plan.offsets.start), log.plan.offsets.end);
+        while from < log_end {
+            let (stored, next) = self.download(log, from).await?;
+            let next = next.clamp(from + 1, log_end);
+            match stored.and_then(|stored| verified_batches(&stored, from, log_end)) {
+                Ok(batches) if batches.is_empty() => from = next,
+                Ok(batches) => return Ok(BackupRead::Batches(batches)),
+                Err(problem) => return Ok(BackupRead::Lost { offsets: from..next, problem }),
+            }
+        }
+        Ok(BackupRead::End)
+    }
+
+    /// Fences every leader of the partition's cluster, so that none trims or purges the extents that another cluster is about
+    /// to inherit. That needs no controller. It can be repeated, and returns the sequence of the manifest that it has found.
+    pub async fn claim_manifest(&self, partition: &RemotePartition) -> Result<u64, Failure> {
+        let mut failure = Failure::Conflict;
+        for _ in 0..ATTEMPTS {
+            let stored = self.0.fetch_manifest(partition).await?;
+            let old = stored.live()?;
+            let Some(version) = stored.version.clone().filter(|_| !old.is_claimed()) else { return Ok(old.sequence) };
+
+            let (sequence, write_id) = (old.sequence.saturating_add(1), self.0.calls.random());
+            let claimed = Manifest { sequence, write_id, leader_epoch: CLAIMED_EPOCH, ..old.clone() };
+            let (key, condition) = (keys::manifest(partition), Condition::Unchanged(version));
+            failure = match self.0.calls.put_once(&key, claimed.encode().into(), condition).await {
+                Ok(_) => return Ok(old.sequence),
+                Err(BucketError::ConditionFailed) => Failure::Conflict,
+                Err(error) => error.into(),
+            };
+        }
+        Err(failure)
+    }
+
     /// Copies a partition's manifest into the directory of the cluster `heir_id`, where no leader may have written one yet.
+    /// The copy has only the extents that end at or below `end_max`, and is not written if there are none.
     ///
     /// The entries keep their keys. The heir reads those objects but never deletes them, because they are outside its
     /// directory. So the old backup stays whole, and can be restored again.
-    pub async fn inherit_manifest(&self, partition: &RemotePartition, heir_id: &str) -> Result<(), Failure> {
-        let stored = self.0.fetch_manifest(partition).await?;
-        let old = stored.live()?;
-        if old.entries.is_empty() {
+    pub async fn inherit_manifest(
+        &self,
+        partition: &RemotePartition,
+        heir_id: &str,
+        end_max: i64,
+    ) -> Result<(), Failure> {
+        let mut manifest = self.0.fetch_manifest(partition).await?.live()?.clone();
+        if manifest.entries.is_empty() {
             return Ok(());
+        }
+
+        // Only the end of an extent has the producer state with which the heir continues.
+        if end_max < manifest.offsets.end {
+            let end = self.0.extent_from(&manifest, end_max).await?.offsets.start;
+            if end <= manifest.offsets.start {
+                return Ok(());
+            }
+            let extents = self.0.extents_around(&manifest, end).await?;
+            manifest.set_aside_from(end, &extents, Kept::default());
         }
 
         let mut heir = partition.clone();
         heir.topic.cluster_id = heir_id.into();
-        let manifest = Manifest { garbage: Vec::new(), set_aside: Vec::new(), ..old.clone() };
+        let leader_epoch = manifest.epochs.last().map_or(0, |last| last.epoch);
+        let manifest = Manifest { leader_epoch, garbage: Vec::new(), set_aside: Vec::new(), ..manifest };
         Ok(self.0.calls.put(&keys::manifest(&heir), manifest.encode().into()).await?)
     }
 
-    /// Like [`Service::read_journal_piece`], for consecutive pieces at once.
-    pub async fn read_journal_pieces(&self, pieces: &[Piece]) -> Result<Option<Vec<u8>>, Failure> {
-        let all = try_join_all(pieces.iter().map(|piece| self.read_journal_piece(piece))).await?;
-        Ok(all.into_iter().collect::<Option<Vec<_>>>().map(|all| all.concat()))
+    /// The topic directories that have a partition's extents and pages. After restores they belong to several clusters.
+    pub async fn extent_directories(&self, partition: &RemotePartition) -> Result<BTreeSet<String>, Failure> {
+        let (stored, mut directories) = (self.0.fetch_manifest(partition).await?, BTreeSet::new());
+        for entry in &stored.live()?.entries {
+            let extents = unless_lost(self.0.extents(entry).await)?.unwrap_or_default();
+            let objects = extents.iter().map(|extent| extent.key.as_str()).chain([entry.key()]);
+            directories.extend(objects.filter_map(keys::topic_directory_of).map(str::to_owned));
+        }
+        Ok(directories)
+    }
+
+    /// A block of an extent, or some pieces of the journal.
+    async fn download(&self, log: &BackupLog, offset: i64) -> Result<Download, Failure> {
+        if offset >= log.plan.extents.end {
+            let pieces = log.next_pieces(offset);
+            if pieces.is_empty() {
+                return Ok((Ok(Vec::new()), log.plan.offsets.end));
+            }
+            // A running cluster deletes a journal object once its records are in extents.
+            if let Some(download) = self.download_pieces(pieces).await? {
+                return Ok(download);
+            }
+        }
+
+        match self.0.read(&log.partition, offset, log.manifest.sequence).await {
+            Ok(block) => Ok((Ok(block.batches), block.offsets.end)),
+            Err(Failure::NotCovered(offsets)) if offset < offsets.start => Ok((Ok(Vec::new()), offsets.start)),
+            Err(Failure::NotCovered(_)) => {
+                let directory = keys::partition_directory(&log.partition);
+                Err(Failure::Corrupt(format!("the object with offset {offset} of {directory} is gone")))
+            }
+            Err(Failure::Corrupt(problem)) => Ok((Err(problem), self.lost_end(&log.partition, offset).await?)),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// The pieces up to the first that cannot be read. `None` if the object of the very first is gone.
+    async fn download_pieces(&self, pieces: &[Piece]) -> Result<Option<Download>, Failure> {
+        let results = join_all(pieces.iter().map(|piece| self.read_journal_piece(piece))).await;
+        let (mut batches, mut end) = (Vec::new(), None);
+        for (piece, result) in pieces.iter().zip(results) {
+            match result {
+                Ok(Some(read)) => batches.extend(read),
+                Err(Failure::Corrupt(problem)) if end.is_none() => return Ok(Some((Err(problem), piece.offsets.end))),
+                Ok(None) | Err(Failure::Corrupt(_)) => break,
+                Err(failure) => return Err(failure),
+            }
+            end = Some(piece.offsets.end);
+        }
+        Ok(end.map(|end| (Ok(batches), end)))
+    }
+
+    /// Where the page, extent or block ends that makes `offset` unreadable.
+    async fn lost_end(&self, partition: &RemotePartition, offset: i64) -> Result<i64, Failure> {
+        let stored = self.0.fetch_manifest(partition).await?;
+        let manifest = stored.live()?;
+        let Some(entry) = manifest.entries_from(offset).first() else {
+            return Err(Failure::NotCovered(manifest.offsets.clone()));
+        };
+        let Some(extent) = unless_lost(self.0.extent_from(manifest, offset).await)? else {
+            return Ok(entry.offsets().end);
+        };
+
+        let (section, end) = (unless_lost(self.0.section(partition, &extent).await)?, extent.offsets.end);
+        let block_end = section.and_then(|it| it.blocks_in(offset..end).first().map(|block| block.offsets.end));
+        Ok(block_end.map_or(end, |block_end| block_end.min(end)))
+    }
+}
+
+/// The batches that end above `from` and begin below `log_end`, each once.
+fn verified_batches(stored: &[u8], from: i64, log_end: i64) -> Result<Vec<u8>, String> {
+    let (mut batches, mut end) = (Vec::with_capacity(stored.len()), from);
+    for batch in iter_batches(stored) {
+        let batch = batch.and_then(|batch| batch.check_crc().map(|()| batch));
+        let batch = batch.map_err(|error| format!("the batch at offset {end} is damaged: {error}"))?;
+        if batch.next_offset() > end && batch.base_offset() < log_end {
+            batches.extend_from_slice(batch.bytes());
+            end = batch.next_offset();
+        }
+    }
+    Ok(batches)
+}
+
+/// `None` if the object is missing or damaged.
+fn unless_lost<T>(result: Result<T, ReadError>) -> Result<Option<T>, Failure> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(ReadError::Missing(_) | ReadError::Failed(Failure::Corrupt(_))) => Ok(None),
+        Err(ReadError::Failed(failure)) => Err(failure),
     }
 }

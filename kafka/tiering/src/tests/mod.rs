@@ -3,6 +3,7 @@
 mod formats;
 mod journal;
 mod reads;
+mod restore;
 mod restore_points;
 mod retention;
 mod rig;

@@ -4,7 +4,7 @@
 //! claim ─► begin ─► settings, topics ─► records ─► revocations ─► group offsets ─► ACLs, users, quotas ─► finish
 //! ```
 
-use super::claim::{IfInUse, claim};
+use super::claim::{IfInUse, claim, claim_manifests};
 use super::contents::{Contents, StoredLog};
 use super::metadata::{self, Mode};
 use super::source::Source;
@@ -23,6 +23,8 @@ use client::{Cluster, Topics};
 use protocol::ErrorCode;
 use protocol::batch::patch;
 use protocol::btree::CollectBTree;
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 use tiering::backup::{Backup, Head};
 
 /// Steps per request. A topic can have thousands of partitions, so each has its own.
@@ -46,16 +48,18 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
             )
             .hint(format!("--from {old_id} restores it all the same")));
     }
-    claim(source, &bucket, (&old_id, new_id), if args.force { IfInUse::Force } else { IfInUse::Refuse }, signs)?;
-    if source.head(&bucket, &old_id)?.point != backup.head.point {
+    claim(source, &bucket, &contents, new_id, if args.force { IfInUse::Force } else { IfInUse::Refuse }, signs)?;
+    // A newer restore point may have more topics to claim.
+    while claim_manifests(source, &contents, signs)? || source.head(&bucket, &old_id)?.point != backup.head.point {
         (backup, contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
     }
     report::print_backup(&backup, &contents, io)?;
     let cut = contents.find_cut(source, &backup, signs)?;
+    let directories = inherited_directories(source, &contents, signs)?;
 
     begin(&mut target, &backup, &contents, Mode::Apply)?;
     metadata::restore_settings(&mut target, &backup.snapshot, io)?;
-    create_topics(&mut target, source, &backup, &contents, new_id, signs)?;
+    create_topics(&mut target, source, &backup, &contents, &cut, new_id, signs)?;
 
     let logs = Vec::from_iter(contents.of_users().filter(|log| log.offsets.end > 0));
     let connect = || Ok((Target::connect(&settings)?, source.connect()?));
@@ -82,7 +86,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         metadata::send(&mut target, steps, Mode::Apply, "the ACLs, users and quotas").map_err(stopped)?;
     }
 
-    report::print_restored(&backup, &contents, &cut, size_bytes, io)?;
+    report::print_restored(&backup, &contents, &cut, &directories, size_bytes, io)?;
     if !has_backup {
         io.notice(format!("this cluster has no backup of its own yet: set {BACKUP_ENABLE}=true"));
     }
@@ -129,12 +133,26 @@ fn check_excluded(target: &mut Target, excluded: &[String]) -> Outcome {
         .hint("delete that topic from the new cluster, and run this command again"))
 }
 
+/// The directories that the new cluster reads. They include those that the old cluster has inherited itself.
+fn inherited_directories(source: &Source, contents: &Contents, signs: Signs) -> Result<BTreeSet<String>, Failure> {
+    let logs = Vec::from_iter(contents.of_users().filter(|log| log.is_inherited()));
+    let (directories, connect) = (Mutex::new(BTreeSet::new()), || source.connect());
+    workers::run(signs, "locating tiered partitions", &logs, connect, |bucket, log, _| {
+        let found = bucket.run(async |it| it.extent_directories(log.remote()).await);
+        let found = found.map_err(|error| source.explain(&error))?;
+        directories.lock().unwrap_or_else(PoisonError::into_inner).extend(found);
+        Ok(())
+    })?;
+    Ok(directories.into_inner().unwrap_or_else(PoisonError::into_inner))
+}
+
 /// A tiered topic's manifests precede it, because a new leader looks for one only once.
 fn create_topics(
     target: &mut Target,
     source: &Source,
     backup: &Backup,
     contents: &Contents,
+    cut: &BackupCut,
     new_id: &str,
     signs: Signs,
 ) -> Outcome {
@@ -148,7 +166,7 @@ fn create_topics(
         || source.connect(),
         |bucket, log, _| {
             bucket
-                .run(async |it| it.inherit_manifest(log.remote(), new_id).await)
+                .run(async |it| it.inherit_manifest(log.remote(), new_id, log.inherited_end_max(cut)).await)
                 .map_err(|error| source.explain(&error))
         },
     )?;
@@ -172,7 +190,7 @@ fn copy_log(
     phase: &Phase,
 ) -> Outcome {
     if log.is_tiered() {
-        target.await_adoption(&log.partition, log.tiered_end_in(source, bucket, new_id)?)?;
+        target.await_adoption(&log.partition, log.manifest_in(source, bucket, new_id)?.offsets.end)?;
     }
     target.append_all(&log.partition, |_, position| {
         let batches = log.read(source, bucket, position.end)?;

@@ -1,6 +1,7 @@
 //! Finds the logs of a backup in its manifests and its journal, and reads them.
 
 use super::source::Source;
+use super::target::gap_marker;
 use super::{RestoreArgs, workers};
 use broker::PartitionKey;
 use broker::internal::{BackupCut, CutFinder, EVER_TIERED};
@@ -12,24 +13,20 @@ use client::TopicPartition;
 use protocol::Uuid;
 use protocol::batch::iter_batches;
 use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use tiering::backup::{Backup, Topic};
-use tiering::journal::{Piece, Plan};
 use tiering::request::{Failure as BucketFailure, Operation, RemotePartition, RemoteTopic, Request, Response};
+use tiering::restore::{BackupLog, BackupRead};
 use tiering::summary::Summary;
-
-/// One read takes so many pieces of the journal at once, and stops adding them at this size.
-const READ_PIECES_MAX: usize = 32;
-const READ_BYTES: u64 = 2 << 20;
 
 /// The logs of one backup.
 pub(super) struct Contents {
     cluster_id: String,
     logs: BTreeMap<PartitionKey, StoredLog>,
-    /// What the backup should have, but lacks.
+    /// What the backup should have, but its journal and manifests lack.
     pub(super) losses: Vec<String>,
 }
 
@@ -39,11 +36,10 @@ pub(super) struct StoredLog {
     pub(super) partition: TopicPartition,
     /// From the log start offset to the end of the backup.
     pub(super) offsets: Range<i64>,
-    remote: RemotePartition,
+    source: BackupLog,
     is_tiered: bool,
-    manifest_sequence: u64,
-    extents: Range<i64>,
-    pieces: Vec<Piece>,
+    /// The losses that reads have skipped. `None` unless losses are accepted.
+    skipped: Option<Mutex<BTreeSet<String>>>,
 }
 
 impl Contents {
@@ -60,7 +56,7 @@ impl Contents {
             find_topic(&backup, name)?;
         }
         backup.snapshot.topics.retain(|topic| !args.exclude.contains(&topic.name));
-        let mut contents = Contents::load(source, bucket, cluster_id, &backup.snapshot.topics, signs)?;
+        let mut contents = Contents::load(source, bucket, cluster_id, &backup.snapshot.topics, args, signs)?;
         contents.check_complete(&backup, args)?;
         Ok((backup, contents))
     }
@@ -86,7 +82,7 @@ impl Contents {
             }
             (_, existing) => existing?.clone(),
         };
-        let mut contents = Contents::load(source, bucket, cluster_id, std::slice::from_ref(&topic), signs)?;
+        let mut contents = Contents::load(source, bucket, cluster_id, std::slice::from_ref(&topic), args, signs)?;
         contents.check_complete(&backup, args)?;
         Ok((backup, topic, contents))
     }
@@ -103,6 +99,12 @@ impl Contents {
     /// Their logs.
     pub(super) fn of_users(&self) -> impl Iterator<Item = &StoredLog> {
         self.logs.values().filter(|log| !INTERNAL_TOPICS.contains(&log.partition.topic.as_str()))
+    }
+
+    /// The losses that only reading has revealed, so far.
+    pub(super) fn skipped(&self) -> Vec<String> {
+        let accepted = self.logs.values().filter_map(|log| log.skipped.as_ref());
+        accepted.flat_map(|it| it.lock().unwrap_or_else(PoisonError::into_inner).clone()).collect()
     }
 
     /// Covers all that the cut depends on.
@@ -137,16 +139,7 @@ impl Contents {
             },
         )?;
 
-        let mut cut = finder.into_inner().unwrap_or_else(PoisonError::into_inner).finish();
-        for log in self.of_users() {
-            if cut.first_revoked.get(&log.key).is_some_and(|first| !log.can_revoke(*first)) {
-                cut.caveats.push(format!("{} has incomplete transactions in its tiered history", log.partition));
-            }
-        }
-        if !self.losses.is_empty() {
-            cut.caveats.push("transactions with records or markers among the lost offsets may be torn".to_owned());
-        }
-        Ok(cut)
+        Ok(finder.into_inner().unwrap_or_else(PoisonError::into_inner).finish())
     }
 
     /// The manifests are read after the journal, so that a running cluster cannot move records out of sight.
@@ -155,6 +148,7 @@ impl Contents {
         bucket: &BlockingService,
         cluster_id: &str,
         topics: &[Topic],
+        args: &RestoreArgs,
         signs: Signs,
     ) -> Result<Contents, Failure> {
         let progress = Progress::begin(signs, "reading the backup's journal");
@@ -170,21 +164,19 @@ impl Contents {
             let name = topic.name.as_str().into();
             let remote_topic = RemoteTopic { cluster_id: cluster_id.into(), name, id: topic.remote_id };
             let remote = RemotePartition { topic: remote_topic, index: partition_index };
-            let manifest = describe(source, bucket, &remote)?;
-            let Plan { offsets, extents, pieces, missing } = index.plan(&remote, &manifest);
+            let found = bucket.run(async |it| it.find_backup_log(&index, remote).await);
+            let found = found.map_err(|error| explain_manifest(source, &topic.name, &error))?;
             let log = StoredLog {
                 key: PartitionKey { topic: Uuid(topic.id), index: partition_index },
                 partition: TopicPartition::new(&topic.name, partition_index),
-                offsets,
-                remote,
+                offsets: found.plan.offsets.clone(),
+                source: found,
                 is_tiered: is_tiered(topic),
-                manifest_sequence: manifest.sequence,
-                extents,
-                pieces,
+                skipped: args.accept_loss.then(Mutex::default),
             };
 
             let mut contents = contents.lock().unwrap_or_else(PoisonError::into_inner);
-            contents.losses.extend(missing.iter().map(|offsets| lacks(&log.partition, offsets)));
+            contents.losses.extend(log.source.plan.missing.iter().map(|offsets| lacks(&log.partition, offsets)));
             contents.logs.insert(log.key, log);
             Ok(())
         })?;
@@ -205,15 +197,13 @@ impl Contents {
 
         let Some(first) = self.losses.first().filter(|_| !args.accept_loss) else { return Ok(()) };
         let more = if self.losses.len() > 1 { format!(", and {} more", self.losses.len() - 1) } else { String::new() };
-        Err(Failure::failed(format!("the backup is damaged: {first}{more}"))
-            .hint("recover its objects from the bucket's versions, and check that no lifecycle rule deletes any")
-            .hint("--accept-loss restores the rest; with --dry-run it lists what is lost"))
+        Err(damaged(&format!("{first}{more}")))
     }
 }
 
 impl StoredLog {
     pub(super) fn remote(&self) -> &RemotePartition {
-        &self.remote
+        &self.source.partition
     }
 
     /// Whether its topic has `remote.storage.enable`.
@@ -221,54 +211,53 @@ impl StoredLog {
         self.is_tiered
     }
 
-    /// Whether a restored cluster reads its extents where they are.
+    /// Whether a restored cluster reads extents of it where they are.
     pub(super) fn is_inherited(&self) -> bool {
-        self.is_tiered && !self.extents.is_empty()
+        self.is_tiered && !self.source.plan.extents.is_empty()
     }
 
-    /// The first offset that the restore of a cluster copies.
-    pub(super) fn copy_start(&self) -> i64 {
-        if self.is_inherited() { self.extents.end } else { self.offsets.start }
+    /// No extent is inherited beyond this offset. An extent has its own list of aborted transactions, which no later marker
+    /// changes, so the records that `cut` revokes are copied.
+    pub(super) fn inherited_end_max(&self, cut: &BackupCut) -> i64 {
+        let extents_end = if self.is_inherited() { self.source.plan.extents.end } else { self.offsets.start };
+        cut.first_revoked.get(&self.key).map_or(extents_end, |first| extents_end.min(*first))
     }
 
-    /// Its topic's directory in the bucket.
-    pub(super) fn directory(&self) -> String {
-        tiering::keys::topic_directory(&self.remote.topic)
+    /// The sequence that its manifest had when the backup was read.
+    pub(super) fn manifest_sequence(&self) -> u64 {
+        self.source.manifest.sequence
     }
 
-    /// The tiered end of the same partition in another cluster.
-    pub(super) fn tiered_end_in(&self, source: &Source, bucket: &BlockingService, id: &str) -> Result<i64, Failure> {
-        let mut remote = self.remote.clone();
+    /// The current manifest of this partition in the cluster `id`.
+    pub(super) fn manifest_in(&self, source: &Source, bucket: &BlockingService, id: &str) -> Result<Summary, Failure> {
+        let mut remote = self.remote().clone();
         remote.topic.cluster_id = id.into();
-        Ok(describe(source, bucket, &remote)?.offsets.end)
-    }
-
-    /// An inherited extent has its own list of aborted transactions, which no later marker changes.
-    fn can_revoke(&self, offset: i64) -> bool {
-        !self.is_inherited() || offset >= self.extents.end
+        match bucket.run(async |it| it.handle(Request::Partition(remote, Operation::Describe)).await) {
+            Ok(Response::Summary(summary)) => Ok(summary),
+            Ok(_) => unreachable!("Describe returns a summary"),
+            Err(error) => Err(explain_manifest(source, &self.partition.topic, &error)),
+        }
     }
 
     /// The next verified batches that end above `offset`. They are empty only at the end of the backup.
-    pub(super) fn read(&self, source: &Source, bucket: &BlockingService, offset: i64) -> Result<Vec<u8>, Failure> {
-        let mut from = offset.max(self.offsets.start);
-        while from < self.offsets.end {
-            let (stored, next) = self.download(bucket, from).map_err(|error| source.explain(&error))?;
-            let (mut batches, mut end) = (Vec::with_capacity(stored.len()), from);
-            for batch in iter_batches(&stored) {
-                let damaged =
-                    |error| Failure::failed(format!("{} is damaged at offset {end}: {error}", self.partition));
-                let batch = batch.and_then(|batch| batch.check_crc().map(|()| batch)).map_err(damaged)?;
-                if batch.next_offset() > end && batch.base_offset() < self.offsets.end {
-                    batches.extend_from_slice(batch.bytes());
-                    end = batch.next_offset();
-                }
+    pub(super) fn read(&self, source: &Source, bucket: &BlockingService, mut offset: i64) -> Result<Vec<u8>, Failure> {
+        loop {
+            let read = bucket.run(async |it| it.read_backup_log(&self.source, offset).await);
+            let (offsets, problem) = match read.map_err(|error| source.explain(&error))? {
+                BackupRead::Batches(batches) => return Ok(batches),
+                BackupRead::End => return Ok(Vec::new()),
+                BackupRead::Lost { offsets, problem } => (offsets, problem),
+            };
+            let loss = lacks(&self.partition, &offsets);
+            let Some(skipped) = &self.skipped else { return Err(damaged(&format!("{loss}: {problem}"))) };
+            skipped.lock().unwrap_or_else(PoisonError::into_inner).insert(loss);
+
+            // The cut does not look below its baseline, so this marker aborts the transactions whose own markers are lost.
+            if let Some(leader_epoch) = self.source.epoch_at(offsets.start) {
+                return Ok(gap_marker(offsets.end, leader_epoch));
             }
-            if !batches.is_empty() {
-                return Ok(batches);
-            }
-            from = next.max(from + 1);
+            offset = offsets.end;
         }
-        Ok(Vec::new())
     }
 
     /// Passes all batches from `offset` on to `take`.
@@ -286,51 +275,20 @@ impl StoredLog {
             take(&batches)?;
         }
     }
-
-    /// A block of an extent, or some pieces of the journal, with the offset after them.
-    fn download(&self, bucket: &BlockingService, offset: i64) -> Result<(Vec<u8>, i64), BucketFailure> {
-        if offset >= self.extents.end {
-            let pieces = next_pieces(&self.pieces, offset);
-            let Some(last) = pieces.last() else { return Ok((Vec::new(), self.offsets.end)) };
-            // A running cluster deletes a journal object once its records are in extents.
-            if let Some(batches) = bucket.run(async |it| it.read_journal_pieces(pieces).await)? {
-                return Ok((batches, last.offsets.end));
-            }
-        }
-
-        let read = Operation::Read { offset, min_sequence: self.manifest_sequence };
-        match bucket.run(async |it| it.handle(Request::Partition(self.remote.clone(), read)).await) {
-            Ok(Response::Block(block)) => Ok((block.batches, block.offsets.end)),
-            Err(BucketFailure::NotCovered(offsets)) if offset < offsets.start => Ok((Vec::new(), offsets.start)),
-            Ok(_) | Err(BucketFailure::NotCovered(_)) => {
-                Err(BucketFailure::Corrupt(format!("the object with offset {offset} of {} is gone", self.partition)))
-            }
-            Err(error) => Err(error),
-        }
-    }
 }
 
-/// The pieces for one read at `offset`.
-fn next_pieces(pieces: &[Piece], offset: i64) -> &[Piece] {
-    let rest = &pieces[pieces.partition_point(|piece| piece.offsets.end <= offset)..];
-    let (mut count, mut size_bytes) = (0, 0);
-    while count < rest.len().min(READ_PIECES_MAX) && size_bytes < READ_BYTES {
-        size_bytes = rest[count].span.size_bytes.saturating_add(size_bytes);
-        count += 1;
+fn explain_manifest(source: &Source, topic: &str, error: &BucketFailure) -> Failure {
+    if *error != BucketFailure::Fenced {
+        return source.explain(error);
     }
-    &rest[..count]
+    Failure::not_found(format!("topic {topic} was deleted, and purged from the bucket"))
+        .hint("remote.log.backup.deleted.retention.ms delays that; --exclude restores the other topics")
 }
 
-fn describe(source: &Source, bucket: &BlockingService, remote: &RemotePartition) -> Result<Summary, Failure> {
-    match bucket.run(async |it| it.handle(Request::Partition(remote.clone(), Operation::Describe)).await) {
-        Ok(Response::Summary(summary)) => Ok(summary),
-        Ok(_) => unreachable!("Describe returns a summary"),
-        Err(BucketFailure::Fenced) => {
-            Err(Failure::not_found(format!("topic {} was deleted, and purged from the bucket", remote.topic.name))
-                .hint("remote.log.backup.deleted.retention.ms delays that; --exclude restores the other topics"))
-        }
-        Err(error) => Err(source.explain(&error)),
-    }
+fn damaged(loss: &str) -> Failure {
+    Failure::failed(format!("the backup is damaged: {loss}"))
+        .hint("recover its objects from the bucket's versions, and check that no lifecycle rule deletes any")
+        .hint("--accept-loss restores the rest; with --dry-run it lists what is lost")
 }
 
 fn find_topic<'a>(backup: &'a Backup, name: &str) -> Result<&'a Topic, Failure> {
@@ -350,29 +308,4 @@ fn is_tiered(topic: &Topic) -> bool {
 
 fn lacks(partition: &TopicPartition, offsets: &Range<i64>) -> String {
     format!("{partition} lacks the offsets {} to {}", offsets.start, offsets.end - 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_records_in_inherited_extents_cannot_be_revoked() {
-        for (is_tiered, extents, offset, expected) in
-            [(true, 0..10, 9, false), (true, 0..10, 10, true), (true, 5..5, 4, true), (false, 0..10, 9, true)]
-        {
-            let topic = RemoteTopic { cluster_id: "old".into(), name: "t".into(), id: [1; 16] };
-            let log = StoredLog {
-                key: PartitionKey { topic: Uuid(topic.id), index: 0 },
-                partition: TopicPartition::new("t", 0),
-                offsets: extents.start..20,
-                remote: RemotePartition { topic, index: 0 },
-                is_tiered,
-                manifest_sequence: 1,
-                extents,
-                pieces: Vec::new(),
-            };
-            assert_eq!(log.can_revoke(offset), expected, "{is_tiered} {:?} {offset}", log.extents);
-        }
-    }
 }

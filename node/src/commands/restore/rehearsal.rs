@@ -18,13 +18,15 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         let (backup, _, contents) = Contents::of_topic(source, &bucket, (&cluster_id, name), args, signs)?;
         report::print_backup(&backup, &contents, io)?;
         let size_bytes = verify(source, &contents, &|log| log.offsets.start, signs)?;
+        report::print_losses(&contents.skipped(), io)?;
         (contents, size_bytes)
     } else {
         let (backup, contents) = Contents::of_cluster(source, &bucket, &cluster_id, args, signs)?;
         report::print_backup(&backup, &contents, io)?;
         report::print_deleted_topics(&backup, io)?;
         let cut = contents.find_cut(source, &backup, signs)?;
-        let size_bytes = verify(source, &contents, &StoredLog::copy_start, signs)?;
+        let size_bytes = verify(source, &contents, &|log| log.inherited_end_max(&cut), signs)?;
+        report::print_losses(&contents.skipped(), io)?;
         report::print_cut(&contents, &cut, io)?;
         if contents.of_users().any(StoredLog::is_inherited) {
             writeln!(

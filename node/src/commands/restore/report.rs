@@ -8,7 +8,6 @@ use cli::progress::{bytes, counted};
 use cli::table::Table;
 use client::text::{duration, escaped};
 use client::time;
-use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;
 use tiering::backup::Backup;
 
@@ -30,7 +29,11 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
         let (name, at) = (&deleted.topic.name, time::text(deleted.deleted_at_ms));
         writeln!(io.out, "Topic {name} was deleted at {at}. Its records since the last upload before that are lost.")?;
     }
-    contents.losses.iter().try_for_each(|loss| writeln!(io.out, "Lost: {}", escaped(loss)))?;
+    print_losses(&contents.losses, io)
+}
+
+pub(super) fn print_losses(losses: &[String], io: &mut Io<'_>) -> Outcome {
+    losses.iter().try_for_each(|loss| writeln!(io.out, "Lost: {}", escaped(loss)))?;
     Ok(io.out.flush()?)
 }
 
@@ -49,22 +52,27 @@ pub(super) fn print_cut(contents: &Contents, cut: &BackupCut, io: &mut Io<'_>) -
     let title = "Transactions that the backup does not have in full are aborted:";
     print_table(title, &["PARTITION", "FROM-OFFSET", "BACKUP-END", "MARKERS"], rows.collect(), io)?;
 
-    if cut.caveats.is_empty() {
+    let has_losses = !contents.losses.is_empty() || !contents.skipped().is_empty();
+    let mut caveats = Vec::from_iter(cut.caveats.iter().map(String::as_str));
+    caveats.extend(has_losses.then_some("transactions with records or markers among the lost offsets may be torn"));
+    if caveats.is_empty() {
         let line =
             "The cut is consistent: transactions are whole, and exactly-once jobs resume where their output ends.";
         return Ok(writeln!(io.out, "{line}")?);
     }
     writeln!(io.out, "The cut is not fully consistent:")?;
-    Ok(cut.caveats.iter().try_for_each(|caveat| writeln!(io.out, "  {}", escaped(caveat)))?)
+    Ok(caveats.into_iter().try_for_each(|caveat| writeln!(io.out, "  {}", escaped(caveat)))?)
 }
 
 pub(super) fn print_restored(
     backup: &Backup,
     contents: &Contents,
     cut: &BackupCut,
+    directories: &BTreeSet<String>,
     size_bytes: u64,
     io: &mut Io<'_>,
 ) -> Outcome {
+    print_losses(&contents.skipped(), io)?;
     print_cut(contents, cut, io)?;
     writeln!(
         io.out,
@@ -75,8 +83,7 @@ pub(super) fn print_restored(
         bytes(size_bytes)
     )?;
 
-    let tiered = contents.of_users().filter(|log| log.is_inherited()).map(|log| log.directory()).collect_set();
-    print_directories(&tiered, io)?;
+    print_directories(directories, io)?;
     writeln!(
         io.out,
         "Retention and compaction are suspended, because the old brokers' files may have had other defaults. Check the topics' \
@@ -92,7 +99,7 @@ fn print_directories(directories: &BTreeSet<String>, io: &mut Io<'_>) -> Outcome
         return Ok(());
     }
     let title =
-        "Tiered topics read their history from these directories of the old backup. Keep them until it has expired:";
+        "Tiered topics read their history from these directories of earlier clusters. Keep them until it has expired:";
     writeln!(io.out, "\n{title}")?;
     directories.iter().try_for_each(|directory| writeln!(io.out, "  {}", escaped(directory)))?;
     Ok(writeln!(io.out)?)
@@ -116,6 +123,7 @@ fn print_table(title: &str, heads: &[&str], rows: Vec<Vec<String>>, io: &mut Io<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use protocol::btree::CollectBTree;
 
     #[test]
     fn every_directory_to_keep_is_listed() {

@@ -77,6 +77,7 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
     let release = [Change::Delete(MIRROR_SOURCE.to_owned())];
     target.retry(|target| resource.change(&mut target.client, &release, false)).map_err(stopped)?;
 
+    report::print_losses(&contents.skipped(), io)?;
     let partitions = counted(contents.of_users().count() as u64, "partition");
     writeln!(io.out, "Restored topic {new_name}: {partitions}, {} copied.", bytes(size_bytes))?;
     writeln!(

@@ -91,6 +91,9 @@ impl Plan {
     /// The same run with tiered topics, and with the faults of the bucket that the seed selects.
     pub fn with_tiering(mut self) -> Plan {
         self.features.extend(feature::draw_for_tiering(self.seed));
+        if self.has(Feature::Backup) {
+            self.features.retain(|feature| feature.suits_backup());
+        }
         // Its segments are small, and each is an upload.
         Plan { seconds: self.seconds.min(40), ..self }
     }

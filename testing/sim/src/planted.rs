@@ -175,6 +175,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("tiering: report a failed remote read as out of range", &[Tiered, BucketOutage]),
         ("tiering: report a local deletion as the log start", &[Tiered]),
         ("tiering: restart a log without its producers", &[Tiered, Reassignments, Elections]),
+        ("tiering: restore without revocations", &[Tiered, Backup, Transactions]),
         ("tiering: serve a block unverified", &[Tiered, FlakyBucket]),
         ("tiering: skip the grace period", &[Tiered, Retention, DeleteRecords]),
         (
@@ -183,6 +184,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ),
         ("tiering: sweep listed objects", &[Tiered, Reassignments, Elections]),
         ("tiering: sweep uploads in flight", &[Tiered, Reassignments, Elections, FlakyBucket, BucketOutage]),
+        ("tiering: take a failed journal write for a write", &[Tiered, Backup, FlakyBucket, BucketOutage]),
         ("tiering: take the local start for the log start after a restart", &[Tiered, Restart, Kill]),
         (
             "tiering: trim before the log start offset is replicated",

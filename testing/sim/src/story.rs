@@ -348,7 +348,10 @@ async fn finish(me: &mut Actor) -> Checked {
         let offsets = transactor::offsets(me).await?;
         ledger::audit(me, &offsets).await?;
     }
-    if me.scene.plan.has(Feature::Tiered) {
+    // A backup keeps calling the bucket, and has extents of every topic.
+    if me.scene.plan.has(Feature::Backup) {
+        clients::backup::audit(me).await?;
+    } else if me.scene.plan.has(Feature::Tiered) {
         tiering::audit(me).await?;
     }
     admin::audit(me).await?;

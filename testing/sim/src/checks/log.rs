@@ -7,7 +7,7 @@ use crate::clients::configs::ALTERED_RETENTION_BYTES;
 use crate::clients::tiering::{DELETE_ON_DISABLE, ENABLE};
 use crate::node::Ended;
 use broker::metadata::TopicImage;
-use protocol::batch::{BatchView, Limits};
+use protocol::batch::{BatchView, Limits, iter_batches};
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::path::Path;
@@ -380,6 +380,61 @@ impl Log {
             kept.map(|stored| stored.size_bytes.unwrap_or_else(|| bound(&self.sent[&stored.batch]))).sum();
         let unknown: usize = self.sent.values().filter(|sent| !sent.is_acknowledged).map(bound).sum();
         (known + unknown) as u64
+    }
+}
+
+/// What a backup must have. `batches` are all that a restore reads of `offsets`.
+impl Log {
+    /// They are a prefix of the log: each known record is at its offset, unless it may have been deleted or compacted away.
+    pub(crate) fn check_restored(&self, offsets: &Range<i64>, batches: &[u8]) -> Checked {
+        let (name, start) = (&self.name, offsets.start);
+        if self.is_damaged || self.was_weak || !self.given_up.is_empty() {
+            return Ok(());
+        }
+        ensure!(start <= self.deletable, "restore short: {name} starts at {start}, above {}", self.deletable);
+
+        let restored = self.restored_ids(batches)?;
+        for (&base, stored) in self.stored.range(..offsets.end) {
+            for offset in base.max(start)..stored.end.min(offsets.end) {
+                let (found, wanted) = (restored.get(&offset).copied(), (stored.batch, (offset - base) as u32));
+                ensure!(
+                    found == Some(wanted) || (found.is_none() && self.compacts),
+                    "restore diverged: {name} has {found:?} at offset {offset}, instead of {wanted:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Once all was read and backed up: they have the newest value of each key.
+    pub(crate) fn check_restored_keys(&self, offsets: &Range<i64>, batches: &[u8]) -> Checked {
+        if !self.compacts || self.is_damaged || self.was_weak {
+            return Ok(());
+        }
+        let restored = self.restored_ids(batches)?;
+        let lost = offsets.clone().find(|offset| !restored.contains_key(offset) && self.has_always_had(*offset));
+        ensure!(lost.is_none(), "restore short: {} lacks the newest value of a key, at {lost:?}", self.name);
+        Ok(())
+    }
+
+    /// The batch and the index of the record at each offset.
+    fn restored_ids(&self, batches: &[u8]) -> Checked<BTreeMap<i64, (BatchKey, u32)>> {
+        let mut ids = BTreeMap::new();
+        for view in iter_batches(batches) {
+            let view = view?;
+            if view.is_control() {
+                continue;
+            }
+            for record in view.records(&Limits::default())?.iter() {
+                let record = record?;
+                let (offset, header) = (record.offset, record.headers().next().and_then(|header| header.value));
+                let id = (if self.compacts { header } else { record.key }).and_then(RecordId::from_bytes);
+                let id = id.filter(|id| self.sent.contains_key(&id.batch));
+                let id = id.ok_or_else(|| self.phantom(offset, "a restored record that was not sent here"))?;
+                ids.insert(offset, (id.batch, id.index));
+            }
+        }
+        Ok(ids)
     }
 }
 

@@ -5,7 +5,7 @@ use super::tier::{Surroundings, partition_of};
 use super::{Catalog, Checked, Group, Log, SharePartition, Tier, ensure};
 use crate::bucket::Event;
 use crate::node::{Ended, Node};
-use crate::plan::Plan;
+use crate::plan::{Feature, Plan};
 use broker::PartitionKey;
 use broker::metadata::image::directory_of;
 use broker::metadata::{MetadataImage, PartitionImage};
@@ -35,6 +35,7 @@ pub(crate) struct Truth {
     pub(crate) session_count: u32,
     is_single: bool,
     has_clock_faults: bool,
+    has_backup: bool,
     /// Logs that the single node has not recovered since its process ended.
     recovering: Vec<PartitionKey>,
     /// Its flushes that had failed when it last ended.
@@ -47,7 +48,12 @@ pub(crate) fn key_of(state: &PartitionImage) -> PartitionKey {
 
 impl Truth {
     pub(crate) fn new(plan: &Plan) -> Truth {
-        Truth { is_single: plan.is_single(), has_clock_faults: plan.has_clock_faults(), ..Truth::default() }
+        Truth {
+            is_single: plan.is_single(),
+            has_clock_faults: plan.has_clock_faults(),
+            has_backup: plan.has(Feature::Backup),
+            ..Truth::default()
+        }
     }
 
     /// The single node's process has ended. Each log is checked as soon as it is back, before it takes a write.
@@ -91,6 +97,9 @@ impl Truth {
         let Some((key, log)) = partition_of(call).and_then(|(key, _)| Some((key, self.logs.get(&key)?))) else {
             return Ok(());
         };
+        if self.has_backup && !log.is_tiered() {
+            return Ok(());
+        }
         ensure!(log.is_tiered(), "not tiered: {} has {call}", log.name);
         let (now, wall_ms) = (nodes[0].machine.now(), self.wall_ms(nodes));
         let tier = self.tiers.entry(key).or_default();

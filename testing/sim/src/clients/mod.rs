@@ -1,6 +1,7 @@
 //! The workload: scripts that speak the Kafka protocol to any number of nodes, and report to the checks.
 
 pub(crate) mod admin;
+pub(crate) mod backup;
 pub(crate) mod balancing;
 pub(crate) mod configs;
 pub(crate) mod consumer;
@@ -47,6 +48,9 @@ pub(crate) fn spawn(me: &mut Actor) {
     if plan.has(Feature::Tiered) {
         Actor::spawn(scene, "the reader of history", tiering::read_history);
         Actor::spawn(scene, "the late producer", producer::late::produce);
+    }
+    if plan.has(Feature::Backup) {
+        Actor::spawn(scene, "the rehearsal of a restore", backup::rehearse);
     }
     if plan.is_single() {
         Actor::spawn(scene, "the auditor", consumer::read_after_restarts);

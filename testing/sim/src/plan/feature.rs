@@ -46,6 +46,8 @@ pub enum Feature {
     FlakyBucket,
     /// No call to the bucket succeeds, from any node or from one.
     BucketOutage,
+    /// Continuous backup, with `tiered`. A restore is computed from the bucket, and checked.
+    Backup,
     /// Topics with a weaker durability than `fsync`.
     WeakDurability,
     /// Some or all client connections are QUIC streams.
@@ -205,6 +207,15 @@ impl Feature {
         Feature::AddressChanges,
     ];
 
+    /// Whether the checks of a backup hold with it. They do not if committed records or metadata are lost, if the controller
+    /// may not read all topics, if a topic's extents are removed, or if a wrong clock ends a deleted topic's retention early.
+    pub(super) fn suits_backup(self) -> bool {
+        use Feature::*;
+        self < Rot
+            && !matches!(self, Untiering | WeakDurability | DiskDamage | Hands | Growth | Rules)
+            && !matches!(self, Clocks | ClockJumps | ClockDrift)
+    }
+
     /// Whether the checks hold with this feature on so many nodes.
     pub fn applies_to(self, nodes: usize) -> bool {
         use Feature::*;
@@ -235,7 +246,7 @@ pub(super) fn is_tiered(seed: u64) -> bool {
 
 pub(super) fn draw_for_tiering(seed: u64) -> impl Iterator<Item = Feature> {
     use Feature::*;
-    let percents = [(Tiered, 100), (Untiering, 15), (FlakyBucket, 70), (BucketOutage, 50)];
+    let percents = [(Tiered, 100), (Untiering, 15), (FlakyBucket, 70), (BucketOutage, 50), (Backup, 40)];
     percents.into_iter().filter(move |(it, percent)| has_own_draw(seed, &format!("{it:?}"), *percent)).map(|(it, _)| it)
 }
 
@@ -270,7 +281,7 @@ pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Featu
     use Feature::*;
     let is_drawn = |it: &Feature| match *it {
         Idempotent | Consumers | ClockJumps | ClockDrift => false,
-        Tiered | Untiering | FlakyBucket | BucketOutage => false,
+        Tiered | Untiering | FlakyBucket | BucketOutage | Backup => false,
         ShareGroups => has_share_groups(seed),
         WrongClock => seed >= 4_000_000 && has_own_draw(seed, "wrong clock", 15),
         Growth => seed >= 4_000_000 && has_own_draw(seed, "growth", 10),

@@ -98,6 +98,15 @@ impl Plan {
                 statics.extend(values((rng.below(4) == 0).then_some((key, 1_000_000))));
             }
         }
+        if self.has(Feature::Backup) {
+            statics.extend(values([
+                (broker::internal::BACKUP_ENABLE, "true"),
+                (broker::internal::BACKUP_PASSWORD, crate::clients::backup::PASSWORD),
+                // With the shortest, records move from the journal to extents every 72 s.
+                ("remote.log.backup.interval.ms", pick(&mut self.rng("backup settings"), &["100", "500", "2000"])),
+                ("remote.log.backup.deleted.retention.ms", "2000"),
+            ]));
+        }
         if self.has(Feature::Moves) {
             let bytes = pick(&mut self.rng("moves after"), &["1", "16384"]);
             statics.extend(values([("core.connection.moves", "true"), ("core.connection.moves.bytes", bytes)]));

@@ -13,6 +13,13 @@ fn a_tiered_seed_runs_the_same_way_twice() {
 }
 
 #[test]
+fn a_restore_has_all_that_was_acknowledged_with_whole_transactions() {
+    let features = [Feature::Tiered, Feature::Backup, Feature::Idempotent, Feature::Transactions, Feature::Kill].into();
+    let plan = Plan { features, seconds: 2, clients: 2, ..Plan::of_one_node(1) };
+    assert!(simulate(&plan, &mut |_| ()).expect("no finding").acknowledged > 0);
+}
+
+#[test]
 fn only_new_seeds_are_tiered_without_the_option() {
     for draw in [Plan::of_one_node, Plan::draw] {
         let tiered_count = |first: u64| (first..first + 100).filter(|seed| draw(*seed).has(Feature::Tiered)).count();

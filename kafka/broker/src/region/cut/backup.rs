@@ -101,7 +101,10 @@ impl<'a> CutFinder<'a> {
 
     /// Chooses the cut.
     pub fn finish(mut self) -> BackupCut {
-        let cut = choose(&mut self.evidence);
+        let mut cut = choose(&mut self.evidence);
+        if marks::planted!("tiering: restore without revocations") {
+            cut.revocations.clear();
+        }
         let mut result = BackupCut { groups: self.groups(cut.offsets), ..BackupCut::default() };
         for Revocation { key, producer_id, epoch, first } in cut.revocations {
             let markers = result.revocations.entry(key).or_default();

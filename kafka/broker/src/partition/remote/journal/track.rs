@@ -180,6 +180,9 @@ impl Track {
     /// The object may still arrive. Its sections are then duplicates of the next one's.
     pub(super) fn handle_failure(&mut self) {
         if let Some(placed) = &mut self.placed {
+            if marks::planted!("tiering: take a failed journal write for a write") {
+                placed.stored.clone_from(&placed.draft);
+            }
             placed.draft.clone_from(&placed.stored);
         }
     }

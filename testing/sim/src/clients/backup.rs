@@ -1,0 +1,272 @@
+//! What must be true of a backup. If all disks were wiped at any moment, a restore would find a prefix of each log, with whole
+//! transactions and the offsets that belong to them. After the faults, that prefix becomes the whole log.
+//!
+//! The restore is computed from the bucket alone, by the code of `ringlog restore`. It takes no virtual time.
+
+use super::ledger::{BATCHES, LEDGER_TOPIC};
+use super::transactor::IDS;
+use crate::actor::Actor;
+use crate::checks::{Checked, ensure};
+use crate::scene::Scene;
+use broker::PartitionKey;
+use broker::internal::{BackupCut, CutFinder, SnapshotCipher};
+use broker::metadata::INTERNAL_TOPICS;
+use futures_util::future::LocalBoxFuture;
+use protocol::batch::{Limits, Marker, iter_batches};
+use protocol::region::revoked_from;
+use protocol::{Reader, Uuid};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use tiering::backup::Backup;
+use tiering::clock::Clock;
+use tiering::request::{RemotePartition, RemoteTopic};
+use tiering::restore::{BackupLog, BackupRead};
+use tiering::service::Service;
+
+pub(crate) const PASSWORD: &str = "simulated";
+
+/// The usual pause between two restores. Each reads the whole backup.
+const PAUSE_MS: u64 = 3_000;
+/// Longer than the deadline of a listing that hangs, and the longest backoff after it.
+const SETTLE_MS: u64 = 150_000;
+
+/// What a new cluster would get.
+struct Restore {
+    backup: Backup,
+    logs: BTreeMap<PartitionKey, RestoredLog>,
+    cut: BackupCut,
+}
+
+struct RestoredLog {
+    topic: String,
+    offsets: Range<i64>,
+    batches: Vec<u8>,
+}
+
+/// Checks the backup now and then, while the faults last.
+pub(super) async fn rehearse(mut me: Actor) -> Checked {
+    let cipher = SnapshotCipher::new(PASSWORD);
+    while !me.scene.is_ending.get() {
+        me.sleep_about(PAUSE_MS).await;
+        if let Some(restore) = Restore::compute(&me.scene, &cipher)? {
+            restore.check(&me.scene)?;
+        }
+    }
+    Ok(())
+}
+
+/// Once clients have ended and all was read: the backup catches up, and then a restore loses nothing.
+pub(crate) async fn audit(me: &Actor) -> Checked {
+    let (cipher, deadline) = (SnapshotCipher::new(PASSWORD), me.now().plus_millis(SETTLE_MS));
+    loop {
+        let completeness = match Restore::compute(&me.scene, &cipher)? {
+            Some(restore) => {
+                restore.check(&me.scene)?;
+                restore.check_complete(&me.scene)
+            }
+            None => Err("backup behind: there is no restore point".into()),
+        };
+        if completeness.is_ok() || me.now() >= deadline {
+            return completeness;
+        }
+        me.sleep(PAUSE_MS).await;
+    }
+}
+
+impl Restore {
+    /// `None` before the first restore point.
+    fn compute(scene: &Scene, cipher: &SnapshotCipher) -> Checked<Option<Restore>> {
+        let service = Service::new(Rc::new(scene.bucket.objects()), Rc::new(StoppedClock), Arc::default());
+        let Some(cluster_id) = complete(service.list_backups())?.pop() else { return Ok(None) };
+        let Some(backup) = complete(service.read_backup(&cluster_id, cipher))? else { return Ok(None) };
+        let index = complete(service.read_journal_index(&cluster_id))?;
+        ensure!(index.damaged().is_empty(), "backup damaged: {:?}", index.damaged());
+
+        let mut logs = BTreeMap::new();
+        for topic in &backup.snapshot.topics {
+            let name = topic.name.as_str().into();
+            let remote = RemoteTopic { cluster_id: cluster_id.as_str().into(), name, id: topic.remote_id };
+            for partition_index in 0..topic.partition_count {
+                let partition = RemotePartition { topic: remote.clone(), index: partition_index };
+                let log = complete(service.find_backup_log(&index, partition))?;
+                let key = PartitionKey { topic: Uuid(topic.id), index: partition_index };
+                logs.insert(key, RestoredLog::read(&service, &log)?);
+            }
+        }
+
+        // The finder skips the batches below its baseline by itself.
+        let offsets = BTreeMap::from_iter(logs.iter().map(|(key, log)| (*key, log.offsets.clone())));
+        let mut finder = CutFinder::new(&backup, &offsets)?;
+        for (key, _) in finder.unread() {
+            finder.read(key, &logs[&key].batches)?;
+        }
+        let cut = finder.finish();
+        Ok(Some(Restore { backup, logs, cut }))
+    }
+
+    /// What holds at every moment.
+    fn check(&self, scene: &Scene) -> Checked {
+        let end_of = |id, index| self.logs.get(&PartitionKey { topic: Uuid(id), index }).map(|log| log.offsets.end);
+        for expected in self.backup.checkpoint.partitions.iter().filter(|it| !it.is_waived) {
+            let end = end_of(expected.topic_id, expected.index);
+            ensure!(
+                end >= Some(expected.high_watermark),
+                "backup short: it ends at {end:?}, but promises {expected:?}"
+            );
+        }
+        for group in &self.cut.groups {
+            let ahead = group.offsets.iter().find(|it| end_of(it.topic_id, it.index) < Some(it.offset));
+            ensure!(ahead.is_none(), "restore ahead: group {} is beyond the data with {ahead:?}", group.name);
+        }
+
+        for (key, log) in self.logs.iter().filter(|(key, log)| log.is_plain() && scene.exists(**key)) {
+            scene.log(*key).check_restored(&log.offsets, &log.batches)?;
+        }
+        // A restore that cannot keep transactions whole says so.
+        if self.cut.caveats.is_empty() { self.check_transactions(scene) } else { Ok(()) }
+    }
+
+    /// Each partition of the ledger has the transactions that the restored offsets count, once and in order.
+    fn check_transactions(&self, scene: &Scene) -> Checked {
+        let attempts = scene.attempts.borrow();
+        for (key, log) in self.logs.iter().filter(|(_, log)| log.topic == LEDGER_TOPIC) {
+            let revocations = self.cut.revocations.get(key).map(|markers| markers.concat()).unwrap_or_default();
+            let committed = committed_batches(&[&log.batches[..], &revocations[..]].concat())?;
+            let dirty = committed.iter().find(|(attempt, _)| !attempts[*attempt].may_count);
+            ensure!(dirty.is_none(), "restore dirty: ledger-{} has the attempt and batch {dirty:?}", key.index);
+
+            for id in IDS {
+                let own = committed.iter().filter(|(attempt, _)| attempts[*attempt].id == id);
+                let found = Vec::from_iter(own.map(|(attempt, batch)| (attempts[*attempt].number, *batch)));
+                let offset = self.ledger_offset(id, key.topic);
+                let wanted = (0..offset).flat_map(|number| (0..BATCHES).map(move |batch| (number, batch)));
+                ensure!(
+                    found.iter().copied().eq(wanted),
+                    "restore torn: {id} is at offset {offset}, and ledger-{} has its numbers and batches {found:?}",
+                    key.index
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// What holds once the backup has caught up.
+    fn check_complete(&self, scene: &Scene) -> Checked {
+        ensure!(self.cut.caveats.is_empty(), "backup behind: {:?}", self.cut.caveats);
+        let ledger = scene.partitions_of(LEDGER_TOPIC);
+        for key in scene.partitions().into_iter().chain(ledger.iter().copied()) {
+            let truth = scene.log(key);
+            let log = self.logs.get(&key).ok_or_else(|| format!("backup behind: it lacks {}", truth.name))?;
+            let (end, committed) = (log.offsets.end, truth.committed);
+            ensure!(end >= committed, "backup behind: {} ends at {end} instead of {committed}", truth.name);
+            if log.is_plain() {
+                truth.check_restored_keys(&log.offsets, &log.batches)?;
+            }
+        }
+
+        let Some(first) = ledger.first() else { return Ok(()) };
+        for attempt in scene.attempts.borrow().iter().filter(|attempt| attempt.counts) {
+            let offset = self.ledger_offset(attempt.id, first.topic);
+            ensure!(attempt.number < offset, "backup behind: {attempt:?} is not below the restored offset {offset}");
+        }
+        Ok(())
+    }
+
+    /// How many transactions a transactional id has committed, by its group's offset.
+    fn ledger_offset(&self, id: &str, ledger: Uuid) -> i64 {
+        let mut offsets = self.cut.groups.iter().filter(|group| group.name == id).flat_map(|group| &group.offsets);
+        offsets.find(|it| (it.topic_id, it.index) == (ledger.0, 0)).map_or(0, |it| it.offset)
+    }
+}
+
+impl RestoredLog {
+    fn read(service: &Service, log: &BackupLog) -> Checked<RestoredLog> {
+        let (topic, index) = (log.partition.topic.name.to_string(), log.partition.index);
+        ensure!(log.plan.missing.is_empty(), "backup damaged: {topic}-{index} lacks {:?}", log.plan.missing);
+
+        let (mut offset, mut batches) = (log.plan.offsets.start, Vec::new());
+        loop {
+            match complete(service.read_backup_log(log, offset))? {
+                BackupRead::Batches(read) => {
+                    offset = iter_batches(&read).flatten().last().ok_or("a read has no batch")?.next_offset();
+                    batches.extend(read);
+                }
+                BackupRead::Lost { offsets, problem } => {
+                    return Err(format!("backup damaged: {topic}-{index} lacks {offsets:?}: {problem}").into());
+                }
+                BackupRead::End => return Ok(RestoredLog { topic, offsets: log.plan.offsets.clone(), batches }),
+            }
+        }
+    }
+
+    /// Whether producers without transactions have written it.
+    fn is_plain(&self) -> bool {
+        self.topic != LEDGER_TOPIC && !INTERNAL_TOPICS.contains(&self.topic.as_str())
+    }
+}
+
+/// The attempt and the number of each batch that a `read_committed` consumer gets from a partition of the ledger.
+fn committed_batches(log: &[u8]) -> Checked<Vec<(usize, i64)>> {
+    // The producer id, the attempt and the number of each batch, by offset.
+    type Batches = BTreeMap<i64, (i64, usize, i64)>;
+    let (mut open, mut committed) = (Batches::new(), Batches::new());
+    // The producer id and the offset of each abort marker.
+    let mut aborts = Vec::<(i64, i64)>::new();
+    for batch in iter_batches(log) {
+        let batch = batch?;
+        let (offset, producer_id) = (batch.base_offset(), batch.producer_id());
+        let Some(marker) = Marker::of(&batch) else {
+            let records = batch.records(&Limits::default())?;
+            let record = records.iter().next().ok_or("a batch of the ledger is empty")??;
+            let mut value = Reader::new(record.value.unwrap_or_default());
+            open.insert(offset, (producer_id, value.i64()? as usize, value.i64()?));
+            continue;
+        };
+
+        if marker.is_commit {
+            committed.extend(open.iter().filter(|(_, it)| it.0 == producer_id).map(|(at, it)| (*at, *it)));
+        } else {
+            // A revocation reaches from its first offset to the producer's next abort marker.
+            if let Some(first) = revoked_from(marker, offset) {
+                let end = aborts.iter().find(|it| it.0 == producer_id && it.1 > first).map_or(offset, |it| it.1);
+                committed.retain(|at, it| it.0 != producer_id || !(first..end).contains(at));
+            }
+            aborts.push((producer_id, offset));
+        }
+        open.retain(|_, it| it.0 != producer_id);
+    }
+
+    ensure!(open.is_empty(), "restore hanging: the ledger has open transactions at {:?}", open.keys());
+    Ok(committed.into_values().map(|(_, attempt, number)| (attempt, number)).collect())
+}
+
+/// Runs a call of the service. It never waits, because a bucket in memory responds at once.
+fn complete<T>(call: impl Future<Output = T>) -> T {
+    let (mut call, mut context) = (pin!(call), Context::from_waker(Waker::noop()));
+    for _ in 0..100_000 {
+        if let Poll::Ready(result) = call.as_mut().poll(&mut context) {
+            return result;
+        }
+    }
+    unreachable!("a restore waits for a timer, although no call has failed")
+}
+
+struct StoppedClock;
+
+impl Clock for StoppedClock {
+    fn now_ms(&self) -> u64 {
+        0
+    }
+
+    fn sleep_until(&self, _at_ms: u64) -> LocalBoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
+    }
+
+    fn random(&self) -> u64 {
+        0
+    }
+}

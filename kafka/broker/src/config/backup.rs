@@ -2,7 +2,7 @@
 //! [state](crate::metadata::backup) that it stores.
 
 use super::broker;
-use super::layers::{Layers, Values};
+use super::layers::{Layers, Source, Values};
 use super::value::boolean;
 
 pub(crate) const ENABLE: &str = "remote.log.backup.enable";
@@ -12,6 +12,13 @@ const DELETED_RETENTION_MS: &str = "remote.log.backup.deleted.retention.ms";
 
 /// Time for an election, or for a slow upload.
 const STALE_MARGIN_MS: u64 = 10_000;
+
+/// The PUTs per day that the journal and the extents share. Listings and restore points take the rest of 250,000.
+const PUTS_PER_DAY: u64 = 229_120;
+/// With the default interval: four extents with their manifests, and two writes to trim each.
+const PARTITION_PUTS_PER_DAY: u64 = 16;
+const JOURNAL_INTERVAL_MS_MIN: u64 = 5_000;
+const DAY_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BackupSettings {
@@ -37,7 +44,41 @@ impl BackupSettings {
     }
 }
 
+/// The interval between a shard's journal objects. Unless the operator has set one, the journal gets the PUTs that the
+/// partitions leave of a fixed budget, so a small cluster loses less. The counts are those of the whole cluster.
+pub(crate) fn journal_interval_ms(layers: Layers<'_>, shard_count: usize, partition_count: usize) -> u64 {
+    let interval_ms = BackupSettings::resolve(layers).interval_ms;
+    if layers.broker_value(INTERVAL_MS).is_some_and(|(_, source)| source != Source::Default) {
+        return interval_ms;
+    }
+
+    let journal_puts = PUTS_PER_DAY.saturating_sub(PARTITION_PUTS_PER_DAY * partition_count as u64).max(1);
+    let stream_count = shard_count.min(partition_count) as u64;
+    (stream_count * DAY_MS).div_ceil(journal_puts).max(JOURNAL_INTERVAL_MS_MIN).min(interval_ms)
+}
+
 /// The password in a node's static settings.
 pub(crate) fn password(statics: &Values) -> Option<&str> {
     statics.get(PASSWORD).map(|password| password.trim()).filter(|password| !password.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_cluster_journals_more_often_unless_the_interval_is_set() {
+        let (none, set) = (&Values::new(), &Values::from([(INTERVAL_MS.to_owned(), "30000".to_owned())]));
+        for (statics, shard_count, partition_count, expected) in [
+            (none, 6, 200, 5_000),
+            (none, 24, 200, 9_179),
+            (none, 96, 3, 5_000),
+            (none, 24, 10_000, 30_000),
+            (none, 24, 100_000, 30_000),
+            (set, 6, 200, 30_000),
+        ] {
+            let layers = Layers { broker: none, cluster: none, statics };
+            assert_eq!(journal_interval_ms(layers, shard_count, partition_count), expected, "{partition_count}");
+        }
+    }
 }

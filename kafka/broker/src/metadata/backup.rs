@@ -8,7 +8,7 @@ use super::record::{self, Record};
 use super::remote_deletion::RemoteDeletion;
 use super::shadow::ROUND;
 use super::{MetadataImage, TopicImage};
-use crate::config::backup::{BackupSettings, PASSWORD, password};
+use crate::config::backup::{BackupSettings, PASSWORD, journal_interval_ms, password};
 use crate::config::remote::{self, URL};
 use crate::config::resource::ResourceType;
 use protocol::Uuid;
@@ -54,6 +54,16 @@ impl MetadataImage {
     /// The backup id, while brokers are to back their partitions up.
     pub(crate) fn running_backup(&self) -> Option<u64> {
         self.backup_value(ID).filter(|_| self.backup_value(PHASE) == Some(RUNNING))?.parse().ok()
+    }
+
+    /// See [`journal_interval_ms`]; `None` unless the backup runs. Every broker is assumed to have `shard_count` shards.
+    pub(crate) fn journal_interval_ms(&self, shard_count: u16) -> Option<u64> {
+        self.running_backup()?;
+        Some(journal_interval_ms(
+            self.layers(),
+            self.brokers().len() * usize::from(shard_count),
+            self.partition_count(),
+        ))
     }
 
     pub(crate) fn is_backup_claimed(&self) -> bool {

@@ -102,6 +102,8 @@ pub struct RemoteStats {
 pub(crate) struct ShardRemote {
     pub(crate) settings: RemoteSettings,
     pub(crate) limits: RemoteLimits,
+    /// The interval between journal objects, while the backup runs. It depends on the size of the cluster.
+    pub(crate) journal_interval_ms: Option<u64>,
     /// The result of a [`RemoteCall::DeleteTopic`], until the broker takes it.
     pub(crate) topic_deletion: Option<Result<(), Failure>>,
     /// The same for a [`RemoteCall::RestorePoint`].

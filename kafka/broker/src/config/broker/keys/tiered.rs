@@ -23,7 +23,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
          value decides.",
     ),
     long("remote.log.backup.interval.ms", Some("30000"), Range(100, 120_000), Cluster)
-        .used("Ringlog only: the interval between uploads of new records to the backup, and between restore points."),
+        .used("Ringlog only: the interval between uploads of new records to the backup, and between restore points. Unless it is \
+         set, small clusters upload more often."),
     password("remote.log.backup.password", None, Any, Fixed).used(
         "Ringlog only: the password with which controllers encrypt the backup's metadata. A restore needs it.",
     ),

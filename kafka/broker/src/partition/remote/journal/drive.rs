@@ -138,8 +138,10 @@ impl<S: Storage> Partitions<S> {
 
     /// An object may take half of the budget for uploads.
     fn journal_limits(&self) -> Limits {
+        let interval_ms = self.remote.settings.backup_interval_ms.max(1);
         Limits {
-            interval_ms: self.remote.settings.backup_interval_ms.max(1),
+            interval_ms,
+            write_interval_ms: self.remote.journal_interval_ms.unwrap_or(interval_ms),
             object_bytes_max: (self.remote.limits.upload_bytes / 2).clamp(BLOCK_BYTES, EXTENT_BYTES_MAX),
         }
     }

@@ -102,7 +102,10 @@ enum Action {
 /// The settings that the journal depends on.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
+    /// Paces collections, and how long footers list a retired partition.
     interval_ms: u64,
+    /// Paces the objects. It is at most `interval_ms`.
+    write_interval_ms: u64,
     object_bytes_max: usize,
 }
 
@@ -178,7 +181,7 @@ impl Journal {
 
         if matches!(self.phase, Phase::Idle) {
             if self.is_awake && now.mono_ms >= self.next_interval_ms {
-                (self.is_awake, self.next_interval_ms) = (false, now.mono_ms + limits.interval_ms);
+                (self.is_awake, self.next_interval_ms) = (false, now.mono_ms + limits.write_interval_ms);
                 if self.place_first_leaders() {
                     self.phase = Phase::Surveying;
                     return Some(Action::Survey);

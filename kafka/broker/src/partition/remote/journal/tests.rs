@@ -53,7 +53,8 @@ impl Rig {
     fn interval(&mut self) -> String {
         self.now_ms += INTERVAL_MS;
         let now = Now { mono_ms: self.now_ms, wall_ms: 0 };
-        let limits = Limits { interval_ms: INTERVAL_MS, object_bytes_max: 4 * BATCH_BYTES };
+        let limits =
+            Limits { interval_ms: INTERVAL_MS, write_interval_ms: INTERVAL_MS, object_bytes_max: 4 * BATCH_BYTES };
         let mut requests = Vec::new();
         while self.journal.next_deadline() <= self.now_ms {
             match self.journal.poll(now, limits) {

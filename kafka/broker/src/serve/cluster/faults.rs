@@ -26,7 +26,7 @@ impl Faults {
             // The remedy for damage would give up records that return with the directory.
             Sickness::ReplicaDamaged => !self.damaged_shards.is_empty() && !image.health().is_dir_gone,
             Sickness::NotVoter => self.has_lost_vote,
-            Sickness::RecoveryUnfinished => image.is_recovering(),
+            Sickness::RecoveryUnfinished | Sickness::RestoreUnfinished => image.unfinished_recovery() == Some(cause),
             Sickness::NewerMetadata => image.recovery().is_some_and(|it| !it.refused.is_empty()),
             _ => image.health().suffers(cause),
         }

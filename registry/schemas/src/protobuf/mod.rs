@@ -1,17 +1,71 @@
-//! Placeholder.
-#![allow(unused, clippy::all)]
-use crate::*;
+//! Protocol Buffers. Everything is derived from the linked descriptor, so a schema is the same whether it arrives as text or in Base64.
+
+mod builtin;
+mod compatibility;
+mod parse;
+mod payload;
+mod print;
+mod raw;
+#[cfg(test)]
+mod tests;
+
+pub use raw::decode_raw;
+
+use crate::{DecodeError, Dependency, EncodeError, Incompatibility, ParseError, Strictness, Style};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use prost_reflect::{FileDescriptor, MessageDescriptor};
+
+/// A file that is linked with its imports.
 #[derive(Debug)]
-pub(crate) struct Schema;
+pub(crate) struct Schema(FileDescriptor);
+
 impl Schema {
-    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>], strictness: Strictness) -> Result<Schema, ParseError> { unimplemented!() }
-    pub(crate) fn canonical(&self) -> String { unimplemented!() }
-    pub(crate) fn normalized(&self) -> String { unimplemented!() }
-    pub(crate) fn record_names(&self) -> Vec<String> { unimplemented!() }
-    pub(crate) fn decode(&self, payload: &[u8], style: Style) -> Result<String, DecodeError> { unimplemented!() }
-    pub(crate) fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> { unimplemented!() }
-    pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> { unimplemented!() }
-    pub(crate) fn serialized(&self) -> String { unimplemented!() }
+    /// Protobuf has no rule that applies only to new schemas.
+    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>], _: Strictness) -> Result<Schema, ParseError> {
+        parse::link(text, dependencies).map(Schema).map_err(ParseError)
+    }
+
+    pub(crate) fn canonical(&self) -> String {
+        print::file(&self.0, print::Form::Canonical)
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        print::file(&self.0, print::Form::Normalized)
+    }
+
+    pub(crate) fn serialized(&self) -> String {
+        BASE64_STANDARD.encode(parse::without_source_info(&self.0.encode_to_vec()))
+    }
+
+    pub(crate) fn record_names(&self) -> Vec<String> {
+        messages(&self.0).iter().map(|it| it.full_name().to_owned()).collect()
+    }
+
+    pub(crate) fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
+        compatibility::compare(&self.0, &writer.0)
+    }
+
+    pub(crate) fn decode(&self, payload: &[u8], style: Style) -> Result<String, DecodeError> {
+        payload::decode(&self.0, payload, style).map_err(DecodeError)
+    }
+
+    pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
+        payload::encode(&self.0, json, message).map_err(EncodeError)
+    }
 }
-/// Decodes a Protobuf message without a schema, into JSON whose names are field numbers.
-pub fn decode_raw(message: &[u8]) -> Result<String, DecodeError> { unimplemented!() }
+
+/// The messages that the file declares, outer ones first. The entries of maps are not declared, and are left out.
+fn messages(file: &FileDescriptor) -> Vec<MessageDescriptor> {
+    let mut all: Vec<_> = file.messages().collect();
+    let mut next = 0;
+    while let Some(message) = all.get(next).cloned() {
+        all.extend(children(&message));
+        next += 1;
+    }
+    all
+}
+
+/// The messages that are declared directly in this one. Message indexes count only these.
+fn children(message: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor> {
+    message.child_messages().filter(|it| !it.is_map_entry())
+}

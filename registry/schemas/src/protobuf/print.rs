@@ -1,0 +1,315 @@
+//! Prints a linked descriptor as `.proto` text. Messages keep their order in every form, because message indexes depend on it.
+
+use super::{children, payload::sorted_entries};
+use prost_reflect::{
+    DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor,
+    ServiceDescriptor, Syntax, Value,
+};
+use prost_types::FieldDescriptorProto;
+use prost_types::field_descriptor_proto::{Label, Type};
+
+const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Form {
+    /// In the order of declaration within each kind.
+    Canonical,
+    /// Imports, fields, enum constants and reservations are sorted.
+    Normalized,
+}
+
+pub(super) fn file(file: &FileDescriptor, form: Form) -> String {
+    let mut printer = Printer { text: String::new(), depth: 0, form, syntax: file.syntax() };
+    printer.file(file);
+    printer.text
+}
+
+struct Printer {
+    text: String,
+    depth: usize,
+    form: Form,
+    syntax: Syntax,
+}
+
+impl Printer {
+    fn line(&mut self, line: &str) {
+        self.text.extend([&"  ".repeat(self.depth), line, "\n"]);
+    }
+
+    /// Separates what follows from what precedes it in the same block.
+    fn gap(&mut self) {
+        if !self.text.ends_with("{\n") && !self.text.ends_with("\n\n") {
+            self.text.push('\n');
+        }
+    }
+
+    fn paragraph(&mut self, lines: &[String]) {
+        if !lines.is_empty() {
+            self.gap();
+        }
+        lines.iter().for_each(|line| self.line(line));
+    }
+
+    fn block(&mut self, head: &str, body: impl FnOnce(&mut Self)) {
+        self.line(&format!("{head} {{"));
+        self.depth += 1;
+        body(self);
+        self.depth -= 1;
+        self.line("}");
+    }
+
+    fn ordered<T, K: Ord>(&self, items: impl Iterator<Item = T>, key: impl FnMut(&T) -> K) -> Vec<T> {
+        let mut items: Vec<T> = items.collect();
+        if self.form == Form::Normalized {
+            items.sort_by_key(key);
+        }
+        items
+    }
+
+    fn file(&mut self, file: &FileDescriptor) {
+        self.line(if self.syntax == Syntax::Proto3 { "syntax = \"proto3\";" } else { "syntax = \"proto2\";" });
+        if !file.package_name().is_empty() {
+            self.line(&format!("package {};", file.package_name()));
+        }
+        let proto = file.file_descriptor_proto();
+        let imports = proto.dependency.iter().zip(0..).map(|(path, index)| {
+            let weak = if proto.weak_dependency.contains(&index) { "weak " } else { "" };
+            let modifier = if proto.public_dependency.contains(&index) { "public " } else { weak };
+            format!("import {modifier}{};", quote(path))
+        });
+        self.paragraph(&self.ordered(imports, String::clone));
+        self.options(&file.options());
+        self.declarations(file.messages().collect(), file.enums().collect(), file.extensions().collect());
+        file.services().for_each(|service| self.service(&service));
+    }
+
+    fn declarations(
+        &mut self,
+        messages: Vec<MessageDescriptor>,
+        enums: Vec<EnumDescriptor>,
+        extensions: Vec<ExtensionDescriptor>,
+    ) {
+        if !messages.is_empty() || !enums.is_empty() || !extensions.is_empty() {
+            self.gap();
+        }
+        let groups: Vec<Kind> = extensions.iter().filter(|it| it.is_group()).map(ExtensionDescriptor::kind).collect();
+        for message in messages.iter().filter(|&it| !groups.iter().any(|group| group.as_message() == Some(it))) {
+            self.block(&format!("message {}", message.name()), |it| it.message(message));
+        }
+        enums.iter().for_each(|it| self.enumeration(it));
+        for run in extensions.chunk_by(|a, b| a.containing_message() == b.containing_message()) {
+            self.block(&format!("extend .{}", run[0].containing_message().full_name()), |printer| {
+                run.iter().for_each(|it| printer.field(it.field_descriptor_proto(), &it.kind(), &it.options()));
+            });
+        }
+    }
+
+    fn options(&mut self, of: &DynamicMessage) {
+        self.paragraph(&options(of).iter().map(|it| format!("option {it};")).collect::<Vec<_>>());
+    }
+
+    fn reserved<'a>(
+        &mut self,
+        ranges: impl Iterator<Item = (i64, i64)>,
+        max: i64,
+        names: impl Iterator<Item = &'a str>,
+    ) {
+        let ranges = self.ordered(ranges, |it| *it).into_iter().map(|(first, last)| range(first, last, max));
+        let names = self.ordered(names, |it| *it).into_iter().map(quote);
+        self.paragraph(&ranges.chain(names).map(|it| format!("reserved {it};")).collect::<Vec<_>>());
+    }
+
+    fn message(&mut self, message: &MessageDescriptor) {
+        self.options(&message.options());
+        let proto = message.descriptor_proto();
+        let ranges = proto.reserved_range.iter().map(|it| (it.start().into(), i64::from(it.end()) - 1));
+        self.reserved(ranges, FIELD_NUMBER_MAX, message.reserved_names());
+
+        // A descriptor's fields are in the order of declaration, and `fields` has them by number.
+        let declared = proto.field.iter().filter_map(|it| message.get_field_by_name(it.name()));
+        let fields = self.ordered(declared, FieldDescriptor::number);
+        if !fields.is_empty() {
+            self.gap();
+        }
+        let mut printed = std::collections::HashSet::new();
+        for field in &fields {
+            match field.containing_oneof().filter(|it| !it.is_synthetic()) {
+                None => self.field(field.field_descriptor_proto(), &field.kind(), &field.options()),
+                Some(oneof) if printed.insert(oneof.name().to_owned()) => {
+                    self.block(&format!("oneof {}", oneof.name()), |printer| {
+                        printer.options(&oneof.options());
+                        for it in printer.ordered(oneof.fields(), FieldDescriptor::number) {
+                            printer.field(it.field_descriptor_proto(), &it.kind(), &it.options());
+                        }
+                    })
+                }
+                Some(_) => {}
+            }
+        }
+
+        let ranges =
+            proto.extension_range.iter().map(|it| range(it.start().into(), i64::from(it.end()) - 1, FIELD_NUMBER_MAX));
+        self.paragraph(&ranges.map(|it| format!("extensions {it};")).collect::<Vec<_>>());
+        let groups: Vec<Kind> = fields.iter().filter(|it| it.is_group()).map(FieldDescriptor::kind).collect();
+        let nested = children(message).filter(|it| !groups.iter().any(|group| group.as_message() == Some(it)));
+        self.declarations(nested.collect(), message.child_enums().collect(), message.child_extensions().collect());
+    }
+
+    fn field(&mut self, field: &FieldDescriptorProto, kind: &Kind, field_options: &DynamicMessage) {
+        let mut settings = Vec::new();
+        if let Some(default) = &field.default_value {
+            settings.push(match kind {
+                Kind::String => format!("default = {}", quote(default)),
+                // The descriptor holds bytes already escaped.
+                Kind::Bytes => format!("default = \"{default}\""),
+                _ => format!("default = {default}"),
+            });
+        }
+        if let Some(name) = field.json_name.as_ref().filter(|&it| *it != default_json_name(field.name())) {
+            settings.push(format!("json_name = {}", quote(name)));
+        }
+        settings.extend(options(field_options));
+        let tail = format!("= {}{}", field.number(), bracketed(&settings));
+        let label = match field.label() {
+            Label::Repeated => "repeated ",
+            Label::Required => "required ",
+            Label::Optional if field.proto3_optional() => "optional ",
+            Label::Optional if self.syntax == Syntax::Proto2 && field.oneof_index.is_none() => "optional ",
+            Label::Optional => "",
+        };
+        match kind {
+            Kind::Message(entry) if entry.is_map_entry() => {
+                let (key, value) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+                self.line(&format!("map<{}, {}> {} {tail};", type_name(&key), type_name(&value), field.name()));
+            }
+            // A descriptor can name any message as a group, even one that encloses the field.
+            Kind::Message(group) if field.r#type() == Type::Group && is_own_group(field, group, self.depth) => {
+                self.block(&format!("{label}group {} {tail}", group.name()), |it| it.message(group));
+            }
+            _ => self.line(&format!("{label}{} {} {tail};", type_name(kind), field.name())),
+        }
+    }
+
+    fn enumeration(&mut self, enumeration: &EnumDescriptor) {
+        self.block(&format!("enum {}", enumeration.name()), |printer| {
+            printer.options(&enumeration.options());
+            let ranges = enumeration.reserved_ranges().map(|it| (i64::from(*it.start()), i64::from(*it.end())));
+            printer.reserved(ranges, i32::MAX.into(), enumeration.reserved_names());
+            // The first constant is the default, so it stays first.
+            let declared = enumeration.enum_descriptor_proto().value.iter().enumerate();
+            let constants = printer.ordered(declared, |(index, it)| (*index > 0, it.number()));
+            let constants = constants.iter().filter_map(|(_, it)| enumeration.get_value_by_name(it.name()));
+            let lines =
+                constants.map(|it| format!("{} = {}{};", it.name(), it.number(), bracketed(&options(&it.options()))));
+            printer.paragraph(&lines.collect::<Vec<_>>());
+        });
+    }
+
+    fn service(&mut self, service: &ServiceDescriptor) {
+        self.gap();
+        self.block(&format!("service {}", service.name()), |printer| {
+            printer.options(&service.options());
+            for method in service.methods() {
+                let side = |is_stream, it: MessageDescriptor| {
+                    format!("({}.{})", if is_stream { "stream " } else { "" }, it.full_name())
+                };
+                let input = side(method.is_client_streaming(), method.input());
+                let head = format!(
+                    "rpc {} {input} returns {}",
+                    method.name(),
+                    side(method.is_server_streaming(), method.output())
+                );
+                if options(&method.options()).is_empty() {
+                    printer.line(&format!("{head};"));
+                } else {
+                    printer.block(&head, |it| it.options(&method.options()));
+                }
+            }
+        });
+    }
+}
+
+/// Whether the field has the group's name, and the group is declared no further out than the field, which bounds the recursion.
+fn is_own_group(field: &FieldDescriptorProto, group: &MessageDescriptor, depth: usize) -> bool {
+    let nesting = std::iter::successors(group.parent_message(), MessageDescriptor::parent_message).count();
+    field.name().eq_ignore_ascii_case(group.name()) && depth <= 2 * nesting + 1
+}
+
+/// A scalar's keyword, or a fully qualified name, which no declaration can shadow.
+pub(super) fn type_name(kind: &Kind) -> String {
+    match kind {
+        Kind::Message(it) => format!(".{}", it.full_name()),
+        Kind::Enum(it) => format!(".{}", it.full_name()),
+        scalar => format!("{scalar:?}"),
+    }
+}
+
+fn default_json_name(name: &str) -> String {
+    let previous = std::iter::once(' ').chain(name.chars());
+    let letters = name.chars().zip(previous).filter(|(it, _)| *it != '_');
+    letters.map(|(it, previous)| if previous == '_' { it.to_ascii_uppercase() } else { it }).collect()
+}
+
+fn range(first: i64, last: i64, max: i64) -> String {
+    match last {
+        _ if last == first => first.to_string(),
+        _ if last == max => format!("{first} to max"),
+        _ => format!("{first} to {last}"),
+    }
+}
+
+fn bracketed(settings: &[String]) -> String {
+    if settings.is_empty() { String::new() } else { format!(" [{}]", settings.join(", ")) }
+}
+
+fn options(options: &DynamicMessage) -> Vec<String> {
+    members(options, " = ", ('(', ')'))
+}
+
+/// Each value that is set, with its name. An option and a member of its value differ only in punctuation.
+fn members(message: &DynamicMessage, separator: &str, (open, close): (char, char)) -> Vec<String> {
+    let root = if open == '(' { "." } else { "" };
+    let fields = message.fields().map(|(it, value)| (it.name().to_owned(), it.kind(), value));
+    let extensions =
+        message.extensions().map(|(it, value)| (format!("{open}{root}{}{close}", it.full_name()), it.kind(), value));
+    let mut lines = Vec::new();
+    for (name, kind, value) in fields.chain(extensions) {
+        lines.extend(constants(value, &kind).iter().map(|it| format!("{name}{separator}{it}")));
+    }
+    lines
+}
+
+/// The value as a constant, or as one for each element of a list or map.
+fn constants(value: &Value, kind: &Kind) -> Vec<String> {
+    vec![match value {
+        Value::List(items) => return items.iter().flat_map(|it| constants(it, kind)).collect(),
+        Value::Map(entries) => {
+            let kind = kind.as_message().map_or(Kind::Bytes, |it| it.map_entry_value_field().kind());
+            let one = |it: &Value| constants(it, &kind).concat();
+            let entries = sorted_entries(entries).into_iter();
+            return entries
+                .map(|(key, value)| format!("{{ key: {}, value: {} }}", one(&key.clone().into()), one(value)))
+                .collect();
+        }
+        Value::Message(it) => format!("{{ {} }}", members(it, ": ", ('[', ']')).join(", ")),
+        Value::EnumNumber(number) => kind
+            .as_enum()
+            .and_then(|it| it.get_value(*number))
+            .map_or_else(|| number.to_string(), |it| it.name().to_owned()),
+        Value::String(it) => quote(it),
+        Value::Bytes(it) => format!("\"{}\"", it.escape_ascii()),
+        Value::Bool(it) => it.to_string(),
+        Value::I32(it) => it.to_string(),
+        Value::I64(it) => it.to_string(),
+        Value::U32(it) => it.to_string(),
+        Value::U64(it) => it.to_string(),
+        Value::F32(it) => format!("{it:?}").to_lowercase(),
+        Value::F64(it) => format!("{it:?}").to_lowercase(),
+    }]
+}
+
+fn quote(text: &str) -> String {
+    let escape =
+        |it: char| if it.is_ascii() && it != '\'' { (it as u8).escape_ascii().to_string() } else { it.to_string() };
+    format!("\"{}\"", text.chars().map(escape).collect::<String>())
+}

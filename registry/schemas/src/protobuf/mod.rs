@@ -20,9 +20,20 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 pub(crate) struct Schema(FileDescriptor);
 
 impl Schema {
-    /// Protobuf has no rule that applies only to new schemas.
-    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>], _: Strictness) -> Result<Schema, ParseError> {
-        parse::link(text, dependencies).map(Schema).map_err(ParseError)
+    pub(crate) fn parse(
+        text: &str,
+        dependencies: &[Dependency<'_>],
+        strictness: Strictness,
+    ) -> Result<Schema, ParseError> {
+        let schema = Schema(parse::link(text, dependencies).map_err(ParseError)?);
+        // The canonical form is what a registry stores, and it can exceed a limit that the text did not.
+        if strictness == Strictness::New {
+            let canonical = schema.canonical();
+            crate::limits::check_sizes(&canonical, dependencies)?;
+            parse::link(&canonical, dependencies)
+                .map_err(|error| ParseError(format!("in its canonical form, {error}")))?;
+        }
+        Ok(schema)
     }
 
     pub(crate) fn canonical(&self) -> String {

@@ -6,13 +6,15 @@ use crate::limits::{DEPTH_MAX, REFERENCE_DEPTH_MAX};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage};
-use prost_types::{DescriptorProto, FileDescriptorProto};
+use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 /// The file name of the schema itself, as other registries have it in a serialized descriptor.
 const ROOT: &str = "default";
-/// The nesting of brackets, and the parts of a dotted name. Both nest an option's value, whose total must stay within `DEPTH_MAX`.
+/// The nesting of brackets. The parts of a dotted name also nest an option's value, and the total must stay within `DEPTH_MAX`.
 pub(super) const NESTING_MAX: usize = DEPTH_MAX / 3;
+/// The length of a type's full name. The linker copies it for every field, so a long one would multiply the schema's size.
+const NAME_BYTES_MAX: usize = 1024;
 /// Built-in files extend a chain of references by this much.
 const BUILTIN_DEPTH: usize = 4;
 const EDITIONS: &str = "Protobuf editions are not supported; use syntax = \"proto3\" or \"proto2\"";
@@ -52,6 +54,7 @@ impl Linker<'_> {
         let file = File::from_source(name, text).map_err(|error| located(&format!("{error:?}")))?;
         let file = FileDescriptorProto::from(file);
         self.add_imports(&file)?;
+        check_names(&file)?;
         check_map_entries(&file.message_type)?;
         self.pool.add_file_descriptor_proto(file).map_err(|error| located(&format!("{error:?}")))
     }
@@ -66,6 +69,7 @@ impl Linker<'_> {
             return Err(EDITIONS.to_owned());
         }
         check_descriptor(&file.message_type, 1)?;
+        check_names(&file)?;
         // An option in text form would reach its recursive parser without `check_text`.
         if has_uninterpreted_option(&file.transcode_to_dynamic()) {
             return Err("the descriptor has uninterpreted options; send one that a compiler produced".to_owned());
@@ -150,7 +154,7 @@ fn check_text(text: &str) -> Result<(), (usize, String)> {
             _ => {}
         }
         // A fully qualified name has a package before its nested messages.
-        if depth > NESTING_MAX || dots > 2 * NESTING_MAX {
+        if depth > NESTING_MAX || dots > DEPTH_MAX / 2 {
             return Err((at, format!("it nests deeper than {NESTING_MAX} levels")));
         }
         at += length;
@@ -164,6 +168,20 @@ fn check_descriptor(messages: &[DescriptorProto], depth: usize) -> Result<(), St
         return Err(format!("the descriptor nests deeper than {NESTING_MAX} levels"));
     }
     messages.iter().try_for_each(|it| check_descriptor(&it.nested_type, depth + 1))
+}
+
+fn check_names(file: &FileDescriptorProto) -> Result<(), String> {
+    fn longest(messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> usize {
+        let messages = messages.iter().map(|it| it.name().len() + 1 + longest(&it.nested_type, &it.enum_type));
+        messages.chain(enums.iter().map(|it| it.name().len() + 1)).max().unwrap_or(0)
+    }
+    let services = file.service.iter().map(|it| it.name().len() + 1);
+    if file.package().len() + services.fold(longest(&file.message_type, &file.enum_type), usize::max) > NAME_BYTES_MAX {
+        return Err(format!(
+            "a full name is longer than {NAME_BYTES_MAX} bytes; shorten the package or the type's name"
+        ));
+    }
+    Ok(())
 }
 
 fn has_uninterpreted_option(descriptor: &DynamicMessage) -> bool {

@@ -19,7 +19,8 @@ pub(super) enum Form {
 }
 
 pub(super) fn file(file: &FileDescriptor, form: Form) -> String {
-    let mut printer = Printer { text: String::new(), depth: 0, form, syntax: file.syntax() };
+    let mut printer =
+        Printer { text: String::new(), depth: 0, scope: file.package_name().to_owned(), form, syntax: file.syntax() };
     printer.file(file);
     printer.text
 }
@@ -27,6 +28,8 @@ pub(super) fn file(file: &FileDescriptor, form: Form) -> String {
 struct Printer {
     text: String,
     depth: usize,
+    /// The full name of the enclosing message or package.
+    scope: String,
     form: Form,
     syntax: Syntax,
 }
@@ -120,6 +123,7 @@ impl Printer {
     }
 
     fn message(&mut self, message: &MessageDescriptor) {
+        let outer = std::mem::replace(&mut self.scope, message.full_name().to_owned());
         self.options(&message.options());
         let proto = message.descriptor_proto();
         let ranges = proto.reserved_range.iter().map(|it| (it.start().into(), i64::from(it.end()) - 1));
@@ -153,6 +157,7 @@ impl Printer {
         let groups: Vec<Kind> = fields.iter().filter(|it| it.is_group()).map(FieldDescriptor::kind).collect();
         let nested = children(message).filter(|it| !groups.iter().any(|group| group.as_message() == Some(it)));
         self.declarations(nested.collect(), message.child_enums().collect(), message.child_extensions().collect());
+        self.scope = outer;
     }
 
     fn field(&mut self, field: &FieldDescriptorProto, kind: &Kind, field_options: &DynamicMessage) {
@@ -183,7 +188,7 @@ impl Printer {
                 self.line(&format!("map<{}, {}> {} {tail};", type_name(&key), type_name(&value), field.name()));
             }
             // A descriptor can name any message as a group, even one that encloses the field.
-            Kind::Message(group) if field.r#type() == Type::Group && is_own_group(field, group, self.depth) => {
+            Kind::Message(group) if field.r#type() == Type::Group && is_own_group(field, group, &self.scope) => {
                 self.block(&format!("{label}group {} {tail}", group.name()), |it| it.message(group));
             }
             _ => self.line(&format!("{label}{} {} {tail};", type_name(kind), field.name())),
@@ -229,10 +234,10 @@ impl Printer {
     }
 }
 
-/// Whether the field has the group's name, and the group is declared no further out than the field, which bounds the recursion.
-fn is_own_group(field: &FieldDescriptorProto, group: &MessageDescriptor, depth: usize) -> bool {
-    let nesting = std::iter::successors(group.parent_message(), MessageDescriptor::parent_message).count();
-    field.name().eq_ignore_ascii_case(group.name()) && depth <= 2 * nesting + 1
+/// Whether the group is declared beside the field and named after it, so that it is printed once.
+fn is_own_group(field: &FieldDescriptorProto, group: &MessageDescriptor, scope: &str) -> bool {
+    field.name() == group.name().to_ascii_lowercase()
+        && group.full_name().rsplit_once('.').map_or("", |it| it.0) == scope
 }
 
 /// A scalar's keyword, or a fully qualified name, which no declaration can shadow.

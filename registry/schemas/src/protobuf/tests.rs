@@ -34,6 +34,26 @@ fn text_and_descriptor_have_one_canonical_form() {
 }
 
 #[test]
+fn required_fields_and_the_package_cannot_change() {
+    let kinds = |reader: &str, writer: &str| {
+        parse(reader).unwrap().incompatibilities(&parse(writer).unwrap()).iter().map(|it| it.kind).collect::<String>()
+    };
+    let (empty, required) = ("message M {}", "message M { required bool a = 1; }");
+    assert_eq!(kinds(required, empty), "REQUIRED_FIELD_ADDED");
+    assert_eq!(kinds(empty, required), "REQUIRED_FIELD_REMOVED");
+    assert_eq!(kinds("package p; message M {}", empty), "PACKAGE_CHANGED");
+}
+
+#[test]
+fn a_reference_can_be_a_descriptor() {
+    let text = parse(ORDER).unwrap().serialized();
+    let dependencies = [Dependency { name: "order.proto", text: &text }];
+    let schema =
+        Schema::parse("import 'order.proto'; message M { optional shop.Order o = 1; }", &dependencies, Strictness::New);
+    assert_eq!(schema.unwrap().decode(&[0, 10, 2, 16, 7], Style::Standard).unwrap(), r#"{"o":{"orderId":"7"}}"#);
+}
+
+#[test]
 fn errors_say_what_and_where() {
     for (text, expected) in [
         ("// x\nedition = \"2023\";", "line 2, column 1: Protobuf editions"),
@@ -41,6 +61,15 @@ fn errors_say_what_and_where() {
         ("message A {\n ? }", "line 2, column 2"),
         ("import 'Cargo.toml';", "add a reference"),
         ("message A { option map_entry = true; }", "map entry"),
+        (&format!("package {};", "p".repeat(2000)), "longer than"),
+        (
+            &format!(
+                "import 'google/protobuf/descriptor.proto'; message R {{ optional R r = 1; }}
+            extend google.protobuf.FileOptions {{ optional R o = 5000; }} option (o){} = {{}};",
+                ".r".repeat(40)
+            ),
+            "canonical form",
+        ),
         (&"{".repeat(1000), "nests deeper"),
     ] {
         let error = parse(text).unwrap_err().0;

@@ -182,7 +182,7 @@ def capacity(home: pathlib.Path, minio: Minio, args: argparse.Namespace) -> bool
         wrong += sum(number < filler.count for number in expected)
         downloaded = sum(tiered.metric(node, "downloaded_bytes_total") for node in nodes)
         print(f"read them in {time.monotonic() - start:.0f} s, {downloaded / MB:.0f} MB from the bucket; {wrong} gaps, duplicates or damaged records")
-        return wrong == 0
+        return wrong == 0 and downloaded > 0
 
 
 def replica(home: pathlib.Path, minio: Minio, args: argparse.Namespace) -> bool:
@@ -214,9 +214,10 @@ def read(home: pathlib.Path, minio: Minio, args: argparse.Namespace) -> bool:
             # This empties the node's caches.
             node.stop()
             node.start().ready()
-            consumed, downloaded = megabytes / replay_seconds(node, count), megabytes / download_seconds(proxy, args.downloads)
+            consumed, requests = megabytes / replay_seconds(node, count), tiered.metric(node, "requests_total", operation="get")
+            downloaded = megabytes / download_seconds(proxy, args.downloads)
             ratios.append(consumed / downloaded)
-            print(f"consumer {consumed:.0f} MB/s; {args.downloads} downloads at a time {downloaded:.0f} MB/s", flush=True)
+            print(f"consumer {consumed:.0f} MB/s with {requests:.0f} GETs; {args.downloads} downloads at a time {downloaded:.0f} MB/s", flush=True)
 
     print(f"median ratio {statistics.median(ratios):.2f} at {args.latency_ms} ms (limit 0.5)")
     return statistics.median(ratios) >= 0.5

@@ -15,7 +15,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tiering::clock::Clock;
 use tiering::counters::Counters;
-use tiering::request::{Failure, Port, Request, Response};
+use tiering::request::{Failure, Members, Port, Request, Response};
 use tiering::service::Service;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
@@ -30,6 +30,8 @@ pub(crate) const BLOCKING_THREADS_MAX: usize = 8;
 type Outcome = Result<Response, Failure>;
 
 struct Job {
+    /// They apply before the request.
+    members: Option<Members>,
     request: Request,
     reply: Box<dyn FnOnce(Outcome) + Send>,
 }
@@ -69,12 +71,16 @@ impl Host {
     /// A port for one shard. Another thread calls `wake` after each result.
     pub fn port(&self, wake: impl Fn() + Send + Sync + 'static) -> Box<dyn Port> {
         let (sender, results) = mpsc::channel();
-        Box::new(ShardPort { host: self.clone(), sender, results, wake: Arc::new(wake) })
+        Box::new(ShardPort { host: self.clone(), members: None, sender, results, wake: Arc::new(wake) })
     }
 
     /// Starts a request. `reply` gets its result on the service's thread, and must not block.
     pub fn submit(&self, request: Request, reply: impl FnOnce(Result<Response, Failure>) + Send + 'static) {
-        if let Err(unsent) = self.jobs.send(Job { request, reply: Box::new(reply) }) {
+        self.send(Job { members: None, request, reply: Box::new(reply) });
+    }
+
+    fn send(&self, job: Job) {
+        if let Err(unsent) = self.jobs.send(job) {
             (unsent.0.reply)(Err(Failure::Unavailable("the tiering service has stopped".to_owned())));
         }
     }
@@ -103,7 +109,10 @@ impl ServiceThread {
 
         LocalSet::new().block_on(&runtime, async move {
             let service = Service::new(store.into_bucket(), Rc::new(SystemClock::new()), counters);
-            while let Some(Job { request, reply }) = jobs.recv().await {
+            while let Some(Job { members, request, reply }) = jobs.recv().await {
+                if let Some(members) = members {
+                    service.set_members(members);
+                }
                 // The service orders appends by this call, so it is made here and not in the task.
                 let outcome = service.handle(request);
                 tokio::task::spawn_local(async move { reply(outcome.await) });
@@ -117,6 +126,8 @@ impl ServiceThread {
 
 struct ShardPort {
     host: Host,
+    /// For the next job.
+    members: Option<Members>,
     sender: mpsc::Sender<(u64, Outcome)>,
     results: mpsc::Receiver<(u64, Outcome)>,
     wake: Arc<dyn Fn() + Send + Sync>,
@@ -125,12 +136,17 @@ struct ShardPort {
 impl Port for ShardPort {
     fn submit(&mut self, ticket: u64, request: Request) {
         let (sender, wake) = (self.sender.clone(), Arc::clone(&self.wake));
-        self.host.submit(request, move |outcome| {
+        let reply = move |outcome: Outcome| {
             // The send fails if the shard has stopped.
             if sender.send((ticket, outcome)).is_ok() {
                 wake();
             }
-        });
+        };
+        self.host.send(Job { members: self.members.take(), request, reply: Box::new(reply) });
+    }
+
+    fn set_members(&mut self, members: Members) {
+        self.members = Some(members);
     }
 
     fn poll(&mut self) -> Option<(u64, Outcome)> {

@@ -1,8 +1,8 @@
 //! Keeps a node from taking an empty bucket for its own, as after a mistyped URL or with a volume that is not mounted.
 //!
 //! Manifests are never deleted. So the node stores the key of the first one that it reads or writes, in its first log
-//! directory. After a restart it writes nothing, and believes no missing key, until the bucket has shown a manifest. A
-//! copy of the bucket at another URL passes that check.
+//! directory. After a restart it writes nothing, and treats a missing key as an error, until it has found a manifest
+//! in the bucket. A copy of the bucket at another URL passes that check.
 
 use bytes::Bytes;
 use std::cell::RefCell;

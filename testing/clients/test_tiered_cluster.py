@@ -165,3 +165,15 @@ def test_an_empty_replica_that_is_elected_uncleanly_continues_the_bucket(tmp_pat
         lost.start().ready()
         cluster.await_isr("t", 2)
         await_all_offloaded([lost, empty], 30)
+
+
+@pytest.mark.full
+def test_a_broker_with_another_bucket_reports_it_and_keeps_its_segments(tmp_path, directory_bucket):
+    with tiered.cluster(tmp_path, directory_bucket, {"min.insync.replicas": 1}, size=1) as cluster:
+        new = cluster.add(Node(tmp_path, 2, "broker"), {"remote.log.storage.url": f"file://{tmp_path}/other"})
+        new.start().ready()
+        cluster.create("t", 1, 2, config=TIERED)
+        tiered.write(cluster.client, "t", range(15))
+
+        wait_for(lambda: "the brokers [1] have not used this node's bucket" in new.said() and tiered.metric(new, "failing_seconds"))
+        assert tiered.segments(new.data, "t")[0] == 0 and not list((tmp_path / "other").rglob("*.extent"))

@@ -89,6 +89,15 @@ def test_records_in_both_tiers_count_once_towards_retention(node, bucket):
 
 
 @pytest.mark.full
+def test_a_future_timestamp_keeps_no_uploaded_segment_on_disk(node):
+    configs = {"local.retention.bytes": "-2", "local.retention.ms": "1000", "message.timestamp.after.max.ms": str(1 << 62)}
+    tiered.create(node.address, "t", configs)
+    tiered.write(node.client, "t", range(15), first_timestamp=1 << 42)
+    tiered.await_offload(node.address, "t", 10)
+    assert tiered.read(node.client, "t", 15) == list(range(15))
+
+
+@pytest.mark.full
 def test_local_retention_by_time_offloads_the_active_segment_too(node):
     tiered.create(node.address, "t", {"local.retention.bytes": "-2", "local.retention.ms": "1000"})
     tiered.write(node.client, "t", range(5))

@@ -24,7 +24,7 @@ def test_round_trip_below_a_prefix(s3_bucket):
         assert s3_bucket.keys() == s3_bucket.keys("^some/prefix/")
 
         delete_topic(node.client, "t")
-        wait_for(lambda: [key.rsplit("/", 1)[1] for key in s3_bucket.keys()] == ["manifest"])
+        wait_for(lambda: [key.rsplit("/", 1)[1] for key in s3_bucket.keys("/t-")] == ["manifest"])
 
 
 def check_refused(node, cause):

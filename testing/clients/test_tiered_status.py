@@ -78,7 +78,7 @@ def test_an_outage_shows_everywhere_and_clears_by_itself(broker, tmp_path):
     wait_for(lambda: status(broker)[1]["tiered_storage"]["outage"]["duration_ms"] > 3000)
     text = ours("cluster", "status", "-b", broker.address, code=1).out.decode()
     for shown in (text, http(f"{broker.console}/api/overview").text):
-        assert "has had bucket failures for " in shown and " MB waiting for upload; " in shown and "its disk" in shown
+        assert "has had tiering failures for " in shown and " MB waiting for upload; " in shown and "its disk" in shown
         assert str(tmp_path / "bucket") in shown.split("Cause: ")[1]
     metrics = broker.scrape()
     assert series(metrics, "ringlog_remote_failing_seconds")[0] > 3

@@ -41,6 +41,11 @@ pub fn probe(cluster_id: &str, random: u64) -> String {
     format!("{cluster_id}/probe-{random:016x}")
 }
 
+/// `<cluster id>/probe-results/`, which shows the nodes that use this bucket.
+pub fn probe_results(cluster_id: &str) -> String {
+    format!("{cluster_id}/probe-results/")
+}
+
 /// `<cluster id>/journal/`
 pub fn journal_directory(cluster_id: &str) -> String {
     format!("{cluster_id}/journal/")

@@ -25,6 +25,20 @@ pub trait Port {
 
     /// When [`Port::poll`] must be called even without a wake-up, in the shard's monotonic milliseconds.
     fn next_deadline_ms(&self) -> Option<u64>;
+
+    /// Names the brokers that must share the bucket, before the next request. A port that ignores them checks nothing.
+    fn set_members(&mut self, _members: Members) {}
+}
+
+/// A cluster's brokers, as one node knows them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Members {
+    /// Of the metadata that lists them. The highest counts.
+    pub version: i64,
+    /// This node.
+    pub node_id: i32,
+    /// The registered brokers that have a bucket.
+    pub brokers: Vec<i32>,
 }
 
 /// Names a topic in the bucket.
@@ -147,6 +161,14 @@ pub enum Operation {
         /// A cached manifest with a lower [`Summary::sequence`] is read again.
         min_sequence: u64,
     },
+    /// Like one [`Operation::Read`] for each offset, but adjacent blocks of an extent share a request to the bucket.
+    /// Returns [`Response::Blocks`].
+    ReadRun {
+        /// One offset in each block, in order.
+        offsets: Vec<i64>,
+        /// As in [`Operation::Read`].
+        min_sequence: u64,
+    },
     /// Finds the first batch that overlaps `offsets`, and has a record in them at or after `timestamp`. Returns
     /// [`Response::Batch`].
     FindTimestamp {
@@ -187,6 +209,8 @@ pub enum Response {
     LogStart(i64),
     /// Verified batches.
     Block(Block),
+    /// One block for each requested offset.
+    Blocks(Vec<Block>),
     /// One verified batch, if any matches.
     Batch(Option<Vec<u8>>),
     /// The state of the backup journal.

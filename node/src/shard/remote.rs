@@ -28,7 +28,11 @@ impl Shard {
 
     pub(super) fn submit_remote_requests(&mut self) {
         while let Some((ticket, request)) = self.broker.poll_remote_request() {
-            self.remote.get_or_insert_with(|| Box::new(NoBucket::default())).submit(ticket, request);
+            let port = self.remote.get_or_insert_with(|| Box::new(NoBucket::default()));
+            if let Some(members) = self.broker.poll_bucket_members() {
+                port.set_members(members);
+            }
+            port.submit(ticket, request);
         }
     }
 

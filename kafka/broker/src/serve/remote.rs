@@ -4,13 +4,24 @@ use crate::Broker;
 use crate::io::Now;
 use crate::partition::remote::{RemoteLimits, RemoteStats};
 use crate::store::Storage;
-use tiering::request::{Failure, Request, Response};
+use tiering::request::{Failure, Members, Request, Response};
 
 impl<S: Storage> Broker<S> {
     /// The next request for the tiering service, with its ticket. Call it after each input, until it returns `None`.
     #[doc(hidden)]
     pub fn poll_remote_request(&mut self) -> Option<(u64, Request)> {
         self.partitions.poll_remote_request()
+    }
+
+    /// The brokers that must share this node's bucket, unless the metadata is as at the last call.
+    #[doc(hidden)]
+    pub fn poll_bucket_members(&mut self) -> Option<Members> {
+        let version = self.image.version();
+        if self.partitions.remote.members_version.replace(version) == Some(version) {
+            return None;
+        }
+        let brokers = self.image.brokers().into_iter().filter(|id| self.image.has_bucket(*id)).collect();
+        Some(Members { version, node_id: self.image.settings().node_id, brokers })
     }
 
     /// Handles the result of a request from [`Broker::poll_remote_request`].

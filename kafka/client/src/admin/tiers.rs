@@ -37,7 +37,7 @@ pub fn describe_outage(report: &Report) -> Option<String> {
         Some(seconds) => format!("at the recent rate its disk is full in {}", duration(seconds)),
     };
     Some(format!(
-        "has had bucket failures for {}, with {} waiting for upload; {disk}. Cause: {}",
+        "has had tiering failures for {}, with {} waiting for upload; {disk}. Cause: {}",
         duration(outage.duration_ms / 1_000),
         bytes(report.pending_upload_bytes),
         escaped(&outage.cause)
@@ -93,7 +93,7 @@ mod tests {
         ] {
             report.disk_full_in_ms = disk_full_in_ms;
             let expected = format!(
-                "has had bucket failures for 3 min, with 1.5 MB waiting for upload; {disk}. Cause: 403\\u{{1b}}"
+                "has had tiering failures for 3 min, with 1.5 MB waiting for upload; {disk}. Cause: 403\\u{{1b}}"
             );
             assert_eq!(describe_outage(&report), Some(expected));
         }

@@ -14,6 +14,7 @@ mod restore_point;
 mod resume;
 mod retention;
 mod rewrite;
+mod sharing;
 mod upload;
 
 use crate::bucket::Bucket;
@@ -21,13 +22,14 @@ use crate::clock::Clock;
 use crate::counters::Counters;
 use crate::format::extent::Section;
 use crate::manifest::Page;
-use crate::request::{Failure, Operation, RemotePartition, Request, Response};
+use crate::request::{Failure, Members, Operation, RemotePartition, Request, Response};
 use cache::{Loads, Lru};
 use calls::Calls;
 use futures_util::future::LocalBoxFuture;
 use load::{ObjectId, ReadError, Stored};
 use queue::{Place, Queues};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -58,6 +60,12 @@ struct Inner {
     has_passed_probe: Cell<bool>,
     probes: Loads<(), Result<(), Failure>>,
 
+    /// `None` for a tool, which is no node of the cluster.
+    members: RefCell<Option<Members>>,
+    /// The ids of the clusters that are known to use this bucket.
+    shared_by: RefCell<BTreeSet<Arc<str>>>,
+    sharing_checks: Loads<Arc<str>, Result<(), Failure>>,
+
     /// The partitions to sweep after their next write, each with the uploads that this service has given up.
     sweeps_due: Lru<RemotePartition, Vec<String>>,
 }
@@ -76,8 +84,19 @@ impl Service {
             section_loads: Loads::new(),
             has_passed_probe: Cell::new(false),
             probes: Loads::new(),
+            members: RefCell::default(),
+            shared_by: RefCell::default(),
+            sharing_checks: Loads::new(),
             sweeps_due: Lru::new(ORPHAN_KEYS_BYTES),
         }))
+    }
+
+    /// From now on, the service writes only to a bucket that these brokers share.
+    pub fn set_members(&self, members: Members) {
+        let mut known = self.0.members.borrow_mut();
+        if known.as_ref().is_none_or(|known| known.version <= members.version) {
+            *known = Some(members);
+        }
     }
 
     /// Submits a request.
@@ -109,6 +128,10 @@ fn dispatch(inner: Rc<Inner>, partition: RemotePartition, operation: Operation) 
     match operation {
         Operation::Describe => Box::pin(async move {
             let stored = inner.fetch_manifest(&partition).await?;
+            // A follower writes nothing, so only this shows that its bucket is not the leader's.
+            if stored.version.is_none() && inner.node_id().is_some() {
+                inner.require_probe(&partition.topic.cluster_id).await?;
+            }
             Ok(Response::Summary(stored.live()?.summary()))
         }),
         Operation::Resume { leader_epoch, log, epochs } => {
@@ -135,6 +158,9 @@ fn dispatch(inner: Rc<Inner>, partition: RemotePartition, operation: Operation) 
         }
         Operation::Read { offset, min_sequence } => {
             Box::pin(async move { inner.read(&partition, offset, min_sequence).await.map(Response::Block) })
+        }
+        Operation::ReadRun { offsets, min_sequence } => {
+            Box::pin(async move { inner.read_run(&partition, &offsets, min_sequence).await.map(Response::Blocks) })
         }
         Operation::FindTimestamp { timestamp, offsets, min_sequence } => Box::pin(async move {
             inner.find_timestamp(&partition, timestamp, offsets, min_sequence).await.map(Response::Batch)

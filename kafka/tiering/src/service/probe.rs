@@ -10,9 +10,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 impl Inner {
-    /// Probes the bucket unless it has passed before.
+    /// Probes the bucket unless it has passed before, and checks that it is the cluster's.
     pub(super) async fn require_probe(self: &Rc<Self>, cluster_id: &Arc<str>) -> Result<(), Failure> {
-        if self.has_passed_probe.get() { Ok(()) } else { self.probe(cluster_id).await }
+        if !self.has_passed_probe.get() {
+            self.probe(cluster_id).await?;
+        }
+        self.require_shared_bucket(cluster_id).await
     }
 
     /// Probes the bucket, or joins the probe in progress.
@@ -34,7 +37,8 @@ impl Inner {
             self.calls.delete_once(&[key]).await.ok();
             return Err(error);
         }
-        self.calls.delete(&[key]).await.map_err(refused("delete"))
+        self.calls.delete(&[key]).await.map_err(refused("delete"))?;
+        self.record_passed_probe(cluster_id).await
     }
 
     async fn check_calls(&self, key: &str) -> Result<(), BucketError> {

@@ -6,7 +6,7 @@ use crate::format::FormatError;
 use crate::format::extent::BlockEntry;
 use crate::manifest::{Extent, Manifest};
 use crate::request::{Block, BlockHint, Failure, RemotePartition};
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{Either, join_all, select, try_join_all};
 use records::batch::{BatchView, Limits, iter_batches};
 use std::ops::Range;
 use std::pin::pin;
@@ -23,6 +23,22 @@ const PREFETCH_WAIT_MS: u64 = 100;
 
 const NO_BLOCK: FormatError = FormatError::Invalid("its footer does not cover the offsets that the manifest lists");
 
+/// Adjacent blocks of one object, not yet verified.
+struct Run {
+    key: String,
+    position: u64,
+    bytes: Vec<u8>,
+}
+
+impl Run {
+    /// The block's batches, if this run has them intact.
+    fn batches(&self, extent: &Extent, block: &BlockEntry) -> Option<Vec<u8>> {
+        let start = block.span.position.checked_sub(self.position).filter(|_| self.key == extent.key)?;
+        let bytes = self.bytes.get(start as usize..)?.get(..block.span.size_bytes as usize)?;
+        block.span.verify(bytes).is_ok().then(|| bytes.to_vec())
+    }
+}
+
 impl Inner {
     pub(super) async fn read(
         self: &Rc<Self>,
@@ -30,8 +46,23 @@ impl Inner {
         offset: i64,
         min_sequence: u64,
     ) -> Result<Block, Failure> {
-        self.with_manifest(partition, min_sequence, async |manifest| self.read_from(partition, manifest, offset).await)
-            .await
+        self.with_manifest(partition, min_sequence, async |manifest| {
+            self.read_from(partition, manifest, offset, &[]).await
+        })
+        .await
+    }
+
+    pub(super) async fn read_run(
+        self: &Rc<Self>,
+        partition: &RemotePartition,
+        offsets: &[i64],
+        min_sequence: u64,
+    ) -> Result<Vec<Block>, Failure> {
+        let read = async |manifest: &Manifest| {
+            let runs = self.download_runs(partition, manifest, offsets).await?;
+            try_join_all(offsets.iter().map(|offset| self.read_from(partition, manifest, *offset, &runs))).await
+        };
+        self.with_manifest(partition, min_sequence, read).await
     }
 
     pub(super) async fn find_timestamp(
@@ -58,7 +89,14 @@ impl Inner {
 
     /// The verified batches of a block, without those that are set aside.
     pub(super) async fn batches(&self, extent: &Extent, block: &BlockEntry) -> Result<Vec<u8>, ReadError> {
-        let mut batches = if marks::planted!("tiering: serve a block unverified") && block.span.size_bytes > 0 {
+        self.batches_from(&[], extent, block).await
+    }
+
+    /// A block that `runs` lack, or have damaged, is downloaded by itself.
+    async fn batches_from(&self, runs: &[Run], extent: &Extent, block: &BlockEntry) -> Result<Vec<u8>, ReadError> {
+        let mut batches = if let Some(batches) = runs.iter().find_map(|run| run.batches(extent, block)) {
+            batches
+        } else if marks::planted!("tiering: serve a block unverified") && block.span.size_bytes > 0 {
             self.get_checked(&extent.key, Some(block.span.range()), Ok).await?.0
         } else {
             self.get_span(&extent.key, block.span).await?
@@ -69,11 +107,49 @@ impl Inner {
         Ok(batches)
     }
 
+    /// Downloads the blocks at `offsets`, with one request for all that are adjacent in an object.
+    async fn download_runs(
+        self: &Rc<Self>,
+        partition: &RemotePartition,
+        manifest: &Manifest,
+        offsets: &[i64],
+    ) -> Result<Vec<Run>, ReadError> {
+        let located = try_join_all(offsets.iter().map(|offset| self.locate(partition, manifest, *offset))).await?;
+        let mut ranges: Vec<(String, Range<u64>)> = Vec::new();
+        for (key, range) in located.into_iter().filter(|(_, range)| !range.is_empty()) {
+            match ranges.last_mut() {
+                Some((last_key, last)) if *last_key == key && last.end == range.start => last.end = range.end,
+                _ => ranges.push((key, range)),
+            }
+        }
+        try_join_all(ranges.into_iter().map(|(key, range)| self.download_run(key, range))).await
+    }
+
+    async fn download_run(&self, key: String, range: Range<u64>) -> Result<Run, ReadError> {
+        let position = range.start;
+        let (bytes, _) = self.get_checked(&key, Some(range), Ok).await?;
+        Ok(Run { key, position, bytes })
+    }
+
+    /// The object and the positions of the block at `offset`.
+    async fn locate(
+        self: &Rc<Self>,
+        partition: &RemotePartition,
+        manifest: &Manifest,
+        offset: i64,
+    ) -> Result<(String, Range<u64>), ReadError> {
+        let extent = self.extent_from(manifest, offset).await?;
+        let section = self.section(partition, &extent).await?;
+        let range = section.blocks_in(offset..extent.offsets.end).first().map_or(0..0, |block| block.span.range());
+        Ok((extent.key, range))
+    }
+
     async fn read_from(
         self: &Rc<Self>,
         partition: &RemotePartition,
         manifest: &Manifest,
         offset: i64,
+        runs: &[Run],
     ) -> Result<Block, ReadError> {
         if !manifest.offsets.contains(&offset) {
             return Err(Failure::NotCovered(manifest.offsets.clone()).into());
@@ -87,7 +163,7 @@ impl Inner {
         let mut following: Vec<BlockHint> = later.iter().take(HINTS_MAX).map(|block| hint(&extent, block)).collect();
 
         // The next footers are fetched beside the block. Hints are optional, so a slow footer is given up.
-        let download = pin!(self.batches(&extent, block));
+        let download = pin!(self.batches_from(runs, &extent, block));
         let look_ahead = pin!(self.hints_from(partition, manifest, extent.offsets.end, HINTS_MAX - following.len()));
         let mut batches = match select(download, look_ahead).await {
             Either::Left((batches, look_ahead)) => {

@@ -6,5 +6,6 @@ mod reads;
 mod restore_points;
 mod retention;
 mod rig;
+mod sharing;
 mod world;
 mod writes;

@@ -35,6 +35,24 @@ fn a_block_costs_one_read_and_its_hints_cross_extents() {
 }
 
 #[test]
+fn a_run_costs_one_read_per_extent_and_no_damaged_block_of_it_is_served() {
+    let rig = Rig::new();
+    rig.run(append(0, extent(0..9, 0, THIRD_OF_BLOCK))).unwrap();
+    rig.run(append(0, extent(9..15, 0, THIRD_OF_BLOCK))).unwrap();
+    let starts = [3, 6, 9, 12];
+    let expected = starts.map(|offset| rig.read(offset).unwrap().batches);
+
+    for (faults, read_count) in [(&[][..], 2), (&[FlipBit][..], 3)] {
+        rig.world.take_calls();
+        rig.world.inject("get extent", faults);
+        let response = rig.run(Operation::ReadRun { offsets: starts.to_vec(), min_sequence: 0 });
+        let Ok(Response::Blocks(blocks)) = response else { panic!("{response:?}") };
+        assert!(blocks.iter().map(|block| &block.batches).eq(&expected));
+        assert_eq!(rig.world.take_calls().len(), read_count);
+    }
+}
+
+#[test]
 fn concurrent_reads_share_the_manifest_the_page_and_the_footer() {
     let writer = Rig::new();
     writer.fill(150);

@@ -139,6 +139,7 @@ fn describe_result(result: &Result<Response, Failure>) -> String {
     match result {
         Ok(Response::Resumed(resumed)) => format!("Resumed at {} of {:?}", resumed.offset, resumed.summary),
         Ok(Response::Block(block)) => format!("Block {:?}, aborted {:?}", block.offsets, block.aborted),
+        Ok(Response::Blocks(blocks)) => format!("Blocks {:?}", Vec::from_iter(blocks.iter().map(|it| &it.offsets))),
         Ok(Response::Batch(batch)) => format!("Batch of {:?} bytes", batch.as_ref().map(Vec::len)),
         Ok(response) => format!("{response:?}"),
         Err(failure) => format!("{failure:?}"),

@@ -85,7 +85,7 @@ impl Default for RemoteLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RemoteStats {
-    /// Present while requests fail, or a tiered replica has no bucket.
+    /// Present while requests fail, uploads are held back for long, or a tiered replica has no bucket.
     pub failing: Option<BucketFailure>,
     /// The size of the batches in the bucket.
     pub remote_bytes: u64,
@@ -106,6 +106,8 @@ pub(crate) struct ShardRemote {
     pub(crate) topic_deletion: Option<Result<(), Failure>>,
     /// The same for a [`RemoteCall::RestorePoint`].
     pub(crate) restore_point: Option<Result<Response, Failure>>,
+    /// The version of the metadata whose brokers the tiering service was last given.
+    pub(crate) members_version: Option<i64>,
     /// The open partitions that have a [`state::RemoteLog`], each with the number that tells it from its predecessors.
     replicas: BTreeMap<PartitionKey, u64>,
     /// The same partitions by their names in the bucket, which in a follower region have other topic ids.

@@ -7,15 +7,37 @@ use protocol::tiers::{PartitionTiers, Scope};
 
 const NO_BUCKET: &str = "it has replicas of a tiered topic, but no remote.log.storage.url";
 
+/// Uploads of transactions always wait for a few rounds. These are too long for that: a time, and a number of backup intervals.
+const HOLD_MS_MAX: u64 = 60_000;
+const HOLD_INTERVALS_MAX: u64 = 10;
+
 impl<S: Storage> Partitions<S> {
     /// Why this shard cannot use the bucket, if it cannot.
     pub(super) fn bucket_failure(&self) -> Option<BucketFailure> {
         if self.remote.settings.has_bucket {
-            return self.remote.health.failure(self.now_ms).cloned();
+            return self.remote.health.failure(self.now_ms).cloned().or_else(|| self.held_uploads());
         }
         let mut replicas = self.remote.replicas.keys().filter_map(|key| self.table.get(key));
         let is_needed = replicas.any(|partition| partition.tiered().is_some());
         is_needed.then(|| BucketFailure { since_ms: self.remote.first_replica_ms, cause: NO_BUCKET.to_owned() })
+    }
+
+    /// Uploads that wait for another region fill the disk just as an outage does, so they are reported as one.
+    fn held_uploads(&self) -> Option<BucketFailure> {
+        let (key, since_ms) = self.remote.leaders.longest_hold()?;
+        let settings = &self.remote.settings;
+        let interval_ms = if settings.backup_id.is_some() { settings.backup_interval_ms } else { 0 };
+        if self.now_ms.saturating_sub(since_ms) < HOLD_MS_MAX.max(interval_ms.saturating_mul(HOLD_INTERVALS_MAX)) {
+            return None;
+        }
+
+        let cause = format!(
+            "uploads of {}-{} wait, because a region failover or a restore may still revoke its transactions. Check \
+             the other region with `ringlog region status`, and the backup if there is one",
+            self.table.get(&key)?.name,
+            key.index
+        );
+        Some(BucketFailure { since_ms, cause })
     }
 
     /// The tiered partitions in `scope` that this shard leads.

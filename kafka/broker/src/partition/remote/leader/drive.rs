@@ -27,6 +27,7 @@ impl<S: Storage> Partitions<S> {
     pub(super) fn drive_remote_leader(&mut self, now: Now, key: PartitionKey, turn: Option<Turn>) {
         let old = self.remote.leaders.remove(key);
         let Some(partition) = self.table.get(&key).filter(|partition| partition.status.is_leader()) else {
+            self.remote.leaders.forget(key);
             return self.remote.journal.retire(key, now.mono_ms);
         };
         let Some(remote) = partition.remote.as_deref() else { return };
@@ -63,11 +64,16 @@ impl<S: Storage> Partitions<S> {
             return self.close_remote_log(key);
         }
         let summary = leader.session().map(Session::summary).or(self.remote_log(key).summary());
+        let tiered_end = summary.map_or(0, |summary| summary.offsets.end);
         let sizes = TierSizes {
             remote_bytes: summary.map_or(0, |summary| summary.size_bytes),
             set_aside_bytes: summary.map_or(0, |summary| summary.set_aside_bytes),
-            pending_bytes: upload::pending_bytes(&view, summary.map_or(0, |summary| summary.offsets.end)),
+            pending_bytes: upload::pending_bytes(&view, tiered_end),
         };
+        // Without a backup, only the start of an extent finds a hold.
+        if backup.is_some() || sizes.pending_bytes == 0 {
+            self.remote.leaders.update_hold(key, upload::is_held_by_backup(&view, tiered_end), now.mono_ms);
+        }
         self.remote.leaders.insert(key, Led { term, leader, sizes });
         self.remote.leaders.scheduler.wake_at(key, timer.wake_ms);
     }
@@ -160,8 +166,9 @@ impl<S: Storage> Partitions<S> {
         let damaged = self.store.damaged_offsets(partition.log).unwrap_or_default();
         // With a backup, the plan already ends below the holdback.
         let is_backed_up = partition.remote.as_ref().is_some_and(|remote| remote.config().is_backed_up);
-        (!is_backed_up && partition.compactable_end(&self.region, self.now_ms) < stable_end)
-            || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
+        let is_held = !is_backed_up && partition.compactable_end(&self.region, self.now_ms) < stable_end;
+        self.remote.leaders.update_hold(key, is_held, self.now_ms);
+        is_held || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
     }
 
     /// Makes the next read of an extent, or sends it if it is complete. One read per tick keeps the shard responsive.

@@ -56,6 +56,8 @@ pub(super) struct RemoteLeaders {
     next_recheck_ms: u64,
     /// The sum over `by_key`.
     sizes: TierSizes,
+    /// The partitions whose next segment has transactions that may yet be revoked, and since when, in monotonic milliseconds.
+    held_since_ms: BTreeMap<PartitionKey, u64>,
 }
 
 #[derive(Debug)]
@@ -110,6 +112,20 @@ impl RemoteLeaders {
     /// Discards a partition's leader. The results of its requests are then ignored.
     pub(super) fn forget(&mut self, key: PartitionKey) {
         self.remove(key);
+        self.held_since_ms.remove(&key);
+    }
+
+    /// The partition whose uploads have been held back the longest, and since when.
+    pub(super) fn longest_hold(&self) -> Option<(PartitionKey, u64)> {
+        self.held_since_ms.iter().map(|(key, since_ms)| (*key, *since_ms)).min_by_key(|(_, since_ms)| *since_ms)
+    }
+
+    fn update_hold(&mut self, key: PartitionKey, is_held: bool, now_ms: u64) {
+        if is_held {
+            self.held_since_ms.entry(key).or_insert(now_ms);
+        } else {
+            self.held_since_ms.remove(&key);
+        }
     }
 
     /// The sizes come from manifests, so their sum may wrap.

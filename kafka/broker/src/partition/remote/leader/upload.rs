@@ -74,6 +74,13 @@ fn due_segment(view: &LogView, start: i64, timer: &mut Timer) -> Option<SegmentI
     (!segment.is_active && segment.end <= final_end && has_copy_lag_passed(view, segment, timer)).then_some(segment)
 }
 
+/// Whether the next segment is sealed and stable, but has transactions that a restore or a region failover may still revoke.
+pub(super) fn is_held_by_backup(view: &LogView, tiered_end: i64) -> bool {
+    let Some(backup) = view.backup.filter(|_| pending_bytes(view, tiered_end) > 0) else { return false };
+    let next = view.segments_above(tiered_end.max(view.log_start)).first();
+    next.is_some_and(|segment| backup.final_end < segment.end && segment.end <= view.last_stable_offset)
+}
+
 /// Whether `remote.copy.lag.ms` or `remote.copy.lag.bytes` is reached (KIP-1241).
 fn has_copy_lag_passed(view: &LogView, segment: SegmentInfo, timer: &mut Timer) -> bool {
     let (lag_ms, lag_bytes) = (view.config.copy_lag_ms, view.config.copy_lag_bytes);

@@ -13,6 +13,9 @@ use std::ops::Range;
 /// The largest read-ahead window, in blocks.
 pub(super) const WINDOW_MAX: usize = 32;
 
+/// How many adjacent blocks share a request. A store spends about three times the CPU per byte on single blocks.
+pub(super) const RUN_BLOCKS: usize = 4;
+
 /// The most downloads in flight.
 const DOWNLOADS_MAX: usize = 128;
 
@@ -71,6 +74,23 @@ pub(super) struct Download {
     pub(super) offset: i64,
     pub(super) expected_bytes: usize,
     slot_id: u64,
+    /// Where the next block begins. `None` if that is unknown, or if a download has failed: a corrupt block must not fail others again.
+    run_end: Option<i64>,
+}
+
+/// Groups the downloads of adjacent blocks. Each group is one request.
+pub(super) fn into_runs(downloads: Vec<Download>) -> Vec<Vec<Download>> {
+    let mut runs: Vec<Vec<Download>> = Vec::new();
+    for next in downloads {
+        let precedes = |last: &Download| last.key == next.key && last.run_end == Some(next.offset);
+        match runs.last_mut() {
+            Some(run) if run.len() < RUN_BLOCKS && next.run_end.is_some() && run.last().is_some_and(precedes) => {
+                run.push(next);
+            }
+            _ => runs.push(vec![next]),
+        }
+    }
+    runs
 }
 
 /// The result of [`BlockCache::schedule`].
@@ -253,15 +273,21 @@ impl<C: Chunk> BlockCache<C> {
     fn read_ahead(&mut self, key: PartitionKey, remote: Range<i64>, window: usize, now_ms: u64) {
         let Some(block) = self.find(key, remote.start).and_then(|(_, slot)| slot.block()) else { return };
         let hints = block.following.iter().take(window).take_while(|hint| hint.offsets.start < remote.end);
-        let (hints, mut held_bytes) = (Vec::from_iter(hints.cloned()), charge(block.size_bytes()));
+        let (mut hints, mut held_bytes) = (Vec::from_iter(hints.cloned()), charge(block.size_bytes()));
 
         // A quarter of the cache stays free for new readers.
         let share_bytes = self.capacity_bytes / 4 * 3 / self.reader_count.max(1);
-        for hint in hints {
+        hints.retain(|hint| {
             held_bytes += charge(hint.size_bytes);
-            if held_bytes > share_bytes {
-                break;
-            }
+            held_bytes <= share_bytes
+        });
+
+        // A reader that is far enough ahead waits for a whole run. Otherwise each consumed block would cause a request.
+        let ahead_count = hints.iter().take_while(|hint| self.find(key, hint.offsets.start).is_some()).count();
+        if ahead_count >= 3 * RUN_BLOCKS && hints.len() < ahead_count + RUN_BLOCKS {
+            hints.truncate(ahead_count);
+        }
+        for hint in hints {
             let start = hint.offsets.start;
             self.enqueue(key, hint.offsets, Some(hint.size_bytes), now_ms);
             let Some(slot) = self.find_mut(key, start) else { break };
@@ -310,7 +336,9 @@ impl<C: Chunk> BlockCache<C> {
             if self.download_count >= DOWNLOADS_MAX {
                 break;
             }
-            let expected_bytes = self.slots[&slot_key].expected_bytes();
+            let slot = &self.slots[&slot_key];
+            let expected_bytes = slot.expected_bytes();
+            let run_end = (slot.size_bytes.is_some() && slot.failure_count == 0).then_some(slot.end);
             let eviction_max = if is_read_ahead { Eviction::Idle } else { Eviction::TurnEnded };
             if !room.evict_for(self, charge(expected_bytes), eviction_max) {
                 // Each reader queues its read-ahead again, within the share that it has by then.
@@ -325,7 +353,7 @@ impl<C: Chunk> BlockCache<C> {
             self.download_count += 1;
             self.download_bytes += charge(expected_bytes);
             room.used_bytes += charge(expected_bytes);
-            downloads.push(Download { key, offset, expected_bytes, slot_id });
+            downloads.push(Download { key, offset, expected_bytes, slot_id, run_end });
         }
         downloads
     }

@@ -19,7 +19,7 @@ use crate::partition::{PartitionKey, Partitions};
 use crate::quota::{Allowance, Kind};
 use crate::store::{ReadRange, Storage};
 use block::CachedBlock;
-use cache::{BlockCache, CacheRead, Download, Schedule};
+use cache::{BlockCache, CacheRead, Download, Schedule, into_runs};
 use list_offsets::{Lookup, Lookups};
 use protocol::ErrorCode;
 use tiering::request::{Failure, Operation, Request, Response};
@@ -40,8 +40,8 @@ pub(crate) struct ReadCall(Purpose);
 
 #[derive(Debug)]
 enum Purpose {
-    /// With the local log start offset at the time of the request.
-    Download(Download, Offset),
+    /// Adjacent blocks, with the local log start offset at the time of the request.
+    Download(Vec<Download>, Offset),
     Lookup(Box<Lookup>),
 }
 
@@ -133,11 +133,14 @@ impl<S: Storage> Partitions<S> {
         let Schedule { downloads, forgotten } =
             self.remote_reads.cache.schedule(self.remote.limits.cache_bytes, now_ms, admit);
 
-        for download in downloads {
-            let (key, offset) = (download.key, download.offset);
+        for run in into_runs(downloads) {
+            let (key, offsets) = (run[0].key, Vec::from_iter(run.iter().map(|download| download.offset)));
             let local_start = self.table.get(&key).map_or(Offset(0), |partition| partition.visible_local_start());
-            let operation = |min_sequence| Operation::Read { offset, min_sequence };
-            self.send_read(key, operation, Purpose::Download(download, local_start));
+            let operation = |min_sequence| match offsets.len() {
+                1 => Operation::Read { offset: offsets[0], min_sequence },
+                _ => Operation::ReadRun { offsets, min_sequence },
+            };
+            self.send_read(key, operation, Purpose::Download(run, local_start));
         }
         forgotten.into_iter().for_each(|key| self.wake_delayed_fetches(key));
     }
@@ -150,24 +153,33 @@ impl<S: Storage> Partitions<S> {
 
     fn complete_remote_read(&mut self, purpose: Purpose, result: Result<Response, Failure>) {
         match purpose {
-            Purpose::Download(download, local_start) => self.handle_download(&download, local_start, result),
+            Purpose::Download(run, local_start) => self.handle_run(&run, local_start, result),
             Purpose::Lookup(lookup) => self.handle_lookup_result(*lookup, result),
         }
     }
 
-    fn handle_download(&mut self, download: &Download, local_start: Offset, result: Result<Response, Failure>) {
-        let block = match result.inspect_err(|failure| self.log_read_failure(download.key, failure)) {
-            Ok(Response::Block(block)) => Some(CachedBlock::<S::Chunk>::new(block, local_start.0)),
-            Ok(_) | Err(_) => None,
+    fn handle_run(&mut self, run: &[Download], local_start: Offset, result: Result<Response, Failure>) {
+        let key = run[0].key;
+        let blocks = match result.inspect_err(|failure| self.log_read_failure(key, failure)) {
+            Ok(Response::Block(block)) => vec![block],
+            Ok(Response::Blocks(blocks)) => blocks,
+            Ok(_) | Err(_) => Vec::new(),
         };
 
+        let mut blocks = blocks.into_iter().map(|block| CachedBlock::<S::Chunk>::new(block, local_start.0));
+        for download in run {
+            self.handle_download(download, blocks.next());
+        }
+        self.wake_delayed_fetches(key);
+    }
+
+    fn handle_download(&mut self, download: &Download, block: Option<CachedBlock<S::Chunk>>) {
         // The quota was charged with an estimate.
         if let Some(quota) = self.download_quota() {
             let size_bytes = block.as_ref().map_or(0, CachedBlock::size_bytes);
             quota.charge(size_bytes as f64 - download.expected_bytes as f64, self.now_ms);
         }
         self.remote_reads.cache.handle_download(download, block, self.now_ms);
-        self.wake_delayed_fetches(download.key);
     }
 
     /// `operation` gets the sequence number of a manifest that covers this replica's remote tier.

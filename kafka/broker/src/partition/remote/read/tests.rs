@@ -1,7 +1,7 @@
 //! The block cache with its readers, against a bucket whose blocks are real batches.
 
 use super::block::CachedBlock;
-use super::cache::{BlockCache, CacheRead, Download, QUEUED_MAX, WINDOW_MAX};
+use super::cache::{BlockCache, CacheRead, Download, QUEUED_MAX, RUN_BLOCKS, WINDOW_MAX, into_runs};
 use super::slot::{EXPIRY_MS, IDLE_MS, TURN_MS};
 use crate::io::PartitionKey;
 use crate::store::ReadRange;
@@ -279,4 +279,26 @@ fn the_queue_of_misses_is_bounded() {
         assert!(matches!(rig.read(index, range(0, 0)), CacheRead::Miss));
     }
     assert_eq!(rig.cache.schedule(UNLIMITED, IDLE_MS, |_| true).forgotten.len(), QUEUED_MAX);
+}
+
+#[test]
+fn a_steady_reader_downloads_whole_runs_and_a_failed_run_is_split() {
+    let (mut rig, mut position) = (Rig::new(UNLIMITED), 0);
+    for _ in 0..6 {
+        position = rig.consume(0, position, END);
+        rig.round_trip();
+    }
+
+    let mut runs = Vec::new();
+    for _ in 0..2 * RUN_BLOCKS {
+        position = rig.consume(0, position, position + BLOCK_OFFSETS);
+        runs.extend(into_runs(rig.schedule()));
+    }
+    assert_eq!(Vec::from_iter(runs.iter().map(Vec::len)), [RUN_BLOCKS; 2]);
+
+    for download in &runs[0] {
+        rig.cache.handle_download(download, None, rig.now_ms);
+    }
+    rig.now_ms += 100;
+    assert_eq!(into_runs(rig.schedule()).len(), RUN_BLOCKS);
 }

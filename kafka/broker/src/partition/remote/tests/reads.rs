@@ -5,7 +5,7 @@ use crate::ConnId;
 use crate::partition::list_offsets::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST_TIERED, MAX_TIMESTAMP};
 use crate::partition::request::FetchParams;
 use crate::testing::{Call, FetchCall, ask_offsets, body_of};
-use protocol::batch::{AbortedTransaction, BatchBuilder};
+use protocol::batch::{AbortedTransaction, BatchBuilder, Marker};
 use protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
@@ -137,6 +137,30 @@ fn a_share_group_gets_the_aborted_transactions_of_the_block() {
     let mut result = partitions.read_from_memory(rig.key, &params).unwrap();
     partitions.prepare_for_sharing(rig.key, &params, &mut result);
     assert_eq!(result.aborted, aborted);
+}
+
+#[test]
+fn aborted_transactions_below_the_local_log_are_forgotten_and_come_from_the_block() {
+    let mut rig = Rig::new();
+    let (partitions, wall_ms) = (&mut rig.world.brokers[0].partitions, rig.world.now.wall_ms);
+    let mut builder = BatchBuilder::new().producer(7, 0, 0).transactional();
+    builder.append(wall_ms, None, Some(b"value"), &[]);
+    let marker = Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(7, 0, wall_ms);
+    assert!(partitions.append_unvalidated(rig.key, &builder.build()).is_ok());
+    assert!(partitions.append_unvalidated(rig.key, &marker).is_ok());
+    rig.world.run();
+    assert!(rig.partition().producers.transactions.has_aborted_from(0));
+
+    rig.delete_locally(8);
+    rig.reach_upload_hold();
+    assert_eq!(rig.describe(&manifest(0, 8)), 1);
+    assert!(!rig.partition().producers.transactions.has_aborted_from(0));
+
+    let aborted = vec![AbortedTransaction { producer_id: 7, first: 6, last: 7 }];
+    rig.fetch(6);
+    rig.serve_read(Ok(Response::Block(Block { aborted: aborted.clone(), ..block(6..8, &[6, 7]) })));
+    let params = FetchParams::of_leader(6, 1 << 20, true);
+    assert_eq!(rig.world.brokers[0].partitions.read_from_memory(rig.key, &params).unwrap().aborted, aborted);
 }
 
 #[test]

@@ -264,7 +264,14 @@ fn a_committed_transaction_waits_until_no_region_failover_can_revoke_it() {
     shard.append(&batch.build());
     shard.append(&Marker { is_commit: true, coordinator_epoch: 0 }.to_batch(7, 0, shard.now.wall_ms));
     shard.roll();
+    assert_eq!(shard.partitions.remote_stats().failing, None);
+
+    // The follower region is down, so no round ends.
+    shard.advance(120_000);
+    assert!(shard.partitions.remote_stats().failing.unwrap().cause.contains("uploads of t-0 wait"));
+
     assert_eq!(["2", "3", "4"].map(|round| begin_round(&mut shard, round)), [vec![], vec![], vec![0]]);
+    assert_eq!(shard.partitions.remote_stats().failing, None);
 }
 
 #[test]

@@ -7,5 +7,6 @@ mod restore;
 mod restore_points;
 mod retention;
 mod rig;
+mod sharing;
 mod world;
 mod writes;

@@ -26,6 +26,7 @@
 pub mod address;
 pub mod admin;
 mod cluster;
+pub mod conditional;
 mod connect;
 mod connection;
 pub mod consumer;

@@ -7,7 +7,7 @@ use crate::http::{JSON, Request, Response, TEXT, decoded};
 use crate::watch::{Group, Row, View, Watch};
 use client::lag::Commit;
 use client::lag::rules::Status;
-use hyper::Method;
+use http_server::Method;
 use std::sync::Arc;
 
 /// Burrow's default for how long a silent group is kept, in seconds; the same as Kafka's for its offsets.

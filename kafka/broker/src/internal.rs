@@ -9,6 +9,8 @@ pub use crate::controller::plan::rebuild::rebuilt_image;
 pub use crate::controller::restore_steps::{RestoreStep, RestoredSetting, RestoredTopic};
 pub use crate::memory::{MemoryLimit, MemoryUsage};
 pub use crate::metadata::recovery::{KEY as RECOVERY_KEY, Recovery};
+pub use crate::metadata::schemas::SchemaWriteBlock;
+pub use crate::partition::produce::schema_feed::{SchemaFeed, SchemaTable};
 pub use crate::partition::remote::{BucketFailure, RemoteStats};
 pub use crate::region::cut::backup::{BackupCut, CutFinder};
 pub use crate::serve::bundle::ProduceBundle;
@@ -27,6 +29,7 @@ use crate::metadata::{MetadataImage, features};
 use crate::{config, controller, metadata};
 
 pub const HOST_DEFAULT_PREFIX: &str = config::broker::HOST_DEFAULT_PREFIX;
+pub const SCHEMA_REGISTRY_LISTENER: &str = config::schemas::LISTENER;
 pub const REGION_LOCAL_PRINCIPALS: &str = config::region::LOCAL_PRINCIPALS;
 pub const REGION_REPLICATE: &str = config::region::REPLICATE;
 pub const REMOTE_STORAGE_URL: &str = config::remote::URL;

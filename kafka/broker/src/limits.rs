@@ -83,6 +83,8 @@ pub(crate) const REPLAY_RETRIES_MAX: u32 = 300;
 
 /// Milliseconds after which an append for which storage was busy is retried, unless a storage event comes earlier.
 pub(crate) const BLOCKED_APPEND_RETRY_MS: u64 = 2;
+/// How long a batch with an unknown schema id waits for the registry, before it gets a retriable error.
+pub(crate) const SCHEMA_CATCH_UP_MS: u64 = 5_000;
 
 /// The minimum time that a produce waits to become durable, in milliseconds, regardless of its timeout. In Kafka, an append
 /// to a single replica does not wait, so clients may use a timeout that is shorter than an fsync.

@@ -17,6 +17,7 @@ pub mod legacy_clients;
 pub(crate) mod region;
 pub(crate) mod remote;
 pub mod resource;
+pub(crate) mod schemas;
 pub(crate) mod snapshot_cipher;
 pub mod topic;
 pub mod topic_settings;

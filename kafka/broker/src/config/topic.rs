@@ -5,6 +5,7 @@
 
 use super::durability::DurabilityClass;
 use super::layers::Values;
+use super::schemas;
 use super::value::{InvalidValue, Kind, Rule, check};
 
 /// How the value of a broker key becomes the value of a topic key.
@@ -68,12 +69,12 @@ pub struct TopicKey {
 
 /// The key of that name.
 pub fn find(name: &str) -> Option<&'static TopicKey> {
-    KEYS.iter().chain(SINCE_4_4).chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
+    KEYS.iter().chain(SINCE_4_4).chain(SCHEMAS).chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
 }
 
-/// The keys that describe a topic with these overrides: internal keys and those of 4.4 are listed only where they are set.
+/// The keys that describe a topic with these overrides: internal keys, those of 4.4 and those about schemas are listed only where they are set.
 pub(crate) fn described(overrides: &Values) -> impl Iterator<Item = &'static TopicKey> {
-    let optional = SINCE_4_4.iter().chain([&INTERNAL_SEGMENT_BYTES]);
+    let optional = SINCE_4_4.iter().chain(SCHEMAS).chain([&INTERNAL_SEGMENT_BYTES]);
     KEYS.iter().chain(optional.filter(|key| overrides.contains_key(key.name)))
 }
 
@@ -144,10 +145,27 @@ pub const SINCE_4_4: &[TopicKey] = &[
         .about("With tiered storage, the age at which a segment is copied."),
 ];
 
+/// The keys of the schema registry and of validation. They are described only where they are set.
+pub const SCHEMAS: &[TopicKey] = &[
+    key(schemas::KEY_VALIDATION, Kind::Boolean, Rule::Any, "false")
+        .about("Whether each non-null key needs a schema id that is registered under its subject."),
+    key(schemas::KEY_STRATEGY, Kind::String, Rule::OneOf(schemas::STRATEGIES), schemas::TOPIC_NAME)
+        .about("The subject of keys: TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy."),
+    key(schemas::VALUE_VALIDATION, Kind::Boolean, Rule::Any, "false")
+        .about("The same for values. Dead letters are validated too; mirrored and replicated records are not."),
+    key(schemas::VALUE_STRATEGY, Kind::String, Rule::OneOf(schemas::STRATEGIES), schemas::TOPIC_NAME)
+        .about("The subject of values."),
+    key(schemas::ID_FLOOR, Kind::String, Rule::Any, "").about("Set by the schema registry, so that no id is reused."),
+    key(schemas::REGISTRY, Kind::Boolean, Rule::Any, "false")
+        .about("Lets the schema registry write to the topic, and protects the topic from deletion."),
+    key(schemas::UNCLEAN_EPOCH, Kind::String, Rule::Any, "")
+        .about("Set by the controller at an unclean election of the schema registry's topic."),
+];
+
 pub(crate) const COMPRESSION_VALIDATE: &str = "compression.validate";
 
 /// Keys that Kafka does not have.
-pub const OWN: &[&str] = &[COMPRESSION_VALIDATE, "durability", "mirror.source"];
+pub const OWN: &[&str] = &[COMPRESSION_VALIDATE, "durability", "mirror.source", schemas::KEY_VALIDATION, schemas::KEY_STRATEGY, schemas::VALUE_VALIDATION, schemas::VALUE_STRATEGY, schemas::ID_FLOOR, schemas::REGISTRY, schemas::UNCLEAN_EPOCH];
 
 /// All keys, sorted by name: Kafka 4.3.1's `LogConfig` and [`OWN`].
 pub const KEYS: &[TopicKey] = &[

@@ -21,6 +21,7 @@ mod region;
 mod region_clients;
 mod reports;
 mod restore;
+mod schemas;
 pub(crate) mod single_node;
 mod summary;
 mod takeover;
@@ -189,6 +190,7 @@ impl Plan {
 
     /// Adds one record, which must fit what is there.
     pub(crate) fn push(&mut self, record: Record) {
+        self.note_unclean_election_of_schemas(&record);
         let fits = self.image.apply(&record);
         assert!(fits.is_ok(), "a planned record was checked before: {fits:?}");
         self.records.push(record);
@@ -215,6 +217,7 @@ impl Plan {
             self.check_enabling_tiering(&new.name, &configs)?;
         }
         let assignments = self.assign(&new.layout)?;
+        self.check_schema_settings(assignments.len(), &Values::new(), &configs)?;
         self.check_leaders(&assignments)?;
         self.check_not_leaving(assignments.iter().flatten())?;
         self.check_size(assignments.len())?;
@@ -249,6 +252,7 @@ impl Plan {
             let message = format!("The topic '{}' belongs to the broker itself and cannot be deleted", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
+        self.check_not_registry(topic, "be deleted")?;
         self.drop_job_of(&topic.name);
         self.record_remote_deletion(topic, now_ms);
         self.push(record::remove_topic(topic.id));
@@ -262,6 +266,7 @@ impl Plan {
             return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
         };
         self.check_region_writes(name)?;
+        self.check_not_registry(&topic, "get more partitions")?;
         let have = topic.partitions.len();
         let invalid = |message: String| Err(Rejection::new(ErrorCode::InvalidPartitions, message));
         let more = match usize::try_from(count) {

@@ -24,6 +24,7 @@ pub(crate) mod remote_deletion;
 pub mod replay;
 pub(crate) mod restore;
 pub(crate) mod shadow;
+pub(crate) mod schemas;
 pub mod snapshot;
 
 pub use coordinated::Coordinated;

@@ -72,6 +72,7 @@ use fetch::idle::IdleSessions;
 use lifecycle::recovery::RecoveredState;
 use produce::AppendQueues;
 use produce::early_batches::EarlyBatches;
+use produce::schema_feed::SchemaFeed;
 use producers::expiration::ProducerExpiration;
 use producers::memory::ProducerMemory;
 use protocol::{ErrorCode, Uuid};
@@ -144,6 +145,7 @@ pub(crate) struct Partitions<S: Storage> {
     // Produce.
     appends: AppendQueues,
     pub(crate) early_batches: EarlyBatches,
+    pub(crate) schema_feed: Arc<SchemaFeed>,
     pub(crate) producer_memory: ProducerMemory,
     producer_expiration: ProducerExpiration,
 
@@ -190,6 +192,7 @@ impl<S: Storage> Partitions<S> {
             recovered: RecoveredState::default(),
             appends: AppendQueues::default(),
             early_batches: EarlyBatches::default(),
+ schema_feed: Arc::default(),
             producer_memory: ProducerMemory::default(),
             producer_expiration: ProducerExpiration::default(),
             delayed_fetches: DelayedFetches::default(),

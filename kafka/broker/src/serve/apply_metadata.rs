@@ -16,6 +16,7 @@ use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicIma
 use crate::partition::PartitionKey;
 use crate::partition::lifecycle::configs::{Retention, log_config};
 use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::schema_feed::SchemaFeed;
 use crate::partition::produce::validate::AppendRules;
 use crate::serve::effects::Effect;
 use crate::serve::shard_message::ShardMessage;
@@ -47,8 +48,15 @@ impl<S: Storage> Broker<S> {
         self.image = Arc::new(self.image.with_shard_map(map));
     }
 
+    /// This shard's link to the node's schema registry.
+    #[doc(hidden)]
+    pub fn schema_feed(&self) -> &Arc<SchemaFeed> {
+        &self.partitions.schema_feed
+    }
+
     /// Makes `image` this shard's metadata, and creates, reconfigures and deletes its replicas to match.
     pub fn apply_image(&mut self, image: Arc<MetadataImage>) {
+        self.partitions.schema_feed.set_image(&image);
         let changes = diff_of_shard(&self.image, &image, self.shard, self.shard_count);
         let old = std::mem::replace(&mut self.image, image);
 

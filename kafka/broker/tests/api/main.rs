@@ -24,6 +24,7 @@ mod produce;
 mod producer_order;
 mod questions;
 mod released_store;
+mod schemas;
 mod security;
 mod setting_effects;
 mod settings_page;

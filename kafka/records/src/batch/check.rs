@@ -12,8 +12,8 @@ use super::varint::Cursor;
 use super::view::BatchView;
 use super::{BatchError, Limits};
 
-const OFFSET_REASON: &str = "its offset delta is not its index";
-const TRAILING_REASON: &str = "bytes follow the last record";
+pub(super) const OFFSET_REASON: &str = "its offset delta is not its index";
+pub(super) const TRAILING_REASON: &str = "bytes follow the last record";
 
 /// Decompressed bytes held at a time.
 pub(super) const BUFFER_BYTES: usize = 16 * 1024;

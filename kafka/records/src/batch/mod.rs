@@ -30,6 +30,7 @@ mod quick;
 mod rebuild;
 mod records;
 mod scan;
+mod schema_ids;
 mod thin;
 mod transaction;
 mod varint;
@@ -46,6 +47,8 @@ pub use produce::{Depth, ProduceRules, TimestampWindow, Validated, refused_recor
 pub use rebuild::{for_consumers, recompress};
 pub use records::{Header, Headers, Record, Records, RecordsIter};
 pub use scan::{Batches, iter_batches};
+#[doc(hidden)]
+pub use schema_ids::{NamedSchema, RecordSchemas, SchemaRef, validate_produce_with_schemas};
 pub use thin::{Opened, RawRecord, Thinned, Thinner, Walk};
 pub use transaction::{AbortedTransaction, Marker, ProducerBatch};
 pub use view::BatchView;

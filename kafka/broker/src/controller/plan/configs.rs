@@ -75,6 +75,9 @@ impl Plan {
         if let Some(mark) = before.get(remote::EVER_TIERED) {
             after.entry(remote::EVER_TIERED.to_owned()).or_insert_with(|| mark.clone());
         }
+        if kind == ResourceType::Topic {
+            super::schemas::keep_registry_state(&before, &mut after);
+        }
 
         let starts_tiering = kind == ResourceType::Topic && starts_tiering(how, &before, &after);
         let checked = self.check_configs(target, &before, &after).and_then(|()| match target {
@@ -89,6 +92,9 @@ impl Plan {
         if kind == ResourceType::Topic && self.image.topic(&name).is_none() {
             let message = format!("The topic '{name}' does not exist.");
             return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
+        }
+        if let Some(topic) = self.image.topic(&name).filter(|_| kind == ResourceType::Topic) {
+            self.check_schema_settings(topic.partitions.len(), &before, &after)?;
         }
         let job = self.image.job();
         self.push_configs(kind, &name, &before, &after);

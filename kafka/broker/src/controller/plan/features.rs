@@ -49,7 +49,7 @@ impl Plan {
                 }
             }
 
-            if self.image.begins_with_tiered_storage() {
+            if self.image.begins_with_tiered_storage() || self.image.begins_with_schemas() {
                 self.push_level(RINGLOG_VERSION, TIERED_STORAGE_SINCE);
             }
             self.add_kafkas_first_users();
@@ -125,7 +125,8 @@ impl Plan {
 
     /// Checks that a supported level can be reached from the current one.
     fn check_move(&self, name: &str, level: i16, direction: Direction) -> Result<(), String> {
-        if let Some(reason) = self.tiering_prevents_level(level).filter(|_| name == RINGLOG_VERSION) {
+        let in_use = || self.tiering_prevents_level(level).or_else(|| self.schemas_prevent_level(level));
+        if let Some(reason) = (name == RINGLOG_VERSION).then(in_use).flatten() {
             return Err(reason);
         }
 

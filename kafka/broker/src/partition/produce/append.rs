@@ -62,7 +62,10 @@ impl<S: Storage> Partitions<S> {
             return if is_restoring { self.try_append_restored(now, reply_to, key, params) } else { Err(error) };
         }
         if params.mirror_end_offset.is_some() || partition.rules.is_mirrored {
-            return self.try_append_mirrored(now, reply_to, key, params);
+            match params.mirror_end_offset.filter(|_| partition.schemas.is_registry && !partition.rules.is_mirrored) {
+                Some(expected_end) => partition.check_conditional_append(expected_end, params.acks)?,
+                None => return self.try_append_mirrored(now, reply_to, key, params),
+            }
         }
 
         // An old client may have sent a legacy message set. It is converted only once, even if the append is blocked.
@@ -76,7 +79,15 @@ impl<S: Storage> Partitions<S> {
             params.may_be_message_set = false;
         }
 
-        let info = match partition.validate_records(&params.records, params.zstd_allowed, now.wall_ms)? {
+        let validation = if partition.schemas.validates() {
+            match partition.validate_with_schemas(&self.schema_feed, reply_to, &params.records, params.zstd_allowed, now)? {
+                Some(validation) => validation,
+                None => return Ok(Attempt::Blocked),
+            }
+        } else {
+            partition.validate_records(&params.records, params.zstd_allowed, now.wall_ms)?
+        };
+        let info = match validation {
             Validation::Append(batch) => AppendInfo::from(batch),
             Validation::Duplicate(original) => {
                 acknowledge_duplicate(&mut self.appends, partition, reply_to, params.acks, &original);
@@ -244,7 +255,7 @@ impl<C> Partition<C> {
 
     /// Records that a batch has failed validation, and returns the error to send.
     #[cold]
-    fn reject_invalid(&mut self, records: &[u8], mut error: ProduceError) -> ProduceError {
+    pub(super) fn reject_invalid(&mut self, records: &[u8], mut error: ProduceError) -> ProduceError {
         let Some(batch) = BatchSequence::peek(records) else { return error };
         match error.code {
             // Unlike Kafka, a gap behind a batch that got a retriable error is retriable too. On OUT_OF_ORDER_SEQUENCE_NUMBER

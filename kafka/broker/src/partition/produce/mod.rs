@@ -13,6 +13,8 @@ pub(crate) mod compressed;
 pub(super) mod early_batches;
 pub(crate) mod internal;
 mod mirror;
+pub(crate) mod schema_feed;
+pub(super) mod schemas;
 mod txn_markers;
 pub(super) mod txn_verification;
 pub(crate) mod validate;
@@ -58,7 +60,8 @@ impl AppendQueues {
 pub(super) enum Attempt {
     /// The response is sent, or waits in the purgatory.
     Done,
-    /// Storage is [busy](AppendRefused::Busy), or there is no memory to convert a legacy message set. The append must be retried.
+    /// Storage is [busy](AppendRefused::Busy), there is no memory to convert a legacy message set, or a
+    /// [schema id](schemas) is not known yet. The append must be retried.
     Blocked,
 }
 
@@ -110,6 +113,7 @@ impl<S: Storage> Partitions<S> {
         let rules = &partition.rules;
         let is_unmodified = !rules.log_append_time
             && !rules.is_mirrored
+            && !partition.schemas.validates()
             && rules.codec.is_none()
             && size_bytes <= rules.batch_bytes_max;
         let is_ready = is_unmodified && !partition.purgatory.has_blocked_appends() && partition.leader().is_ok();

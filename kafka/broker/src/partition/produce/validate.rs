@@ -12,7 +12,7 @@ use crate::partition::producers::{BatchSequence, Producers, RetainedBatch, Seque
 use crate::partition::request::ProduceError;
 use protocol::ErrorCode;
 use protocol::batch::{
-    BatchError, BatchView, Depth, Limits, NO_TIMESTAMP, ProduceRules, TimestampWindow, recompress, refused_records,
+    BatchError, BatchView, Depth, Limits, NO_TIMESTAMP, ProduceRules, TimestampWindow, Validated, recompress, refused_records,
     set_log_append_time, set_max_timestamp, validate_produce,
 };
 use protocol::compress::Codec;
@@ -118,6 +118,20 @@ pub(crate) fn validate<'a>(
     producers: &Producers,
     now_ms: i64,
 ) -> Result<Validation<'a>, ProduceError> {
+    validate_with(records, depth, zstd_allowed, rules, producers, now_ms, validate_produce)
+}
+
+/// Like [`validate`], with `check_batch` in place of [`validate_produce`].
+#[inline(always)]
+pub(super) fn validate_with<'a>(
+    records: &'a [u8],
+    depth: Depth,
+    zstd_allowed: bool,
+    rules: &AppendRules,
+    producers: &Producers,
+    now_ms: i64,
+    check_batch: impl FnOnce(&'a [u8], &ProduceRules) -> Result<Validated<'a>, BatchError>,
+) -> Result<Validation<'a>, ProduceError> {
     let window = TimestampWindow::around(now_ms, rules.before_max_ms, rules.after_max_ms);
     let checks = ProduceRules {
         timestamp_window: (!rules.log_append_time).then_some(window),
@@ -125,7 +139,7 @@ pub(crate) fn validate<'a>(
         zstd_allowed,
         ..ProduceRules::new(rules.batch_bytes_max, depth)
     };
-    let valid = validate_produce(records, &checks).map_err(|error| error_with_records(records, &error, &checks))?;
+    let valid = check_batch(records, &checks).map_err(|error| error_with_records(records, &error, &checks))?;
     let batch = valid.batch;
     if batch.size_bytes() > rules.segment_bytes {
         let message = format!("a batch of {} bytes exceeds a segment of {}", batch.size_bytes(), rules.segment_bytes);
@@ -163,7 +177,7 @@ pub fn batch_sequence(batch: &BatchView<'_>) -> Option<BatchSequence> {
 }
 
 /// The producer's own bytes, unless one of the module's three exceptions applies.
-#[inline]
+#[inline(always)]
 fn bytes_to_append<'a>(
     batch: &BatchView<'a>,
     rules: &AppendRules,

@@ -8,6 +8,8 @@ pub(super) mod snapshots;
 pub(super) mod status;
 
 use super::produce::compressed::CompressedRules;
+use super::produce::schemas::SchemaWait;
+use crate::config::schemas::SchemaRules;
 use super::produce::validate::AppendRules;
 use super::producers::Producers;
 use super::region::RegionState;
@@ -37,6 +39,8 @@ pub(crate) struct Partition<C> {
     /// The topic's configuration, as far as appends need it.
     pub(super) rules: AppendRules,
     pub(super) compressed: CompressedRules,
+    pub(super) schemas: SchemaRules,
+    pub(super) schema_wait: Option<Box<SchemaWait>>,
     pub(super) metadata: PartitionMetadata,
     pub(super) status: ReplicaStatus,
     pub(super) offsets: ReplicaOffsets,
@@ -67,6 +71,8 @@ impl<C> Partition<C> {
             log,
             rules,
             compressed: CompressedRules::default(),
+ schemas: SchemaRules::default(),
+ schema_wait: None,
             metadata: PartitionMetadata::new(leader_epoch),
             status,
             offsets,

@@ -1,5 +1,6 @@
 //! Makes a replica the leader or a follower as the metadata changes: Kafka's `makeLeader` and `makeFollower`.
 
+use crate::config::schemas::SchemaRules;
 use crate::io::{LeaderEpoch, Offset};
 use crate::metadata::{PartitionImage, TopicImage};
 use crate::partition::produce::compressed::CompressedRules;
@@ -27,6 +28,8 @@ impl<S: Storage> Partitions<S> {
             partition.disk.clear_append_failure();
         }
         partition.compressed = compressed;
+        // The batch that waited for the registry may be failed below.
+        (partition.schemas, partition.schema_wait) = (SchemaRules::of(&topic.overrides), None);
         partition.metadata.update(topic, state, me, self.repairs.is_recopying(key));
         partition.repair.update_reassignment(state);
         self.needs_replica_check = true;

@@ -185,7 +185,7 @@ fn route<S: Storage>(
 
         for partition in &pending.body.partitions()[requested.partitions.clone()] {
             let mut owner = topic.and_then(|topic| Ok(broker.locate(topic, partition.index)?.0));
-            // Batches of `ringlog mirror` keep their offsets, which requires CLUSTER_ACTION.
+            // An expected end offset, of `ringlog mirror` or of a conditional append, requires CLUSTER_ACTION.
             if partition.mirror_at >= 0 {
                 owner = access.as_node().cluster().and(owner);
             }

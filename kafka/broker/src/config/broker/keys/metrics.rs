@@ -8,6 +8,10 @@ use crate::config::value::Rule::{Any, Min};
 pub(super) const KEYS: &[BrokerKey] = &[
     string("admin.listener", Some("127.0.0.1:9644"), Any, Fixed)
         .used("Ringlog only: HOST:PORT or https://HOST:PORT of the console. Empty: none."),
+    password("admin.schema.registry.basic.auth.user.info", None, Any, Fixed)
+        .used("Ringlog only: USER:PASSWORD for admin.schema.registry.url."),
+    string("admin.schema.registry.url", None, Any, Fixed)
+        .used("Ringlog only: an external schema registry for the console, instead of the built-in one."),
     password("admin.token", None, Any, Fixed)
         .used("Ringlog only: token that every console request needs where there is no SASL. It allows remote access."),
     long("burrow.allowed.lag", Some("0"), Min(0), Fixed)
@@ -35,6 +39,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string("metrics.recording.level", Some("INFO"), Any, Fixed)
         .unused(METRICS, "Which metrics are recorded: INFO, DEBUG or TRACE."),
     long("metrics.sample.window.ms", Some("30000"), Min(1), Fixed).unused(METRICS, "Sample window of metrics."),
+    string("schema.registry.listener", Some(""), Any, Fixed)
+        .used("Ringlog only: HOST:PORT or https://HOST:PORT of the schema registry. Empty: none."),
     int("telemetry.max.bytes", Some("1048576"), Min(1), Fixed)
         .used("Maximum number of bytes of metrics that a client may push at a time."),
 ];

@@ -1,0 +1,189 @@
+//! The schema registry's two needs on the Produce path: conditional appends to its topic, and validation of schema ids.
+//!
+//! Validation checks that each id is registered under the record's subject; it decodes no payload. A client may register a schema on
+//! another node and produce here at once. So a batch with an unknown id is blocked, ahead of the partition's later appends, until the
+//! [registry](super::schema_feed) has caught up. Only then is it rejected.
+//!
+//! Null keys and values pass. Replicated and mirrored batches and transaction markers do not come this way. Dead letters do.
+
+use super::compressed;
+use super::schema_feed::{CatchUp, SchemaFeed, SchemaTable};
+use super::validate::{Validation, validate_with};
+use crate::config::schemas::SubjectStrategy;
+use crate::io::Now;
+use crate::limits::{RECORD_ERRORS_MAX, SCHEMA_CATCH_UP_MS};
+use crate::partition::producers::BatchSequence;
+use crate::partition::replica::Partition;
+use crate::partition::request::{Acks, ProduceError, ReplyTo};
+use protocol::ErrorCode;
+use protocol::batch::{Depth, NamedSchema, RecordSchemas, SchemaRef, validate_produce_with_schemas};
+
+const PARTS: [&str; 2] = ["key", "value"];
+
+/// The catch-up that a partition's first blocked batch waits for.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::partition) struct SchemaWait {
+    reply_to: ReplyTo,
+    catch_up: u64,
+    deadline_ms: u64,
+}
+
+impl<C> Partition<C> {
+    /// Checks the condition of an append to the registry's topic. A blocked append is checked again at each attempt.
+    #[cold]
+    pub(super) fn check_conditional_append(&self, expected_end: i64, acks: Acks) -> Result<(), ProduceError> {
+        let log_end = self.offsets.log_end().0;
+        if acks != Acks::All {
+            Err(ProduceError::new(ErrorCode::InvalidRequiredAcks, "a conditional append needs acks=all".to_owned()))
+        } else if expected_end != log_end {
+            let message = format!("the log ends at offset {log_end}, not {expected_end}");
+            Err(ProduceError::new(ErrorCode::OffsetOutOfRange, message))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Validates a record set and its schema ids in one pass. `None` means that it must wait for the registry.
+    #[inline(never)]
+    pub(super) fn validate_with_schemas<'a>(
+        &mut self,
+        feed: &SchemaFeed,
+        reply_to: ReplyTo,
+        records: &'a [u8],
+        zstd_allowed: bool,
+        now: Now,
+    ) -> Result<Option<Validation<'a>>, ProduceError> {
+        // The state is read before the table, which the registry publishes before it ends a catch-up.
+        let wait = self.schema_wait.take().filter(|wait| wait.reply_to == reply_to);
+        let catch_up = wait.as_ref().map(|wait| feed.catch_up(wait.catch_up));
+        if catch_up == Some(CatchUp::Pending) && wait.as_ref().is_some_and(|wait| now.mono_ms < wait.deadline_ms) {
+            self.schema_wait = wait;
+            return Ok(None);
+        }
+
+        if let Some(bytes_max) = self.compressed.record_bytes_max() {
+            compressed::check_record_sizes(records, bytes_max, &self.rules)
+                .map_err(|error| self.reject_invalid(records, error))?;
+        }
+        let table = feed.table();
+        let mut check = Check::new(&self.name, self.schemas.strategies, table.as_deref());
+        let (rules, producers) = (&self.rules, &self.producers);
+        let result = validate_with(records, Depth::Deep, zstd_allowed, rules, producers, now.wall_ms, |bytes, rules| {
+            validate_produce_with_schemas(bytes, rules, |index, schemas| check.record(index, schemas))
+        });
+        let Check { failures, failed_records, has_missing_id, .. } = check;
+
+        // A duplicate is in the log already, whatever has become of its schema.
+        let validation = result.map_err(|error| self.reject_invalid(records, error))?;
+        if failures.is_empty() || matches!(validation, Validation::Duplicate(_)) {
+            return Ok(Some(validation));
+        }
+
+        // No catch-up helps a record that has no id.
+        if has_missing_id || catch_up == Some(CatchUp::Succeeded) {
+            feed.count_rejected(failed_records);
+            let is_proven = |it: &&Failure| it.schema.is_none() || catch_up == Some(CatchUp::Succeeded);
+            let errors = Vec::from_iter(failures.iter().filter(is_proven).map(|it| (it.index, it.describe(&self.name))));
+            let message = errors.first().map(|(index, why)| format!("record {index}: {why}"));
+            let error = ProduceError { code: ErrorCode::InvalidRecord, message, records: errors };
+            return Err(self.reject_invalid(records, error));
+        }
+        if catch_up.is_none() {
+            let deadline_ms = now.mono_ms + SCHEMA_CATCH_UP_MS;
+            self.schema_wait = Some(Box::new(SchemaWait { reply_to, catch_up: feed.request_catch_up(), deadline_ms }));
+            return Ok(None);
+        }
+
+        if let Some(batch) = BatchSequence::peek(records) {
+            self.producers.expect_retry(batch.producer_id);
+        }
+        let message = "this broker cannot read the schema registry's topic _schemas now, and so cannot validate records";
+        Err(ProduceError::new(ErrorCode::NotEnoughReplicas, message.to_owned()))
+    }
+}
+
+/// A key or value that has failed.
+struct Failure {
+    index: i32,
+    part: &'static str,
+    strategy: SubjectStrategy,
+    schema: Option<SchemaRef>,
+}
+
+impl Failure {
+    fn describe(&self, topic: &str) -> String {
+        let part = self.part;
+        let subject = match self.strategy {
+            SubjectStrategy::Topic => format!("the subject {topic}-{part}"),
+            SubjectStrategy::Record => "its record name as the subject".to_owned(),
+            SubjectStrategy::TopicRecord => format!("the subject {topic}-<its record name>"),
+        };
+        match self.schema {
+            None => format!("the {part} has no schema id; this topic needs a schema that is registered under {subject}"),
+            Some(SchemaRef::Id(id)) => format!("the {part}'s schema id {id} is not registered under {subject}"),
+            Some(SchemaRef::Guid(guid)) => {
+                let hex = format!("{:032x}", u128::from_be_bytes(guid));
+                let guid = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
+                format!("the {part}'s schema {guid} is not registered under {subject}")
+            }
+        }
+    }
+}
+
+/// Checks the records of one batch against one table.
+struct Check<'a> {
+    topic: &'a str,
+    strategies: [Option<SubjectStrategy>; 2],
+    table: Option<&'a dyn SchemaTable>,
+    /// The last accepted key and value, which most records repeat.
+    accepted: RecordSchemas,
+    /// At most one for each record, and at most [`RECORD_ERRORS_MAX`].
+    failures: Vec<Failure>,
+    failed_records: u64,
+    /// One of the `failures` has no id.
+    has_missing_id: bool,
+}
+
+impl<'a> Check<'a> {
+    fn new(topic: &'a str, strategies: [Option<SubjectStrategy>; 2], table: Option<&'a (dyn SchemaTable + 'static)>) -> Self {
+        let accepted = [NamedSchema::Null; 2];
+        let table = table.map(|table| table as &dyn SchemaTable);
+        Check { topic, strategies, table, accepted, failures: Vec::new(), failed_records: 0, has_missing_id: false }
+    }
+
+    #[inline]
+    fn record(&mut self, index: i32, schemas: RecordSchemas) {
+        for (at, named) in schemas.into_iter().enumerate() {
+            let Some(strategy) = self.strategies[at].filter(|_| named != self.accepted[at]) else { continue };
+            let schema = match named {
+                NamedSchema::Null => continue,
+                NamedSchema::Missing => None,
+                NamedSchema::Schema(schema) => Some(schema),
+            };
+            if schema.is_some_and(|schema| self.is_registered(schema, strategy, PARTS[at])) {
+                self.accepted[at] = named;
+                continue;
+            }
+
+            self.failed_records += 1;
+            if self.failures.len() < RECORD_ERRORS_MAX {
+                self.has_missing_id |= schema.is_none();
+                self.failures.push(Failure { index, part: PARTS[at], strategy, schema });
+            }
+            return;
+        }
+    }
+
+    /// Only the default context counts: an id means another schema in each context, and a record does not name one.
+    fn is_registered(&self, schema: SchemaRef, strategy: SubjectStrategy, part: &str) -> bool {
+        let accepts = |subject: &str, record_names: &[String]| {
+            let suffix = subject.strip_prefix(self.topic).and_then(|rest| rest.strip_prefix('-'));
+            match strategy {
+                SubjectStrategy::Topic => suffix == Some(part),
+                SubjectStrategy::Record => record_names.iter().any(|name| name == subject),
+                SubjectStrategy::TopicRecord => record_names.iter().any(|name| Some(name.as_str()) == suffix),
+            }
+        };
+        self.table.is_some_and(|table| table.any_subject(schema, &accepts))
+    }
+}

@@ -1,0 +1,146 @@
+//! The deep validation of a produced batch, which in the same pass reads the schema id of each key and value.
+//!
+//! In Confluent's wire format, an id is the byte 0 and a big-endian `i32`, or the byte 1 and a GUID. It is the value of a header, or
+//! else the prefix of the key or value.
+
+use std::io::{BufRead, BufReader};
+
+use crate::compress::{Codec, Decoder};
+
+use super::check::{BUFFER_BYTES, OFFSET_REASON, TRAILING_REASON};
+use super::fields::{self, Fields, Flaw};
+use super::produce::check_record;
+use super::varint::{Cursor, Stop};
+use super::{BatchError, BatchView, Depth, NO_TIMESTAMP, ProduceRules, Validated, validate_produce};
+
+const KEY_HEADER: &[u8] = b"__key_schema_id";
+const VALUE_HEADER: &[u8] = b"__value_schema_id";
+
+/// A schema's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SchemaRef {
+    /// A number.
+    Id(i32),
+    /// A GUID.
+    Guid([u8; 16]),
+}
+
+/// What a key or value says about its schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NamedSchema {
+    /// It is null.
+    Null,
+    /// It has no well-formed id.
+    Missing,
+    /// It names this schema.
+    Schema(SchemaRef),
+}
+
+/// The schemas of a record's key and value, in this order.
+pub type RecordSchemas = [NamedSchema; 2];
+
+/// Like a deep [`validate_produce`], whatever `rules.depth` says. Calls `visit` with the index and the schemas of each record.
+pub fn validate_produce_with_schemas<'a>(
+    bytes: &'a [u8],
+    rules: &ProduceRules,
+    visit: impl FnMut(i32, RecordSchemas),
+) -> Result<Validated<'a>, BatchError> {
+    let of_header = ProduceRules { depth: Depth::Shallow, timestamp_window: None, ..*rules };
+    let batch = validate_produce(bytes, &of_header)?.batch;
+    let max_timestamp = match batch.codec() {
+        Codec::None => walk(&batch, batch.body(), rules, visit)?,
+        codec => {
+            let decoder = Decoder::for_consumers(codec, batch.body(), rules.limits.decompressed_bytes_max)?;
+            walk(&batch, BufReader::with_capacity(BUFFER_BYTES, decoder), rules, visit)?
+        }
+    };
+    Ok(Validated { batch, max_timestamp })
+}
+
+/// Validates every record and returns the largest timestamp.
+fn walk(
+    batch: &BatchView<'_>,
+    source: impl BufRead,
+    rules: &ProduceRules,
+    mut visit: impl FnMut(i32, RecordSchemas),
+) -> Result<i64, BatchError> {
+    let (codec, count) = (batch.codec(), batch.record_count());
+    let (mut cursor, mut max_timestamp) = (Cursor::new(source), NO_TIMESTAMP);
+    for index in 0..count {
+        let fields = record(&mut cursor).map_err(|flaw| flaw.at(index, codec))?;
+        if fields.offset_delta != index {
+            return Err(BatchError::Record { index, reason: OFFSET_REASON });
+        }
+        let timestamp = batch.base_timestamp().wrapping_add(fields.timestamp_delta);
+        max_timestamp = max_timestamp.max(timestamp);
+        check_record(index, &fields, timestamp, rules)?;
+        visit(index, [fields.key.unwrap_or(NamedSchema::Null), fields.value.unwrap_or(NamedSchema::Null)]);
+    }
+
+    match cursor.at_end().map_err(Flaw::from) {
+        Ok(true) => Ok(max_timestamp),
+        Ok(false) => Err(BatchError::Record { index: count, reason: TRAILING_REASON }),
+        Err(flaw) => Err(flaw.at(count, codec)),
+    }
+}
+
+/// Reads one record. As in Confluent's deserializers, the last header of a name counts, and a null one means the prefix.
+fn record<R: BufRead>(cursor: &mut Cursor<R>) -> Result<Fields<NamedSchema>, Flaw> {
+    let mut fields = fields::open(cursor, read_id)?;
+    let (key_prefix, value_prefix) = (fields.key, fields.value);
+    for _ in 0..fields.header_count {
+        let name_len = fields::key_len(cursor)?;
+        let mut buffer = [0; VALUE_HEADER.len()];
+        let name = read_name(cursor, name_len, &mut buffer)?;
+        let in_header = fields::nullable_len(cursor)?.map(|len| read_id(cursor, len)).transpose()?;
+        if name == KEY_HEADER {
+            fields.key = key_prefix.map(|prefix| in_header.unwrap_or(prefix));
+        } else if name == VALUE_HEADER {
+            fields.value = value_prefix.map(|prefix| in_header.unwrap_or(prefix));
+        }
+    }
+    fields::close(cursor, 0)?;
+    Ok(fields)
+}
+
+/// Consumes a header's name. Returns it if its length is that of an id header, and otherwise nothing.
+fn read_name<'b, R: BufRead>(cursor: &mut Cursor<R>, len: u32, buffer: &'b mut [u8]) -> Result<&'b [u8], Stop> {
+    if ![KEY_HEADER.len(), VALUE_HEADER.len()].contains(&(len as usize)) {
+        cursor.skip(u64::from(len))?;
+        return Ok(&[]);
+    }
+    let name = &mut buffer[..len as usize];
+    fill(cursor, name)?;
+    Ok(name)
+}
+
+/// Consumes `len` bytes, and returns the id that they start with.
+#[inline]
+fn read_id<R: BufRead>(cursor: &mut Cursor<R>, len: u32) -> Result<NamedSchema, Stop> {
+    if len == 0 {
+        return Ok(NamedSchema::Missing);
+    }
+    let (named, read) = match cursor.byte()? {
+        0 if len >= 5 => {
+            let mut id = [0; 4];
+            fill(cursor, &mut id)?;
+            (NamedSchema::Schema(SchemaRef::Id(i32::from_be_bytes(id))), 5)
+        }
+        1 if len >= 17 => {
+            let mut guid = [0; 16];
+            fill(cursor, &mut guid)?;
+            (NamedSchema::Schema(SchemaRef::Guid(guid)), 17)
+        }
+        _ => (NamedSchema::Missing, 1),
+    };
+    cursor.skip(u64::from(len - read))?;
+    Ok(named)
+}
+
+#[inline]
+fn fill<R: BufRead>(cursor: &mut Cursor<R>, buffer: &mut [u8]) -> Result<(), Stop> {
+    for byte in buffer {
+        *byte = cursor.byte()?;
+    }
+    Ok(())
+}

@@ -115,6 +115,7 @@ pub enum Command {
 
 /// How to start a broker.
 #[derive(Clone, Debug, Default, Args)]
+#[command(arg = StartArgs::registry_flag())]
 pub struct StartArgs {
     /// Join the cluster of the controller at HOST:PORT. Without an address, use the configured controller listener even
     /// if controller.quorum.bootstrap.servers names only this node, so that others can join. Membership is persisted in
@@ -156,7 +157,23 @@ pub struct StartArgs {
     pub shards: Option<u16>,
 }
 
+/// The id of `--registry`. [`StartArgs`] cannot gain a field, so the flag becomes an override.
+const REGISTRY_FLAG: &str = "registry";
+
 impl StartArgs {
+    fn registry_flag() -> clap::Arg {
+        let help = "Serve the schema registry on 127.0.0.1:8081; schema.registry.listener sets another address";
+        clap::Arg::new(REGISTRY_FLAG).long("registry").action(clap::ArgAction::SetTrue).help(help)
+    }
+
+    /// Applies `--registry`. An `--override` of the same key comes later, and so takes precedence.
+    fn with_registry_flag(mut self, matches: &clap::ArgMatches) -> StartArgs {
+        if matches.get_flag(REGISTRY_FLAG) {
+            self.overrides.insert(0, format!("{}=127.0.0.1:8081", broker::internal::SCHEMA_REGISTRY_LISTENER));
+        }
+        self
+    }
+
     /// Parses a valid line that cannot be another command's. Defining all commands would take a tenth of a broker's
     /// startup.
     fn parse_fast(line: &[OsString]) -> Option<StartArgs> {
@@ -168,7 +185,7 @@ impl StartArgs {
             _ => line,
         };
         let matches = StartArgs::augment_args(clap::Command::new("ringlog")).try_get_matches_from(line).ok()?;
-        StartArgs::from_arg_matches(&matches).ok()
+        StartArgs::from_arg_matches(&matches).ok().map(|start| start.with_registry_flag(&matches))
     }
 
     /// The address after `--join`.
@@ -253,7 +270,13 @@ impl Cli {
         {
             return Err(clap::Error::new(clap::error::ErrorKind::InvalidSubcommand));
         }
-        Cli::from_arg_matches(&matches).map(Cli::into_command).map_err(|error| error.format(&mut Cli::command()))
+        let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut Cli::command()))?;
+        Ok(match cli.into_command() {
+            Command::Start(start) => {
+                Command::Start(start.with_registry_flag(matches.subcommand_matches("start").unwrap_or(&matches)))
+            }
+            other => other,
+        })
     }
 
     /// The start arguments of a process with this command line, if it is a broker.
@@ -280,6 +303,14 @@ impl Cli {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_registry_flag_sets_its_listener() {
+        for line in ["ringlog --registry", "ringlog start --registry", "ringlog settings --registry"] {
+            let start = Cli::served_by(line.split_whitespace().map(OsString::from).collect()).unwrap();
+            assert_eq!(start.overrides, ["schema.registry.listener=127.0.0.1:8081"], "{line}");
+        }
+    }
 
     fn start(line: &str) -> StartArgs {
         let cli = Cli::try_parse_from(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"));

@@ -31,6 +31,7 @@ mod reconfig;
 pub mod recover;
 mod remote_storage;
 mod request_kinds;
+mod schema_registry;
 pub mod scripts;
 mod security_checks;
 pub mod shard;

@@ -60,6 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "dump",
             "node-storage",
             "bucket",
+            "schemas",
             "registry",
             "registry-client",
             "http-server",

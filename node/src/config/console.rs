@@ -1,4 +1,4 @@
-//! `metrics.listener`, `admin.listener`, `admin.token` and the `burrow.*` keys.
+//! The HTTP listeners (metrics, console and schema registry), and the `admin.*` and `burrow.*` keys.
 
 use super::listener_security::{ListenerTls, Security};
 use super::listeners::Listener;
@@ -19,8 +19,12 @@ pub(crate) const TOKEN: &str = "admin.token";
 const TOKEN_LENGTH_MIN: usize = 16;
 const CLUSTERS: &str = "burrow.clusters";
 const WEBHOOK: &str = "burrow.webhook.url";
-/// The names of the two listeners in `listener.name.NAME.ssl.*` keys.
-pub(super) const NAMES: [&str; 2] = ["METRICS", "ADMIN"];
+const REGISTRY: &str = broker::internal::SCHEMA_REGISTRY_LISTENER;
+pub(crate) const REGISTRY_URL: &str = "admin.schema.registry.url";
+pub(crate) const REGISTRY_USER_INFO: &str = "admin.schema.registry.basic.auth.user.info";
+/// The names of the listeners in `listener.name.NAME.ssl.*` keys.
+pub(super) const NAMES: [&str; 3] = ["METRICS", "ADMIN", REGISTRY_NAME];
+pub(crate) const REGISTRY_NAME: &str = "REGISTRY";
 
 /// The configuration of the metrics and console listeners.
 #[derive(Clone, Debug)]
@@ -33,7 +37,7 @@ pub struct Plan {
     pub settings: ::console::Settings,
 }
 
-/// One of the two listeners.
+/// One of the listeners.
 #[derive(Clone, Debug)]
 pub struct Port {
     /// Its key.
@@ -46,9 +50,11 @@ pub struct Port {
     pub tls: Option<Acceptor>,
 }
 
-/// Whether either listener uses TLS.
+/// Whether any of the listeners uses TLS.
 pub(super) fn has_tls(raw: &RawConfig) -> bool {
-    ["metrics.listener", ADMIN].iter().any(|key| raw.value(key).is_some_and(|it| it.trim().starts_with("https://")))
+    ["metrics.listener", ADMIN, REGISTRY]
+        .iter()
+        .any(|key| raw.value(key).is_some_and(|it| it.trim().starts_with("https://")))
 }
 
 pub(super) fn plan(
@@ -61,6 +67,7 @@ pub(super) fn plan(
     let (mut metrics, mut admin) =
         (port(raw, "metrics.listener", NAMES[0], security)?, port(raw, ADMIN, NAMES[1], security)?);
     let has_token = has_token(raw, listeners, security, notices)?;
+    check_registry(raw, listeners, security, notices)?;
 
     // Neither a probe nor a published port reaches a container's loopback.
     if environment.is_container() {
@@ -116,6 +123,42 @@ pub(super) fn plan(
         admin,
         settings: ::console::Settings { cluster_name, others, judging, webhook: text(WEBHOOK).map(Secret) },
     })
+}
+
+/// Checks the registry's settings, and adds its TLS configuration to `security`.
+fn check_registry(
+    raw: &RawConfig,
+    listeners: &[Listener],
+    security: &mut Security,
+    notices: &mut Vec<Notice>,
+) -> Result<(), ConfigError> {
+    if let Some(url) = raw.value(REGISTRY_URL).map(str::trim).filter(|it| !it.is_empty()) {
+        let user_info = raw.value(REGISTRY_USER_INFO).map(str::trim).filter(|it| !it.is_empty());
+        registry_client::Client::http(url, user_info).map_err(|error| raw.unusable(REGISTRY_URL, error.to_string()))?;
+    }
+
+    let port = port(raw, REGISTRY, REGISTRY_NAME, security)?;
+    let is_exposed = port.is_some_and(|it| it.tls.is_none() && !it.bind.ip().is_loopback());
+    if is_exposed && listeners.iter().filter_map(|it| security.listeners.get(&it.name)).any(|it| it.has_login()) {
+        let text = "the registry has no TLS, so its users' passwords are exposed to eavesdropping; outside a trusted \
+                    network, write https:// before it";
+        notices.push(raw.warning(REGISTRY, text));
+    }
+    Ok(())
+}
+
+/// `schema.registry.listener` of a broker, which [`plan`] has checked. [`Plan`] cannot gain a field for it.
+pub(crate) fn registry_port(config: &super::Config) -> Option<Port> {
+    let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
+    let text = config.statics.get(REGISTRY).map(|it| it.trim()).filter(|it| is_broker && !it.is_empty())?;
+    let secure = text.strip_prefix("https://");
+    let address = secure.or(text.strip_prefix("http://")).unwrap_or(text).trim_end_matches('/');
+    let bind = match super::zookeeper::host_and_port(address)? {
+        ("", port) => listen::everywhere(port),
+        (host, port) => listen::resolve(host, port).ok()?,
+    };
+    let tls = if secure.is_some() { Some(config.security.acceptor(REGISTRY_NAME)?) } else { None };
+    Some(Port { key: REGISTRY, bind, is_default: false, tls })
 }
 
 /// Whether `admin.token` protects the console.

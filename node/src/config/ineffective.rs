@@ -56,7 +56,9 @@ const OF_VALIDATORS: &[&str] =
 /// configurations too.
 const OF_BROKERS: &[&str] = &[
     "admin.listener",
+    "admin.schema.",
     "admin.token",
+    "schema.registry.listener",
     "broker.rack",
     "fetch.max.bytes",
     "follower.replication.",

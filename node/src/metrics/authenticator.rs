@@ -1,7 +1,8 @@
-//! Authenticates console users by a client certificate or an OAuth token, with the rules of a listener that accepts
+//! Authenticates users of the console and the registry by a client certificate or an OAuth token, with the rules of a listener that accepts
 //! them.
 
 use crate::config::Config;
+use crate::config::console::Port;
 use crate::credential_reload::CredentialReloader;
 use client::time::now_ms;
 use security::ListenerSecurity;
@@ -10,7 +11,7 @@ use security::sasl::jwt::{Claims, Invalid, Validator};
 use security::sasl::server::Check;
 use std::sync::Arc;
 
-pub(super) struct Listeners {
+pub(crate) struct Listeners {
     renewal: Option<Arc<CredentialReloader>>,
     /// The mTLS listeners, by name.
     mutual: Vec<(String, Arc<ListenerSecurity>)>,
@@ -18,12 +19,17 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    /// `None` if the console can accept neither.
-    pub(super) fn of(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> Option<Listeners> {
-        let admin = config.console.admin.as_ref()?;
-        let is_private = admin.tls.is_some() || admin.bind.ip().is_loopback();
-        let asks_for_certificates = admin.tls.is_some()
-            && config.security.certified.iter().any(|it| it.name == "ADMIN" && it.certificates != Certificates::None);
+    /// `None` if `port`, whose listener has this name, can accept neither.
+    pub(super) fn of(
+        config: &Config,
+        port: Option<&Port>,
+        port_name: &str,
+        renewal: Option<Arc<CredentialReloader>>,
+    ) -> Option<Listeners> {
+        let port = port?;
+        let is_private = port.tls.is_some() || port.bind.ip().is_loopback();
+        let asks_for_certificates = port.tls.is_some()
+            && config.security.certified.iter().any(|it| it.name == port_name && it.certificates != Certificates::None);
 
         // A listener that needs both a certificate and SASL accepts neither alone.
         let (mut mutual, mut validators) = (Vec::new(), Vec::new());

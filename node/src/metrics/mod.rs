@@ -4,7 +4,7 @@
 //! `families` formats the sums for Prometheus, and `summary` for the web console. `client_routes` decides how the
 //! console connects to the brokers.
 
-mod authenticator;
+pub(crate) mod authenticator;
 mod client_memory;
 mod client_routes;
 mod families;
@@ -25,9 +25,10 @@ pub(crate) use probe::{Supplement, SupplementSlot};
 pub use crate::compat::in_metrics::*;
 
 use crate::config::Config;
-use crate::config::console::Port;
+use crate::config::console::{Port, REGISTRY_NAME, registry_port};
 use crate::credential_reload::CredentialReloader;
 use crate::lifecycle::Lifecycle;
+use crate::schema_registry::{Logins, SchemaRegistry};
 use crate::{listen, logging, output, sys};
 use broker::BrokerSettings;
 use broker::api::telemetry::Pushed;
@@ -36,7 +37,7 @@ use console::{Authenticator, ClientRoutes, Console, Health, Listener, Node, Subj
 use probe::{Probes, Readings};
 use security::Secret;
 use std::io::{self, IsTerminal};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -46,7 +47,7 @@ use tiering::counters::Counters;
 /// Where the console puts its token, in the first log directory.
 pub(crate) const TOKEN_FILE: &str = ".ringlog/console-token";
 /// The console's threads yield to the shards on their cores, but still get a tenth of the CPU.
-const NICENESS: i32 = 10;
+pub(crate) const NICENESS: i32 = 10;
 /// The most client telemetry pushes that wait to be decoded. Further ones are dropped.
 const PUSHES_MAX: usize = 16;
 
@@ -56,6 +57,7 @@ pub struct NodeMonitor {
     renewal: Option<Arc<CredentialReloader>>,
     access_token: Option<Secret<String>>,
     authenticator: Option<authenticator::Listeners>,
+    registry: Arc<SchemaRegistry>,
     latency_window: Mutex<requests::Window>,
     /// Never reset, or one lagging partition could take every broker out of a load balancer.
     has_caught_up: AtomicBool,
@@ -88,9 +90,12 @@ pub struct Monitoring {
 pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::Result<Monitoring> {
     let access_token =
         config.statics.get(crate::config::console::TOKEN).map(|it| it.trim()).filter(|it| !it.is_empty());
+    let registry_port = registry_port(config);
+    let of_registry = authenticator::Listeners::of(config, registry_port.as_ref(), REGISTRY_NAME, renewal.clone());
     let monitor = Arc::new(NodeMonitor {
         started: SystemTime::now(),
-        authenticator: authenticator::Listeners::of(config, renewal.clone()),
+        authenticator: authenticator::Listeners::of(config, config.console.admin.as_ref(), "ADMIN", renewal.clone()),
+        registry: SchemaRegistry::new(config, Logins::new(config, of_registry)),
         renewal,
         access_token: access_token.map(|it| Secret(it.to_owned())),
         latency_window: Mutex::default(),
@@ -104,11 +109,15 @@ pub fn start(config: &Config, renewal: Option<Arc<CredentialReloader>>) -> io::R
         config.console.admin.as_ref().filter(|_| is_broker).map(|port| bind(port, config)),
     );
     let mut started = Monitoring { monitor: Arc::clone(&monitor), addresses: Vec::new(), pushes: None };
+    let url = |it: &Listener| format!("http{}://{}", if it.tls.is_some() { "s" } else { "" }, it.address);
+    if let Some(registry) = registry_port.map(|port| bind(&port, config)) {
+        started.addresses.extend(registry.socket.is_some().then(|| ("registry", url(&registry))));
+        monitor.registry.serve(registry)?;
+    }
     if metrics.is_none() && admin.is_none() && config.console.settings.webhook.is_none() {
         return Ok(started);
     }
     let console = Console::new(monitor, config.console.settings.clone());
-    let url = |it: &Listener| format!("http{}://{}", if it.tls.is_some() { "s" } else { "" }, it.address);
     if let Some(admin) = admin.as_ref().filter(|it| it.socket.is_some()) {
         // The token is printed only to a terminal, because others may read a file or the journal.
         let token = if io::stdout().is_terminal() && access_token.is_none() {
@@ -195,6 +204,9 @@ impl Monitoring {
     ) {
         let (probes, broker): (_, &BrokerSettings) = (Arc::new(Probes(probes, supplements)), &settings.broker);
         let routes = client_routes::of(config, broker, &probes, settings.data_dirs[0].join(TOKEN_FILE));
+        if let Some(routes) = &routes {
+            self.monitor.registry.attach(routes.watcher.clone(), probes.schema_feeds());
+        }
         let budgets = [settings.limits.budget_bytes, settings.log_limits.tail_cache_bytes, settings.cold_bytes];
         let connections_max = settings.live.admission.limits_of(std::net::Ipv4Addr::UNSPECIFIED.into()).0;
         let _ = self.monitor.running.set(Running { probes, lifecycle, routes, budgets, connections_max });
@@ -283,6 +295,7 @@ impl Node for NodeMonitor {
             retention::families(&readings, out);
             shares::families(&readings, out);
             client_memory::families(&readings, out);
+            self.registry.expose(out);
             remote_storage::families(self.bucket_counters.get().map(|counters| &**counters), &readings, out);
         }
         if jmx {
@@ -304,6 +317,14 @@ impl Node for NodeMonitor {
         self.read(false).is_none_or(|(_, readings)| {
             readings.image().clients().acls.iter().any(|(_, acl)| acl.host != "*" && is_meant(&acl.principal))
         })
+    }
+
+    fn schema_registry(&self, user: Option<&str>, peer: IpAddr) -> Option<registry_client::Client> {
+        self.registry.client(user, peer)
+    }
+
+    fn topic_traffic(&self) -> Vec<(String, u64, u64, u64)> {
+        self.read(true).map(|(_, readings)| readings.topic_traffic()).unwrap_or_default()
     }
 
     fn log(&self) -> String {

@@ -6,6 +6,7 @@ use broker::cluster::health::DirHealth;
 use broker::counters::{
     Counters, Latency, QuorumReading, ReplicaReading, ReplicationCounters, ShareCounters, TopicCounts,
 };
+use broker::internal::SchemaFeed;
 use broker::metadata::MetadataImage;
 use engine::io::Waker;
 use engine::log::DiskWork;
@@ -71,6 +72,8 @@ pub(crate) struct Supplement {
     /// Messages sent to other shards.
     pub(crate) messages: u64,
     pub(crate) wakeups: u64,
+    /// Set before the shard serves.
+    pub(crate) schema_feed: Option<Arc<SchemaFeed>>,
 }
 
 /// A shard updates its slot before it responds to [`Probe::Read`].
@@ -104,6 +107,10 @@ impl Probes {
         let (probes, waker) = &self.0[shard];
         let _ = probes.send(probe);
         waker.wake();
+    }
+
+    pub(super) fn schema_feeds(&self) -> Vec<Arc<SchemaFeed>> {
+        self.1.iter().filter_map(|slot| slot.lock().ok()?.schema_feed.clone()).collect()
     }
 
     fn request<T>(&self, shard: usize, probe: impl FnOnce(Sender<T>) -> Probe) -> Option<T> {
@@ -201,6 +208,23 @@ impl Readings {
             all.entry(*id).or_default().add(own);
         }
         all
+    }
+
+    /// Each topic with its bytes in, bytes out and records in on this node. It needs the replicas' readings.
+    pub(super) fn topic_traffic(&self) -> Vec<(String, u64, u64, u64)> {
+        let mut appended: BTreeMap<Uuid, (u64, u64)> = BTreeMap::new();
+        for replica in &self.replicas {
+            let (bytes, records) = appended.entry(replica.key.topic).or_default();
+            *bytes += replica.appended.bytes;
+            *records += replica.appended.records;
+        }
+
+        let counts = self.topics();
+        let rows = self.image().topics().map(|topic| {
+            let (bytes_in, records_in) = appended.get(&topic.id).copied().unwrap_or_default();
+            (topic.name.to_string(), bytes_in, counts.get(&topic.id).map_or(0, |it| it.fetched_bytes), records_in)
+        });
+        rows.collect()
     }
 
     pub(super) fn partition_counts(&self) -> PartitionCounts {

@@ -16,6 +16,9 @@ impl Shard {
     /// Serves `probes` from now on, and sends the metrics that clients push to `pushes`.
     pub fn set_probes(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
         (self.probes, self.pushes) = (Some(probes), pushes);
+        if let Ok(mut slot) = self.supplement.lock() {
+            slot.schema_feed = Some(Arc::clone(self.broker.schema_feed()));
+        }
     }
 
     pub(super) fn serve_probes(&mut self) {
@@ -81,6 +84,7 @@ impl Shard {
             turn_times: self.turn_times,
             messages: self.mailboxes.sent(),
             wakeups: self.mailboxes.wakeups(),
+            schema_feed: Some(Arc::clone(self.broker.schema_feed())),
         };
         if let Ok(mut slot) = self.supplement.lock() {
             *slot = supplement;

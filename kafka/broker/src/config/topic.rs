@@ -165,7 +165,18 @@ pub const SCHEMAS: &[TopicKey] = &[
 pub(crate) const COMPRESSION_VALIDATE: &str = "compression.validate";
 
 /// Keys that Kafka does not have.
-pub const OWN: &[&str] = &[COMPRESSION_VALIDATE, "durability", "mirror.source", schemas::KEY_VALIDATION, schemas::KEY_STRATEGY, schemas::VALUE_VALIDATION, schemas::VALUE_STRATEGY, schemas::ID_FLOOR, schemas::REGISTRY, schemas::UNCLEAN_EPOCH];
+pub const OWN: &[&str] = &[
+    COMPRESSION_VALIDATE,
+    "durability",
+    "mirror.source",
+    schemas::KEY_VALIDATION,
+    schemas::KEY_STRATEGY,
+    schemas::VALUE_VALIDATION,
+    schemas::VALUE_STRATEGY,
+    schemas::ID_FLOOR,
+    schemas::REGISTRY,
+    schemas::UNCLEAN_EPOCH,
+];
 
 /// All keys, sorted by name: Kafka 4.3.1's `LogConfig` and [`OWN`].
 pub const KEYS: &[TopicKey] = &[

@@ -44,7 +44,7 @@ pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
         level = record::DEFAULT_METADATA_VERSION;
         let group_types = record::GROUP_TYPE_FEATURES.into_iter().filter(|_| target.version() == 0);
         let needs_version = target.begins_with_tiered_storage() || target.begins_with_schemas();
- let tiering = needs_version.then_some((RINGLOG_VERSION, TIERED_STORAGE_SINCE));
+        let tiering = needs_version.then_some((RINGLOG_VERSION, TIERED_STORAGE_SINCE));
         out.data(
             FEATURES.into_iter().chain(group_types).chain(tiering).map(|(name, level)| record::feature(name, level)),
             level,

@@ -23,8 +23,8 @@ pub mod released;
 pub(crate) mod remote_deletion;
 pub mod replay;
 pub(crate) mod restore;
-pub(crate) mod shadow;
 pub(crate) mod schemas;
+pub(crate) mod shadow;
 pub mod snapshot;
 
 pub use coordinated::Coordinated;

@@ -192,7 +192,7 @@ impl<S: Storage> Partitions<S> {
             recovered: RecoveredState::default(),
             appends: AppendQueues::default(),
             early_batches: EarlyBatches::default(),
- schema_feed: Arc::default(),
+            schema_feed: Arc::default(),
             producer_memory: ProducerMemory::default(),
             producer_expiration: ProducerExpiration::default(),
             delayed_fetches: DelayedFetches::default(),

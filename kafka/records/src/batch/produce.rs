@@ -187,7 +187,12 @@ fn check_records(batch: &BatchView<'_>, rules: &ProduceRules) -> Result<i64, Bat
 }
 
 /// Checks one record against the topic's key and timestamp rules.
-pub(super) fn check_record<T>(index: i32, fields: &Fields<T>, timestamp: i64, rules: &ProduceRules) -> Result<(), BatchError> {
+pub(super) fn check_record<T>(
+    index: i32,
+    fields: &Fields<T>,
+    timestamp: i64,
+    rules: &ProduceRules,
+) -> Result<(), BatchError> {
     if rules.keys_required && fields.key.is_none() {
         return Err(BatchError::KeyMissing { index });
     }

@@ -15,7 +15,12 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 
 impl Plan {
     /// Checks new overrides of a topic that has this many partitions. Removing a schema setting is always allowed.
-    pub(super) fn check_schema_settings(&self, partitions: usize, before: &Values, after: &Values) -> Result<(), Rejection> {
+    pub(super) fn check_schema_settings(
+        &self,
+        partitions: usize,
+        before: &Values,
+        after: &Values,
+    ) -> Result<(), Rejection> {
         let has_changed = |key: &str| before.get(key) != after.get(key);
         let invalid = |message: String| Err(Rejection::new(ErrorCode::InvalidConfig, message));
 
@@ -66,7 +71,8 @@ impl Plan {
         if change.leader < 0 || change.leader_recovery_state != RECOVERING {
             return;
         }
-        let Some(topic) = self.image.topic_by_id(change.topic_id).filter(|it| is_registry(&it.overrides)).cloned() else {
+        let Some(topic) = self.image.topic_by_id(change.topic_id).filter(|it| is_registry(&it.overrides)).cloned()
+        else {
             return;
         };
         let epoch = topic.partition(change.partition_id).map_or(0, |it| it.leader_epoch).saturating_add(1);

@@ -80,7 +80,13 @@ impl<S: Storage> Partitions<S> {
         }
 
         let validation = if partition.schemas.validates() {
-            match partition.validate_with_schemas(&self.schema_feed, reply_to, &params.records, params.zstd_allowed, now)? {
+            match partition.validate_with_schemas(
+                &self.schema_feed,
+                reply_to,
+                &params.records,
+                params.zstd_allowed,
+                now,
+            )? {
                 Some(validation) => validation,
                 None => return Ok(Attempt::Blocked),
             }

@@ -68,9 +68,10 @@ impl<C> Partition<C> {
         let table = feed.table();
         let mut check = Check::new(&self.name, self.schemas.strategies, table.as_deref());
         let (rules, producers) = (&self.rules, &self.producers);
-        let result = validate_with(records, Depth::Deep, zstd_allowed, rules, producers, now.wall_ms, |bytes, rules| {
-            validate_produce_with_schemas(bytes, rules, |index, schemas| check.record(index, schemas))
-        });
+        let result =
+            validate_with(records, Depth::Deep, zstd_allowed, rules, producers, now.wall_ms, |bytes, rules| {
+                validate_produce_with_schemas(bytes, rules, |index, schemas| check.record(index, schemas))
+            });
         let Check { failures, failed_records, has_missing_id, .. } = check;
 
         // A duplicate is in the log already, whatever has become of its schema.
@@ -83,7 +84,8 @@ impl<C> Partition<C> {
         if has_missing_id || catch_up == Some(CatchUp::Succeeded) {
             feed.count_rejected(failed_records);
             let is_proven = |it: &&Failure| it.schema.is_none() || catch_up == Some(CatchUp::Succeeded);
-            let errors = Vec::from_iter(failures.iter().filter(is_proven).map(|it| (it.index, it.describe(&self.name))));
+            let errors =
+                Vec::from_iter(failures.iter().filter(is_proven).map(|it| (it.index, it.describe(&self.name))));
             let message = errors.first().map(|(index, why)| format!("record {index}: {why}"));
             let error = ProduceError { code: ErrorCode::InvalidRecord, message, records: errors };
             return Err(self.reject_invalid(records, error));
@@ -97,7 +99,8 @@ impl<C> Partition<C> {
         if let Some(batch) = BatchSequence::peek(records) {
             self.producers.expect_retry(batch.producer_id);
         }
-        let message = "this broker cannot read the schema registry's topic _schemas now, and so cannot validate records";
+        let message =
+            "this broker cannot read the schema registry's topic _schemas now, and so cannot validate records";
         Err(ProduceError::new(ErrorCode::NotEnoughReplicas, message.to_owned()))
     }
 }
@@ -119,7 +122,9 @@ impl Failure {
             SubjectStrategy::TopicRecord => format!("the subject {topic}-<its record name>"),
         };
         match self.schema {
-            None => format!("the {part} has no schema id; this topic needs a schema that is registered under {subject}"),
+            None => {
+                format!("the {part} has no schema id; this topic needs a schema that is registered under {subject}")
+            }
             Some(SchemaRef::Id(id)) => format!("the {part}'s schema id {id} is not registered under {subject}"),
             Some(SchemaRef::Guid(guid)) => {
                 let hex = format!("{:032x}", u128::from_be_bytes(guid));
@@ -145,7 +150,11 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    fn new(topic: &'a str, strategies: [Option<SubjectStrategy>; 2], table: Option<&'a (dyn SchemaTable + 'static)>) -> Self {
+    fn new(
+        topic: &'a str,
+        strategies: [Option<SubjectStrategy>; 2],
+        table: Option<&'a (dyn SchemaTable + 'static)>,
+    ) -> Self {
         let accepted = [NamedSchema::Null; 2];
         let table = table.map(|table| table as &dyn SchemaTable);
         Check { topic, strategies, table, accepted, failures: Vec::new(), failed_records: 0, has_missing_id: false }

@@ -12,8 +12,8 @@ use crate::partition::producers::{BatchSequence, Producers, RetainedBatch, Seque
 use crate::partition::request::ProduceError;
 use protocol::ErrorCode;
 use protocol::batch::{
-    BatchError, BatchView, Depth, Limits, NO_TIMESTAMP, ProduceRules, TimestampWindow, Validated, recompress, refused_records,
-    set_log_append_time, set_max_timestamp, validate_produce,
+    BatchError, BatchView, Depth, Limits, NO_TIMESTAMP, ProduceRules, TimestampWindow, Validated, recompress,
+    refused_records, set_log_append_time, set_max_timestamp, validate_produce,
 };
 use protocol::compress::Codec;
 use std::borrow::Cow;

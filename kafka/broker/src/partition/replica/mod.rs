@@ -9,13 +9,13 @@ pub(super) mod status;
 
 use super::produce::compressed::CompressedRules;
 use super::produce::schemas::SchemaWait;
-use crate::config::schemas::SchemaRules;
 use super::produce::validate::AppendRules;
 use super::producers::Producers;
 use super::region::RegionState;
 use super::remote::state::RemoteLog;
 use super::repair::RepairState;
 use super::replication::reports::HandoverRateLimit;
+use crate::config::schemas::SchemaRules;
 use crate::counters::Appended;
 use crate::io::{LeaderEpoch, Offset};
 use crate::replication::leader::Leader;
@@ -71,8 +71,8 @@ impl<C> Partition<C> {
             log,
             rules,
             compressed: CompressedRules::default(),
- schemas: SchemaRules::default(),
- schema_wait: None,
+            schemas: SchemaRules::default(),
+            schema_wait: None,
             metadata: PartitionMetadata::new(leader_epoch),
             status,
             offsets,

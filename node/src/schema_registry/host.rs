@@ -1,0 +1,103 @@
+//! The node as the schema registry sees it: its metadata, its ACLs and its shards.
+
+use super::Logins;
+use broker::internal::{SchemaFeed, SchemaTable, SchemaWriteBlock};
+use broker::metadata::MetadataImage;
+use protocol::batch::SchemaRef;
+use registry::{Caller, Credentials, Host, Permission, ReadOnly, Table};
+use schemas::wire::SchemaId;
+use security::acl::{Asker, CLUSTER, Operation, Resource, Verdict};
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+
+pub(super) struct NodeHost {
+    logins: Logins,
+    /// Set once the shards serve.
+    pub(super) shards: OnceLock<Shards>,
+}
+
+pub(super) struct Shards {
+    pub(super) client: client::Settings,
+    pub(super) feeds: Vec<Arc<SchemaFeed>>,
+}
+
+impl NodeHost {
+    pub(super) fn new(logins: Logins) -> NodeHost {
+        NodeHost { logins, shards: OnceLock::new() }
+    }
+
+    pub(super) fn feeds(&self) -> &[Arc<SchemaFeed>] {
+        self.shards.get().map(|shards| shards.feeds.as_slice()).unwrap_or_default()
+    }
+
+    /// The newest metadata of any shard, since any of them may lead `_schemas` or validate a topic.
+    fn image(&self) -> Option<Arc<MetadataImage>> {
+        self.feeds().iter().filter_map(|feed| feed.image()).max_by_key(|image| image.version())
+    }
+}
+
+impl Host for NodeHost {
+    fn client_settings(&self) -> Result<client::Settings, String> {
+        self.shards.get().map(|shards| shards.client.clone()).ok_or_else(|| "the broker is starting".to_owned())
+    }
+
+    fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String> {
+        let user = self.logins.authenticate(credentials, self.image().as_deref())?;
+        Ok(super::logins::caller(user.as_deref(), peer))
+    }
+
+    fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool {
+        let Some(image) = self.feeds().first().and_then(|feed| feed.image()) else {
+            return !self.logins.has_authorizer;
+        };
+        let Some(authorizer) = &image.settings().security.authorizer else { return true };
+        let (operation, resource, name) = match permission {
+            Permission::DescribeTopic(name) => (Operation::Describe, Resource::Topic, name),
+            Permission::ReadTopic(name) => (Operation::Read, Resource::Topic, name),
+            Permission::WriteTopic(name) => (Operation::Write, Resource::Topic, name),
+            Permission::DeleteTopic(name) => (Operation::Delete, Resource::Topic, name),
+            Permission::AlterTopicConfigs(name) => (Operation::AlterConfigs, Resource::Topic, name),
+            Permission::AlterClusterConfigs => (Operation::AlterConfigs, Resource::Cluster, CLUSTER),
+        };
+        let asker = Asker { principal: &caller.principal, host: caller.peer };
+        match authorizer.decide(&image.clients().acls, asker, operation, resource, name) {
+            // Until the metadata is loaded, the absence of an ACL proves nothing.
+            Verdict::DefaultAllow => image.version() > 0,
+            verdict => verdict.allows(),
+        }
+    }
+
+    fn read_only(&self) -> Option<ReadOnly> {
+        Some(match self.image()?.schema_write_block()? {
+            SchemaWriteBlock::Restoring => ReadOnly::Restoring,
+            SchemaWriteBlock::FollowerRegion => ReadOnly::FollowerRegion,
+            SchemaWriteBlock::Mirrored => ReadOnly::Mirrored,
+            SchemaWriteBlock::OldVersion => ReadOnly::OldVersion,
+        })
+    }
+
+    fn history(&self) -> Option<String> {
+        self.image()?.schema_history()
+    }
+
+    fn validates(&self) -> bool {
+        self.image().is_some_and(|image| image.validates_schemas())
+    }
+
+    fn publish(&self, table: Arc<Table>) {
+        let table: Arc<dyn SchemaTable> = Arc::new(Published(table));
+        self.feeds().iter().for_each(|feed| feed.publish(Arc::clone(&table)));
+    }
+}
+
+struct Published(Arc<Table>);
+
+impl SchemaTable for Published {
+    fn any_subject(&self, schema: SchemaRef, accepts: &dyn Fn(&str, &[String]) -> bool) -> bool {
+        let id = match schema {
+            SchemaRef::Id(id) => SchemaId::Id(id),
+            SchemaRef::Guid(guid) => SchemaId::Guid(guid),
+        };
+        self.0.schemas.get(&id).is_some_and(|all| all.iter().any(|it| accepts(&it.subject, &it.record_names)))
+    }
+}

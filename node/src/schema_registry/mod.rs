@@ -1,0 +1,161 @@
+//! Connects the schema registry to this node: its port, the shards that validate records, and the console.
+//!
+//! Nothing runs until something needs it. The port has a thread if `schema.registry.listener` is set, and the first unknown schema id
+//! on a shard starts the thread that catches up for all shards.
+
+mod host;
+mod logins;
+
+use crate::config::Config;
+use crate::config::console::{REGISTRY_URL, REGISTRY_USER_INFO};
+use crate::metrics::NICENESS;
+use crate::sys;
+use broker::internal::SchemaFeed;
+use console::exposition::Exposition;
+use console::exposition::Kind::{Counter, Gauge};
+use host::{NodeHost, Shards};
+use http_server::Listener;
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::unistd::Pid;
+use registry::{Caller, Registry};
+use security::Secret;
+use std::io;
+use std::net::IpAddr;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+
+pub(crate) use logins::Logins;
+
+/// This node's registry.
+pub(crate) struct SchemaRegistry {
+    registry: Arc<Registry>,
+    host: Arc<NodeHost>,
+    /// The URL of an external registry for the console, and its `USER:PASSWORD`.
+    external: Option<(String, Option<Secret<String>>)>,
+    /// The cores of the process. A thread that a shard starts would inherit that shard's core.
+    cores: Option<CpuSet>,
+    /// Wakes the thread that catches up, once it runs.
+    catch_ups: Mutex<Option<SyncSender<()>>>,
+}
+
+impl SchemaRegistry {
+    /// Does no I/O and starts no thread.
+    pub(crate) fn new(config: &Config, logins: Logins) -> Arc<SchemaRegistry> {
+        let text = |key: &str| config.statics.get(key).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
+        let host = Arc::new(NodeHost::new(logins));
+        Arc::new(SchemaRegistry {
+            registry: Registry::new(Arc::clone(&host) as Arc<dyn registry::Host>),
+            host,
+            external: text(REGISTRY_URL).map(|url| (url, text(REGISTRY_USER_INFO).map(Secret))),
+            cores: sched_getaffinity(Pid::from_raw(0)).ok(),
+            catch_ups: Mutex::new(None),
+        })
+    }
+
+    /// Serves the REST API on a new thread.
+    pub(crate) fn serve(&self, listener: Listener) -> io::Result<()> {
+        let registry = Arc::clone(&self.registry);
+        sys::spawn_without_signals("registry", move || {
+            sys::lower_priority(NICENESS);
+            if let Err(error) = registry.serve(listener) {
+                tracing::error!("the schema registry is unavailable until a restart: {error}");
+            }
+        })
+    }
+
+    /// Connects the registry to the shards, once they serve. `own_client` reaches the cluster as this node.
+    pub(crate) fn attach(self: &Arc<Self>, own_client: client::Settings, feeds: Vec<Arc<SchemaFeed>>) {
+        let client = client::Settings { client_id: "ringlog-registry".to_owned(), ..own_client };
+        for feed in &self.host.shards.get_or_init(|| Shards { client, feeds }).feeds {
+            let this = Arc::clone(self);
+            feed.set_waker(Box::new(move || this.request_catch_up()));
+        }
+    }
+
+    /// Runs on a shard, and does not block.
+    fn request_catch_up(&self) {
+        let mut catch_ups = self.catch_ups.lock().unwrap_or_else(PoisonError::into_inner);
+        if catch_ups.is_none() {
+            let (sender, requests) = sync_channel(1);
+            let (registry, host, cores) = (Arc::clone(&self.registry), Arc::clone(&self.host), self.cores);
+            let started = sys::spawn_without_signals("schemas", move || {
+                if let Some(cores) = cores {
+                    let _ = sched_setaffinity(Pid::from_raw(0), &cores);
+                }
+                catch_up_on_request(&registry, host.feeds(), &requests);
+            });
+            if let Err(error) = started {
+                return fail_catch_up(self.host.feeds(), &error);
+            }
+            *catch_ups = Some(sender);
+        }
+        // If the channel is full, a catch-up that has not begun is already requested.
+        let _ = catch_ups.as_ref().map(|sender| sender.try_send(()));
+    }
+
+    /// The console's client: of the external registry, or else of this one with the permissions of `user`.
+    pub(crate) fn client(&self, user: Option<&str>, peer: IpAddr) -> Option<registry_client::Client> {
+        if let Some((url, user_info)) = &self.external {
+            return registry_client::Client::http(url, user_info.as_ref().map(|it| it.0.as_str())).ok();
+        }
+        let caller = logins::caller(user, peer);
+        Some(registry_client::Client::new(InProcess { registry: Arc::clone(&self.registry), caller }))
+    }
+
+    /// Writes the registry's metrics.
+    pub(crate) fn expose(&self, out: &mut Exposition<'_>) {
+        let status = self.registry.status();
+        out.family("ringlog_registry_schemas", Gauge, "Schema ids that this node has loaded.")
+            .series(&[], status.schemas);
+        out.family("ringlog_registry_subjects", Gauge, "Subjects that this node has loaded.")
+            .series(&[], status.subjects);
+
+        let counters = status.counters;
+        let successes = counters.requests.saturating_sub(counters.client_errors + counters.server_errors);
+        out.family("ringlog_registry_requests_total", Counter, "Schema registry requests, by status class.");
+        for (class, count) in [("2xx", successes), ("4xx", counters.client_errors), ("5xx", counters.server_errors)] {
+            out.series(&[("class", &class)], count);
+        }
+
+        let rejected: u64 = self.host.feeds().iter().map(|feed| feed.rejected_records()).sum();
+        out.family("ringlog_schema_rejected_records_total", Counter, "Records that failed schema id validation.");
+        out.series(&[], rejected);
+    }
+}
+
+/// Each catch-up serves all batches that were blocked, on any shard, before it began.
+fn catch_up_on_request(registry: &Arc<Registry>, feeds: &[Arc<SchemaFeed>], requests: &Receiver<()>) {
+    // Deletions cause no miss, so the table must also follow the topic.
+    registry.follow();
+    let mut is_failing = false;
+    for () in requests {
+        feeds.iter().for_each(|feed| _ = feed.begin_catch_up());
+        let result = registry.catch_up();
+        feeds.iter().for_each(|feed| feed.end_catch_up(&result));
+
+        if let (Err(error), false) = (&result, is_failing) {
+            tracing::warn!("records with unknown schema ids get a retriable error until _schemas can be read: {error}");
+        }
+        is_failing = result.is_err();
+    }
+}
+
+/// Gives the blocked batches a retriable error, so that their retries try to start the thread again.
+fn fail_catch_up(feeds: &[Arc<SchemaFeed>], error: &io::Error) {
+    tracing::error!("cannot start the thread that loads schemas for validation: {error}");
+    for feed in feeds {
+        feed.begin_catch_up();
+        feed.end_catch_up(&Err(error.to_string()));
+    }
+}
+
+struct InProcess {
+    registry: Arc<Registry>,
+    caller: Caller,
+}
+
+impl registry_client::Transport for InProcess {
+    fn send(&self, method: &str, path_and_query: &str, body: Option<&str>) -> Result<(u16, String), String> {
+        Ok(self.registry.call(&self.caller, method, path_and_query, body))
+    }
+}

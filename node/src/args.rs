@@ -167,7 +167,7 @@ impl StartArgs {
     }
 
     /// Applies `--registry`. An `--override` of the same key comes later, and so takes precedence.
-    fn with_registry_flag(mut self, matches: &clap::ArgMatches) -> StartArgs {
+    pub(crate) fn with_registry_flag(mut self, matches: &clap::ArgMatches) -> StartArgs {
         if matches.get_flag(REGISTRY_FLAG) {
             self.overrides.insert(0, format!("{}=127.0.0.1:8081", broker::internal::SCHEMA_REGISTRY_LISTENER));
         }
@@ -275,6 +275,7 @@ impl Cli {
             Command::Start(start) => {
                 Command::Start(start.with_registry_flag(matches.subcommand_matches("start").unwrap_or(&matches)))
             }
+            Command::Script(script) => Command::Script(script.with_registry_flag(&matches)),
             other => other,
         })
     }

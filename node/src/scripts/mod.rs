@@ -76,10 +76,27 @@ struct Called {
 /// The script that the program was invoked as, if any.
 pub fn called(args: &[OsString]) -> Option<Result<Script, clap::Error>> {
     let line = cli::applet::is_called_as_kafkas(args).then(|| cli::applet::as_called(&Called::command(), args))??;
-    Some(Called::try_parse_from(line).map(|called| called.script))
+    let parse = |matches: clap::ArgMatches| {
+        let called = <Called as clap::FromArgMatches>::from_arg_matches(&matches);
+        called
+            .map(|called| called.script.with_registry_flag(&matches))
+            .map_err(|error| error.format(&mut Called::command()))
+    };
+    Some(Called::command().try_get_matches_from(line).and_then(parse))
 }
 
 impl Script {
+    /// Applies `--registry`. `matches` are those of the program, whose subcommand is this script.
+    pub(crate) fn with_registry_flag(self, matches: &clap::ArgMatches) -> Script {
+        match (self, matches.subcommand()) {
+            (Script::ServerStart(mut args), Some((_, own))) => {
+                args.start = args.start.with_registry_flag(own);
+                Script::ServerStart(args)
+            }
+            (other, _) => other,
+        }
+    }
+
     /// Runs the script. Starting a broker in this process is left to the caller.
     pub fn run(self) -> Todo {
         match self {

@@ -16,7 +16,7 @@ pub struct ServerStartArgs {
     #[arg(long)]
     version: bool,
     #[command(flatten)]
-    start: StartArgs,
+    pub(super) start: StartArgs,
 }
 
 impl ServerStartArgs {

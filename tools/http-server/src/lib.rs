@@ -10,7 +10,7 @@ mod response;
 
 pub use hyper::Method;
 pub use hyper::body::Bytes;
-pub use listener::{Listener, Server};
+pub use listener::{Listener, Server, affordable_connections};
 pub use request::{Request, decoded};
 pub use response::{CHUNK_BYTES, Headers, JSON, Response, TEXT};
 
@@ -36,7 +36,7 @@ pub trait Handler: Send + Sync + 'static {
 /// What the peers of one listener can hold.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Each connection takes a file descriptor. The oldest is closed for a new one, so that no crowd keeps a probe out.
+    /// At most [`affordable_connections`]. The oldest is closed for a new one, so that no crowd keeps a probe out.
     pub connections_max: usize,
     /// How many threads run [`Handler::respond`] at a time. Further requests wait.
     pub handlers_max: usize,

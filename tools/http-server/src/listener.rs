@@ -2,6 +2,7 @@
 
 use crate::connection::{Connection, IO_TIMEOUT, Service};
 use crate::{Handler, Limits};
+use nix::sys::resource::{Resource, getrlimit};
 use security::tls::config::Acceptor;
 use std::collections::VecDeque;
 use std::io;
@@ -15,6 +16,16 @@ use tokio::time::{sleep, timeout};
 
 /// How long an idle handler thread is kept.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// A listener may take the process's file descriptors divided by this, and always [`CONNECTIONS_MIN`].
+const DESCRIPTORS_DIVISOR: u64 = 8;
+const CONNECTIONS_MIN: usize = 64;
+
+/// How many of `wanted` connections a listener keeps open, given the hard limit on file descriptors.
+pub fn affordable_connections(wanted: usize) -> usize {
+    let descriptors = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard);
+    wanted.min(usize::try_from(descriptors / DESCRIPTORS_DIVISOR).unwrap_or(usize::MAX).max(CONNECTIONS_MIN))
+}
 
 /// A port.
 #[derive(Debug)]
@@ -74,7 +85,7 @@ async fn accept(Listener { address: local, socket, tls }: Listener, service: Arc
             }
         },
     };
-    let connections_max = service.limits.connections_max;
+    let connections_max = affordable_connections(service.limits.connections_max);
     let slots = Arc::new(Semaphore::new(connections_max));
     let mut open = VecDeque::<JoinHandle<()>>::new();
     loop {

@@ -42,6 +42,8 @@ const FREE_PORTS: Range<u16> = 10_000..32_000;
 const FREE_PORTS_STEP: usize = 100;
 /// The HTTP listeners, with the first node's port if its broker has the default one.
 const HTTP_PORTS: [(&str, u16); 2] = [("admin.listener", 9644), ("metrics.listener", 9404)];
+/// The same with `--registry`.
+const REGISTRY_PORT: (&str, u16) = (broker::internal::SCHEMA_REGISTRY_LISTENER, 8081);
 const RECORD: &str = "cluster.properties";
 const NODES_PEM: &str = "nodes.pem";
 /// The settings that are generated per node, or that connect the nodes.
@@ -111,6 +113,7 @@ impl Layout {
         if args.secure && !is_new && !layout.dir.join(secure::AUTHORITY).exists() {
             return Err(at(&layout.dir)("this cluster was created without --secure").hint("choose another --data-dir"));
         }
+        let listeners = Vec::from_iter(HTTP_PORTS.into_iter().chain(args.registry.then_some(REGISTRY_PORT)));
         for node in layout.ids().map(|id| layout.node(id)) {
             let text = match is_new || !node.properties.exists() {
                 true => layout.properties(node.id),
@@ -119,13 +122,15 @@ impl Layout {
             // The line is rewritten because the directory may be a copy, which must not serve the original's data.
             let text = with(&text, "log.dirs", &node.data.to_string_lossy());
             let mut text = args.overrides.iter().fold(text, |text, (key, value)| with(&text, key, value));
-            text = layout.with_http_ports(text, node.id, &mut http_ports);
+            text = layout.with_http_ports(text, node.id, &listeners, &mut http_ports);
             let has_no_key =
                 text.lines().any(|line| line == format!("{LINKS}=quic")) && !text.contains("ssl.keystore.");
             // Its key is generated only once all files are valid.
             let mut checked = if has_no_key { with(&text, LINKS, "tcp") } else { text.clone() };
             if args.secure && is_new {
-                checked = ["admin.listener", "metrics.listener"].iter().fold(checked, |text, key| with(&text, key, ""));
+                checked = ["admin.listener", "metrics.listener", REGISTRY_PORT.0]
+                    .iter()
+                    .fold(checked, |text, key| with(&text, key, ""));
             }
             Config::from_parts(&StartArgs::default(), Some((&node.properties, checked.as_bytes()))).map_err(failed)?;
             if has_no_key && !args.secure {
@@ -251,13 +256,14 @@ impl Layout {
 
     /// Gives a node the HTTP listeners that its file lacks, so that they are the same at every start. A port that is in
     /// use or `chosen` for another node is replaced by the next free one.
-    fn with_http_ports(&self, mut text: String, id: u16, chosen: &mut Vec<u16>) -> String {
+    fn with_http_ports(&self, mut text: String, id: u16, listeners: &[(&str, u16)], chosen: &mut Vec<u16>) -> String {
         let entries = cli::properties::parse(text.as_bytes()).unwrap_or_default();
         let is_set = |key: &str| entries.iter().any(|entry| entry.key == key);
         let own = self.first.port..=self.last_port().unwrap_or(u16::MAX);
 
-        for (key, default) in HTTP_PORTS.into_iter().filter(|(key, _)| !is_set(key)) {
-            let wanted = self.broker(id).port.checked_add(default - DEFAULT_PORT);
+        for (key, default) in listeners.iter().copied().filter(|(key, _)| !is_set(key)) {
+            let wanted =
+                u16::try_from(i32::from(self.broker(id).port) + i32::from(default) - i32::from(DEFAULT_PORT)).ok();
             let is_free = |port: &u16| {
                 !own.contains(port) && !chosen.contains(port) && TcpListener::bind((LOOPBACK, *port)).is_ok()
             };

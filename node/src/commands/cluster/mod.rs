@@ -81,6 +81,9 @@ pub struct ClusterStartArgs {
     /// configuration.
     #[arg(long)]
     secure: bool,
+    /// Serve the schema registry on every node, at port 8081 and the following ones.
+    #[arg(long)]
+    registry: bool,
     /// A property to persist in every node's server.properties; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = layout::property)]
     overrides: Vec<(String, String)>,

@@ -36,10 +36,10 @@ impl MetadataImage {
         self.topics().map(|it| &**it).find(has_any)
     }
 
-    /// Whether a cluster that is formed from this image starts at [`SCHEMAS_SINCE`].
+    /// Whether this is a new cluster that serves the registry, and so starts at [`SCHEMAS_SINCE`]. A single node needs no level.
     pub(crate) fn begins_with_schemas(&self) -> bool {
-        (self.topic_count() == 0 && schemas::has_listener(&self.settings().statics))
-            || self.topic_with_schema_settings().is_some()
+        let settings = self.settings();
+        self.topic_count() == 0 && settings.has_inter_broker_listener() && schemas::has_listener(&settings.statics)
     }
 
     /// Whether any topic validates schema ids.

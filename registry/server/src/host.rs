@@ -1,0 +1,82 @@
+//! What the registry needs from its node. Every method may be called from any thread, but never from a shard.
+
+use crate::Table;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The node that runs a registry.
+pub trait Host: Send + Sync + 'static {
+    /// Client settings that reach the cluster with the node's own credentials. The error says why there are none yet.
+    fn client_settings(&self) -> Result<client::Settings, String>;
+
+    /// Authenticates a request of the HTTP port. It runs for every request, on a thread that may block, so slow checks need a cache.
+    /// The error is the message of the 401 response.
+    fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String>;
+
+    /// Whether the ACLs allow this. It runs for each subject of a list, and must not block.
+    fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool;
+
+    /// Why this cluster must not write `_schemas` now, if so. It runs before each write, and for [`Status`](crate::Status).
+    fn read_only(&self) -> Option<ReadOnly>;
+
+    /// A value that changes whenever acknowledged records of `_schemas` may have been lost: by a region's promotion, a restore,
+    /// `cluster recover`, an unclean election or an accepted loss. `None` if that never happened.
+    ///
+    /// It must be the same on nodes with the same metadata, must never return to an earlier value, and must have changed by the time
+    /// that the shortened log accepts writes. It runs twice in each catch-up, and must not block.
+    fn history(&self) -> Option<String>;
+
+    /// Whether [`Host::publish`] is needed, because some topic validates. Building the first table parses every schema.
+    fn validates(&self) -> bool;
+
+    /// Replaces the table for broker-side validation. Calls do not overlap, and the newest table comes last.
+    fn publish(&self, table: Arc<Table>);
+}
+
+/// What a request presented.
+#[derive(Clone, Copy)]
+pub struct Credentials<'a> {
+    /// The `Authorization` header, with its scheme: Basic or Bearer.
+    pub authorization: Option<&'a str>,
+    /// The client's verified certificate, in DER.
+    pub certificate: Option<&'a [u8]>,
+}
+
+/// The authenticated sender of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// As in ACLs: `User:alice`, or `User:ANONYMOUS`.
+    pub principal: String,
+    /// The address that ACLs match.
+    pub peer: IpAddr,
+}
+
+/// An operation on a resource of Kafka's ACLs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission<'a> {
+    /// DESCRIBE on a topic, which READ and WRITE imply.
+    DescribeTopic(&'a str),
+    /// READ on a topic.
+    ReadTopic(&'a str),
+    /// WRITE on a topic.
+    WriteTopic(&'a str),
+    /// DELETE on a topic.
+    DeleteTopic(&'a str),
+    /// ALTER_CONFIGS on a topic.
+    AlterTopicConfigs(&'a str),
+    /// ALTER_CONFIGS on the cluster.
+    AlterClusterConfigs,
+}
+
+/// A state of the cluster in which the registry only reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadOnly {
+    /// The cluster is a follower region.
+    FollowerRegion,
+    /// `_schemas` is being mirrored from another cluster.
+    Mirrored,
+    /// The cluster is being restored from a backup.
+    Restoring,
+    /// The cluster has several nodes, and `ringlog.version` is below 2.
+    OldVersion,
+}

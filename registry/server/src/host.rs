@@ -9,8 +9,8 @@ pub trait Host: Send + Sync + 'static {
     /// Client settings that reach the cluster with the node's own credentials. The error says why there are none yet.
     fn client_settings(&self) -> Result<client::Settings, String>;
 
-    /// Authenticates a request of the HTTP port. It runs for every request, on a thread that may block, so slow checks need a cache.
-    /// The error is the message of the 401 response.
+    /// Authenticates a request of the HTTP port. It runs for every request, so slow checks need a cache. It may block only if
+    /// there are credentials. The error is the message of the 401 response.
     fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String>;
 
     /// Whether the ACLs allow this. It runs for each subject of a list, and must not block.
@@ -23,7 +23,7 @@ pub trait Host: Send + Sync + 'static {
     /// `cluster recover`, an unclean election or an accepted loss. `None` if that never happened.
     ///
     /// It must be the same on nodes with the same metadata, must never return to an earlier value, and must have changed by the time
-    /// that the shortened log accepts writes. It runs twice in each catch-up, and must not block.
+    /// that the shortened log accepts writes. It runs often, and must not block.
     fn history(&self) -> Option<String>;
 
     /// Whether [`Host::publish`] is needed, because some topic validates. Building the first table parses every schema.

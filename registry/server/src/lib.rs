@@ -1,19 +1,60 @@
 //! The schema registry: its state in `_schemas`, and Confluent's REST API. README.md has the design.
 //!
-//! ```text
-//! Registry::new(host: Arc<dyn Host>) -> Arc<Registry>       no I/O and no thread
-//! Registry::call(&self, &Caller, method: &str, path_and_query: &str, body: Option<&str>) -> (u16, String)
-//! Registry::catch_up(&self) -> Result<(), String>           blocks; publishes the table if `Host::validates`
-//! Registry::follow(self: &Arc<Self>)                        starts the background follower, once; `serve` calls it
-//! Registry::serve(self: &Arc<Self>, listener)               takes whatever `http-server` listens with
-//! Registry::status(&self) -> Status                         no I/O
-//! Registry::stop(&self)                                     ends the follower
-//! ```
+//! The pure core is `record`, `state`, `request`, `read` and `decide`. `store` and `write` connect it to the topic through `log`, and
+//! [`Registry`] to its callers. The crate is internal to Ringlog, and its interface can change in any release.
 
+mod candidate;
+mod decide;
+mod error;
 mod host;
+mod http;
+mod ids;
+mod json;
+mod kafka;
+mod limits;
+mod log;
+mod parser;
+mod read;
+mod record;
+mod registry;
+mod request;
+mod state;
 mod status;
+mod store;
+mod subject;
 mod table;
+mod view;
+mod write;
 
-pub use host::{Caller, Credentials, Host, Permission, ReadOnly};
-pub use status::{Counters, Status};
-pub use table::{Registration, Table};
+#[cfg(test)]
+mod tests;
+
+pub use self::host::{Caller, Credentials, Host, Permission, ReadOnly};
+pub use self::http::CONNECTIONS_MAX;
+pub use self::registry::Registry;
+pub use self::status::{Counters, Status};
+pub use self::table::{Registration, Table};
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The topic that holds the schemas.
+pub const TOPIC: &str = "_schemas";
+
+/// For the fuzzer.
+pub mod internal {
+    use crate::state::State;
+
+    /// Applies records to an empty state, and returns the records that the registry would write for the resulting versions.
+    pub fn rewrite(records: &[(Vec<u8>, Option<Vec<u8>>)]) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let mut state = State::default();
+        for (key, value) in records {
+            _ = state.apply(key, value.as_deref());
+        }
+        state.all().map(|version| version.record()).collect()
+    }
+}
+
+/// Ignores poisoning: a panic ends the node, so no thread continues with a broken invariant.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

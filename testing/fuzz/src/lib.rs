@@ -20,6 +20,7 @@ pub mod messages;
 pub mod quic;
 pub mod recovery;
 pub mod requests;
+pub mod schema_registry;
 pub mod secured;
 pub mod seeds;
 pub mod settings;
@@ -97,6 +98,7 @@ const SECURED: Memory = Memory::Fixed(secured::MEMORY_BYTES_MAX);
 const RULES: Memory = Memory::Fixed(secured::RULES_BYTES_MAX);
 const ZOOKEEPER: Memory = Memory::PerByte(zookeeper_port::BYTES_PER_BYTE);
 const TELEMETRY: Memory = Memory::Fixed(telemetry::MEMORY_BYTES_MAX);
+const SCHEMA: Memory = Memory::Fixed(schema_registry::MEMORY_BYTES_MAX);
 const INPUT: Memory = Memory::Input;
 
 /// Every target. To add one, add its line.
@@ -131,7 +133,9 @@ pub const TARGETS: &[Target] = &[
     Target::new("zookeeper", zookeeper_port::session, zookeeper_port::sessions, ZOOKEEPER).within(50),
     Target::new("gateway", gateway_streams::connection, gateway_streams::connections, INPUT),
     Target::new("telemetry", telemetry::push, telemetry::pushes, TELEMETRY),
+    Target::new("schema", schema_registry::schema, schema_registry::schemas, SCHEMA).within(1000),
     // From logs and snapshots.
+    Target::new("schemas_topic", schema_registry::records, schema_registry::topics, Memory::PerByte(256)).within(50),
     Target::new("metadata_log", cluster::metadata_log, cluster::metadata_logs, IMAGE),
     Target::new("released_metadata", cluster::released_metadata, cluster::released_snapshots, IMAGE),
     Target::new("producer_snapshot", cluster::producer_snapshot, cluster::producer_snapshots, INPUT),

@@ -1,0 +1,92 @@
+//! Soft and hard deletion. A soft-deleted version keeps its id readable; a hard delete must follow one, and writes tombstones.
+
+use super::{Decision, require_writable, settings};
+use crate::error::{Code, Error, Result};
+use crate::json::{Json, number};
+use crate::record::{self, Kind, Record, Version};
+use crate::request::Selector;
+use crate::view::View;
+
+pub(super) fn subject(view: &View<'_>, subject: &str) -> Result<Decision> {
+    let is_permanent = view.query.flag("permanent");
+    let all = Vec::from_iter(view.state.versions(subject).map(|it| &**it));
+    let live = Vec::from_iter(all.iter().copied().filter(|it| !it.is_deleted));
+    let highest = all.last().ok_or_else(|| Error::subject_not_found(subject))?.number;
+    require_writable(view, subject)?;
+
+    let (deleted, mut records) = match (is_permanent, live.is_empty()) {
+        (true, true) => (&all, tombstones(view, &all)),
+        (false, false) => (&live, vec![record::delete_subject(subject, highest)]),
+        (true, false) => {
+            let message = format!("Subject '{subject}' was not deleted first before being permanently deleted");
+            return Err(Code::SubjectNotSoftDeleted.with(message));
+        }
+        (false, true) => {
+            let message = format!("Subject '{subject}' was soft deleted. Set permanent=true to remove it.");
+            return Err(Code::SubjectSoftDeleted.with(message));
+        }
+    };
+    for version in deleted {
+        require_unreferenced(view, version, |referrer| *referrer.subject != *subject)?;
+    }
+    records.extend([Kind::Config, Kind::Mode].into_iter().flat_map(|kind| settings::tombstones(view, kind, subject)));
+
+    let response = Json::Array(deleted.iter().map(|it| number(it.number)).collect());
+    Ok(Decision { records, response, summary: format!("{} subject {subject:?}", verb(view)) })
+}
+
+pub(super) fn version(view: &View<'_>, subject: &str, selector: Selector) -> Result<Decision> {
+    let is_permanent = view.query.flag("permanent");
+    let highest = view.state.versions(subject).next_back().ok_or_else(|| Error::subject_not_found(subject))?;
+    let version: &Version = match selector {
+        Selector::Number(it) => view.state.version(subject, it).ok_or_else(|| Error::version_not_found(it))?,
+        Selector::Latest if is_permanent => highest,
+        Selector::Latest => view.state.latest(subject).ok_or_else(|| Error::subject_not_found(subject))?,
+    };
+    require_writable(view, subject)?;
+
+    let name = format!("Subject '{subject}' Version {}", version.number);
+    let records = match (is_permanent, version.is_deleted) {
+        (true, true) => tombstones(view, &[version]),
+        (false, false) => vec![Version { is_deleted: true, ..version.clone() }.record()],
+        (true, false) => {
+            let message = format!("{name} was not deleted first before being permanently deleted");
+            return Err(Code::VersionNotSoftDeleted.with(message));
+        }
+        (false, true) => {
+            return Err(
+                Code::VersionSoftDeleted.with(format!("{name} was soft deleted. Set permanent=true to remove it."))
+            );
+        }
+    };
+    require_unreferenced(view, version, |_| true)?;
+
+    let summary = format!("{} version {} of subject {subject:?}", verb(view), version.number);
+    Ok(Decision { records, response: number(version.number), summary })
+}
+
+/// The mark comes first, since compaction may now erase the highest id.
+fn tombstones(view: &View<'_>, versions: &[&Version]) -> Vec<Record> {
+    let tombstones = versions.iter().flat_map(|it| &it.keys).map(|key| (key.clone(), None));
+    std::iter::once(record::mark(&view.state.mark)).chain(tombstones).collect()
+}
+
+/// A soft-deleted referrer prevents a hard delete too: its id can still be read, and would change its meaning if the version number
+/// were used again.
+fn require_unreferenced(view: &View<'_>, version: &Version, remains: impl Fn(&Version) -> bool) -> Result<()> {
+    let is_permanent = view.query.flag("permanent");
+    let referrer = view.state.referrers(version).iter().find(|it| remains(it) && (is_permanent || !it.is_deleted));
+    referrer.map_or(Ok(()), |referrer| {
+        Err(Code::Referenced.with(format!(
+            "One or more references exist to version {} of subject '{}'. Schema {} must be {} first.",
+            version.number,
+            version.subject,
+            referrer.id,
+            verb(view)
+        )))
+    })
+}
+
+fn verb(view: &View<'_>) -> &'static str {
+    if view.query.flag("permanent") { "permanently deleted" } else { "deleted" }
+}

@@ -1,0 +1,76 @@
+//! The registry's HTTP port: authentication, and the path that serves known ids without a thread switch.
+
+use crate::error::{Code, Result};
+use crate::limits::BODY_BYTES_MAX;
+use crate::request::Request;
+use crate::{Caller, Credentials, Registry};
+use http_server::{Handler, Limits, Listener, Response, Server};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The file descriptors that the port's connections can take. Every serializer keeps one open.
+pub const CONNECTIONS_MAX: usize = 4096;
+
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+const LIMITS: Limits = Limits {
+    connections_max: CONNECTIONS_MAX,
+    handlers_max: 32,
+    body_bytes_max: BODY_BYTES_MAX,
+    idle_timeout: Duration::from_secs(300),
+};
+
+impl Registry {
+    /// Follows the topic, and serves the port on the calling thread for as long as the process lives.
+    pub fn serve(self: &Arc<Self>, listener: Listener) -> std::io::Result<()> {
+        let server = Server::new("registry")?;
+        server.listen(listener, LIMITS, self.clone());
+        self.follow();
+        server.run()
+    }
+
+    fn admit(&self, http: &http_server::Request) -> Result<(Caller, Request)> {
+        // A web page can make its visitor's browser post to a loopback port. No registry client sends this header.
+        if !http.is_reading() && http.header("origin").is_some() {
+            return Err(Code::Forbidden.with("The registry does not accept changes from web pages."));
+        }
+        let certificate = http.certificates.first().map(Vec::as_slice);
+        let credentials = Credentials { authorization: http.header("authorization"), certificate };
+        let caller =
+            self.store.host.authenticate(credentials, http.peer).map_err(|it| Code::Unauthenticated.with(it))?;
+
+        let method = if http.is_reading() { "GET" } else { http.method.as_str() };
+        Ok((caller, Request::parse(method, &format!("{}?{}", http.path, http.query), &http.body)?))
+    }
+
+    fn response(&self, result: Result<String>) -> Response {
+        let (status, body) = self.finish(result);
+        let response = Response::new(status, CONTENT_TYPE, body);
+        if status == 401 {
+            response.with_header("www-authenticate", "Basic realm=\"schema registry\"")
+        } else {
+            response
+        }
+    }
+}
+
+impl Handler for Registry {
+    fn respond_inline(&self, http: &http_server::Request) -> Option<Response> {
+        // Checking credentials can block, and so can the parse that a format needs.
+        let is_anonymous = http.header("authorization").is_none() && http.certificates.is_empty();
+        if !(is_anonymous && http.is_reading() && http.path.starts_with("/schemas/")) {
+            return None;
+        }
+        let (caller, request) =
+            self.admit(http).ok().filter(|(_, it)| it.query.text("format") != Some("serialized"))?;
+        let body = self.store.peek(|state| self.known_schema(state, &caller, &request))?;
+        Some(self.response(Ok(body)))
+    }
+
+    fn respond(&self, http: &http_server::Request) -> Response {
+        self.response(self.admit(http).and_then(|(caller, request)| self.execute(&caller, &request)))
+    }
+
+    fn body_too_large(&self) -> Response {
+        self.response(Err(Code::TooLarge.with(format!("The body exceeds {BODY_BYTES_MAX} bytes."))))
+    }
+}

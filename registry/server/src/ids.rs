@@ -1,0 +1,74 @@
+//! The rule that keeps an id from being assigned twice, although compaction or a lost tail has removed its record.
+
+use crate::error::{Code, Result};
+use crate::json::{Json, as_i32, find, number, object, string};
+use crate::limits::ID_BLOCK;
+use std::collections::BTreeMap;
+
+/// The ids that must not be assigned. It is stored in a record of its own, which compaction keeps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Mark {
+    /// The `Host::history` that the floor accounts for.
+    pub(crate) history: Option<String>,
+    /// No context gets a new id up to this one.
+    pub(crate) floor: i32,
+    /// The highest id that each context has had.
+    pub(crate) highest: BTreeMap<String, i32>,
+}
+
+impl Mark {
+    pub(crate) fn parse(members: &[(String, Json)]) -> Mark {
+        let highest = find(members, "highest").and_then(Json::as_object).unwrap_or_default();
+        Mark {
+            history: find(members, "history").and_then(Json::as_str).map(str::to_owned),
+            floor: find(members, "floor").and_then(as_i32).unwrap_or(0),
+            highest: highest.iter().filter_map(|(context, id)| Some((context.clone(), as_i32(id)?))).collect(),
+        }
+    }
+
+    pub(crate) fn json(&self) -> Json {
+        let highest = object(self.highest.iter().map(|(context, id)| (context.as_str(), number(*id))));
+        let history = self.history.as_deref().map_or(Json::Null, string);
+        object([("history", history), ("floor", number(self.floor)), ("highest", highest)])
+    }
+
+    pub(crate) fn raise(&mut self, context: &str, id: i32) {
+        match self.highest.get_mut(context) {
+            Some(highest) => *highest = id.max(*highest),
+            None => _ = self.highest.insert(context.to_owned(), id),
+        }
+    }
+
+    pub(crate) fn merge(&mut self, newer: Mark) {
+        for (context, id) in &newer.highest {
+            self.raise(context, *id);
+        }
+        (self.history, self.floor) = (newer.history, self.floor.max(newer.floor));
+    }
+
+    pub(crate) fn next(&self, context: &str) -> Result<i32> {
+        let highest = self.highest.get(context).map_or(self.floor, |id| self.floor.max(*id));
+        let exhausted =
+            || Code::NotPermitted.with(format!("Context '{context}' has no ids left. Use another context."));
+        highest.checked_add(1).ok_or_else(exhausted)
+    }
+
+    /// The mark to write before anything else, if records may have been lost since this one was written, and its topic setting.
+    ///
+    /// A second loss can take the new mark too, so the setting holds the floor outside the log: `FLOOR DIGEST`, with a digest of the
+    /// history. Nodes that skip for the same history thus agree on the floor, whichever of them stores the setting last.
+    pub(crate) fn skipped(&self, history: Option<&str>, setting: Option<&str>) -> Option<(Mark, String)> {
+        let history = history.filter(|it| self.history.as_deref() != Some(*it))?;
+        let digest = schemas::wire::format_guid(<md5::Md5 as md5::Digest>::digest(history.as_bytes()).into());
+
+        let setting = setting.unwrap_or_default();
+        let (stored, stored_digest) = setting.split_once(' ').unwrap_or((setting, ""));
+        let stored: i32 = stored.parse().unwrap_or(0);
+        let known = self.highest.values().fold(self.floor, |highest, id| highest.max(*id));
+        let is_stored = stored_digest == digest && stored > known;
+        let floor = if is_stored { stored } else { known.max(stored).saturating_add(ID_BLOCK) };
+
+        let mark = Mark { history: Some(history.to_owned()), floor, highest: self.highest.clone() };
+        Some((mark, format!("{floor} {digest}")))
+    }
+}

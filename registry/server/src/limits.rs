@@ -1,0 +1,21 @@
+//! The registry's bounds. Those on a schema's text are in `schemas::limits`.
+
+use std::time::Duration;
+
+/// The size of a request's body.
+pub(crate) const BODY_BYTES_MAX: usize = 2 << 20;
+/// The size of the records of one change, which form one batch. It leaves room below the default `max.message.bytes`.
+pub(crate) const BATCH_BYTES_MAX: usize = 1_000_000;
+/// The size of a subject's name.
+pub(crate) const SUBJECT_BYTES_MAX: usize = 1024;
+/// The number of threads that parse or compare schemas at once.
+pub(crate) const PARSES_MAX: usize = 2;
+/// The text of the schemas in each of the parse cache's two generations.
+pub(crate) const CACHE_BYTES_MAX: usize = 4 << 20;
+/// The number of ids that are skipped after a possible loss of records. It must exceed the number of ids that were lost.
+pub(crate) const ID_BLOCK: i32 = 100_000;
+/// How long a write is repeated after conflicts and unknown outcomes.
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The age at which a state is reloaded, since compaction may have removed tombstones that it has not seen. It is far below the
+/// default `delete.retention.ms`.
+pub(crate) const STATE_AGE_MAX: Duration = Duration::from_secs(3600);

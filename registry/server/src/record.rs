@@ -1,0 +1,271 @@
+//! The records of `_schemas`, in Confluent's format. Their effects are in `state`.
+
+use crate::ids::Mark;
+use crate::json::{self, Json, Members, as_i32, find, number, object, string, take};
+use crate::subject;
+use md5::{Digest, Md5};
+use schemas::wire::parse_guid;
+use std::sync::{Arc, OnceLock};
+
+/// A key and a value. No value is a tombstone.
+pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
+
+/// The subject in the key of the NOOP record that holds the [`Mark`].
+const MARK_SUBJECT: &str = "__ringlog_ids";
+const AVRO: &str = "AVRO";
+
+/// What a record means.
+#[derive(Debug)]
+pub(crate) enum Entry {
+    Version(Version),
+    HardDelete {
+        subject: String,
+        version: i32,
+    },
+    /// Soft-deletes the versions up to this one.
+    DeleteSubject {
+        subject: String,
+        version: i32,
+    },
+    /// Drops the soft-deleted versions of a subject, or of all. Older releases of Confluent write it before an import.
+    ClearSubject {
+        subject: String,
+    },
+    /// The empty scope is the global one.
+    Setting {
+        kind: Kind,
+        scope: String,
+        value: Option<Members>,
+    },
+    Mark(Mark),
+    /// A key type that has no effect here. It stays in the topic.
+    Other,
+}
+
+/// The two kinds of settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Config,
+    Mode,
+}
+
+/// What an id stands for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Content {
+    /// `schemaType`. Another registry may have stored one that is unknown here.
+    pub(crate) format: String,
+    pub(crate) text: String,
+    pub(crate) references: Vec<Reference>,
+    pub(crate) metadata: Option<Json>,
+    pub(crate) rule_set: Option<Json>,
+}
+
+/// A schema's use of another one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Reference {
+    pub(crate) name: String,
+    /// In the context of the referencing schema, unless it is qualified.
+    pub(crate) subject: String,
+    pub(crate) version: i32,
+}
+
+/// One version of a subject.
+#[derive(Clone, Debug)]
+pub(crate) struct Version {
+    pub(crate) subject: Arc<str>,
+    pub(crate) number: i32,
+    pub(crate) id: i32,
+    pub(crate) content: Arc<Content>,
+    /// [`Content::digest`].
+    pub(crate) digest: [u8; 16],
+    /// The stored GUID, or else the digest.
+    pub(crate) guid: [u8; 16],
+    pub(crate) is_deleted: bool,
+    /// Every spelling of its key in the topic, the newest last. Compaction compares bytes, so each needs a tombstone.
+    pub(crate) keys: Vec<Vec<u8>>,
+    /// The fields that have no meaning here. A rewrite keeps them.
+    pub(crate) unknown: Members,
+    /// Filled for the first validation table.
+    pub(crate) record_names: OnceLock<Arc<[String]>>,
+}
+
+impl Entry {
+    /// Parses a record, but not the schema in it.
+    pub(crate) fn parse(key_bytes: &[u8], value: Option<&[u8]>) -> Result<Entry, String> {
+        let key = json::parse_object(key_bytes).map_err(|error| format!("invalid key: {error}"))?;
+        let subject = find(&key, "subject").and_then(Json::as_str).unwrap_or_default();
+        let subject = subject::qualify(subject::DEFAULT_CONTEXT, subject);
+        let value = || {
+            let parsed = value.filter(|bytes| !bytes.is_empty()).map(json::parse_object);
+            parsed.transpose().map_err(|error| format!("invalid value: {error}"))
+        };
+
+        Ok(match find(&key, "keytype").and_then(Json::as_str).ok_or("the key has no `keytype`")? {
+            "SCHEMA" => {
+                let version = integer(&key, "version")?;
+                match value()? {
+                    Some(value) => Entry::Version(Version::parse(&subject, version, key_bytes, value)?),
+                    None => Entry::HardDelete { subject, version },
+                }
+            }
+            "DELETE_SUBJECT" => match value()? {
+                Some(value) => Entry::DeleteSubject { subject, version: integer(&value, "version")? },
+                None => Entry::Other,
+            },
+            "CLEAR_SUBJECT" if value()?.is_some() => Entry::ClearSubject { subject },
+            "CONFIG" => Entry::Setting { kind: Kind::Config, scope: subject, value: value()? },
+            "MODE" => Entry::Setting { kind: Kind::Mode, scope: subject, value: value()? },
+            "NOOP" if subject == MARK_SUBJECT => value()?.map_or(Entry::Other, |it| Entry::Mark(Mark::parse(&it))),
+            _ => Entry::Other,
+        })
+    }
+}
+
+impl Content {
+    /// Takes its fields out of a record's value or a request's body. A missing schema is empty.
+    pub(crate) fn take(members: &mut Members) -> Result<Content, String> {
+        let mut text = |name: &str| match take(members, name) {
+            Some(Json::String(text)) => Ok(text),
+            None => Ok(String::new()),
+            Some(_) => Err(format!("`{name}` must be a string")),
+        };
+        let (format, text) = (text("schemaType")?.to_ascii_uppercase(), text("schema")?);
+        let format = if format.is_empty() { AVRO.to_owned() } else { format };
+
+        let references = match take(members, "references") {
+            Some(list) => list.as_array().and_then(|list| list.iter().map(Reference::parse).collect()),
+            None => Some(Vec::new()),
+        };
+        let references = references.ok_or("`references` must list objects with `name`, `subject` and `version`")?;
+
+        let mut nested = |name: &str| match take(members, name) {
+            Some(value) if value.as_object().is_none() => Err(format!("`{name}` must be an object")),
+            value => Ok(value),
+        };
+        Ok(Content { format, text, references, metadata: nested("metadata")?, rule_set: nested("ruleSet")? })
+    }
+
+    /// Its fields in a record or a response.
+    pub(crate) fn members(&self) -> Members {
+        let references = || Json::Array(self.references.iter().map(Reference::json).collect());
+        let fields = [
+            ("schemaType", (self.format != AVRO).then(|| string(&self.format))),
+            ("references", (!self.references.is_empty()).then(references)),
+            ("metadata", self.metadata.clone()),
+            ("ruleSet", self.rule_set.clone()),
+            ("schema", Some(string(&self.text))),
+        ];
+        json::members(fields.into_iter().filter_map(|(name, value)| Some((name, value?))))
+    }
+
+    /// The MD5 from which the GUID derives. Equal digests do not prove equal contents.
+    pub(crate) fn digest(&self) -> [u8; 16] {
+        let mut md5 = Md5::new();
+        md5.update(self.text.as_bytes());
+        for reference in &self.references {
+            md5.update(reference.name.as_bytes());
+            md5.update(reference.subject.as_bytes());
+            md5.update(reference.version.to_be_bytes());
+        }
+        for nested in self.metadata.iter().chain(&self.rule_set) {
+            md5.update(nested.to_string().as_bytes());
+        }
+        md5.finalize().into()
+    }
+
+    /// A property of its metadata.
+    pub(crate) fn property(&self, name: &str) -> Option<&str> {
+        self.metadata.as_ref()?.get("properties")?.get(name)?.as_str()
+    }
+}
+
+impl Reference {
+    fn parse(json: &Json) -> Option<Reference> {
+        let text = |name: &str| json.get(name).and_then(Json::as_str).map(str::to_owned);
+        Some(Reference { name: text("name")?, subject: text("subject")?, version: as_i32(json.get("version")?)? })
+    }
+
+    fn json(&self) -> Json {
+        object([("name", string(&self.name)), ("subject", string(&self.subject)), ("version", number(self.version))])
+    }
+}
+
+impl Version {
+    /// A version that is not in the topic yet.
+    pub(crate) fn new(subject: &str, version: i32, id: i32, content: Content) -> Version {
+        let key = [("subject", string(subject)), ("version", number(version)), ("magic", number(1))];
+        let key = object([("keytype", string("SCHEMA"))].into_iter().chain(key));
+        Version::with_key(subject, version, id, content, bytes(&key))
+    }
+
+    fn with_key(subject: &str, number: i32, id: i32, content: Content, key: Vec<u8>) -> Version {
+        let digest = content.digest();
+        Version {
+            subject: subject.into(),
+            number,
+            id,
+            content: Arc::new(content),
+            digest,
+            guid: digest,
+            is_deleted: false,
+            keys: vec![key],
+            unknown: Vec::new(),
+            record_names: OnceLock::new(),
+        }
+    }
+
+    fn parse(subject: &str, number: i32, key: &[u8], mut value: Members) -> Result<Version, String> {
+        find(&value, "schema").ok_or("`schema` is missing")?;
+        let (id, content) = (integer(&value, "id")?, Content::take(&mut value)?);
+        let mut version = Version::with_key(subject, number, id, content, key.to_vec());
+        version.is_deleted = find(&value, "deleted").and_then(Json::as_bool).unwrap_or(false);
+        version.guid = find(&value, "guid").and_then(Json::as_str).and_then(parse_guid).unwrap_or(version.digest);
+
+        value.retain(|(name, _)| !matches!(name.as_str(), "subject" | "version" | "id" | "deleted"));
+        value.shrink_to_fit();
+        version.unknown = value;
+        Ok(version)
+    }
+
+    pub(crate) fn context(&self) -> &str {
+        subject::context(&self.subject)
+    }
+
+    /// The subject, version and id, with which records and responses start.
+    pub(crate) fn head(&self) -> Members {
+        json::members([("subject", string(&self.subject)), ("version", number(self.number)), ("id", number(self.id))])
+    }
+
+    pub(crate) fn record(&self) -> Record {
+        let deleted = json::members([("deleted", Json::Bool(self.is_deleted))]);
+        let value = [self.head(), self.content.members(), self.unknown.clone(), deleted].concat();
+        (self.keys.last().cloned().unwrap_or_default(), Some(bytes(&Json::Object(value))))
+    }
+}
+
+/// The key of a setting. The empty scope is the global one.
+pub(crate) fn setting_key(kind: Kind, scope: &str) -> Vec<u8> {
+    key(if kind == Kind::Config { "CONFIG" } else { "MODE" }, scope)
+}
+
+pub(crate) fn delete_subject(subject: &str, version: i32) -> Record {
+    let value = object([("subject", string(subject)), ("version", number(version))]);
+    (key("DELETE_SUBJECT", subject), Some(bytes(&value)))
+}
+
+pub(crate) fn mark(mark: &Mark) -> Record {
+    (key("NOOP", MARK_SUBJECT), Some(bytes(&mark.json())))
+}
+
+pub(crate) fn bytes(json: &Json) -> Vec<u8> {
+    json.to_string().into_bytes()
+}
+
+fn key(keytype: &str, subject: &str) -> Vec<u8> {
+    let subject = if subject.is_empty() { Json::Null } else { string(subject) };
+    bytes(&object([("keytype", string(keytype)), ("subject", subject), ("magic", number(0))]))
+}
+
+fn integer(members: &[(String, Json)], name: &str) -> Result<i32, String> {
+    find(members, name).and_then(as_i32).ok_or_else(|| format!("`{name}` is not a 32-bit integer"))
+}

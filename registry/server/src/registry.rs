@@ -1,0 +1,180 @@
+//! One node's registry: it routes requests, and follows the topic in the background.
+
+use crate::error::{Error, Result};
+use crate::kafka::KafkaLog;
+use crate::log::Log;
+use crate::request::{Query, Read, Request, Route};
+use crate::state::State;
+use crate::store::Store;
+use crate::view::View;
+use crate::write::{self, Writer};
+use crate::{Caller, Counters, Host, Permission, Status, decide, lock, read};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Once};
+use std::time::{Duration, Instant};
+
+const BACKOFF_STEP: Duration = Duration::from_millis(4);
+/// The follower's pause while the topic is missing or unavailable.
+const FOLLOW_PAUSE: Duration = Duration::from_secs(2);
+/// How often an idle follower catches up anyway, which notices a topic that was replaced by one of the same length.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A schema registry over the cluster's topic `_schemas`.
+pub struct Registry {
+    pub(crate) store: Store,
+    writer: Writer,
+    follower: Once,
+    is_stopped: AtomicBool,
+    requests: AtomicU64,
+    client_errors: AtomicU64,
+    server_errors: AtomicU64,
+}
+
+impl Registry {
+    /// Does no I/O, and starts no thread.
+    pub fn new(host: Arc<dyn Host>) -> Arc<Registry> {
+        let log = Box::new(KafkaLog::new(host.clone()));
+        Arc::new(Registry::with_log(host, log, BACKOFF_STEP))
+    }
+
+    pub(crate) fn with_log(host: Arc<dyn Host>, log: Box<dyn Log>, backoff_step: Duration) -> Registry {
+        Registry {
+            store: Store::new(host, log),
+            writer: Writer::new(backoff_step),
+            follower: Once::new(),
+            is_stopped: AtomicBool::new(false),
+            requests: AtomicU64::new(0),
+            client_errors: AtomicU64::new(0),
+            server_errors: AtomicU64::new(0),
+        }
+    }
+
+    /// The REST API in process. Returns the HTTP status and the body. It blocks, and needs a stack of `schemas::limits::STACK_BYTES`.
+    pub fn call(&self, caller: &Caller, method: &str, path_and_query: &str, body: Option<&str>) -> (u16, String) {
+        let request = Request::parse(method, path_and_query, body.unwrap_or_default().as_bytes());
+        self.finish(request.and_then(|request| self.execute(caller, &request)))
+    }
+
+    /// Blocks until every acknowledged change is applied, and published if [`Host::validates`]. Concurrent callers share the work.
+    pub fn catch_up(&self) -> Result<(), String> {
+        self.store.catch_up().map(drop)
+    }
+
+    /// Starts the thread that applies other nodes' changes as they arrive, unless it has been started.
+    pub fn follow(self: &Arc<Self>) {
+        self.follower.call_once(|| {
+            let registry = self.clone();
+            let thread = std::thread::Builder::new().name("registry-follow".to_owned());
+            if let Err(error) = thread.spawn(move || registry.run_follower()) {
+                tracing::error!(%error, "cannot follow `_schemas`; only requests will catch up with it");
+            }
+        });
+    }
+
+    /// Ends the follower after its current fetch.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Relaxed);
+    }
+
+    /// Does no I/O.
+    pub fn status(&self) -> Status {
+        let replica = self.store.snapshot();
+        Status {
+            is_loaded: replica.is_loaded,
+            offset: replica.offset,
+            subjects: replica.state.subjects.len() as u64,
+            schemas: replica.state.id_count() as u64,
+            skipped_records: replica.skipped,
+            read_only: self.store.host.read_only().map(write::explain).or_else(|| lock(&self.writer.refusal).clone()),
+            error: lock(&self.store.error).clone(),
+            counters: Counters {
+                requests: self.requests.load(Relaxed),
+                client_errors: self.client_errors.load(Relaxed),
+                server_errors: self.server_errors.load(Relaxed),
+                writes: self.writer.writes.load(Relaxed),
+                conflicts: self.writer.conflicts.load(Relaxed),
+                reloads: self.store.reloads.load(Relaxed),
+            },
+        }
+    }
+
+    pub(crate) fn execute(&self, caller: &Caller, request: &Request) -> Result<String> {
+        let query = &request.query;
+        match &request.route {
+            Route::Constant(body) => Ok((*body).to_owned()),
+            Route::Read(route) => {
+                if let Some(body) = self.known_schema(&self.store.snapshot().state, caller, request) {
+                    return Ok(body);
+                }
+                let replica = self.store.catch_up().map_err(Error::store)?;
+                self.with_view(&replica.state, caller, query, |view| read::respond(view, route))
+            }
+            Route::Write(route) => {
+                let decide = |state: &State| self.with_view(state, caller, query, |view| decide::decide(view, route));
+                let decision = self.writer.write(&self.store, &decide)?;
+                if !decision.records.is_empty() {
+                    tracing::info!(principal = ?caller.principal, peer = %caller.peer, "schema registry: {}", decision.summary);
+                    // The change is committed either way, and the next request catches up again.
+                    _ = self.store.catch_up();
+                }
+                Ok(decision.response.to_string())
+            }
+        }
+    }
+
+    /// The response to a lookup of an id that the state already has. It needs no broker.
+    pub(crate) fn known_schema(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
+        let Route::Read(Read::Schema(id, shape)) = request.route else { return None };
+        self.with_view(state, caller, &request.query, |view| {
+            read::schema(view, id, read::requested_context(view), shape)
+        })
+        .ok()
+    }
+
+    /// Counts a request, and returns its status and body.
+    pub(crate) fn finish(&self, result: Result<String>) -> (u16, String) {
+        let (status, body) = result.map_or_else(|error| error.response(), |body| (200, body));
+        self.requests.fetch_add(1, Relaxed);
+        match status {
+            400..500 => _ = self.client_errors.fetch_add(1, Relaxed),
+            500.. => _ = self.server_errors.fetch_add(1, Relaxed),
+            _ => {}
+        }
+        (status, body)
+    }
+
+    fn with_view<T>(&self, state: &State, caller: &Caller, query: &Query, run: impl FnOnce(&View<'_>) -> T) -> T {
+        let allows = |permission: Permission<'_>| self.store.host.allows(caller, permission);
+        run(&View { state, parser: &self.store.parser, query, allows: &allows })
+    }
+
+    /// The long poll has a connection of its own, so that it never delays a request.
+    fn run_follower(&self) {
+        let mut poller = KafkaLog::new(self.store.host.clone());
+        while !self.is_stopped.load(Relaxed) {
+            let position = self.store.catch_up().map(|replica| (replica.offset, replica.origin.topic_id.is_some()));
+            let Ok((offset, has_topic)) = position else {
+                std::thread::sleep(FOLLOW_PAUSE);
+                continue;
+            };
+
+            let since = Instant::now();
+            while since.elapsed() < REFRESH_INTERVAL && !self.is_stopped.load(Relaxed) {
+                match poller.await_change(offset) {
+                    Ok(Some(false)) if has_topic => {}
+                    Ok(None) if !has_topic => std::thread::sleep(FOLLOW_PAUSE),
+                    // The pause bounds the rate of catch-ups and of new validation tables.
+                    Ok(_) => break std::thread::sleep(BACKOFF_STEP),
+                    Err(_) => break std::thread::sleep(FOLLOW_PAUSE),
+                }
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Registry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Registry").finish_non_exhaustive()
+    }
+}

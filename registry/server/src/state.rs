@@ -1,0 +1,186 @@
+//! The state that the records of `_schemas` add up to. Applying a record parses no schema, and does no I/O.
+
+use crate::ids::Mark;
+use crate::json::{Json, Members, find};
+use crate::record::{Entry, Kind, Version};
+use crate::subject;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
+use std::sync::Arc;
+
+/// Some versions, in the order in which they were last written.
+type Versions = Vec<Arc<Version>>;
+
+/// Every subject, id and setting. The indexes hold exactly the versions of `subjects`, and no collection in them is empty.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct State {
+    pub(crate) subjects: BTreeMap<Arc<str>, BTreeMap<i32, Arc<Version>>>,
+    /// The versions with an id, in all contexts.
+    ids: HashMap<i32, Versions>,
+    /// The versions with a GUID or digest.
+    guids: HashMap<[u8; 16], Versions>,
+    /// The versions that reference a subject's version.
+    referrers: HashMap<(String, i32), Versions>,
+    settings: BTreeMap<Kind, HashMap<String, Setting>>,
+    pub(crate) mark: Mark,
+}
+
+/// A config or a mode.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Setting {
+    pub(crate) value: Members,
+    /// As in [`Version::keys`].
+    pub(crate) keys: Vec<Vec<u8>>,
+}
+
+impl State {
+    /// Applies a record. One that does not parse changes nothing.
+    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
+        match Entry::parse(key, value)? {
+            Entry::Version(mut version) => {
+                if let Some(old) = self.remove(&version.subject, version.number) {
+                    version.keys = old.keys.clone();
+                    remember(&mut version.keys, key);
+                }
+                self.insert(version);
+            }
+            // Compaction may have removed the version or its soft delete, so neither is required.
+            Entry::HardDelete { subject, version } => _ = self.remove(&subject, version),
+            Entry::DeleteSubject { subject, version } => {
+                let live = self.versions(&subject).filter(|it| it.number <= version && !it.is_deleted);
+                for old in live.cloned().collect::<Versions>() {
+                    self.remove(&subject, old.number);
+                    self.insert(Version { is_deleted: true, ..Version::clone(&old) });
+                }
+            }
+            Entry::ClearSubject { subject } => {
+                let cleared = self.all().filter(|it| it.is_deleted && (subject.is_empty() || *it.subject == *subject));
+                for old in cleared.cloned().collect::<Versions>() {
+                    self.remove(&old.subject, old.number);
+                }
+            }
+            Entry::Setting { kind, scope, value: Some(value) } => {
+                let setting = self.settings.entry(kind).or_default().entry(scope).or_default();
+                setting.value = value;
+                remember(&mut setting.keys, key);
+            }
+            Entry::Setting { kind, scope, value: None } => _ = self.settings.entry(kind).or_default().remove(&scope),
+            Entry::Mark(mark) => self.mark.merge(mark),
+            Entry::Other => {}
+        }
+        Ok(())
+    }
+
+    /// Every version, by subject and number.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Version>> {
+        self.subjects.values().flat_map(BTreeMap::values)
+    }
+
+    /// A subject's versions in ascending order, including the soft-deleted ones.
+    pub(crate) fn versions<'a>(&'a self, subject: &str) -> impl DoubleEndedIterator<Item = &'a Arc<Version>> + use<'a> {
+        self.subjects.get(subject).into_iter().flat_map(BTreeMap::values)
+    }
+
+    pub(crate) fn version(&self, subject: &str, number: i32) -> Option<&Arc<Version>> {
+        self.subjects.get(subject)?.get(&number)
+    }
+
+    pub(crate) fn latest(&self, subject: &str) -> Option<&Arc<Version>> {
+        self.versions(subject).rfind(|it| !it.is_deleted)
+    }
+
+    pub(crate) fn with_id(&self, id: i32) -> &[Arc<Version>] {
+        self.ids.get(&id).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub(crate) fn with_guid(&self, guid: [u8; 16]) -> &[Arc<Version>] {
+        self.guids.get(&guid).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub(crate) fn referrers(&self, version: &Version) -> &[Arc<Version>] {
+        self.referrers.get(&(version.subject.to_string(), version.number)).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub(crate) fn id_count(&self) -> usize {
+        self.ids.len()
+    }
+
+    /// The setting of exactly this scope: a subject, a context, or the empty one for the global setting.
+    pub(crate) fn setting(&self, kind: Kind, scope: &str) -> Option<&Setting> {
+        self.settings.get(&kind)?.get(scope)
+    }
+
+    /// A field of the scope's own setting, or else of its context's, or else of the global one.
+    pub(crate) fn inherited(&self, kind: Kind, scope: &str, field: &str) -> Option<&Json> {
+        let context = subject::qualify(subject::context(scope), "");
+        [scope, context.as_str(), ""].into_iter().find_map(|scope| find(&self.setting(kind, scope)?.value, field))
+    }
+
+    /// The compatibility level in effect.
+    pub(crate) fn level(&self, scope: &str) -> &str {
+        self.inherited(Kind::Config, scope, "compatibilityLevel").and_then(Json::as_str).unwrap_or("BACKWARD")
+    }
+
+    /// The mode in effect.
+    pub(crate) fn mode(&self, scope: &str) -> &str {
+        let mode = |scope: &str| self.inherited(Kind::Mode, scope, "mode").and_then(Json::as_str);
+        mode("").filter(|global| *global == "READONLY_OVERRIDE").or_else(|| mode(scope)).unwrap_or("READWRITE")
+    }
+
+    /// The subject that this one is an alias of, or itself. An alias of an alias is not followed.
+    pub(crate) fn resolve(&self, name: &str) -> String {
+        let alias = self.setting(Kind::Config, name).and_then(|config| find(&config.value, "alias")?.as_str());
+        subject::qualify(subject::context(name), alias.filter(|it| !it.is_empty()).unwrap_or(name))
+    }
+
+    fn insert(&mut self, version: Version) {
+        let version = Arc::new(version);
+        self.mark.raise(version.context(), version.id);
+        self.ids.entry(version.id).or_default().push(version.clone());
+        for guid in guids(&version) {
+            self.guids.entry(guid).or_default().push(version.clone());
+        }
+        for target in targets(&version) {
+            self.referrers.entry(target).or_default().push(version.clone());
+        }
+        self.subjects.entry(version.subject.clone()).or_default().insert(version.number, version.clone());
+    }
+
+    fn remove(&mut self, subject: &str, number: i32) -> Option<Arc<Version>> {
+        let versions = self.subjects.get_mut(subject)?;
+        let version = versions.remove(&number)?;
+        if versions.is_empty() {
+            self.subjects.remove(subject);
+        }
+
+        unlist(&mut self.ids, &version.id, &version);
+        for guid in guids(&version) {
+            unlist(&mut self.guids, &guid, &version);
+        }
+        for target in targets(&version) {
+            unlist(&mut self.referrers, &target, &version);
+        }
+        Some(version)
+    }
+}
+
+fn guids(version: &Version) -> impl Iterator<Item = [u8; 16]> {
+    std::iter::once(version.digest).chain((version.guid != version.digest).then_some(version.guid))
+}
+
+fn targets(version: &Version) -> impl Iterator<Item = (String, i32)> {
+    version.content.references.iter().map(|it| (subject::qualify(version.context(), &it.subject), it.version))
+}
+
+fn unlist<K: Eq + Hash>(index: &mut HashMap<K, Versions>, key: &K, version: &Arc<Version>) {
+    let Some(versions) = index.get_mut(key) else { return };
+    versions.retain(|it| !Arc::ptr_eq(it, version));
+    if versions.is_empty() {
+        index.remove(key);
+    }
+}
+
+fn remember(keys: &mut Vec<Vec<u8>>, key: &[u8]) {
+    keys.retain(|known| known != key);
+    keys.push(key.to_vec());
+}

@@ -1,0 +1,187 @@
+//! This node's copy of `_schemas`: catching up, reloading, and publishing the validation table. Writes are in `write`.
+
+use crate::limits::STATE_AGE_MAX;
+use crate::log::{End, Log};
+use crate::parser::Parser;
+use crate::state::State;
+use crate::{Host, Registration, Table, lock};
+use schemas::wire::SchemaId;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Instant;
+
+/// The number of skipped records that are logged for each load.
+const SKIPS_LOGGED_MAX: u64 = 20;
+
+pub(crate) struct Store {
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) parser: Parser,
+    /// A slow request holds a clone of the `Arc` instead of the lock. Applying records then copies the indexes, and never waits for it.
+    current: RwLock<Arc<Replica>>,
+    session: Mutex<Session>,
+    /// The number of catch-ups that have started.
+    started: AtomicU64,
+    /// Why the last one failed.
+    pub(crate) error: Mutex<Option<String>>,
+    pub(crate) reloads: AtomicU64,
+}
+
+/// A state, and where in which log it stands.
+#[derive(Clone, Default)]
+pub(crate) struct Replica {
+    pub(crate) state: State,
+    pub(crate) is_loaded: bool,
+    pub(crate) origin: Origin,
+    pub(crate) offset: i64,
+    pub(crate) skipped: u64,
+}
+
+/// Identifies a log. Within one origin, an offset always means the same record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Origin {
+    /// `None` while there is no topic.
+    pub(crate) topic_id: Option<[u8; 16]>,
+    pub(crate) history: Option<String>,
+}
+
+/// What one thread at a time uses.
+pub(crate) struct Session {
+    pub(crate) log: Box<dyn Log>,
+    caught_up_at: Instant,
+    is_published: bool,
+}
+
+/// A record's offset, key and value.
+pub(crate) type Read = (i64, Vec<u8>, Option<Vec<u8>>);
+
+impl Store {
+    pub(crate) fn new(host: Arc<dyn Host>, log: Box<dyn Log>) -> Store {
+        Store {
+            host,
+            parser: Parser::default(),
+            current: RwLock::default(),
+            session: Mutex::new(Session { log, caught_up_at: Instant::now(), is_published: false }),
+            started: AtomicU64::new(0),
+            error: Mutex::new(None),
+            reloads: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> Arc<Replica> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Runs a quick function on the state, unless records are being applied.
+    pub(crate) fn peek<T>(&self, look: impl FnOnce(&State) -> Option<T>) -> Option<T> {
+        look(&self.current.try_read().ok()?.state)
+    }
+
+    pub(crate) fn session(&self) -> MutexGuard<'_, Session> {
+        lock(&self.session)
+    }
+
+    /// Returns a state with every change that was acknowledged before the call.
+    pub(crate) fn catch_up(&self) -> Result<Arc<Replica>, String> {
+        let arrival = self.started.load(SeqCst);
+        let mut session = self.session();
+
+        // A catch-up that started after this caller arrived is as good as its own, so all waiters share one.
+        if self.started.load(SeqCst) == arrival {
+            self.started.fetch_add(1, SeqCst);
+            let error = self.advance(&mut session).err();
+            *lock(&self.error) = error;
+        }
+        if let Some(error) = lock(&self.error).clone() {
+            return Err(error);
+        }
+
+        let replica = self.snapshot();
+        if !session.is_published && self.host.validates() {
+            self.host.publish(Arc::new(self.table(&replica.state)));
+            session.is_published = true;
+        }
+        Ok(replica)
+    }
+
+    fn advance(&self, session: &mut Session) -> Result<(), String> {
+        let history = self.host.history();
+        let end = session.log.end()?;
+        let origin = Origin { topic_id: end.map(|it| it.topic_id), history };
+        let end = end.map_or(0, |End { offset, .. }| offset);
+
+        let (was_loaded, is_same_log, mut offset) = {
+            let current = self.snapshot();
+            let is_same_log = current.is_loaded && current.origin == origin && current.offset <= end;
+            (current.origin.topic_id.is_some(), is_same_log, current.offset)
+        };
+        if is_same_log && session.caught_up_at.elapsed() < STATE_AGE_MAX {
+            while offset < end {
+                let (records, next) = read(session, offset)?;
+                self.check_history(&origin)?;
+                let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+                Arc::make_mut(&mut *current).apply(&records, next);
+                (offset, session.is_published) = (next, false);
+            }
+        } else {
+            // The old state serves known ids until the new one is complete.
+            let mut replica = Replica { is_loaded: true, origin: origin.clone(), ..Replica::default() };
+            while replica.offset < end {
+                let (records, next) = read(session, replica.offset)?;
+                replica.apply(&records, next);
+            }
+            self.check_history(&origin)?;
+            if was_loaded {
+                self.reloads.fetch_add(1, Relaxed);
+                tracing::warn!(offset, end, "reloaded `_schemas`, which may have lost records or been recreated");
+            }
+            let replica = Arc::new(replica);
+            let _old = std::mem::replace(&mut *self.current.write().unwrap_or_else(PoisonError::into_inner), replica);
+            session.is_published = false;
+        }
+        session.caught_up_at = Instant::now();
+        self.check_history(&origin)
+    }
+
+    /// Fails if what was read may come from two different logs.
+    pub(crate) fn check_history(&self, origin: &Origin) -> Result<(), String> {
+        if self.host.history() == origin.history { Ok(()) } else { Err("a failover is in progress".to_owned()) }
+    }
+
+    fn table(&self, state: &State) -> Table {
+        let mut table = Table::default();
+        for version in state.all() {
+            let record_names = version.record_names.get_or_init(|| {
+                self.parser.stored(state, version).map(|it| it.schema.record_names()).unwrap_or_default().into()
+            });
+            for id in [SchemaId::Id(version.id), SchemaId::Guid(version.guid)] {
+                let registration =
+                    Registration { subject: version.subject.clone(), record_names: record_names.clone() };
+                table.schemas.entry(id).or_default().push(registration);
+            }
+        }
+        table
+    }
+}
+
+impl Replica {
+    fn apply(&mut self, records: &[Read], next: i64) {
+        for (offset, key, value) in records {
+            let Err(reason) = self.state.apply(key, value.as_deref()) else { continue };
+            self.skipped += 1;
+            if self.skipped <= SKIPS_LOGGED_MAX {
+                tracing::warn!(offset, %reason, "skipped a record of `_schemas` that does not parse");
+            }
+        }
+        self.offset = next;
+    }
+}
+
+/// Some records from an offset below the end, and the offset to continue at.
+pub(crate) fn read(session: &mut Session, from: i64) -> Result<(Vec<Read>, i64), String> {
+    let mut records = Vec::new();
+    let next = session.log.read(from, &mut |offset: i64, key: &[u8], value: Option<&[u8]>| {
+        records.push((offset, key.to_vec(), value.map(<[u8]>::to_vec)));
+    })?;
+    if next > from { Ok((records, next)) } else { Err(format!("its leader returned nothing at offset {from}")) }
+}

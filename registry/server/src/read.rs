@@ -2,7 +2,7 @@
 
 use crate::candidate::Candidate;
 use crate::decide::settings;
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::json::{Json, number, object, string};
 use crate::record::{Content, Version};
 use crate::request::{Read, Selector, Shape};
@@ -129,7 +129,7 @@ fn check(view: &View<'_>, subject: &str, selector: Option<Selector>, content: &C
         Some(Selector::Latest) => Vec::from_iter(view.state.latest(subject).map(|it| &**it)),
         Some(Selector::Number(number)) => {
             let version = view.state.version(subject, number).filter(|it| !it.is_deleted);
-            vec![&**version.ok_or_else(|| crate::error::Error::version_not_found(number))?]
+            vec![&**version.ok_or_else(|| Error::version_not_found(number))?]
         }
     };
     if candidate.find(&versions).is_none() {

@@ -161,12 +161,16 @@ impl Registry {
 
             let since = Instant::now();
             while since.elapsed() < REFRESH_INTERVAL && !self.is_stopped.load(Relaxed) {
-                match poller.await_change(offset) {
-                    Ok(Some(false)) if has_topic => {}
-                    Ok(None) if !has_topic => std::thread::sleep(FOLLOW_PAUSE),
+                let (pause, is_due) = match poller.await_change(offset) {
+                    Ok(Some(false)) if has_topic => continue,
+                    Ok(None) if !has_topic => (FOLLOW_PAUSE, false),
                     // The pause bounds the rate of catch-ups and of new validation tables.
-                    Ok(_) => break std::thread::sleep(BACKOFF_STEP),
-                    Err(_) => break std::thread::sleep(FOLLOW_PAUSE),
+                    Ok(_) => (BACKOFF_STEP, true),
+                    Err(_) => (FOLLOW_PAUSE, true),
+                };
+                std::thread::sleep(pause);
+                if is_due {
+                    break;
                 }
             }
         }

@@ -174,3 +174,24 @@ fn a_registration_is_published_for_validation() {
     assert_eq!((&*registration.subject, registration.record_names.join(",").as_str()), ("s", "R"));
     assert_eq!(table.schemas.len(), 2, "the id and the GUID");
 }
+
+#[test]
+fn concurrent_writers_get_distinct_ids_and_see_each_other() {
+    let cluster = Cluster::default();
+    let nodes = [cluster.node(), cluster.node()];
+    std::thread::scope(|scope| {
+        for writer in 0..4_usize {
+            let (own, other) = (&nodes[writer % 2], &nodes[1 - writer % 2]);
+            scope.spawn(move || {
+                for round in 0..10 {
+                    let name = format!("s{writer}_{round}");
+                    let registered = send(own, &format!("POST /subjects/{name}/versions"), &record(&[name.as_str()]));
+                    assert!(registered.is_ok(), "{registered:?}");
+                    assert_eq!(send(other, &format!("GET /subjects/{name}/versions/latest"), &NONE), registered);
+                }
+            });
+        }
+    });
+    nodes[0].catch_up().unwrap();
+    assert_eq!(nodes[0].status().schemas, 40);
+}

@@ -34,6 +34,7 @@ use exposition::Exposition;
 use history::History;
 use security::sasl::Mechanism;
 use security::sasl::jwt::Claims;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -74,6 +75,14 @@ pub trait Node: Send + Sync {
     }
     /// How many records producers have appended since its start.
     fn produced(&self) -> u64;
+    /// Each topic with its bytes in, bytes out and records in on this node, since its start.
+    fn topic_traffic(&self) -> Vec<(String, u64, u64, u64)> {
+        Vec::new()
+    }
+    /// The schema registry as `user` may use it from `peer`; `None` if there is none. No user means `User:ANONYMOUS`.
+    fn schema_registry(&self, _user: Option<&str>, _peer: IpAddr) -> Option<registry_client::Client> {
+        None
+    }
     /// Writes its own families: Ringlog's, and those with the names of Kafka's JMX exporter.
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
     /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.

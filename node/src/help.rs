@@ -9,7 +9,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Brokers and clusters", &["start", "format", "cluster", "gateway", "configs"]),
     (
         "Topics, records and consumer groups",
-        &["topics", "produce", "consume", "groups", "offsets", "delete-records", "transactions"],
+        &["topics", "produce", "consume", "schemas", "groups", "offsets", "delete-records", "transactions"],
     ),
     ("Security", &["acls", "principal"]),
     (
@@ -45,6 +45,17 @@ const GROUPS: &[(&str, &[&str])] = &[
             "kafka-e2e-latency",
             "zookeeper-shell",
             "zkCli",
+        ],
+    ),
+    (
+        "Confluent-compatible tools",
+        &[
+            "kafka-avro-console-producer",
+            "kafka-avro-console-consumer",
+            "kafka-protobuf-console-producer",
+            "kafka-protobuf-console-consumer",
+            "kafka-json-schema-console-producer",
+            "kafka-json-schema-console-consumer",
         ],
     ),
     (

@@ -1,4 +1,4 @@
-//! The commands that rescue data. They are defined apart from [`Command`](crate::args::Command), which is exhaustive
+//! The commands that rescue data, and those of the schema registry. They are defined apart from [`Command`](crate::args::Command), which is exhaustive
 //! and released.
 
 use crate::args::Cli;
@@ -32,6 +32,9 @@ pub enum RescueCommand {
     /// clients wait meanwhile. Transactions stay whole, and exactly-once jobs neither skip nor repeat input.
     #[command(after_help = super::restore::EXAMPLES)]
     Restore(super::restore::RestoreArgs),
+    /// `schemas`, and Confluent's console tools.
+    #[command(flatten)]
+    Registry(cli::internal::RegistryCommand),
     /// `accept-loss --dry-run`, with its paths.
     #[command(skip)]
     PreviewLoss(Vec<PathBuf>),
@@ -60,8 +63,14 @@ impl RescueCommand {
         if line.get(1)? == ACCEPT_LOSS {
             return RescueCommand::preview_of(&Cli::command().try_get_matches_from(line).ok()?).map(Ok);
         }
-        let parse = || RescueCommand::from_arg_matches(&Cli::command().try_get_matches_from(line)?);
-        RescueCommand::has_subcommand(line.get(1)?.to_str()?).then(parse)
+        let parse = || {
+            let program = Cli::command();
+            let line = cli::applet::normal(&program, line.to_vec());
+            RescueCommand::from_arg_matches(&program.try_get_matches_from(line)?)
+        };
+        let word = line.get(1)?;
+        let name = cli::applet::bare(word).filter(|name| cli::applet::is_kafkas(name)).or(word.to_str())?;
+        RescueCommand::has_subcommand(name).then(parse)
     }
 
     /// Runs it on the process's outputs.
@@ -71,6 +80,7 @@ impl RescueCommand {
             RescueCommand::SkipCorrupt(args) => cli::io::on_process(|io| cli::skip_corrupt::run(args, io)),
             RescueCommand::RebuildMetadata(args) => cli::io::on_process(|io| args.run(io)),
             RescueCommand::Restore(args) => cli::io::on_process(|io| args.run(io)),
+            RescueCommand::Registry(command) => cli::io::on_process(|io| command.run(io)),
             RescueCommand::PreviewLoss(paths) => ExitCode::from(crate::verify::preview_all(paths).exit_code()),
         }
     }

@@ -101,10 +101,18 @@ mod tests {
     use std::io::{BufRead, BufReader, Write};
     use std::net::TcpListener;
 
+    /// The address of a server that closes its one connection without a response.
+    fn failing_server() -> std::net::SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        std::thread::spawn(move || drop(listener.accept()));
+        address
+    }
+
     #[test]
     fn a_request_goes_to_the_next_server_with_the_credentials_of_its_url() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let urls = format!("http://127.0.0.1:1, http://ann:p%40ss@{}/", listener.local_addr().unwrap());
+        let urls = format!("http://{}, http://ann:p%40ss@{}/", failing_server(), listener.local_addr().unwrap());
         let server = std::thread::spawn(move || {
             let mut socket = listener.accept().unwrap().0;
             let lines = BufReader::new(&socket).lines().map_while(Result::ok);
@@ -122,9 +130,9 @@ mod tests {
 
     #[test]
     fn errors_show_no_password() {
-        let http = Http::new("ann:secret@127.0.0.1:1", &BTreeMap::new()).unwrap();
+        let http = Http::new(&format!("ann:secret@{}", failing_server()), &BTreeMap::new()).unwrap();
         let error = http.send("GET", "/subjects", None).unwrap_err();
-        assert!(error.contains("http://127.0.0.1:1") && !error.contains("secret"), "{error}");
+        assert!(error.contains("http://127.0.0.1:") && !error.contains("secret"), "{error}");
 
         let Err(Error::Settings(error)) = Http::new("ftp://ann:secret@host", &BTreeMap::new()) else { panic!() };
         assert!(!error.contains("secret"), "{error}");

@@ -8,6 +8,7 @@ pub use crate::compat::*;
 
 use crate::failure::Outcome;
 use crate::io::{self, Io};
+use crate::registry::ConfluentApplet;
 use crate::zookeeper::shell;
 use crate::{acls, brokers, cluster, configs, console, groups, log_dirs, offsets, records, topics, transactions};
 use clap::{CommandFactory, Parser, Subcommand};
@@ -136,7 +137,15 @@ impl Applet {
 #[command(multicall = true)]
 struct Called {
     #[command(subcommand)]
-    applet: Applet,
+    applet: AnyApplet,
+}
+
+#[derive(Debug, Subcommand)]
+enum AnyApplet {
+    #[command(flatten)]
+    Kafka(Box<Applet>),
+    #[command(flatten)]
+    Confluent(Box<ConfluentApplet>),
 }
 
 /// The tool that a program of this name is, whatever folder it lies in, with or without `.sh`.
@@ -174,7 +183,8 @@ pub fn as_called(program: &clap::Command, args: &[OsString]) -> Option<Vec<OsStr
 pub fn run_as_called(args: &[OsString]) -> Option<ExitCode> {
     let line = is_called_as_kafkas(args).then(|| as_called(&Called::command(), args))??;
     Some(match Called::try_parse_from(line) {
-        Ok(called) => io::on_process(|io| called.applet.run(io)),
+        Ok(Called { applet: AnyApplet::Kafka(applet) }) => io::on_process(|io| applet.run(io)),
+        Ok(Called { applet: AnyApplet::Confluent(applet) }) => io::on_process(|io| applet.run(io)),
         Err(error) => answer(&error),
     })
 }

@@ -33,6 +33,7 @@ pub mod options;
 pub mod process;
 pub mod records;
 pub mod region;
+mod registry;
 pub mod skip_corrupt;
 pub mod strays;
 pub mod table;
@@ -41,6 +42,12 @@ pub mod transactions;
 pub mod usage;
 mod watch;
 pub mod zookeeper;
+
+/// For the `ringlog` binary only. It can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::registry::{ConfluentApplet, RegistryCommand};
+}
 
 pub use ::client::progress;
 pub use ::client::{self, exit, failure, java, lag as status, properties, suggest, topic_filter};

@@ -52,6 +52,9 @@ pub(crate) enum DeserializeError {
     /// Bytes that the type does not have.
     #[error("{class}Deserializer: {text} is not {expected}")]
     Content { class: &'static str, text: String, expected: &'static str },
+    /// Why a schema did not decode the bytes.
+    #[error("{0}")]
+    Schema(String),
 }
 
 impl Deserializer {

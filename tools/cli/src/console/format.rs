@@ -1,5 +1,6 @@
 //! Records as text: Kafka's message formatters, chosen by the names of their classes.
 
+use super::decode::{Decoder, is_schema_formatter};
 use super::deserialize::{DeserializeError, Deserializer};
 use super::{internal, json};
 use crate::failure::Failure;
@@ -12,8 +13,9 @@ use std::io::{self, Write};
 use thiserror::Error;
 
 /// What a record is printed as.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Formatter {
+    decoder: Option<Box<Decoder>>,
     kind: Kind,
     columns: Columns,
     /// The line that is being put together: one that cannot be finished is not begun on the output.
@@ -106,8 +108,17 @@ pub(crate) enum WriteError {
 impl Formatter {
     /// The formatter of this class with these properties.
     pub(crate) fn new(class: Option<&str>, properties: &BTreeMap<String, String>) -> Result<Self, Failure> {
-        let kind = class.map_or(Ok(Kind::Default), kind_of)?;
-        Ok(Formatter { kind, columns: Columns::new(properties)?, line: Vec::new() })
+        // Confluent's formatters print the default columns, decoded.
+        let has_schemas = class.is_some_and(is_schema_formatter);
+        let kind = class.filter(|_| !has_schemas).map_or(Ok(Kind::Default), kind_of)?;
+        let mut properties = properties.clone();
+        let decoder = Decoder::from_properties(has_schemas, &mut properties)?.map(Box::new);
+        Ok(Formatter { decoder, kind, columns: Columns::new(&properties)?, line: Vec::new() })
+    }
+
+    /// Decodes records before it prints them.
+    pub(super) fn with_decoder(self, decoder: Decoder) -> Self {
+        Formatter { decoder: Some(Box::new(decoder)), ..self }
     }
 
     /// Prints whole records as JSON instead.
@@ -123,6 +134,8 @@ impl Formatter {
         out: &mut dyn Write,
         log: &mut dyn Write,
     ) -> Result<(), WriteError> {
+        let decoded = self.decoder.as_mut().map(|decoder| decoder.decode(record, log)).transpose()?;
+        let record = decoded.as_ref().unwrap_or(record);
         match self.kind {
             Kind::Default | Kind::Logging => {
                 self.line.clear();

@@ -9,16 +9,17 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct FormatterArgs {
     /// How records are printed: DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter,
-    /// OffsetsMessageFormatter, GroupMetadataMessageFormatter.
+    /// OffsetsMessageFormatter, GroupMetadataMessageFormatter, AvroMessageFormatter, ProtobufMessageFormatter,
+    /// JsonSchemaMessageFormatter.
     #[arg(long, value_name = "CLASS")]
-    formatter: Option<String>,
-    /// print.key=true, print.timestamp=true, key.separator=…, null.literal=… and so on; may be repeated.
+    pub(super) formatter: Option<String>,
+    /// print.key=true, print.timestamp=true, key.separator=…, schema.registry.url=… and so on; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", allow_hyphen_values = true)]
     formatter_property: Vec<String>,
     /// A file of such properties.
     #[arg(long, value_name = "FILE")]
     formatter_config: Option<PathBuf>,
-    /// Key deserializer: StringDeserializer, LongDeserializer, UUIDDeserializer and so on.
+    /// Key deserializer: StringDeserializer, LongDeserializer, KafkaAvroDeserializer and so on.
     #[arg(long, value_name = "CLASS")]
     key_deserializer: Option<String>,
     /// Value deserializer.

@@ -125,6 +125,13 @@ fn generated_group() -> Result<GroupSettings, Failure> {
 }
 
 impl ConsumerArgs {
+    /// The same options, with this class as the default of `--formatter`.
+    pub(crate) fn or_formatter(&self, class: &str) -> ConsumerArgs {
+        let mut args = self.clone();
+        args.format.formatter.get_or_insert_with(|| class.to_owned());
+        args
+    }
+
     fn check(&self, io: &mut Io<'_>) -> Outcome {
         let old = [
             (!self.format.property.is_empty(), "--property", "--formatter-property"),

@@ -3,6 +3,7 @@
 //! Deviations: a record that was not written, for which Kafka's tool leaves a line in its log and ends with 0, ends with
 //! another code and a reason; an unreachable broker is said after 3 s, not 60; notices about old options go to standard error.
 
+use super::encode::SchemaReader;
 use super::keys::{Keys, from_file_and_options, invalid, note_aliases};
 use super::reader::LineReader;
 use super::typing::{self, Form, Input};
@@ -65,10 +66,10 @@ pub struct ProducerArgs {
     /// No effect: the kernel sizes its buffers.
     #[arg(long, value_name = "BYTES", hide = true)]
     socket_buffer_size: Option<u64>,
-    /// How lines are read: LineMessageReader is the only one.
+    /// How lines are read: LineMessageReader, AvroMessageReader, ProtobufMessageReader or JsonSchemaMessageReader.
     #[arg(long, value_name = "CLASS")]
     line_reader: Option<String>,
-    /// parse.key=true, key.separator=…, parse.headers=true, null.marker=… and so on; may be repeated.
+    /// parse.key=true, key.separator=…, parse.headers=true, null.marker=…, value.schema=… and so on; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", allow_hyphen_values = true)]
     reader_property: Vec<String>,
     /// A file of such properties.
@@ -112,7 +113,7 @@ pub(super) const KNOWN: &[&str] = &[
 /// Requests on their way to one broker; an idempotent producer may not have more, because brokers remember so many batches.
 pub(super) const IN_FLIGHT_MAX: usize = 5;
 
-/// The only reader.
+/// The only reader without a schema.
 const READER: &str = "LineMessageReader";
 
 /// Runs the tool.
@@ -123,20 +124,28 @@ pub fn run(args: &ProducerArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = super::interrupt::Interrupt::watch();
     args.notices(io);
     let topic = args.topic.clone().ok_or_else(|| Failure::usage("--topic is missing"))?;
-    let reader = args.reader()?;
+    let (reader, schema_reader) = args.reader()?;
     let mut cluster = args.cluster.clone();
     cluster.bootstrap_server = cluster.bootstrap_server.or(args.broker_list.clone());
     let properties = [args.producer_property.as_slice(), args.command_property.as_slice()].concat();
     let (client, keys) = Keys::load(cluster, args.producer_config.clone(), &properties, KNOWN, "console-producer", io)?;
     let settings = args.settings(topic, &keys)?;
     let client = Client::connect(client)?;
+    let serializers = schema_reader.map(|it| it.serializers(&settings.topic)).transpose()?;
     // As Kafka's tool: a person at a terminal gets a prompt, a pipe does not.
     let prompts = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let input = Input::Lines { form: Form::Exact(reader), encoding: None, prompts };
-    typing::run(client, settings, &input, &interrupt, io).map(|_| ())
+    typing::run(client, settings, &input, serializers, &interrupt, io).map(|_| ())
 }
 
 impl ProducerArgs {
+    /// The same options, with this class as the default of `--line-reader`.
+    pub(crate) fn or_reader(&self, class: &str) -> ProducerArgs {
+        let mut args = self.clone();
+        args.line_reader.get_or_insert_with(|| class.to_owned());
+        args
+    }
+
     fn notices(&self, io: &mut Io<'_>) {
         let old = [
             (!self.property.is_empty(), "--property", "--reader-property"),
@@ -151,13 +160,15 @@ impl ProducerArgs {
         }
     }
 
-    fn reader(&self) -> Result<LineReader, Failure> {
-        if let Some(class) = self.line_reader.as_ref().filter(|class| class.rsplit('.').next() != Some(READER)) {
+    fn reader(&self) -> Result<(LineReader, Option<SchemaReader>), Failure> {
+        let class = self.line_reader.as_deref().unwrap_or(READER);
+        let mut properties =
+            from_file_and_options(self.reader_config.as_deref(), &[&self.property, &self.reader_property])?;
+        let schema_reader = SchemaReader::of_class(class, &mut properties);
+        if schema_reader.is_none() && super::decode::simple_name(class) != READER {
             return Err(Failure::usage(format!("unsupported reader {class}; expected {READER}")));
         }
-        let properties =
-            from_file_and_options(self.reader_config.as_deref(), &[&self.property, &self.reader_property])?;
-        LineReader::new(&properties)
+        Ok((LineReader::new(&properties)?, schema_reader))
     }
 
     /// An option counts more than a property, a property more than the option's default.

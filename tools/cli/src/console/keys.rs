@@ -61,6 +61,11 @@ impl Keys {
         Keys { values, file_group: self.file_group.clone() }
     }
 
+    /// Every key with its value.
+    pub(super) fn entries(&self) -> BTreeMap<String, String> {
+        self.values.clone()
+    }
+
     pub(super) fn text(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str)
     }

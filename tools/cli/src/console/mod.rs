@@ -3,7 +3,9 @@
 
 mod consumer_keys;
 mod csv;
+mod decode;
 mod deserialize;
+mod encode;
 mod format;
 mod formatter_args;
 mod internal;

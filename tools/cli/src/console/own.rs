@@ -1,6 +1,8 @@
 //! `ringlog produce` and `ringlog consume`.
 
 use super::csv::Layout;
+use super::decode::Decoder;
+use super::encode::EncodeArgs;
 use super::format::Formatter;
 use super::interrupt::Interrupt;
 use super::kafka_consumer::Printer;
@@ -13,6 +15,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ClusterArgs;
 use crate::progress::{Progress, Signs, counted};
+use crate::registry::{self, RegistryArgs};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, ValueEnum};
 use client::consumer::{self, Bound, Plan, Reset, Source};
@@ -79,6 +82,10 @@ pub struct ProduceArgs {
     /// Column separator; \t is a tab [default: detected from the first row].
     #[arg(help_heading = TABLES, long, value_name = "CHARACTER")]
     separator: Option<String>,
+    #[command(flatten)]
+    schemas: EncodeArgs,
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 /// Under which `--help` has what is said of tables only.
@@ -113,16 +120,32 @@ enum Form {
 /// Runs `ringlog produce`.
 pub fn produce(args: &ProduceArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = Interrupt::watch();
-    let (client, _) = args.cluster.settings(io, &[])?;
+    let known = registry_keys(&args.registry, "--encode", args.schemas.encode)?;
+    let (client, file) = args.cluster.settings(io, known)?;
     let settings = args.settings(client.request_timeout)?;
     let input = args.input()?;
+    let serializers = if args.schemas.encode {
+        let registry = args.registry.open(&client, file.into_iter().map(|it| (it.key, it.value)))?;
+        Some(args.schemas.serializers(&registry, &args.topic, io)?)
+    } else {
+        None
+    };
     if matches!(input, Input::Lines { prompts: false, .. }) && std::io::stdin().is_terminal() {
         io.notice("reading records from the terminal; Ctrl-D ends the input");
     }
-    let written = typing::run(Client::connect(client)?, settings, &input, &interrupt, io)?;
+    let written = typing::run(Client::connect(client)?, settings, &input, serializers, &interrupt, io)?;
     interrupt.end_line(io);
     let _ = writeln!(io.err, "{} written to {}", counted(written, "record"), args.topic);
     Ok(())
+}
+
+/// The registry's properties that have an effect, which depends on whether `flag` is set.
+fn registry_keys(args: &RegistryArgs, flag: &str, is_set: bool) -> Result<&'static [&'static str], Failure> {
+    match (is_set, &args.registry_url) {
+        (true, _) => Ok(registry::KEYS),
+        (false, None) => Ok(&[]),
+        (false, Some(_)) => Err(Failure::usage(format!("--registry-url has no effect without {flag}"))),
+    }
 }
 
 impl ProduceArgs {
@@ -292,15 +315,25 @@ pub struct ConsumeArgs {
     /// How records are printed.
     #[arg(short, long, value_enum, default_value_t)]
     output: Form,
+    /// Print Avro, Protobuf and JSON Schema keys and values as JSON. Others are printed as they are.
+    #[arg(help_heading = "Schema registry", long)]
+    decode: bool,
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 /// Runs `ringlog consume`.
 pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = Interrupt::watch();
-    let (mut settings, file) = args.cluster.settings(io, consumer_keys::KNOWN)?;
-    let keys = Keys::new(file, &args.property, &mut settings, consumer_keys::KNOWN, io)?;
+    let known = [consumer_keys::KNOWN, registry_keys(&args.registry, "--decode", args.decode)?].concat();
+    let (mut settings, file) = args.cluster.settings(io, &known)?;
+    let keys = Keys::new(file, &args.property, &mut settings, &known, io)?;
     let plan = args.plan(&keys)?;
-    let formatter = args.formatter()?;
+    let mut formatter = args.formatter()?;
+    if args.decode {
+        let with_keys = args.output == Form::Json || args.with.iter().any(|column| column == "key");
+        formatter = formatter.with_decoder(Decoder::lenient(args.registry.open(&settings, keys.entries())?, with_keys));
+    }
     let client = Client::connect(settings)?;
     let counter = (io.watched && crate::io::fills_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
     let silent_since = (io.watched && counter.is_none()).then(Instant::now);

@@ -1,6 +1,7 @@
 //! From an input to a topic: takes lines or files as they come, sends what has waited, says what was not written.
 
 use super::csv::{self, Table};
+use super::encode::Serializers;
 use super::interrupt::Interrupt;
 use super::json;
 use super::lines::{self, Lines};
@@ -66,6 +67,7 @@ pub(super) fn run(
     client: Client,
     settings: ProducerSettings,
     input: &Input,
+    serializers: Option<Serializers>,
     interrupt: &Interrupt,
     io: &mut Io<'_>,
 ) -> Result<u64, Failure> {
@@ -74,7 +76,7 @@ pub(super) fn run(
     // A prompt is on the same line, and a person who types knows how far he is.
     let is_watched = signs == Signs::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
     let counter = is_watched.then(|| Progress::begin(signs, String::new()));
-    let mut typing = Typing { producer, topic, signs, counter, interrupt, lost: Lost::default() };
+    let mut typing = Typing { producer, serializers, topic, signs, counter, interrupt, lost: Lost::default() };
     typing.report(io);
     let read = typing.read(input, io);
     // An input that ends without a record leaves an empty topic, as one that was asked for.
@@ -115,6 +117,7 @@ struct Lost {
 
 struct Typing<'i> {
     producer: Producer,
+    serializers: Option<Serializers>,
     topic: String,
     signs: Signs,
     /// Tells a person how far it is, whatever is waited for.
@@ -306,7 +309,10 @@ impl Typing<'_> {
                 if let lines::Line::TooLong(bytes) = line {
                     self.producer.too_large(bytes, Some(number));
                 }
-                if let Some(record) = record {
+                // A blank line is not a document to encode.
+                if let Some(record) = record
+                    && !(is_blank && self.serializers.is_some())
+                {
                     self.take(record, number)?;
                     self.make_room(io);
                 }
@@ -329,7 +335,11 @@ impl Typing<'_> {
         Ok(())
     }
 
-    fn take(&mut self, line: Line<'_>, number: u64) -> Result<(), Halt> {
+    fn take(&mut self, mut line: Line<'_>, number: u64) -> Result<(), Halt> {
+        if let Some(serializers) = &self.serializers {
+            let at_line = |failure: Failure| Failure { message: format!("line {number}: {failure}"), ..failure };
+            serializers.encode(&mut line.typed).map_err(at_line)?;
+        }
         let bytes = line.typed.size_bytes();
         if bytes > self.producer.record_bytes_max() {
             self.producer.too_large(bytes as u64, Some(number));
@@ -341,9 +351,16 @@ impl Typing<'_> {
     }
 
     fn whole(&mut self, path: &Path, like: &Typed<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
-        let bytes = fs::read(path).map_err(|error| wrong(&path.display(), error))?;
+        // A document to encode is text, in whatever encoding its editor chose.
+        let bytes =
+            if self.serializers.is_some() { client::input::read(path).map(String::into_bytes) } else { fs::read(path) };
+        let bytes = bytes.map_err(|error| wrong(&path.display(), error))?;
+        let mut record = Typed { value: Some(Cow::Owned(bytes)), ..like.clone() };
+        if let Some(serializers) = &self.serializers {
+            serializers.encode(&mut record).map_err(|failure| failure.within(path))?;
+        }
         self.prepare()?;
-        self.producer.send(&Typed { value: Some(Cow::Owned(bytes)), ..like.clone() }, None);
+        self.producer.send(&record, None);
         self.make_room(io);
         self.report(io);
         Ok(())

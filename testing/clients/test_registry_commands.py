@@ -1,0 +1,129 @@
+"""`ringlog schemas`, `consume --decode`, `produce --encode` and Confluent's console tools, against Ringlog's registry."""
+
+import contextlib
+import json
+import subprocess
+
+import pytest
+import servers
+from ours import ours, wait_for
+
+pytestmark = pytest.mark.ours
+
+ID = {"name": "id", "type": "int"}
+
+
+def record(*fields, name="Order"):
+    return json.dumps({"type": "record", "name": name, "fields": fields})
+
+
+SCHEMAS = {
+    "avro": record(ID),
+    "protobuf": 'syntax = "proto3"; message Order { int32 id = 1; }',
+    "json-schema": json.dumps({"type": "object", "properties": {"id": {"type": "integer"}}}),
+}
+
+
+def schemas(node, *args, code=0):
+    return ours("schemas", *args, "--registry-url", node.registry, code=code)
+
+
+def document(node, *args):
+    return json.loads(schemas(node, *args, "--output", "json").out)
+
+
+@contextlib.contextmanager
+def started():
+    address = f"127.0.0.1:{servers.free_port()}"
+    with servers.start("ringlog", {"schema.registry.listener": address}) as node:
+        node.registry = f"http://{address}"
+        wait_for(lambda: schemas(node, "list", code=None).code == 0)
+        yield node
+
+
+@pytest.fixture(scope="module")
+def node():
+    with started() as node:
+        yield node
+
+
+@pytest.fixture
+def avsc(tmp_path):
+    def write(text, encoding="utf-8"):
+        path = tmp_path / "schema.avsc"
+        path.write_text(text, encoding=encoding)
+        return path
+
+    return write
+
+
+def test_a_schema_is_checked_registered_read_and_deleted(node, avsc):
+    schemas(node, "check", "life", avsc(record(ID)))
+    registered = document(node, "register", "life", avsc(record(ID), "utf-16"))
+    assert registered["version"] == 1
+    assert json.loads(schemas(node, "get", "--id", registered["id"]).out) == json.loads(record(ID))
+
+    incompatible = avsc(record(ID, {"name": "total", "type": "int"}))
+    out = schemas(node, "check", "life", incompatible, code=1).out
+    assert b"total" in out and b"default" in out
+    schemas(node, "register", "life", incompatible, code=1)
+    assert document(node, "config", "life", "--compatibility", "none")["compatibility"] == "NONE"
+    schemas(node, "register", "life", incompatible)
+    assert [it["version"] for it in document(node, "list", "life")["versions"]] == [1, 2]
+
+    assert "--yes" in schemas(node, "delete", "life", "--permanent", code=2).err
+    assert document(node, "delete", "life", "--permanent", "--yes")["versions"] == [1, 2]
+    schemas(node, "get", "life", code=5)
+
+
+def test_records_are_encoded_and_decoded_and_others_stay(node, avsc):
+    broker, registry = ["-b", node.address], ["--registry-url", node.registry]
+    schemas(node, "register", "mixed-value", avsc(record(ID)))
+    ours("produce", "mixed", *broker, stdin=b"plain\ntext\n")
+    failed = ours("produce", "mixed", "--encode", *broker, *registry, stdin=b'{"id":1}\n\n{"id":"x"}\n', code=1)
+    assert "line 3" in failed.err and "1 record was written" in failed.err
+
+    decoded = ours("consume", "mixed", "--exit", "--decode", *broker, *registry)
+    assert decoded.out == b'plain\ntext\n{"id":1}\n'
+    assert decoded.err.count("no schema id") == 1
+    raw = ours("consume", "mixed", "--exit", *broker).out
+    assert raw.startswith(b"plain\ntext\n\0") and raw.endswith(b"\x02\n")
+
+
+@pytest.mark.parametrize("kind", SCHEMAS)
+def test_confluents_tools_round_trip(node, kind, tmp_path):
+    common = ["--bootstrap-server", node.address, "--topic", kind, "--property", f"schema.registry.url={node.registry}"]
+    properties = [f"value.schema={SCHEMAS[kind]}", "parse.key=true", "key.serializer=org.apache.kafka.common.serialization.StringSerializer"]
+    ours(f"kafka-{kind}-console-producer.sh", *common, *(f"--property={it}" for it in properties), stdin=b'k\t{"id":7}\n')
+    schema_id = document(node, "get", f"{kind}-value")["id"]
+
+    ours("install-links", tmp_path)
+    common += ["--from-beginning", "--max-messages", "1"]
+    properties = ["print.key=true", "key.deserializer=StringDeserializer", "print.schema.ids=true"]
+    line = [tmp_path / f"kafka-{kind}-console-consumer", *common, *(f"--property={it}" for it in properties)]
+    assert subprocess.run(line, capture_output=True, check=True, timeout=60).stdout.decode() == f'k\t{{"id":7}}\t{schema_id}\n'
+
+    deserializer = "io.confluent.kafka.serializers.KafkaAvroDeserializer"
+    assert ours("kafka-console-consumer", *common, "--value-deserializer", deserializer).out == b'{"id":7}\n'
+
+
+def test_an_import_keeps_ids_resumes_and_refuses_a_conflict(avsc):
+    with started() as source, started() as target:
+        schemas(source, "register", "z-part", avsc(record(ID, name="Part")))
+        schemas(source, "register", "a-whole", avsc(record({"name": "part", "type": "Part"})), "--reference", "Part=z-part")
+        schemas(source, "register", ":.eu:other", avsc('"string"'))
+        gone = document(source, "register", "gone", avsc('"long"'))["id"]
+        schemas(source, "delete", "gone")
+        schemas(source, "config", "a-whole", "--compatibility", "FULL")
+
+        planned = document(target, "import", "--from", source.registry, "--dry-run")["changes"]
+        assert document(target, "list")["versions"] == []
+        assert document(target, "import", "--from", source.registry)["changes"] == planned
+        for query in (["list"], ["get", "a-whole"], ["get", ":.eu:other"], ["get", "--id", gone], ["config", "a-whole"], ["config"]):
+            assert document(target, *query) == document(source, *query)
+        assert document(target, "import", "--from", source.registry)["changes"] == []
+
+        taken = document(source, "register", "late", avsc('"float"'))["id"]
+        assert document(target, "register", "local", avsc('"double"'))["id"] == taken
+        assert f"id {taken} " in schemas(target, "import", "--from", source.registry, code=1).err
+        schemas(target, "get", "late", code=5)

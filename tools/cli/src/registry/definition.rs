@@ -1,0 +1,95 @@
+//! A schema as the command line names it: a file, its format and its references.
+
+use super::Registry;
+use crate::failure::Failure;
+use clap::Args;
+use registry_client::{Definition, Reference, VersionSelector};
+use schemas::Format;
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct DefinitionArgs {
+    /// The subject, such as orders-value.
+    pub(super) subject: String,
+    /// The schema.
+    file: PathBuf,
+    /// avro, protobuf or json [default: from the extension .avsc, .proto or .json].
+    #[arg(long = "type", value_name = "TYPE", value_parser = parse_format)]
+    format: Option<Format>,
+    /// A type name, import path or $ref, and the subject that defines it; may be repeated [default version: the latest].
+    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = parse_reference)]
+    references: Vec<ReferenceArg>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct ReferenceArg {
+    name: String,
+    subject: String,
+    version: Option<i32>,
+}
+
+impl DefinitionArgs {
+    /// Reads the file, and looks up the versions that the references leave open.
+    pub(super) fn load(&self, registry: &Registry) -> Result<Definition, Failure> {
+        let text = read_schema(&self.file)?;
+        let format = match (self.format, self.file.extension().and_then(|it| it.to_str())) {
+            (Some(format), _) => format,
+            (None, Some("avsc")) => Format::Avro,
+            (None, Some("proto")) => Format::Protobuf,
+            (None, Some("json")) => Format::Json,
+            (None, _) => {
+                let failure = Failure::usage("the extension is not .avsc, .proto or .json").within(&self.file);
+                return Err(failure.hint("add --type avro, --type protobuf or --type json"));
+            }
+        };
+
+        let mut references = Vec::new();
+        for ReferenceArg { name, subject, version } in self.references.iter().cloned() {
+            let version = match version {
+                Some(version) => version,
+                None => registry.run(|client| client.version(&subject, VersionSelector::Latest))?.version,
+            };
+            references.push(Reference { name, subject, version });
+        }
+        Ok(Definition { format, text, references })
+    }
+}
+
+/// The text of a schema's file. An unreadable one is a usage error, since exit code 1 of `check` is a verdict on the schema.
+pub(crate) fn read_schema(path: &Path) -> Result<String, Failure> {
+    client::input::read(path).map_err(|error| Failure::usage(error.to_string()).within(path))
+}
+
+fn parse_format(name: &str) -> Result<Format, &'static str> {
+    Format::from_name(name).ok_or("expected avro, protobuf or json")
+}
+
+/// A subject can contain colons, as in `:.context:name`, so only a final number is a version.
+fn parse_reference(text: &str) -> Result<ReferenceArg, &'static str> {
+    let parts = text.split_once('=').filter(|(name, rest)| !name.is_empty() && !rest.is_empty());
+    let (name, rest) = parts.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
+    let versioned = rest.rsplit_once(':').and_then(|(subject, number)| Some((subject, number.parse::<i32>().ok()?)));
+    let (subject, version) = match versioned {
+        Some((_, ..1)) => return Err("versions start at 1"),
+        Some((subject, version)) => (subject, Some(version)),
+        None => (rest.strip_suffix(":latest").unwrap_or(rest), None),
+    };
+    Ok(ReferenceArg { name: name.to_owned(), subject: subject.to_owned(), version })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_final_number_is_a_version() {
+        for (text, subject, version) in
+            [("a=s", "s", None), ("a=s:2", "s", Some(2)), ("a=:.eu:s", ":.eu:s", None), ("a=s:latest", "s", None)]
+        {
+            assert_eq!(parse_reference(text), Ok(ReferenceArg { name: "a".into(), subject: subject.into(), version }));
+        }
+        for text in ["a", "=s", "a=", "a=s:0"] {
+            assert!(parse_reference(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Everything that a registry holds, as an import reads it.
+
+use super::connection::{found, setting_path};
+use registry_client::{Client, Error, Version, escape};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A subject, with its context, and a version number.
+pub(super) type Key = (String, i32);
+
+/// A version, live or soft-deleted.
+#[derive(Debug)]
+pub(super) struct Stored {
+    pub(super) version: Version,
+    /// `metadata` and `ruleSet`, if it has them.
+    pub(super) attributes: Map<String, Value>,
+    pub(super) is_deleted: bool,
+}
+
+/// All versions of all subjects in all contexts.
+pub(super) fn read(client: &Client) -> Result<BTreeMap<Key, Stored>, Error> {
+    let mut all = BTreeMap::new();
+    for subject in subjects(client)? {
+        let base = format!("/subjects/{}/versions", escape(&subject));
+        let live = found(client.versions(&subject))?.unwrap_or_default();
+        let numbers = found(client.call("GET", &format!("{base}?deleted=true"), None))?.unwrap_or_default();
+
+        for number in numbers.as_array().into_iter().flatten() {
+            let path = format!("{base}/{number}?deleted=true");
+            let json = client.call("GET", &path, None)?;
+            let version = Version::from_json(&json).ok_or(Error::Malformed(path))?;
+            let present = ["metadata", "ruleSet"].into_iter().filter(|name| !json[*name].is_null());
+            let attributes = present.map(|name| (name.to_owned(), json[name].clone())).collect();
+            // A version that was registered between the two listings is the newest one, and not deleted.
+            let is_deleted = !live.contains(&version.version)
+                && !found(client.versions(&subject))?.unwrap_or_default().contains(&version.version);
+            all.insert((subject.clone(), version.version), Stored { version, attributes, is_deleted });
+        }
+    }
+    Ok(all)
+}
+
+/// A registry without contexts takes the wildcard literally or rejects it, so the plain list is read too.
+fn subjects(client: &Client) -> Result<BTreeSet<String>, Error> {
+    const PATH: &str = "/subjects?deleted=true";
+    let plain = client.call("GET", PATH, None)?;
+    let plain = plain.as_array().ok_or_else(|| Error::Malformed(PATH.to_owned()))?;
+    let qualified = match client.call("GET", &format!("{PATH}&subjectPrefix={}", escape(":*:")), None) {
+        Err(Error::Rejected { status: 400 | 404 | 422, .. }) => Value::Null,
+        other => other?,
+    };
+    let names = plain.iter().chain(qualified.as_array().into_iter().flatten());
+    Ok(names.filter_map(Value::as_str).map(|name| qualify("", name)).collect())
+}
+
+/// The config that a scope has itself, in the form that PUT takes. Empty if it has none.
+pub(super) fn config(client: &Client, scope: &str) -> Result<Map<String, Value>, Error> {
+    let Some(Value::Object(mut fields)) = found(client.call("GET", &setting_path("config", scope), None))? else {
+        return Ok(Map::new());
+    };
+    fields.retain(|_, value| !value.is_null());
+    if let Some(level) = fields.remove("compatibilityLevel") {
+        fields.insert("compatibility".to_owned(), level);
+    }
+    Ok(fields)
+}
+
+/// The prefix `:.name:` of a subject. Empty in the default context.
+pub(super) fn context(subject: &str) -> &str {
+    let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
+    end.map_or("", |end| &subject[..end + ":.:".len()])
+}
+
+/// The full name of a subject that is mentioned within a context.
+pub(super) fn qualify(within: &str, subject: &str) -> String {
+    match context(subject) {
+        "" => format!("{within}{subject}"),
+        default @ ":.:" => subject[default.len()..].to_owned(),
+        _ => subject.to_owned(),
+    }
+}

@@ -1,0 +1,308 @@
+//! `ringlog schemas`.
+
+use super::connection::{found, setting_path};
+use super::definition::DefinitionArgs;
+use super::import::{self, ImportArgs};
+use super::{KEYS, Registry, RegistryArgs};
+use crate::client::{Settings, read_file};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{Output, print_json};
+use crate::table::Table;
+use clap::{Args, Subcommand};
+use client::text::{escaped, escaped_message};
+use registry_client::{Verdict, Version, VersionSelector, escape};
+use schemas::Strictness;
+use schemas::wire::SchemaId;
+use serde_json::{Value, json};
+use std::io::IsTerminal;
+use std::path::PathBuf;
+
+const AFTER_HELP: &str = "Examples:
+  ringlog schemas register orders-value order.avsc
+  ringlog schemas check orders-value order.proto --reference money.proto=money
+  ringlog schemas get orders-value --version 1
+  ringlog schemas config orders-value --compatibility FULL
+  ringlog schemas import --from http://old-registry:8081 --dry-run
+
+Exit codes:
+  0  done; compatible                  3  the registry is unavailable
+  1  refused; incompatible or invalid  4  not authorized
+  2  invalid command line or file      5  no such subject, version or id";
+
+/// `ringlog schemas`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub struct SchemasArgs {
+    /// How the result is printed.
+    #[arg(short, long, value_enum, default_value_t, global = true)]
+    output: Output,
+    #[command(flatten)]
+    registry: RegistryArgs,
+    /// A file of client properties (schema.registry.url, basic.auth.user.info, bearer.auth.token, ssl.*).
+    #[arg(help_heading = "Schema registry", long, value_name = "FILE", global = true)]
+    command_config: Option<PathBuf>,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Action {
+    /// List the subjects with their latest versions, or all versions of one subject.
+    List {
+        /// The subject whose versions are listed.
+        subject: Option<String>,
+    },
+    /// Print a schema.
+    Get(GetArgs),
+    /// Register a schema as a subject's next version, unless the subject has it already.
+    Register(DefinitionArgs),
+    /// Check whether a subject would accept a schema. Exits with 0 if so, and with 1 if not.
+    Check(DefinitionArgs),
+    /// Delete a subject or a version. Records that use it stay readable, unless the deletion is permanent.
+    Delete(DeleteArgs),
+    /// Show or change the compatibility level and the mode, globally or of a subject.
+    Config(ConfigArgs),
+    /// Copy another registry, with its ids, versions and compatibility levels. Repeat it to resume or catch up.
+    Import(ImportArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+struct GetArgs {
+    /// The subject; with --id, it selects the context.
+    #[arg(required_unless_present = "id")]
+    subject: Option<String>,
+    /// A number, or latest [default: latest].
+    #[arg(long, value_name = "VERSION", value_parser = parse_version, conflicts_with = "id")]
+    version: Option<VersionSelector>,
+    /// The schema id, as records carry it.
+    #[arg(long, value_name = "N")]
+    id: Option<i32>,
+}
+
+#[derive(Clone, Debug, Args)]
+struct DeleteArgs {
+    /// The subject.
+    subject: String,
+    /// Delete only this version.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    version: Option<i32>,
+    /// Also remove the schema itself. Records that use it can no longer be decoded.
+    #[arg(long)]
+    permanent: bool,
+    /// Do not prompt for confirmation.
+    #[arg(long, requires = "permanent")]
+    yes: bool,
+}
+
+#[derive(Clone, Debug, Args)]
+struct ConfigArgs {
+    /// The subject [default: the global settings].
+    subject: Option<String>,
+    /// BACKWARD, FORWARD or FULL, each also with _TRANSITIVE; or NONE.
+    #[arg(long, value_name = "LEVEL")]
+    compatibility: Option<String>,
+    /// READWRITE, READONLY or IMPORT.
+    #[arg(long, value_name = "MODE")]
+    mode: Option<String>,
+    /// Remove the subject's own settings, so that the global ones apply.
+    #[arg(long, requires = "subject", conflicts_with_all = ["compatibility", "mode"])]
+    reset: bool,
+}
+
+fn parse_version(text: &str) -> Result<VersionSelector, &'static str> {
+    match text.parse::<i32>() {
+        Ok(number @ 1..) => Ok(VersionSelector::Number(number)),
+        _ if text == "latest" => Ok(VersionSelector::Latest),
+        _ => Err("expected a number from 1, or latest"),
+    }
+}
+
+pub(super) fn run(args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
+    let (mut settings, mut entries) = (Settings::default(), Vec::new());
+    if let Some(path) = &args.command_config {
+        let (rest, notices) = settings.apply(read_file(path)?, KEYS)?;
+        notices.iter().for_each(|notice| io.notice(format!("{}: {notice}", path.display())));
+        entries = rest;
+    }
+    let registry = args.registry.open(&settings, entries.into_iter().map(|it| (it.key, it.value)))?;
+    run_on(&registry, args, io)
+}
+
+pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
+    let output = args.output;
+    match &args.action {
+        Action::List { subject } => list(registry, subject.as_deref(), output, io),
+        Action::Get(args) => get(registry, args, output, io),
+        Action::Register(args) => register(registry, args, output, io),
+        Action::Check(args) => check(registry, args, output, io),
+        Action::Delete(args) => delete(registry, args, output, io),
+        Action::Config(args) => config(registry, args, output, io),
+        Action::Import(args) => import::run(registry, args, output, io),
+    }
+}
+
+fn list(registry: &Registry, subject: Option<&str>, output: Output, io: &mut Io<'_>) -> Outcome {
+    let versions: Vec<Version> = registry.run(|client| match subject {
+        Some(subject) => {
+            let numbers = client.versions(subject)?;
+            numbers.into_iter().map(|number| client.version(subject, VersionSelector::Number(number))).collect()
+        }
+        // A subject can be deleted after it was listed.
+        None => {
+            let subjects = client.subjects()?;
+            subjects.iter().filter_map(|it| found(client.version(it, VersionSelector::Latest)).transpose()).collect()
+        }
+    })?;
+
+    if output == Output::Json {
+        let row = |it: &Version| json!({"subject": it.subject, "version": it.version, "id": it.id, "type": it.definition.format.name()});
+        let rows: Vec<Value> = versions.iter().map(row).collect();
+        return print_json(io, &json!({"schema": "ringlog.schemas/v1", "versions": rows}));
+    }
+    let mut table = Table::new(&["SUBJECT", "VERSION", "ID", "TYPE"]);
+    for Version { subject, version, id, definition } in versions {
+        table.row(vec![subject, version.to_string(), id.to_string(), definition.format.name().to_owned()]);
+    }
+    Ok(table.print(io.out)?)
+}
+
+fn get(registry: &Registry, args: &GetArgs, output: Output, io: &mut Io<'_>) -> Outcome {
+    let subject = args.subject.as_deref();
+    let (id, version, definition) = registry.run(|client| match args.id {
+        Some(id) => Ok((id, None, client.definition(SchemaId::Id(id), subject)?)),
+        None => {
+            let found = client.version(subject.unwrap_or_default(), args.version.unwrap_or(VersionSelector::Latest))?;
+            Ok((found.id, Some(found.version), found.definition))
+        }
+    })?;
+
+    if output == Output::Json {
+        let document = json!({
+            "schema": "ringlog.schemas.get/v1", "subject": subject, "version": version, "id": id,
+            "type": definition.format.name(), "text": definition.text, "references": definition.to_json()["references"],
+        });
+        return print_json(io, &document);
+    }
+    // Standard output has only the text, so that it can be saved and registered again.
+    for it in &definition.references {
+        io.notice(format!("it needs --reference {}={}:{}", it.name, it.subject, it.version));
+    }
+    let text = client::input::with_unix_line_endings(definition.text.trim_end());
+    Ok(writeln!(io.out, "{}", escaped_message(text))?)
+}
+
+fn register(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io<'_>) -> Outcome {
+    let (subject, definition) = (&args.subject, args.load(registry)?);
+    let id = registry.run(|client| client.register(subject, &definition))?;
+    // Older registries return only the id. The schema is registered even if this user may not read it.
+    let version = registry.client.look_up(subject, &definition).ok().map(|it| it.version);
+
+    if output == Output::Json {
+        let document =
+            json!({"schema": "ringlog.schemas.register/v1", "subject": subject, "version": version, "id": id});
+        return print_json(io, &document);
+    }
+    let place = version.map_or_else(|| "in".to_owned(), |version| format!("version {version} of"));
+    Ok(writeln!(io.out, "The schema is {place} {}, with id {id}.", escaped(subject))?)
+}
+
+fn check(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io<'_>) -> Outcome {
+    let (subject, definition) = (&args.subject, args.load(registry)?);
+    let Verdict { is_compatible, messages } =
+        registry.run(|client| match found(client.check(subject, &definition))? {
+            Some(verdict) => Ok(verdict),
+            // A new subject accepts any schema that is valid.
+            None => client
+                .parse(&definition, Strictness::New)
+                .map(|_| Verdict { is_compatible: true, messages: Vec::new() }),
+        })?;
+
+    if output == Output::Json {
+        let document = json!({
+            "schema": "ringlog.schemas.check/v1", "subject": subject, "compatible": is_compatible, "problems": messages,
+        });
+        print_json(io, &document)?;
+    } else {
+        let verdict = if is_compatible { "compatible" } else { "not compatible" };
+        writeln!(io.out, "The schema is {verdict} with {}.", escaped(subject))?;
+        for message in &messages {
+            writeln!(io.out, "  {}", escaped(message))?;
+        }
+    }
+    if is_compatible { Ok(()) } else { Err(Failure::failed("")) }
+}
+
+fn delete(registry: &Registry, args: &DeleteArgs, output: Output, io: &mut Io<'_>) -> Outcome {
+    let (name, segment) = (escaped(&args.subject), escape(&args.subject));
+    let (what, path) = match args.version {
+        Some(number) => (format!("version {number} of {name}"), format!("/subjects/{segment}/versions/{number}")),
+        None => (format!("all versions of {name}"), format!("/subjects/{segment}")),
+    };
+    if args.permanent && !args.yes {
+        confirm(&what, io)?;
+    }
+
+    let deleted = registry.run(|client| {
+        let soft = client.call("DELETE", &path, None);
+        if !args.permanent {
+            return soft;
+        }
+        // A permanent deletion must follow a soft one, which may have happened earlier.
+        found(soft)?;
+        client.call("DELETE", &format!("{path}?permanent=true"), None)
+    })?;
+
+    if output == Output::Json {
+        let versions = if deleted.is_array() { deleted } else { json!([deleted]) };
+        let document = json!({
+            "schema": "ringlog.schemas.delete/v1", "subject": args.subject, "versions": versions, "permanent": args.permanent,
+        });
+        return print_json(io, &document);
+    }
+    Ok(writeln!(io.out, "Deleted {what}{}.", if args.permanent { " permanently" } else { "" })?)
+}
+
+fn confirm(what: &str, io: &mut Io<'_>) -> Outcome {
+    let warning = format!("after a permanent deletion, records that use {what} may no longer be decodable");
+    if !io.watched || !std::io::stdin().is_terminal() {
+        return Err(Failure::usage(warning).hint("add --yes to confirm"));
+    }
+    write!(io.err, "warning: {warning}\nType yes to continue: ")?;
+    let mut reply = String::new();
+    std::io::stdin().read_line(&mut reply)?;
+    if reply.trim() == "yes" { Ok(()) } else { Err(Failure::failed("not confirmed; nothing was deleted")) }
+}
+
+fn config(registry: &Registry, args: &ConfigArgs, output: Output, io: &mut Io<'_>) -> Outcome {
+    let scope = args.subject.as_deref().unwrap_or_default();
+    let (config_path, mode_path) = (setting_path("config", scope), setting_path("mode", scope));
+    let (config, mode) = registry.run(|client| {
+        let mut changes = Vec::new();
+        changes.extend(args.mode.as_ref().map(|it| (&mode_path, json!({"mode": it.to_uppercase()}))));
+        changes
+            .extend(args.compatibility.as_ref().map(|it| (&config_path, json!({"compatibility": it.to_uppercase()}))));
+        // A read-only registry refuses a new level.
+        if args.mode.as_ref().is_some_and(|it| it.to_uppercase().starts_with("READONLY")) {
+            changes.reverse();
+        }
+        for (path, body) in changes {
+            client.call("PUT", path, Some(&body))?;
+        }
+        if args.reset {
+            found(client.call("DELETE", &mode_path, None))?;
+            found(client.call("DELETE", &config_path, None))?;
+        }
+        let effective = |path: &str| client.call("GET", &format!("{path}?defaultToGlobal=true"), None);
+        Ok((effective(&config_path)?, effective(&mode_path)?))
+    })?;
+
+    let (level, mode) = (config["compatibilityLevel"].as_str(), mode["mode"].as_str());
+    if output == Output::Json {
+        let document = json!({"schema": "ringlog.schemas.config/v1", "subject": args.subject, "compatibility": level, "mode": mode});
+        return print_json(io, &document);
+    }
+    let mut table = Table::new(&["SUBJECT", "COMPATIBILITY", "MODE"]);
+    table.row([args.subject.as_deref(), level, mode].map(crate::table::or_dash).into());
+    Ok(table.print(io.out)?)
+}

@@ -1,0 +1,126 @@
+//! `ringlog schemas` against registries in the process.
+
+use super::fake::Fake;
+use super::{RegistryCommand, import, own};
+use crate::exit::Exit;
+use crate::failure::Outcome;
+use crate::io::Io;
+use clap::{CommandFactory, Parser};
+use serde_json::{Value, json};
+
+#[derive(Debug, Parser)]
+struct Program {
+    #[command(subcommand)]
+    command: RegistryCommand,
+}
+
+fn run(fake: &Fake, words: &[&str]) -> (Outcome, String) {
+    let program = Program::parse_from([&["ringlog", "schemas"][..], words].concat());
+    let RegistryCommand::Schemas(args) = program.command else { panic!("{words:?}") };
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let outcome = own::run_on(&fake.registry(), &args, &mut Io::unwatched(&mut out, &mut err));
+    (outcome, String::from_utf8(out).unwrap())
+}
+
+#[test]
+fn definitions_are_consistent() {
+    Program::command().debug_assert();
+}
+
+#[test]
+fn check_distinguishes_a_verdict_from_an_outage() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("s.json");
+    let check = |schema: &str, response: Value| {
+        std::fs::write(&file, schema).unwrap();
+        run(
+            &Fake::new([("POST /compatibility/subjects/s/versions", response)]),
+            &["check", "s", file.to_str().unwrap()],
+        )
+    };
+
+    check("{}", json!({"is_compatible": true})).0.unwrap();
+    check("\u{feff}{}", json!({"error_code": 40401})).0.unwrap();
+    assert_eq!(check("{", json!({"error_code": 40401})).0.unwrap_err().exit, Exit::Failed);
+
+    let (outcome, out) = check("{}", json!({"is_compatible": false, "messages": ["give `id` a default"]}));
+    assert_eq!(outcome.unwrap_err().exit, Exit::Failed);
+    assert_eq!(out, "The schema is not compatible with s.\n  give `id` a default\n");
+
+    for response in [Value::Null, json!({"error_code": 50001})] {
+        let failure = check("{}", response).0.unwrap_err();
+        assert_eq!(failure.exit, Exit::Unreachable);
+        assert!(failure.hints[0].contains("ringlog --registry"));
+    }
+    let failure = check("{}", json!({"error_code": 40101})).0.unwrap_err();
+    assert_eq!(failure.exit, Exit::Denied);
+    assert!(failure.hints[0].contains("SASL") && failure.hints[1].contains("basic.auth.user.info"));
+}
+
+#[test]
+fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
+    let fake = Fake::new([("DELETE /subjects/s?permanent=true", json!([1]))]);
+    assert_eq!(run(&fake, &["delete", "s", "--permanent"]).0.unwrap_err().exit, Exit::Usage);
+    assert!(fake.writes().is_empty());
+
+    run(&fake, &["delete", "s", "--permanent", "--yes"]).0.unwrap();
+    assert_eq!(fake.writes(), ["DELETE /subjects/s", "DELETE /subjects/s?permanent=true"]);
+}
+
+/// A registry with version 1 of each subject, given as its name, id and schema.
+fn holding(subjects: &[(&str, i32, Value)]) -> Fake {
+    let names: Vec<&str> = subjects.iter().map(|it| it.0).collect();
+    let fake = Fake::new([
+        ("GET /subjects", json!(names)),
+        ("GET /mode", json!({"mode": "READWRITE"})),
+        ("PUT /mode", json!({})),
+    ]);
+    for (subject, id, fields) in subjects {
+        let mut version = json!({"subject": subject, "version": 1, "id": id, "schemaType": "JSON", "schema": "{}"});
+        version.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        let path = format!("GET /subjects/{}/versions", registry_client::escape(subject));
+        fake.set(&path, json!([1]));
+        fake.set(&format!("{path}/1"), version);
+    }
+    fake
+}
+
+#[test]
+fn an_import_follows_references_and_restores_the_mode() {
+    let referrer = json!({"references": [{"name": "z.json", "subject": "z", "version": 1}], "metadata": {"tags": {}}});
+    let source = holding(&[("a", 4, referrer), ("z", 9, json!({}))]);
+    source.set("GET /subjects/a/versions?deleted=true", json!([1]));
+    source.set("GET /subjects/a/versions", json!([]));
+    source.set("GET /config/z", json!({"compatibilityLevel": "FULL"}));
+    let changes =
+        ["POST /subjects/z/versions", "POST /subjects/a/versions", "DELETE /subjects/a/versions/1", "PUT /config/z"];
+    let target = holding(&[]);
+    changes.iter().for_each(|route| target.set(route, json!({})));
+
+    let steps = import::plan(&source.registry(), &target.registry()).unwrap();
+    assert!(target.writes().is_empty());
+    import::apply(&target.registry(), &steps, &|| false).unwrap();
+    assert_eq!(target.writes()[1..5], changes);
+    let bodies = target.bodies();
+    assert_eq!([&bodies[0]["mode"], &bodies[5]["mode"]], [&json!("IMPORT"), &json!("READWRITE")]);
+    assert_eq!([&bodies[2]["id"], &bodies[2]["metadata"]], [&json!(4), &json!({"tags": {}})]);
+    assert!(source.writes().is_empty());
+
+    target.set("POST /subjects/a/versions", json!({"error_code": 42201, "message": "Invalid"}));
+    for is_interrupted in [false, true] {
+        import::apply(&target.registry(), &steps, &|| is_interrupted).unwrap_err();
+        assert_eq!(target.bodies().last(), Some(&json!({"mode": "READWRITE"})));
+    }
+}
+
+#[test]
+fn an_import_resumes_and_refuses_an_id_with_another_meaning() {
+    let source = holding(&[("a", 4, json!({"schema": r#"{"type": "string"}"#}))]).registry();
+    let plan = |subject: &str, id: i32, schema: &str| {
+        import::plan(&source, &holding(&[(subject, id, json!({"schema": schema}))]).registry()).map(|steps| steps.len())
+    };
+    assert_eq!(plan("a", 4, r#"{"type":"string"}"#).unwrap(), 0);
+    assert_eq!(plan(":.eu:b", 4, "{}").unwrap(), 1);
+    assert!(plan("b", 4, "{}").unwrap_err().message.contains("id 4 is a schema of a there"));
+    assert!(plan("a", 5, "{}").unwrap_err().message.contains("has id 4 there, and id 5 here"));
+}

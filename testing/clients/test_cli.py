@@ -134,7 +134,7 @@ def test_every_command_has_help():
     """A page for each, with the exit codes, and nothing on standard error."""
     for command in (["topics"], ["topics", "list"], ["topics", "describe"], ["topics", "create"], ["topics", "add-partitions"], ["topics", "delete"],
                     ["configs"], ["configs", "describe"], ["configs", "set"], ["configs", "unset"], ["offsets"], ["delete-records"], ["log-dirs"],
-                    ["strays"], ["skip-corrupt"], ["install-links"], ["completions"]):
+                    ["schemas"], ["schemas", "import"], ["strays"], ["skip-corrupt"], ["install-links"], ["completions"]):
         out, err = run(*command, "--help")
         assert "Usage: ringlog " + " ".join(command) in out and err == "", command
 

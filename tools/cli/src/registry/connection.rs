@@ -87,8 +87,7 @@ impl Registry {
     pub(super) fn at(url: Option<String>, mut properties: BTreeMap<String, String>) -> Result<Registry, Failure> {
         // librdkafka's name, which the broker's client accepts too.
         if let Some(path) = properties.remove("ssl.ca.location") {
-            properties.insert("ssl.truststore.location".to_owned(), path);
-            properties.insert("ssl.truststore.type".to_owned(), "PEM".to_owned());
+            properties.entry("ssl.truststore.location".to_owned()).or_insert(path);
         }
         let url = url.or_else(|| properties.get(URL_KEY).cloned());
         let client = Client::with_properties(url.as_deref().unwrap_or(DEFAULT_URL), &properties);

@@ -35,6 +35,7 @@ pub mod shape;
 pub mod sickness;
 pub mod strays;
 pub mod tiers;
+pub mod traffic;
 pub mod types;
 pub mod uuid;
 pub mod version;

@@ -44,6 +44,17 @@ export async function call(route, parameters, options) {
   return answer;
 }
 
+/** The lines of a streamed response, as many at a time as have arrived. */
+export async function* lines(/** @type {Response} */ response) {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = "", piece; (piece = await reader?.read()) && !piece.done; ) {
+    const all = piece.value.split("\n");
+    all[0] = rest + all[0];
+    rest = all.pop() ?? "";
+    yield /** @type {SearchEvent[]} */ (all.map(parse));
+  }
+}
+
 /** @template {keyof Reads} Route @param {Route} route @param {Query} parameters @param {AbortSignal | null} signal */
 export async function get(route, parameters = {}, signal = null) {
   const response = /** @type {Read<Route>} */ (parse(await (await call(route, parameters, { signal })).text()));

@@ -1,9 +1,10 @@
 // The pages about the whole: overview, cluster, unhealthy partitions and log.
 import { get, poll, session } from "./api.js";
 import { chart } from "./chart.js";
-import { address, bytes, duration, field, h, number, refresh, select } from "./parts.js";
+import { address, duration, field, h, number, refresh, select } from "./parts.js";
 import { claim } from "./stale.js";
 import { linked, numeric, searchable, status, table, textual } from "./table.js";
+import { byteRate, recordRate, throughput } from "./traffic.js";
 
 const LOG_LINES_MAX = 1000;
 
@@ -30,17 +31,16 @@ export function overview(/** @type {AbortSignal} */ signal) {
     const problems = all.problems.map((it, index) => ({ ...it, href: all.problem_links[index] }));
     refresh(state, verdict(problems, "Every partition has a leader and its replicas in sync, and this node's disks have free space."), h("div", { class: "grid counts" }, cards));
 
-    const rate = (/** @type {number} */ value) => `${bytes(value)}/s`;
     refresh(charts,
-      chart("Produced", all.history.produced_bytes, rate),
-      chart("Consumed", all.history.fetched_bytes, rate),
-      chart("Records", all.history.produced_records, (value) => `${number(value)}/s`),
+      chart("Produced", all.history.produced_bytes, byteRate),
+      chart("Consumed", all.history.fetched_bytes, byteRate),
+      chart("Records", all.history.produced_records, recordRate),
       chart("Produce latency, p99", all.history.produce_p99_us, (us) => (us ? duration(us / 1000) : "–")),
       chart("CPU", all.history.cpu, (cores) => `${number(cores * 100)} % of a core`),
       chart("Connections", all.history.connections, number));
   }
   const reload = poll(signal, state, 2, load);
-  return [state, h("h2", {}, `Node ${session.node}`), h("div", { class: "bar" }, field("Time range", span)), charts];
+  return [state, h("h2", {}, "Throughput"), throughput(signal, ""), h("h2", {}, `Node ${session.node}`), h("div", { class: "bar" }, field("Time range", span)), charts];
 }
 
 /** The node that a problem of the cluster status is about. */

@@ -81,6 +81,7 @@ function assignment(/** @type {Member} */ { assigned }) {
 /** @param {string} name @param {HTMLSelectElement} topic */
 function reset(name, topic) {
   const where = select({ earliest: "Earliest", latest: "Latest", time: "A time", offset: "An offset", shift: "Shift by" }, { change: () => choose() });
+  const partitions = h("input", { placeholder: "all, or such as 0,3", size: 16 });
   const amount = h("input", { type: "number", value: 0 });
   const time = h("input", { type: "datetime-local", step: 1, value: moment(Date.now() - 3_600_000).slice(0, 19).replace(" ", "T") });
   const [ofAmount, ofTime, plan] = [field("Number", amount), field(TIME_LABEL, time), h("div")];
@@ -89,6 +90,14 @@ function reset(name, topic) {
     if (where.value === "time") return `@${new Date(time.value).toISOString()}`;
     if (where.value === "offset" && Number(amount.value) < 0) throw new Error("An offset must be 0 or more.");
     return where.value === "offset" ? amount.value : where.value === "shift" ? `${Number(amount.value) < 0 ? "" : "+"}${amount.value}` : where.value;
+  }
+  function selection() {
+    const numbers = partitions.value.split(/[\s,]+/).filter(Boolean);
+    if (!numbers.length) return topic.value;
+    // A group of one topic needs no selection.
+    const only = topic.value || (topic.options.length === 2 && topic.options[1].value);
+    if (!only) throw new Error("Select the topic of these partitions.");
+    return `${only}:${numbers.join(",")}`;
   }
   const effect = (/** @type {number} */ step) => (step < 0 ? `rereads ${counted(-step, "record")}` : step > 0 ? `skips ${counted(step, "record")}` : "none");
   const shown = (/** @type {string} */ title, /** @type {PlannedOffset[]} */ rows) => table(title, rows, [
@@ -100,7 +109,7 @@ function reset(name, topic) {
   ]);
   async function preview() {
     fill(plan);
-    const wish = { name, to: target(), topic: topic.value };
+    const wish = { name, to: target(), topic: selection() };
     const rows = (await post("plan-reset", wish)).offsets;
     const apply = async () => {
       await post("reset", { ...wish, offsets: rows.map((it) => `${it.topic} ${it.partition} ${it.offset}`).join("\n") });
@@ -109,7 +118,7 @@ function reset(name, topic) {
     fill(plan, shown("Planned offsets", rows), form("Set these offsets", [], apply));
   }
   choose();
-  const steps = form("Preview the reset", [field("Topic", topic), field("Reset to", where), ofAmount, ofTime], preview);
+  const steps = form("Preview the reset", [field("Topic", topic), field("Partitions", partitions), field("Reset to", where), ofAmount, ofTime], preview);
   // A plan is that of the form as it was.
   steps.addEventListener("input", () => fill(plan));
   return [h("h2", {}, "Reset offsets"), h("p", { class: "faint" }, "Stop the group's consumers first. Nothing changes until you confirm what is shown."), steps, plan];

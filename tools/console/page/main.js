@@ -7,6 +7,7 @@ import { group, groups } from "./groups.js";
 import { field, fill, form, h } from "./parts.js";
 import { reassignments } from "./reassignments.js";
 import { regions } from "./regions.js";
+import { schema, subject, subjects } from "./schemas.js";
 import { security } from "./security.js";
 import { resetStale } from "./stale.js";
 import { resetTables } from "./table.js";
@@ -18,6 +19,7 @@ const PAGES = new Map(Object.entries({
   "": ["Overview", overview], topics: ["Topics", topics], topic: ["Topic", topic], groups: ["Groups", groups], group: ["Group", group],
   map: ["Partitions", map], brokers: ["Brokers", brokers], cluster: ["Cluster", cluster], regions: ["Regions", regions],
   broker: ["Broker", broker], unhealthy: ["Unhealthy partitions", unhealthy], reassignments: ["Reassignments", reassignments],
+  subjects: ["Schemas", subjects], subject: ["Subject", subject], schema: ["Schema", schema],
   security: ["Security", security], configs: ["Configuration", brokerConfigs], log: ["Log", log],
 }));
 
@@ -64,7 +66,7 @@ function draw(/** @type {AbortSignal} */ signal) {
   const lost = () => [h("p", {}, h("a", { href: "#/" }, "Go to the overview"))];
   const gate = session.has_logins ? login : session.needs_token && tokenLogin;
   const [kind, page] = gate && !session.may_change ? ["Log in", gate] : (PAGES.get(name) ?? ["Page not found", lost]);
-  const title = page === topic || page === group || page === broker ? `${kind} ${parameters.get("name") ?? ""}` : kind;
+  const title = [topic, group, broker, subject, schema].some((it) => it === page) ? `${kind} ${parameters.get(page === schema ? "id" : "name") ?? ""}` : kind;
   document.title = `${title} · Ringlog`;
   for (const entry of document.querySelectorAll("header nav a")) {
     if ([`#/${name}`, `#/${name}s`].includes(entry.getAttribute("href") ?? "")) entry.setAttribute("aria-current", "page");

@@ -53,7 +53,7 @@ export function keepingFocus(element, redraw) {
 /** @param {string} page @param {Record<string, string>} parameters */
 export const address = (page, parameters = {}) => `#/${page}?${new URLSearchParams(parameters)}`;
 
-/** @param {"topic" | "group" | "broker"} page @param {string} name */
+/** @param {"topic" | "group" | "broker" | "subject"} page @param {string} name */
 export const link = (page, name) => h("a", { href: address(page, { name }) }, name || "(no name)");
 
 /**
@@ -163,3 +163,29 @@ export function zone(/** @type {number} */ ms) {
 
 /** The label of a field that takes a time. */
 export const TIME_LABEL = `Time (${ZONE_FORMAT.resolvedOptions().timeZone})`;
+
+/** A button that puts what `run` returns, or its error, into `said`. @param {string} label @param {Element} said @param {() => Promise<Content | void>} run */
+export function action(label, said, run) {
+  let isBusy = false;
+  async function click() {
+    if (isBusy) return;
+    isBusy = true;
+    fill(said);
+    fill(said, await run().then((result) => h("span", { class: "good" }, result ?? null), problem));
+    isBusy = false;
+  }
+  return h("button", { type: "button", click }, label);
+}
+
+export async function copy(/** @type {string} */ text) {
+  if (!isSecureContext) throw new Error("Browsers allow copying only over HTTPS or from localhost.");
+  await navigator.clipboard.writeText(text);
+  return "Copied.";
+}
+
+/** Its type keeps a browser from ever rendering it. @param {string} name @param {BlobPart[]} parts */
+export function download(name, parts) {
+  const href = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
+  h("a", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}

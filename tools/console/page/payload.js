@@ -1,7 +1,9 @@
-// Keys, values and headers as text, indented JSON or hex.
+// Keys, values and headers as decoded JSON, text or hex.
 import { bytes, h } from "./parts.js";
 
 export const FORMATS = { auto: "Automatic", text: "Text", hex: "Hex" };
+/** @type {Record<string, string>} */
+export const FORMAT_NAMES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema", RAW_PROTOBUF: "Protobuf without a schema", INTEGER: "Big-endian integer", GROUP: "Group coordinator record" };
 
 /** Serialized numbers and Avro are often valid UTF-8, but have control characters. */
 const BINARY = /[^\P{Cc}\t\n\r]/u;
@@ -9,23 +11,28 @@ const DUMP_WIDTH = 16;
 
 /** One line of at most `length` characters. @param {Payload} it @param {string} format @param {number} length */
 export function preview(it, format, length) {
-  if (!it?.bytes) return it ? "(empty)" : "(null)";
-  const line = isHex(it, format) ? `hex ${hex(raw(it).subarray(0, length))}` : text(it);
+  const json = format === "auto" && it?.decoded?.json;
+  if (!it || !(json || it.bytes)) return it ? "(empty)" : "(null)";
+  const line = json || (isHex(it, format) ? `hex ${hex(raw(it).subarray(0, length))}` : text(it));
   return line.length > length ? `${line.slice(0, length - 1)}…` : line;
 }
 
 /** All that the broker has sent. @param {Payload} it @param {string} format */
 export function expanded(it, format) {
+  if (format === "auto" && it?.decoded) return h("pre", {}, indented(it.decoded.json), it.decoded.cut && "\n…");
   if (!it?.bytes) return h("pre", {}, preview(it, format, 0));
   const rest = it.cut && `\n… (${bytes(it.bytes)} in all)`;
   return isHex(it, format) ? h("pre", { class: "dump" }, dump(raw(it)), rest) : h("pre", {}, indented(text(it)), rest);
 }
 
 /** @param {NonNullable<Payload>} it @param {string} format */
-const isHex = (it, format) => (format === "auto" ? it.text === undefined || BINARY.test(it.text) : format === "hex");
+const isHex = (it, format) => (format === "auto" ? isBinary(it) : format === "hex");
 
 /** @param {NonNullable<Payload>} it */
-const raw = (it) => (it.base64 === undefined ? new TextEncoder().encode(it.text) : Uint8Array.from(atob(it.base64), (byte) => byte.charCodeAt(0)));
+export const isBinary = (it) => it.text === undefined || BINARY.test(it.text);
+
+/** @param {NonNullable<Payload>} it */
+export const raw = (it) => (it.base64 === undefined ? new TextEncoder().encode(it.text) : Uint8Array.from(atob(it.base64), (byte) => byte.charCodeAt(0)));
 
 /** @param {NonNullable<Payload>} it */
 const text = (it) => it.text ?? new TextDecoder().decode(raw(it));
@@ -44,7 +51,7 @@ function dump(/** @type {Uint8Array} */ data) {
 }
 
 /** JSON with a line for each field. Its tokens stay as they were written, so no number loses a digit. */
-function indented(/** @type {string} */ text) {
+export function indented(/** @type {string} */ text) {
   try {
     JSON.parse(text);
   } catch {

@@ -33,7 +33,7 @@ export function numeric(title, value, format = number) {
 /** Sorts the worst first. @template Row @param {string} title @param {(row: Row) => string | null | undefined} word @returns {Column<Row>} */
 export const status = (title, word) => ({ title, cell: (row) => badge(word(row)), key: (row) => word(row) && ["bad", "warn", "faint", "good"].indexOf(severity(word(row) ?? "")) });
 
-/** @template Row @param {string} title @param {"topic" | "group" | "broker"} page @param {(row: Row) => string | number | null} key @returns {Column<Row>} */
+/** @template Row @param {string} title @param {"topic" | "group" | "broker" | "subject"} page @param {(row: Row) => string | number | null} key @returns {Column<Row>} */
 export const linked = (title, page, key) => ({ title, key, cell: (row) => (key(row) == null ? "–" : link(page, String(key(row)))) });
 
 /** @template Row @param {string} name @param {Row[]} rows @param {Column<Row>[]} columns @param {{empty?: string, limit?: number}} options */
@@ -86,14 +86,22 @@ function moveFocus(/** @type {Event} */ event) {
 }
 
 /**
- * A list with a search box, which starts with the address's `search` parameter.
+ * A list with a search box, whose text is kept in the address.
  * @template Row @param {string} what @param {(row: Row) => string} text @param {(rows: Row[]) => Content} draw
  */
 export function searchable(what, text, draw) {
   /** @type {Row[]} */
   let all = [];
-  const box = h("input", { type: "search", value: new URLSearchParams(location.hash.split("?")[1]).get("search"), input: () => show() });
+  const box = h("input", { type: "search", value: new URLSearchParams(location.hash.split("?")[1]).get("search"), input: () => { remember(); show(); } });
   const [count, list] = [h("p", { class: "faint", role: "status" }), h("div")];
+
+  function remember() {
+    const [page, query] = location.hash.split("?");
+    const parameters = new URLSearchParams(query);
+    if (box.value) parameters.set("search", box.value);
+    else parameters.delete("search");
+    history.replaceState(null, "", `${page}?${parameters}`);
+  }
 
   function show() {
     const words = box.value.toLowerCase().split(/\s+/);

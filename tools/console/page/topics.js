@@ -1,10 +1,15 @@
 // The list of topics, one topic with its tabs, and the map of all partitions.
 import { get, poll, post } from "./api.js";
 import { configs } from "./configs.js";
-import { messages, produce } from "./messages.js";
-import { address, ask, bytes, duration, field, groupStatus, h, refresh, select, tabs } from "./parts.js";
+import { messages } from "./messages.js";
+import { action, address, ask, bytes, counted, duration, field, groupStatus, h, refresh, select, tabs } from "./parts.js";
+import { produce } from "./produce.js";
+import { topicSubjects } from "./schemas.js";
 import { isStale } from "./stale.js";
 import { linked, numeric, searchable, status, table, textual } from "./table.js";
+import { byteRate, recordRate, throughput, watchTraffic } from "./traffic.js";
+
+const DAY_MS = 86_400_000;
 
 const state = (/** @type {Placement} */ [leader, replicas, isr]) => (leader == null ? "offline" : isr.length < replicas.length ? "under-replicated" : "OK");
 
@@ -27,6 +32,11 @@ export function topics(/** @type {AbortSignal} */ signal) {
   const worst = (/** @type {Topic} */ it) => ["offline", "under-replicated", "OK"].find((word) => it.partitions.some((row) => state(row) === word));
   /** @type {Map<string, TopicSize>} */
   let sizes = new Map();
+  /** @type {Map<string, Retention>} */
+  let retentions = new Map();
+  /** @type {Map<string, number[]> | null} */
+  let rates = null;
+  const rate = (/** @type {number} */ index) => (/** @type {Topic} */ it) => rates && (rates.get(it.name)?.[index] ?? 0);
   // A sum with a partition missing would understate the size.
   const size = (/** @type {Topic} */ it) => sizes.get(it.name)?.partitions.reduce((sum, own) => (sum == null || own == null ? null : sum + own), 0);
   const { bar, body, show } = listed(signal, (rows) => table("Topics", rows, [
@@ -37,6 +47,11 @@ export function topics(/** @type {AbortSignal} */ signal) {
     numeric("Messages", (it) => it.records),
     numeric("Size", size, bytes),
     numeric("Size with replicas", (it) => sizes.get(it.name)?.disk_bytes, bytes),
+    numeric("Bytes in", rate(0), byteRate),
+    numeric("Bytes out", rate(1), byteRate),
+    numeric("Records in", rate(2), recordRate),
+    textual("Cleanup", (it) => retentions.get(it.name)?.policy),
+    { title: "Retention", isNumeric: true, key: (it) => retainedMs(retentions.get(it.name)), cell: (it) => retentionText(retentions.get(it.name)) },
   ], { empty: "There is no topic yet. Create one here, or let a producer do it." }));
 
   // Polled separately, since it waits for every broker.
@@ -44,26 +59,66 @@ export function topics(/** @type {AbortSignal} */ signal) {
     sizes = new Map((await get("sizes", {}, signal)).topics.map((it) => [it.name, it]));
     show();
   });
+  poll(signal, bar, 30, async () => {
+    retentions = new Map((await get("retention", {}, signal)).topics.map((it) => [it.name, it]));
+    show();
+  });
+  const notes = h("div");
+  watchTraffic(signal, bar, "", (all, note) => {
+    rates = all;
+    refresh(notes, note);
+    show();
+  });
   bar.append(h("button", { type: "button", click: create }, "Create a topic"));
-  return [bar, body];
+  return [bar, body, notes];
+}
+
+/** Retention does not apply to a topic that is only compacted. @param {Retention} [it] */
+const retainedMs = (it) => it && (it.policy?.includes("delete") && Number(it.ms) >= 0 ? Number(it.ms) : Infinity);
+
+/** As `7 days`, or `7 days, 1 GB per partition`. @param {Retention} [it] */
+function retentionText(it) {
+  const ms = retainedMs(it);
+  if (!it || ms === undefined) return "–";
+  const time = ms < Infinity && (ms >= DAY_MS ? counted(ms / DAY_MS, "day") : duration(ms));
+  const size = it.policy?.includes("delete") && Number(it.bytes ?? -1) >= 0 && `${bytes(Number(it.bytes))} per partition`;
+  return [time, size].filter(Boolean).join(", ") || "forever";
 }
 
 async function create() {
   const name = h("input", { required: true });
   const [partitions, replicas] = [0, 1].map(() => h("input", { type: "number", min: 1, placeholder: "default" }));
-  const submit = () => post("create-topic", { name: name.value, partitions: partitions.value, "replication-factor": replicas.value });
-  if (await ask("Create a topic", "Create", [field("Name", name), field("Partitions", partitions), field("Replication factor", replicas)], submit)) {
+  const settings = h("textarea", { rows: 3, placeholder: "retention.ms=7d\ncleanup.policy=compact" });
+  const submit = () => post("create-topic", { name: name.value, partitions: partitions.value, "replication-factor": replicas.value, settings: settings.value });
+  if (await ask("Create a topic", "Create", [field("Name", name), field("Partitions", partitions), field("Replication factor", replicas), field("Settings, one per line", settings)], submit)) {
     location.hash = address("topic", { name: name.value });
   }
 }
 
-async function remove(/** @type {string} */ name) {
+/** Deletes records, once the user has typed the topic's name. @param {"Delete" | "Purge"} verb @param {string} name @param {string} warning */
+function destroy(verb, name, warning) {
   const typed = h("input", { required: true });
   const submit = async () => {
     if (typed.value !== name) throw new Error("The name does not match.");
-    await post("delete-topic", { name });
+    await post(verb === "Delete" ? "delete-topic" : "purge-topic", { name });
   };
-  if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "This permanently deletes all its records."), field("Type its name", typed)], submit)) location.hash = "#/topics";
+  return ask(`${verb} ${name}`, verb, [h("p", {}, warning), field("Type its name", typed)], submit);
+}
+
+async function remove(/** @type {string} */ name) {
+  if (await destroy("Delete", name, "This permanently deletes all its records.")) location.hash = "#/topics";
+}
+
+async function purge(/** @type {string} */ name) {
+  return (await destroy("Purge", name, "This permanently deletes all its records. The topic and its settings remain, and offsets continue.")) && "The records are deleted.";
+}
+
+async function addPartitions(/** @type {string} */ name) {
+  const count = (await get("topic", { name })).partitions.length;
+  const total = h("input", { type: "number", required: true, min: count + 1, value: count + 1 });
+  const warning = `It has ${counted(count, "partition")}. More cannot be removed again, and keys move to other partitions, which breaks their order.`;
+  const submit = () => post("add-partitions", { name, partitions: total.value });
+  return (await ask(`Add partitions to ${name}`, "Add", [h("p", {}, warning), field("New total", total)], submit)) && "The partitions are added.";
 }
 
 /** @param {(Tiers | null)[]} tiers */
@@ -81,7 +136,7 @@ function tierColumns(tiers) {
 /** @param {AbortSignal} signal @param {string} name */
 function partitions(signal, name) {
   const region = h("div");
-  poll(signal, region, 5, async () => {
+  const reload = poll(signal, region, 5, async () => {
     const [described, sizes] = await Promise.all([get("topic", { name }, signal), get("sizes", { name }, signal)]);
     const tiers = sizes.topics[0]?.tiers;
     refresh(region, table("Partitions", described.partitions, [
@@ -95,7 +150,12 @@ function partitions(signal, name) {
       ...(tiers ? tierColumns(tiers) : [numeric("Size", (/** @type {Partition} */ it) => sizes.topics[0]?.partitions[it.partition], bytes)]),
     ]));
   });
-  return [region, h("p", {}, h("button", { type: "button", click: () => remove(name) }, "Delete the topic"))];
+  const said = h("span", { role: "status" });
+  return [region, h("div", { class: "bar" },
+    action("Add partitions", said, () => addPartitions(name).finally(reload)),
+    action("Purge the topic", said, () => purge(name).finally(reload)),
+    action("Delete the topic", said, () => remove(name)),
+    said)];
 }
 
 /** @param {AbortSignal} signal @param {string} name */
@@ -115,10 +175,12 @@ function consumers(signal, name) {
 export function topic(signal, parameters) {
   const name = parameters.get("name") ?? "";
   return tabs("topic", { name }, parameters.get("tab"), {
-    Messages: () => messages(signal, name),
-    Produce: () => produce(name),
+    Messages: () => messages(signal, name, parameters),
+    Produce: () => produce(signal, name),
     Partitions: () => partitions(signal, name),
     Consumers: () => consumers(signal, name),
+    Throughput: () => throughput(signal, name),
+    Subjects: () => topicSubjects(signal, name),
     Settings: () => configs(signal, "topic", name),
   });
 }

@@ -27,6 +27,11 @@ interface Reads {
   reassignments: { reassignments: Reassignment[] };
   groups: { schema: string; groups: ListedGroup[] };
   group: Group;
+  retention: { topics: Retention[] };
+  traffic: { brokers: BrokerTraffic[]; unavailable: { broker: number; why: string }[] };
+  subjects: { has_registry: boolean; subjects: string[] };
+  subject: { version: number; id: number; definition: Definition; versions: number[]; compatibility: string | null; referenced_by: number[] };
+  schema: { definition: Definition; uses: { subject: string; version: number }[] };
   acls: { has_authorizer: boolean; acls: Acl[] };
   users: { users: ScramCredential[] };
 }
@@ -34,11 +39,16 @@ interface Reads {
 /** POST bodies and responses by route. */
 interface Writes {
   login: [{ user: string; password: string } | { token: string } | { certificate: true }, { token: string }];
-  "create-topic": [{ name: string; partitions: string; "replication-factor": string }, Confirmation];
+  "create-topic": [{ name: string; partitions: string; "replication-factor": string; settings: string }, Confirmation];
+  "add-partitions": [{ name: string; partitions: string }, Confirmation];
+  "purge-topic": [{ name: string }, Confirmation];
   "delete-topic": [{ name: string }, Confirmation];
   "delete-group": [{ name: string }, Confirmation];
   configure: [{ kind: string; name: string; setting: string; value: string | null }, Confirmation];
   produce: [NewRecord, { partition: number; offset: Int64 }];
+  /** `records` is `PARTITION:OFFSET,…`. */
+  "produce-again": [{ topic: string; records: string; to: string }, { partition: number; offset: Int64 }];
+  redrive: [{ topic: string; records: string }, { redriven: number; copies: number }];
   "plan-reset": [Reset, { schema: string; group: string; executed: boolean; offsets: PlannedOffset[] }];
   reset: [Reset & { offsets: string }, Empty];
   "create-acl": [Acl, Empty];
@@ -111,6 +121,9 @@ interface NodeTiers {
   set_aside_bytes: number;
   disk_full_in_ms: Int64 | null;
 }
+interface Retention { name: string; policy: string | null; ms: Int64 | null; bytes: Int64 | null }
+/** Counters since the broker's start. */
+interface BrokerTraffic { broker: number; at_ms: number; topics: [name: string, bytes_in: Int64, bytes_out: Int64, records_in: Int64][] }
 interface TopicConsumer { group: string; assigned: number; inactive: boolean; status: string | null; lag: Int64 | null; lag_ms: number | null }
 
 interface LogDir { broker: number; path: string; online: boolean; total: number | null; free: number | null; replicas: number; bytes: number }
@@ -153,15 +166,27 @@ interface Acl { principal: string; host: string; permission: string; operation: 
 interface ScramCredential { name: string; mechanism: string; iterations: number }
 
 /** `text` if it is UTF-8, otherwise `base64`. `bytes` is the size before truncation. */
-type Payload = { text?: string; base64?: string; bytes: number; cut: boolean } | null;
-interface Message { partition: number; offset: Int64; timestamp: Int64; key: Payload; value: Payload; headers: [string, Payload][] }
-interface NewRecord { topic: string; key: string | null; value: string | null; headers: string[][]; partition: number | null }
+type Payload = { text?: string; base64?: string; bytes: number; cut: boolean; decoded?: Decoded; undecoded?: string } | null;
+/** `json` is a string, so that no number is rounded. `schema` is an id or a GUID. */
+interface Decoded { json: string; cut: boolean; format: string; schema: string | null }
+interface Definition { schemaType: string; schema: string; references: { name: string; subject: string; version: number }[] }
+/** `rank` orders the records of a paged search. */
+interface Message { partition: number; offset: Int64; timestamp: Int64; key: Payload; value: Payload; headers: [string, Payload][]; rank?: Int64 }
+interface NewRecord extends Record<`${"key" | "value"}-${"subject" | "message"}`, string> {
+  topic: string;
+  key: string | null;
+  value: string | null;
+  headers: string[][];
+  partition: number | null;
+}
 
-/** One line of the `messages` stream. */
+/** One line of the `messages` and `records` streams. */
 interface SearchEvent {
   record?: Message;
   progress?: { scanned: number; total: number; bytes: number };
   note?: string;
+  /** The cursor of the next page. */
+  next?: string;
   error?: string;
   hints?: string[];
   end?: true;

@@ -64,6 +64,10 @@ impl<S: Storage> Partitions<S> {
         }))
     }
 
+    pub(crate) fn appended_by_partition(&self) -> impl Iterator<Item = (PartitionKey, Appended)> {
+        self.table.iter_after(None).map(|(key, partition)| (*key, partition.appended))
+    }
+
     /// See [`Broker::partition_visits`](crate::Broker::partition_visits).
     pub(crate) fn visits(&self) -> u64 {
         self.table.visits()

@@ -56,6 +56,7 @@ pub mod shares;
 pub(crate) mod strays;
 pub(crate) mod throttle;
 mod tier_reports;
+mod traffic_reports;
 mod transactions;
 
 #[doc(hidden)]

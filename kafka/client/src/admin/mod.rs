@@ -17,5 +17,6 @@ pub mod region;
 pub mod strays;
 pub mod tiers;
 pub mod topics;
+pub mod traffic;
 pub mod transactions;
 pub mod users;

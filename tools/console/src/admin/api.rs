@@ -1,7 +1,7 @@
 //! The routes that read. Those that write are in `changes`. `page/types.d.ts` declares the responses, and a test compares the two.
 
 use super::regions::RegionStatus;
-use super::{Person, access, storage};
+use super::{Person, access, storage, subjects, topics, traffic};
 use crate::http::Request;
 use crate::watch::Group;
 use crate::{Console, Subject, lock, now_ms};
@@ -22,7 +22,7 @@ pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Re
 
     let stale = match route {
         // These do not rest on the node's metadata, or query the nodes themselves.
-        "log" | "cluster" => None,
+        "log" | "cluster" | "subjects" | "subject" | "schema" => None,
         "groups" | "group" | "consumers" if console.watches[0].failure().is_some() => {
             Some("Consumer lag cannot be evaluated at the moment.")
         }
@@ -64,6 +64,9 @@ fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) 
         "topic" => topic(person, &name),
         "consumers" => consumers(console, person, &name),
         "sizes" => storage::sizes(person, &name),
+        "retention" => topics::retention(person),
+        "traffic" => traffic::read(person, &name),
+        "subjects" | "subject" | "schema" => subjects::read(console, person, route, request),
         "disks" => storage::disks(person),
         "reassignments" => storage::reassignments(person),
         "acls" => access::list_acls(person),

@@ -3,17 +3,18 @@
 //! of aborted transactions are left out.
 
 use super::Person;
+use super::decoding::{Decoder, Extent};
+use super::filter::Filter;
+use super::paging::{Direction, Page};
+use super::records::{RECORDS_MAX, parse_places};
 use crate::Console;
 use crate::http::{Request, Response};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use client::exit::Exit;
 use client::failure::Failure;
-use client::record::Consumed;
 use client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation, Topics};
-use memchr::memmem::Finder;
-use serde_json::value::RawValue;
+use protocol::btree::CollectBTree;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,11 +22,6 @@ use std::time::{Duration, Instant};
 
 /// Of all people at a time.
 const SCANS_MAX: usize = 8;
-const RECORDS_MAX: usize = 500;
-/// Of a key, a value or all headers, so much is shown.
-const SHOWN_BYTES: usize = 32 << 10;
-/// A larger value matches no JSON path: looking into it takes some times its size.
-const JSON_BYTES_MAX: usize = 4 << 20;
 /// A live view asks for new partitions and leaders at every so many turns.
 const REFRESH_TURNS: u64 = 10;
 const PROGRESS: Duration = Duration::from_millis(200);
@@ -34,18 +30,6 @@ const MODEST_BYTES: i32 = 256 << 10;
 const RESTS: u32 = 4;
 
 static SCANS: AtomicUsize = AtomicUsize::new(0);
-
-/// What must all hold for a record.
-struct Filter {
-    key: Option<Finder<'static>>,
-    value: Option<Finder<'static>>,
-    /// A name, and a part of its value.
-    header: Option<(String, Finder<'static>)>,
-    field: Option<Field>,
-}
-
-/// Names and indexes that lead into a value of JSON, and what must stand there.
-struct Field(Vec<String>, Option<String>);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Start {
@@ -66,12 +50,11 @@ struct Scan {
     cluster: Cluster,
     topic: String,
     filter: Filter,
+    decoder: Decoder,
     limit: usize,
     /// Offsets that were looked at, of so many; and their bytes.
     progress: (i64, i64, usize),
     told_at: Instant,
-    /// The places in the page's order of what was sent, no more than it shows.
-    shown: BinaryHeap<(i64, i32, i64)>,
 }
 
 impl Drop for Scan {
@@ -103,6 +86,14 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
     let (topic, only, filter) =
         (request.parameter("topic").unwrap_or_default(), number("partition")?, Filter::of(request)?);
     let limit = (number("limit")?.unwrap_or(50) as usize).clamp(1, RECORDS_MAX);
+    let decoder = Decoder::of(request, person.registry(console, request))?;
+    let cursor = match request.parameter("page").as_deref() {
+        None => None,
+        Some("first") => Some(BTreeMap::new()),
+        Some(cursor) => Some(parse_places(cursor)?.into_iter().collect_map()),
+    };
+    let page = Page::new(if start == Start::Newest { Direction::Backward } else { Direction::Forward }, limit, cursor);
+
     let mut client = person.connect()?;
     let cluster = client.metadata(Topics::Named(&[&topic]))?;
     let all = cluster.require(&topic)?.partitions.iter().map(|it| it.index);
@@ -119,10 +110,10 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
         cluster,
         topic,
         filter,
+        decoder,
         limit,
         progress: (0, 0, 0),
         told_at: Instant::now(),
-        shown: BinaryHeap::new(),
     };
     if is_crowded {
         return Err(Failure::new(
@@ -132,7 +123,7 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
     }
     Ok(Response::written("application/x-ndjson", move |out| {
         let last = scan
-            .run(&partitions, only.is_none(), start, out)
+            .run(&partitions, only.is_none(), start, page, out)
             .map_or_else(|failure| super::error(&failure), |()| json!({ "end": true }));
         scan.tell_progress(out)?;
         writeln!(out, "{last}")
@@ -140,7 +131,14 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
 }
 
 impl Scan {
-    fn run(&mut self, partitions: &[i32], is_all: bool, start: Start, out: &mut dyn Write) -> Result<(), Failure> {
+    fn run(
+        &mut self,
+        partitions: &[i32],
+        is_all: bool,
+        start: Start,
+        mut page: Page,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure> {
         let (partitions, offline): (Vec<i32>, Vec<i32>) =
             partitions.iter().partition(|it| self.cluster.leader(&self.topic, **it).is_ok());
         let ends = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
@@ -163,7 +161,9 @@ impl Scan {
         let mut starts = self.offsets(&partitions, first, Isolation::ReadCommitted)?;
         let ranges = Vec::from_iter(ends.into_iter().map(|(partition, end)| {
             let from = starts.remove(&partition).filter(|from| *from >= 0).unwrap_or(end);
-            (partition, if let Start::Offset(offset) = start { from.max(offset) } else { from }.min(end), end)
+            let from = if let Start::Offset(offset) = start { from.max(offset) } else { from };
+            let (from, end) = page.remaining(partition, from.min(end), end);
+            (partition, from, end)
         }));
         self.progress.1 = ranges.iter().map(|(_, from, end)| end - from).sum();
         for (partition, first, end) in ranges {
@@ -171,17 +171,25 @@ impl Scan {
             let (mut until, mut stretch, mut wanted) = (end, self.limit as i64, self.limit);
             while until > first && wanted > 0 {
                 let from = if start == Start::Newest { (until - stretch).max(first) } else { first };
-                let found = self.read(partition, from, until, wanted, start == Start::Newest, out)?;
+                let mut found = self.read(partition, from, until, wanted, start == Start::Newest, out)?;
                 (until, stretch, wanted) = (from, (stretch * 4).min(1 << 18), wanted - found.len());
-                for (timestamp_ms, offset, record) in found {
-                    let sign = if start == Start::Newest { -1 } else { 1 };
-                    let place = (timestamp_ms.saturating_mul(sign), partition, offset * sign);
-                    self.shown.push(place);
-                    if self.shown.len() <= self.limit || self.shown.pop() != Some(place) {
-                        writeln!(out, "{record}")?;
+                if page.is_paged() && start == Start::Newest {
+                    found.make_contiguous().reverse();
+                }
+                for (timestamp_ms, offset, mut line) in found {
+                    let Some(rank) = page.offer(timestamp_ms, partition, offset) else { continue };
+                    if page.is_paged() {
+                        line["record"]["rank"] = rank.into();
                     }
+                    writeln!(out, "{line}")?;
                 }
             }
+            if wanted == 0 {
+                page.note_stop(first, end);
+            }
+        }
+        if let Some(cursor) = page.next() {
+            writeln!(out, "{}", json!({ "next": cursor }))?;
         }
         Ok(())
     }
@@ -223,8 +231,9 @@ impl Scan {
             let is_at_end = row.last_stable_offset <= from;
             self.progress.2 += row.records.len();
             let next = client::consumer::each_record(row, from, |record| {
-                if record.offset < until && (keeps_last || found.len() < wanted) && self.filter.takes(record) {
-                    found.push_back((record.timestamp_ms, record.offset, document(record)));
+                let is_wanted = record.offset < until && (keeps_last || found.len() < wanted);
+                if is_wanted && self.filter.matches(record, &mut self.decoder) {
+                    found.push_back((record.timestamp_ms, record.offset, self.decoder.render(record, Extent::PREVIEW)));
                     found.drain(..found.len().saturating_sub(wanted));
                 }
             })?;
@@ -277,7 +286,9 @@ impl Scan {
                     self.progress.2 += row.records.len();
                     *position = client::consumer::each_record(row, *position, |record| {
                         self.progress.0 += 1;
-                        found.extend(self.filter.takes(record).then(|| document(record)));
+                        if self.filter.matches(record, &mut self.decoder) {
+                            found.push_back(self.decoder.render(record, Extent::PREVIEW));
+                        }
                         found.drain(..found.len().saturating_sub(self.limit));
                     })?;
                 }
@@ -299,112 +310,5 @@ impl Scan {
         self.told_at = Instant::now();
         writeln!(out, "{}", json!({ "progress": { "scanned": scanned, "total": total, "bytes": bytes } }))
             .and_then(|()| out.flush())
-    }
-}
-
-impl Filter {
-    fn of(request: &Request) -> Result<Filter, Failure> {
-        let finder = |text: &str| Finder::new(text).into_owned();
-        let header = request.parameter("header").map(|text| {
-            let (name, value) = text.split_once('=').unwrap_or((&text, ""));
-            (name.to_owned(), finder(value))
-        });
-        let [key, value] = ["key", "value"].map(|name| request.parameter(name).as_deref().map(finder));
-        Ok(Filter { key, value, header, field: request.parameter("path").as_deref().map(Field::of).transpose()? })
-    }
-
-    fn takes(&self, record: &Consumed<'_>) -> bool {
-        let has = |part: &Finder<'_>, bytes: Option<&[u8]>| part.find(bytes.unwrap_or_default()).is_some();
-        self.key.as_ref().is_none_or(|it| has(it, record.key.as_deref()))
-            && self.value.as_ref().is_none_or(|it| has(it, record.value.as_deref()))
-            && self.header.as_ref().is_none_or(|(name, part)| {
-                record.headers.iter().any(|(own, value)| own == name && has(part, value.as_deref()))
-            })
-            && self.field.as_ref().is_none_or(|it| it.is_in(record.value.as_deref().unwrap_or_default()))
-    }
-}
-
-impl Field {
-    /// `$.a['b.c'][0]`, with `=VALUE` behind it or not.
-    fn of(text: &str) -> Result<Field, Failure> {
-        let wrong = || Failure::usage(format!("{text}: expected a path such as $.items[0].id, or $.items[0].id=7"));
-        let (mut rest, mut steps) = (text.trim().trim_start_matches('$'), Vec::new());
-        while !rest.is_empty() && !rest.starts_with('=') {
-            let (step, behind) = if let Some(quoted) = rest.strip_prefix("['").or(rest.strip_prefix("[\"")) {
-                quoted.split_once(&format!("{}]", &rest[1..2])).ok_or_else(wrong)?
-            } else {
-                let bare = rest.strip_prefix(['.', '[']).unwrap_or(rest);
-                let (step, behind) = bare.split_at(bare.find(['.', '[', ']', '=']).unwrap_or(bare.len()));
-                if step.trim().is_empty() || step.contains(['*', '?', '(', '<', '>', '!']) {
-                    return Err(wrong());
-                }
-                (step.trim(), behind.strip_prefix(']').unwrap_or(behind))
-            };
-            steps.push(step.to_owned());
-            rest = behind.trim_start();
-        }
-        Ok(Field(steps, rest.starts_with('=').then(|| rest.trim_start_matches('=').trim().to_owned())))
-    }
-
-    fn is_in(&self, value: &[u8]) -> bool {
-        fn within<'a>(outer: &'a RawValue, step: &String) -> Option<&'a RawValue> {
-            if outer.get().starts_with('[') {
-                serde_json::from_str::<Vec<&RawValue>>(outer.get()).ok()?.get(step.parse::<usize>().ok()?).copied()
-            } else {
-                serde_json::from_str::<HashMap<String, &RawValue>>(outer.get()).ok()?.remove(step)
-            }
-        }
-        let whole = (value.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice::<&RawValue>(value).ok()).flatten();
-        let Some(found) = whole.and_then(|whole| self.0.iter().try_fold(whole, within)).map(RawValue::get) else {
-            return false;
-        };
-        // 7 is 7.0; of long numbers every digit counts.
-        let number = |text: &str| text.parse::<f64>().ok().filter(|_| text.len() < 16);
-        self.1.as_ref().is_none_or(|wanted| {
-            found == wanted
-                || serde_json::from_str::<String>(found).is_ok_and(|text| text == *wanted)
-                || number(found).is_some_and(|it| Some(it) == number(wanted))
-        })
-    }
-}
-
-fn document(record: &Consumed<'_>) -> Value {
-    let mut room = SHOWN_BYTES;
-    let headers = record.headers.iter().map_while(|(name, value)| {
-        room = room.checked_sub(name.len() + value.as_ref().map_or(0, |it| it.len()).min(1024) + 64)?;
-        Some(json!([name, shown(value.as_deref(), 1024)]))
-    });
-    let (key, value) = (shown(record.key.as_deref(), SHOWN_BYTES), shown(record.value.as_deref(), SHOWN_BYTES));
-    json!({ "record": {
-        "partition": record.partition, "offset": record.offset, "timestamp": record.timestamp_ms, "key": key, "value": value,
-        "headers": Value::from_iter(headers),
-    }})
-}
-
-/// As text if it is UTF-8, else as base64; cut after `most` bytes.
-fn shown(bytes: Option<&[u8]>, most: usize) -> Value {
-    let Some(bytes) = bytes else { return Value::Null };
-    let (encoding, content) = match str::from_utf8(bytes) {
-        Ok(text) => ("text", text[..text.floor_char_boundary(most)].to_owned()),
-        Err(_) => ("base64", BASE64_STANDARD.encode(&bytes[..bytes.len().min(most)])),
-    };
-    json!({ encoding: content, "bytes": bytes.len(), "cut": bytes.len() > most })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_finds_what_it_names_and_no_neighbour() {
-        let value = br#"{"a.b": 1, "a": {"b": 2}, "n": 7.0, "long": 123456789012345678901234, "list": [{"s": "x=y"}]}"#;
-        let finds = |path: &str| Field::of(path).expect("a path").is_in(value);
-        assert!(
-            ["$['a.b']=1", "a.b == 2", "$.n=7", "$.long=123456789012345678901234", "$.list[0].s=x=y", "$.a"]
-                .into_iter()
-                .all(finds)
-        );
-        assert!(!["$.a.b=1", "$.long=123456789012345678901235", "$.list[1]", "$.n.x"].into_iter().any(finds));
-        assert!(["$..n", "$.list[*]", "$['a", "$.n>1", "]"].into_iter().all(|path| Field::of(path).is_err()));
     }
 }

@@ -7,10 +7,19 @@
 mod access;
 mod api;
 mod changes;
+mod decoding;
+mod filter;
+mod group_records;
 mod messages;
+mod paging;
+mod produce;
+mod records;
 mod regions;
 mod sessions;
 mod storage;
+mod subjects;
+mod topics;
+mod traffic;
 
 pub(crate) use sessions::Sessions;
 
@@ -43,7 +52,8 @@ const FILES: &[(&str, &str, &str)] = files! {
     "text/css; charset=utf-8": "style.css",
     "image/svg+xml": "icon.svg",
     "text/javascript; charset=utf-8": "main.js" "api.js" "parts.js" "chart.js" "cluster.js" "topics.js" "messages.js" "groups.js" "configs.js" "regions.js"
-        "table.js" "stale.js" "brokers.js" "reassignments.js" "security.js" "payload.js",
+        "table.js" "stale.js" "brokers.js" "reassignments.js" "security.js" "payload.js" "record.js" "export.js" "produce.js" "schemas.js"
+        "diff.js" "traffic.js",
 };
 
 /// Who asks.
@@ -60,6 +70,10 @@ struct Person {
 impl Person {
     fn connect(&self) -> Result<Client, Failure> {
         Ok(Client::connect(self.settings.clone())?)
+    }
+
+    fn registry(&self, console: &Console, request: &Request) -> Option<registry_client::Client> {
+        console.node.schema_registry(self.user.as_deref(), request.peer)
     }
 
     /// For what the node tells by itself, and no broker would refuse.
@@ -162,8 +176,9 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     }
     let response = match name.strip_prefix("api/") {
         Some("messages") if request.is_reading() => messages::search(console, &person, request),
+        Some("records") if request.is_reading() => records::stream(console, &person, request),
         Some(route) if request.is_reading() => api::read(console, &person, route, request).map(document),
-        Some(route) => changes::apply(&person, route, request).map(document),
+        Some(route) => changes::apply(console, &person, route, request).map(document),
         None if request.is_reading() => {
             person.needs(Operation::Describe).map(|()| crate::public::read(console, request))
         }

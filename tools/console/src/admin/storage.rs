@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 /// A broker that takes longer is reported as unavailable, so that it cannot hide the others.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 const THREADS_MAX: usize = 8;
 
 /// Each broker's log directories, or why they are unknown.
@@ -97,7 +97,7 @@ pub(super) fn reassignments(person: &Person) -> Result<Value, Failure> {
 }
 
 /// Queries each broker over a connection of its own, several at a time.
-fn query_brokers<T: Send>(
+pub(super) fn query_brokers<T: Send>(
     person: &Person,
     cluster: &Cluster,
     query: impl Fn(&mut Client, i32) -> Result<T, Error> + Sync,

@@ -37,6 +37,7 @@ pub(super) fn serve_local<S: Storage>(
         protocol::strays::RESOURCE_NAME => broker.serve_strays(request, line),
         protocol::damage::RESOURCE_NAME => broker.serve_damage(request, line),
         protocol::tiers::RESOURCE_NAME => broker.serve_tiers(request, line),
+        protocol::traffic::RESOURCE_NAME => broker.serve_traffic(request, line),
         _ => return false,
     }
     true

@@ -172,8 +172,8 @@ def test_a_topic_is_created_with_settings_grown_and_purged(console):
     expect(console.column("Partitions", 6)).to_have_text(["1", "0"])
 
     console.open("topics").set(Search="grown").page.reload()
-    expect(console.column("Topics", 11)).to_have_text(["compact,delete"])
-    expect(console.column("Topics", 12)).to_have_text(["3 days"])
+    expect(console.column("Topics", 10)).to_have_text(["compact,delete"])
+    expect(console.column("Topics", 11)).to_have_text(["3 days"])
 
 
 def test_new_changes_need_the_token(shop):

@@ -7,7 +7,7 @@ import { produce } from "./produce.js";
 import { topicSubjects } from "./schemas.js";
 import { isStale } from "./stale.js";
 import { linked, numeric, searchable, status, table, textual } from "./table.js";
-import { byteRate, recordRate, throughput, watchTraffic } from "./traffic.js";
+import { byteRate, throughput, watchTraffic } from "./traffic.js";
 
 const DAY_MS = 86_400_000;
 
@@ -49,7 +49,6 @@ export function topics(/** @type {AbortSignal} */ signal) {
     numeric("Size with replicas", (it) => sizes.get(it.name)?.disk_bytes, bytes),
     numeric("Bytes in", rate(0), byteRate),
     numeric("Bytes out", rate(1), byteRate),
-    numeric("Records in", rate(2), recordRate),
     textual("Cleanup", (it) => retentions.get(it.name)?.policy),
     { title: "Retention", isNumeric: true, key: (it) => retainedMs(retentions.get(it.name)), cell: (it) => retentionText(retentions.get(it.name)) },
   ], { empty: "There is no topic yet. Create one here, or let a producer do it." }));

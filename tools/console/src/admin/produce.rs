@@ -49,7 +49,9 @@ pub(super) fn produce_again(person: &Person, body: &Value) -> Result<Value, Fail
         return Err(Failure::usage("records: expected one PARTITION:OFFSET"));
     };
     let mut client = person.connect()?;
-    let cluster = client.metadata(Topics::Named(&[topic, to][..if to == topic { 1 } else { 2 }]))?;
+    let mut names = vec![topic, to];
+    names.dedup();
+    let cluster = client.metadata(Topics::Named(&names))?;
 
     let record = records::read(&mut client, &cluster, topic, place)?.ok_or_else(|| gone(topic, place))?;
     check_header_names(&record)?;

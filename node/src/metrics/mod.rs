@@ -336,10 +336,6 @@ impl Node for NodeMonitor {
         self.registry.client(user, peer)
     }
 
-    fn topic_traffic(&self) -> Vec<(String, u64, u64, u64)> {
-        self.read(true).map(|(_, readings)| readings.topic_traffic()).unwrap_or_default()
-    }
-
     fn log(&self) -> String {
         output::err().recent()
     }

@@ -210,23 +210,6 @@ impl Readings {
         all
     }
 
-    /// Each topic with its bytes in, bytes out and records in on this node. It needs the replicas' readings.
-    pub(super) fn topic_traffic(&self) -> Vec<(String, u64, u64, u64)> {
-        let mut appended: BTreeMap<Uuid, (u64, u64)> = BTreeMap::new();
-        for replica in &self.replicas {
-            let (bytes, records) = appended.entry(replica.key.topic).or_default();
-            *bytes += replica.appended.bytes;
-            *records += replica.appended.records;
-        }
-
-        let counts = self.topics();
-        let rows = self.image().topics().map(|topic| {
-            let (bytes_in, records_in) = appended.get(&topic.id).copied().unwrap_or_default();
-            (topic.name.to_string(), bytes_in, counts.get(&topic.id).map_or(0, |it| it.fetched_bytes), records_in)
-        });
-        rows.collect()
-    }
-
     pub(super) fn partition_counts(&self) -> PartitionCounts {
         let (mut partition_counts, own) = (PartitionCounts::default(), self.image().settings().node_id);
         for (topic, it) in self.image().topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {

@@ -75,10 +75,6 @@ pub trait Node: Send + Sync {
     }
     /// How many records producers have appended since its start.
     fn produced(&self) -> u64;
-    /// Each topic with its bytes in, bytes out and records in on this node, since its start.
-    fn topic_traffic(&self) -> Vec<(String, u64, u64, u64)> {
-        Vec::new()
-    }
     /// The schema registry as `user` may use it from `peer`; `None` if there is none. No user means `User:ANONYMOUS`.
     fn schema_registry(&self, _user: Option<&str>, _peer: IpAddr) -> Option<registry_client::Client> {
         None

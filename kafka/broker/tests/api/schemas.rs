@@ -15,6 +15,8 @@ use protocol::compress::Codec;
 use protocol::messages::ProduceRequest;
 use std::sync::Arc;
 
+type RecordErrors = Vec<(i32, String)>;
+
 const VERSION: i16 = 9;
 const MARKED: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("ringlog.schema.registry", "true")];
 const VALIDATED: (&str, &str) = ("confluent.value.schema.validation", "true");
@@ -59,7 +61,7 @@ impl Node {
     }
 
     /// The error code, the base offset and the records' errors.
-    fn result(&mut self, seq: u64) -> Option<(ErrorCode, i64, Vec<(i32, String)>)> {
+    fn result(&mut self, seq: u64) -> Option<(ErrorCode, i64, RecordErrors)> {
         self.world.advance(10);
         let response = self.world.response::<ProduceRequest<'_>>(self.conn, VERSION, seq)?;
         let row = &response.responses[0].partition_responses[0];

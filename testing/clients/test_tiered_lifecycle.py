@@ -66,6 +66,11 @@ def test_delete_records_in_either_tier(node, bucket):
     tiered.await_offload(node.address, "t", 50)
     assert tiered.read(node.client, "t", 55) == list(range(33, 55))
 
+    # The latest tiered offset outlives its record, as in Kafka.
+    assert delete_records(node.client, "t", 0, 50) == 50
+    wait_for(lambda: tiered.extents(bucket, "t") == [])
+    assert tiered.offset(node.address, "t", LATEST_TIERED) == 49
+
 
 @pytest.mark.parametrize("limit", [{"retention.bytes": "2300000"}, pytest.param({"retention.ms": str(HOUR_MS)}, marks=pytest.mark.full)], ids=["size", "time"])
 def test_total_retention_deletes_from_the_bucket(node, bucket, limit):

@@ -207,17 +207,17 @@ impl<C> Partition<C> {
         start.max(Offset(store.offsets(self.log).local_start))
     }
 
-    /// The last offset that this replica knows to be uploaded (KIP-1005).
+    /// The last offset that this replica knows to be uploaded (KIP-1005). As in Kafka, deleting the records does not reset it.
     pub(in crate::partition) fn last_tiered_offset(&self) -> Option<Offset> {
-        let summary = self.tiered()?.summary().filter(|summary| !summary.offsets.is_empty())?;
+        let summary = self.tiered()?.summary().filter(|summary| summary.offsets.end > 0)?;
         Some(Offset(summary.offsets.end - 1))
     }
 
     /// The first offset that is not uploaded, if this replica knows it (KIP-1023).
     pub(in crate::partition) fn earliest_pending_upload(&self) -> Option<Offset> {
-        let log_start = self.tiered().map(|_| self.offsets.log_start())?;
-        match self.last_tiered_offset() {
-            Some(Offset(last)) => Some(Offset(last + 1).max(log_start)),
+        let log_start = self.offsets.log_start();
+        match self.tiered()?.summary().filter(|summary| !summary.offsets.is_empty()) {
+            Some(summary) => Some(Offset(summary.offsets.end).max(log_start)),
             None => (log_start == self.offsets.local_start()).then_some(log_start),
         }
     }

@@ -5,6 +5,7 @@
 mod expected;
 mod harness;
 mod outcome;
+mod release;
 mod selection;
 mod verdict;
 mod worker;
@@ -12,7 +13,9 @@ mod worker;
 use expected::Expected;
 use harness::Harness;
 use outcome::Outcome;
+use release::Release;
 use selection::{Against, Options, Scope, Selection};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -22,9 +25,9 @@ use worker::{Launcher, Worker};
 
 const SUITE: &str = "testing/kafka-tests";
 
-/// Downloads Kafka's jars into `.cache/` and compiles the harness, unless both are up to date.
+/// Downloads the jars of the quick slice into `.cache/` and compiles the harness, unless both are up to date.
 pub(crate) fn install(root: &Path) -> Result<(), String> {
-    Harness::install(root).map(drop)
+    Harness::install(root, Release::Kafka43).map(drop)
 }
 
 /// Runs the tests that `args` select against `binary`, and compares the outcomes with the expected failures.
@@ -38,9 +41,12 @@ pub(crate) fn run(root: &Path, binary: &Path, args: &[&str]) -> Result<(), Strin
         Scope::Named(names) => selection::resolve(&classes, names.iter().copied()),
     }?;
 
-    let harness = Harness::install(root)?;
+    let mut harnesses = BTreeMap::new();
+    for release in selections.iter().map(Selection::release).collect::<BTreeSet<_>>() {
+        harnesses.insert(release, Harness::install(root, release)?);
+    }
     if options.scope == Scope::All {
-        harness.check_candidates(&classes)?;
+        check_candidates(root, &harnesses, &classes)?;
     }
     let (binary, expected, directory) = match options.against {
         Against::Ringlog => {
@@ -50,8 +56,9 @@ pub(crate) fn run(root: &Path, binary: &Path, args: &[&str]) -> Result<(), Strin
         Against::Kafka => (None, Expected::default(), "kafka"),
     };
     let run = Run {
-        fingerprint: harness.fingerprint(binary.as_deref())?,
-        launcher: Launcher::new(harness, binary),
+        binary_hash: harness::hash(binary.as_deref())?,
+        launcher: Launcher::new(binary),
+        harnesses,
         results: root.join("target/kafka-tests").join(directory),
         next: AtomicUsize::new(0),
         selections,
@@ -68,6 +75,18 @@ pub(crate) fn run(root: &Path, binary: &Path, args: &[&str]) -> Result<(), Strin
     Err(format!("{}\nkafka-tests failed; logs are in {}", verdict.problems.join("\n"), run.results.display()))
 }
 
+/// Verifies that `listed` is what `Candidates.java` derives from the jars, so that no class is dropped unnoticed.
+fn check_candidates(root: &Path, harnesses: &BTreeMap<Release, Harness>, listed: &str) -> Result<(), String> {
+    let derived = harnesses.values().map(Harness::candidates).collect::<Result<String, String>>()?;
+    if derived == listed {
+        return Ok(());
+    }
+
+    let file = root.join(".cache/kafka-tests/classes.txt");
+    fs::write(&file, derived).map_err(at(&file))?;
+    Err(format!("{SUITE}/classes.txt does not match the jars; replace it with {}", file.display()))
+}
+
 /// What the worker threads share.
 struct Run<'a> {
     options: Options<'a>,
@@ -77,8 +96,9 @@ struct Run<'a> {
     expected: Expected,
     launcher: Launcher,
     results: PathBuf,
-    /// Identifies the binary and the harness. It is the first line of every results file.
-    fingerprint: String,
+    /// For the release of every selection.
+    harnesses: BTreeMap<Release, Harness>,
+    binary_hash: String,
 }
 
 impl Run<'_> {
@@ -96,7 +116,7 @@ impl Run<'_> {
     /// Takes classes until none is left, and keeps one JVM for as long as it is usable.
     fn work(&self, slot: usize) -> Result<Verdict, String> {
         let mut total = Verdict::default();
-        let mut idle: Option<Worker> = None;
+        let mut idle: Option<(Release, Worker)> = None;
         while let Some(selection) = self.selections.get(self.next.fetch_add(1, Ordering::Relaxed)) {
             if self.options.resume
                 && let Some(verdict) = self.earlier_success(selection)
@@ -107,10 +127,14 @@ impl Run<'_> {
             }
 
             let started = Instant::now();
-            let worker = idle.take().map_or_else(|| self.launcher.spawn(slot), Ok)?;
+            let release = selection.release();
+            // A worker of another release ends here, before its successor takes the slot.
+            let reusable = idle.take().and_then(|(other, worker)| (other == release).then_some(worker));
+            let worker = reusable.map_or_else(|| self.launcher.spawn(&self.harnesses[&release], slot), Ok)?;
             let log = self.file(selection, "log");
-            let outcomes;
-            (outcomes, idle) = worker.run(selection, fs::File::create(&log).map_err(at(&log))?).map_err(at(&log))?;
+            let (outcomes, worker) =
+                worker.run(selection, fs::File::create(&log).map_err(at(&log))?).map_err(at(&log))?;
+            idle = worker.map(|worker| (release, worker));
 
             let lines: Vec<String> = outcomes.iter().map(Outcome::to_string).collect();
             let saved = self.file(selection, "tsv");
@@ -131,8 +155,9 @@ impl Run<'_> {
         Some(Verdict::of(selection, &outcomes, &self.expected)).filter(|verdict| verdict.problems.is_empty())
     }
 
+    /// The first line of a results file. It changes with the harness and with the binary under test.
     fn header(&self, selection: &Selection) -> String {
-        format!("{} {selection}", self.fingerprint)
+        format!("{}-{} {selection}", self.harnesses[&selection.release()].hash, self.binary_hash)
     }
 
     /// A run of single methods does not overwrite the results of the whole class.

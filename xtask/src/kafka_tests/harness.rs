@@ -1,5 +1,6 @@
 //! Kafka's jars and the compiled Java harness in `.cache/kafka-tests`, each in a directory named by a hash of its sources.
 
+use super::release::Release;
 use super::selection::Against;
 use super::{SUITE, at};
 use crate::check::run;
@@ -12,21 +13,22 @@ use std::process::{self, Command, Stdio};
 pub(super) const FRUGAL_JVM: [&str; 3] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"];
 
 pub(super) struct Harness {
+    release: Release,
     libs: PathBuf,
     classes: PathBuf,
     resources: PathBuf,
     /// Of the POM, the sources and the resources.
-    hash: String,
+    pub(super) hash: String,
 }
 
 impl Harness {
-    pub(super) fn install(root: &Path) -> Result<Self, String> {
+    pub(super) fn install(root: &Path, release: Release) -> Result<Self, String> {
         let (suite, cache) = (root.join(SUITE), root.join(".cache/kafka-tests"));
-        let pom = suite.join("pom.xml");
+        let pom = suite.join(release.pom());
         let libs = cache.join(format!("libs-{}", hash([&pom])?));
         create_once(&libs, |output| {
-            let args = ["-q", "-B", "dependency:copy-dependencies", &format!("-DoutputDirectory={output}")];
-            run(&suite, "mvn", &args, &[])
+            let output = format!("-DoutputDirectory={output}");
+            run(&suite, "mvn", &["-q", "-B", "-f", release.pom(), "dependency:copy-dependencies", &output], &[])
         })?;
 
         let (sources, resources) = (files(&suite.join("src"))?, suite.join("resources"));
@@ -40,7 +42,7 @@ impl Harness {
             args.extend(sources.iter().filter_map(|source| source.strip_prefix(&suite).ok()?.to_str()));
             run(&suite, "javac", &args, &[])
         })?;
-        Ok(Self { libs, classes, resources, hash })
+        Ok(Self { release, libs, classes, resources, hash })
     }
 
     /// The order decides whose `KafkaClusterTestKit` is loaded, and so which broker runs.
@@ -58,30 +60,20 @@ impl Harness {
         agent.ok_or_else(|| format!("{}: mockito-core is missing", self.libs.display()))
     }
 
-    /// Changes with the harness and with the binary under test.
-    pub(super) fn fingerprint(&self, binary: Option<&Path>) -> Result<String, String> {
-        Ok(format!("{}-{}", self.hash, hash(binary)?))
-    }
-
-    /// Verifies that `listed` is what `Candidates.java` derives from the jars, so that no class is dropped unnoticed.
-    pub(super) fn check_candidates(&self, listed: &str) -> Result<(), String> {
+    /// This release's lines of `classes.txt`, as `Candidates.java` derives them from the jars.
+    pub(super) fn candidates(&self) -> Result<String, String> {
         let output = Command::new("java")
             .args(FRUGAL_JVM)
             .args(["-cp", &self.class_path(&Against::Kafka), "ringlog.kafkatests.Candidates"])
             .arg(&self.libs)
+            .args(self.release.candidate_args())
             .stderr(Stdio::inherit())
             .output()
             .map_err(|error| format!("java: {error}"))?;
         if !output.status.success() {
             return Err(format!("listing the candidate classes ended with {}", output.status));
         }
-        if output.stdout == listed.as_bytes() {
-            return Ok(());
-        }
-
-        let derived = self.classes.join("classes.txt");
-        fs::write(&derived, output.stdout).map_err(at(&derived))?;
-        Err(format!("{SUITE}/classes.txt does not match the jars; replace it with {}", derived.display()))
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
@@ -99,7 +91,7 @@ fn create_once(directory: &Path, fill: impl FnOnce(&str) -> Result<(), String>) 
     if directory.exists() { Ok(()) } else { result }
 }
 
-fn hash(files: impl IntoIterator<Item = impl AsRef<Path>>) -> Result<String, String> {
+pub(super) fn hash(files: impl IntoIterator<Item = impl AsRef<Path>>) -> Result<String, String> {
     let mut hasher = DefaultHasher::new();
     for file in files {
         hasher.write(&fs::read(&file).map_err(at(file.as_ref()))?);

@@ -1,5 +1,6 @@
 //! The command line, and the classes and methods that it selects.
 
+use super::release::{Release, TIERED_PACKAGE};
 use std::fmt;
 
 const USAGE: &str =
@@ -69,6 +70,10 @@ impl Selection {
     pub(super) fn name(&self) -> &str {
         short_name(&self.class)
     }
+
+    pub(super) fn release(&self) -> Release {
+        Release::of(&self.class)
+    }
 }
 
 impl fmt::Display for Selection {
@@ -98,8 +103,11 @@ pub(super) fn resolve<'a>(classes: &str, names: impl Iterator<Item = &'a str>) -
     if selections.is_empty() { Err("no class is selected".to_owned()) } else { Ok(selections) }
 }
 
-/// A class name without its package.
+/// A class name without its package. Tiered storage tests keep a part of it, because some have the names of other classes.
 pub(super) fn short_name(class: &str) -> &str {
+    if class.starts_with(TIERED_PACKAGE) {
+        return class.trim_start_matches("org.apache.kafka.");
+    }
     class.rsplit_once('.').map_or(class, |(_, name)| name)
 }
 

@@ -29,7 +29,6 @@ const TMPFS_FREE_KIB_MIN: u64 = 4 << 20;
 
 /// How workers are started on this machine.
 pub(super) struct Launcher {
-    harness: Harness,
     /// `None` runs Kafka.
     binary: Option<PathBuf>,
     can_isolate: bool,
@@ -37,7 +36,7 @@ pub(super) struct Launcher {
 }
 
 impl Launcher {
-    pub(super) fn new(harness: Harness, binary: Option<PathBuf>) -> Self {
+    pub(super) fn new(binary: Option<PathBuf>) -> Self {
         let probe = Command::new("unshare").args(ISOLATE).arg("true").output();
         let can_isolate = probe.is_ok_and(|output| output.status.success());
         if !can_isolate {
@@ -45,11 +44,11 @@ impl Launcher {
                 "kafka-tests: using the host's network; isolation needs user namespaces, unshare and ip (iproute2)"
             );
         }
-        Self { harness, binary, can_isolate, scratch: usable_tmpfs().unwrap_or_else(env::temp_dir) }
+        Self { binary, can_isolate, scratch: usable_tmpfs().unwrap_or_else(env::temp_dir) }
     }
 
     /// At most one worker may exist for each `slot`.
-    pub(super) fn spawn(&self, slot: usize) -> Result<Worker, String> {
+    pub(super) fn spawn(&self, harness: &Harness, slot: usize) -> Result<Worker, String> {
         let directory = self.scratch.join(format!("ringlog-kafka-tests-{}-{slot}", process::id()));
         let against = if self.binary.is_some() { Against::Ringlog } else { Against::Kafka };
 
@@ -64,12 +63,12 @@ impl Launcher {
             .arg("-Djava.util.concurrent.ForkJoinPool.common.parallelism=4")
             .args(["-Duser.language=en", "-Duser.country=US"])
             .arg("-Dlog4j2.configurationFile=kafka-tests-log4j2.properties")
-            .arg(format!("-javaagent:{}", self.harness.mockito_agent()?.display()))
+            .arg(format!("-javaagent:{}", harness.mockito_agent()?.display()))
             .arg(format!("-Djava.io.tmpdir={}", directory.display()))
             .arg(format!("-Dringlog.ports.first={}", FIRST_PORT + slot * PORTS_PER_WORKER))
             .arg(format!("-Dringlog.ports.count={PORTS_PER_WORKER}"))
             .args(self.binary.iter().map(|binary| format!("-Dringlog.binary={}", binary.display())))
-            .args(["-cp", &self.harness.class_path(&against), "ringlog.kafkatests.Worker"]);
+            .args(["-cp", &harness.class_path(&against), "ringlog.kafkatests.Worker"]);
         Worker::spawn(command, &directory, TEST_TIMEOUT).map_err(at(&directory))
     }
 }

@@ -7,32 +7,29 @@ import java.util.List;
 import java.util.jar.JarEntry;
 import java.util.jar.JarFile;
 import net.bytebuddy.jar.asm.ClassReader;
-import org.apache.kafka.common.utils.AppInfoParser;
 import org.junit.platform.launcher.Launcher;
 
 /**
- * Prints {@code classes.txt}: every class in the test jars that JUnit can run and whose bytecode, or that of a superclass,
+ * Prints for {@code classes.txt} every class in some test jars that JUnit can run and whose bytecode, or that of a superclass,
  * names one of the fixtures built on {@code KafkaClusterTestKit}.
  */
 public final class Candidates {
-    /** In the order in which they run. */
-    private static final List<String> ARTIFACTS = List.of("kafka_2.13", "kafka-server", "kafka-clients-integration-tests",
-        "kafka-tools", "kafka-storage", "kafka-streams-integration-tests");
-
     private static final List<String> FIXTURES =
         List.of("test/api/ClusterTest", "test/api/ClusterTemplate", "/KafkaClusterTestKit", "/EmbeddedKafkaCluster");
 
     private Candidates() {}
 
-    /** @param args the directory of the jars */
+    /** @param args the directory of the jars, a prefix of the class names, and the artifacts */
     public static void main(String[] args) throws IOException {
         Launcher launcher = Worker.launcher();
-        for (String artifact : ARTIFACTS) {
-            try (JarFile jar = new JarFile(new File(args[0], artifact + "-" + AppInfoParser.getVersion() + "-test.jar"))) {
+        for (String artifact : List.of(args).subList(2, args.length)) {
+            File[] jars = new File(args[0]).listFiles((directory, name) -> name.matches(artifact + "-[\\d.]+-test\\.jar"));
+            try (JarFile jar = new JarFile(jars[0])) {
                 for (String file : jar.stream().map(JarEntry::getName).filter(name -> name.endsWith(".class")).sorted().toList()) {
                     String name = file.replace(".class", "").replace('/', '.');
                     // Loading a class without tests, such as a benchmark, may need libraries that are not installed.
-                    if (mentions(jar, file, FIXTURES) && mentions(jar, file, List.of("org/junit/", "test/api/Cluster"))
+                    if (name.startsWith(args[1]) && mentions(jar, file, FIXTURES)
+                        && mentions(jar, file, List.of("org/junit/", "test/api/Cluster"))
                         && launcher.discover(Worker.request(name, List.of())).containsTests()) {
                         System.out.println(name);
                     }

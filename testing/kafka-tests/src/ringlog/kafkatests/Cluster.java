@@ -75,6 +75,7 @@ public final class Cluster implements AutoCloseable {
         for (NodeProcess process : processes.values()) {
             process.kill();
         }
+        topology.bucket().close();
         Observations.closed(this);
     }
 

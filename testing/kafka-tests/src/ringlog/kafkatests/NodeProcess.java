@@ -10,7 +10,7 @@ import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.common.test.TestKitNode;
-import org.apache.kafka.metadata.bootstrap.BootstrapDirectory;
+import org.apache.kafka.metadata.util.BatchFileWriter;
 
 /** One Ringlog node across its restarts: its properties file, its log and its process. */
 final class NodeProcess {
@@ -53,7 +53,9 @@ final class NodeProcess {
         Files.writeString(identity, Files.readString(identity).replaceFirst("directory\\.id=.*", directoryId));
 
         // The first controller takes the feature levels from this file, as after Kafka's own format.
-        new BootstrapDirectory(node.metadataDirectory()).writeBinaryFile(topology.nodes().bootstrapMetadata());
+        try (var writer = BatchFileWriter.open(Path.of(node.metadataDirectory(), "bootstrap.checkpoint"))) {
+            writer.append(topology.nodes().bootstrapMetadata().records());
+        }
     }
 
     /** Shuts the process down cleanly, then starts it with the new roles, if there are any. */

@@ -20,6 +20,9 @@ import org.junit.platform.launcher.TestPlan;
 
 /** Prints a line for each test of one class: {@code @@ STATUS<tab>TEST<tab>MESSAGE}. xtask judges them. */
 final class Report implements TestExecutionListener {
+    /** The package whose classes are those of Kafka 4.4. */
+    static final String TIERED = "org.apache.kafka.tiered.storage.integration.";
+
     /** Tests replace {@code System.out}. */
     private static final PrintStream OUT = new PrintStream(new FileOutputStream(FileDescriptor.out));
 
@@ -40,8 +43,9 @@ final class Report implements TestExecutionListener {
         this.className = className;
     }
 
+    /** Tiered storage tests keep a part of their package, because some have the names of other classes. */
     static String shortName(String className) {
-        return className.substring(className.lastIndexOf('.') + 1);
+        return className.substring(className.startsWith(TIERED) ? "org.apache.kafka.".length() : className.lastIndexOf('.') + 1);
     }
 
     static void event(String... fields) {

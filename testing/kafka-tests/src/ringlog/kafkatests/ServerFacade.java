@@ -37,6 +37,7 @@ import org.apache.kafka.raft.LogOffsetMetadata;
 import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.server.BrokerLifecycleManager;
 import org.apache.kafka.server.authorizer.Authorizer;
+import org.apache.kafka.server.log.remote.storage.RemoteLogManager;
 import org.apache.kafka.snapshot.FileRawSnapshotReader;
 import scala.Option;
 
@@ -70,7 +71,8 @@ public final class ServerFacade {
             .on("brokerState", call -> cluster.runs(id, Role.BROKER) ? BrokerState.RUNNING : BrokerState.SHUTTING_DOWN)
             .on("metadataCache", call -> metadataCache())
             .on("replicaManager", call -> replicas.replicaManager())
-            .on("logManager", call -> replicas.logManager())
+            .on("logManager", call -> replicas.logManager(call.getMethod().getReturnType()))
+            .on("remoteLogManagerOpt", call -> remoteLogManager())
             .on("dataPlaneRequestProcessor", call -> requestProcessor())
             .on("groupCoordinator", call -> groupCoordinator())
             .on("lifecycleManager", call -> Facade.of(BrokerLifecycleManager.class)
@@ -198,6 +200,13 @@ public final class ServerFacade {
         configs.put("compression.type", "producer");
         configs.put("segment.bytes", config().getInt("offsets.topic.segment.bytes").toString());
         return Facade.of(GroupCoordinator.class).on("groupMetadataTopicConfigs", call -> configs).build();
+    }
+
+    private Option<RemoteLogManager> remoteLogManager() throws IOException {
+        if (broker.configs().get("remote.log.storage.url") == null) {
+            return Option.empty();
+        }
+        return Option.apply(Facade.of(RemoteLogManager.class).on("storageManager", call -> topology.bucket().storage(id)).build());
     }
 
     private Option<?> authorizer(Role role) {

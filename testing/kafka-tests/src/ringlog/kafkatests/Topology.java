@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
+import java.nio.file.Path;
 import java.util.Collection;
 import java.util.EnumSet;
 import java.util.HashMap;
@@ -35,6 +36,7 @@ public final class Topology {
     private final Map<String, Object> configs;
     /** Directory ids by node id; empty for a static quorum. */
     private final Map<Integer, Uuid> initialVoters;
+    private final Bucket bucket;
     private final Map<Role, Map<Integer, Integer>> ports =
         Map.of(Role.BROKER, new TreeMap<>(), Role.CONTROLLER, new TreeMap<>());
 
@@ -42,6 +44,7 @@ public final class Topology {
         this.nodes = nodes;
         this.configs = configs;
         this.initialVoters = initialVoters;
+        bucket = new Bucket(Path.of(nodes.baseDirectory(), "bucket"));
         nodes.brokerNodes().keySet().forEach(id -> ports.get(Role.BROKER).put(id, freePort()));
         nodes.controllerNodes().keySet().forEach(id -> ports.get(Role.CONTROLLER).put(id, freePort()));
     }
@@ -57,6 +60,10 @@ public final class Topology {
 
     public String bootstrap(Role role) {
         return join(ids(role), id -> address(id, role));
+    }
+
+    Bucket bucket() {
+        return bucket;
     }
 
     Set<Integer> ids(Role role) {
@@ -86,7 +93,6 @@ public final class Topology {
         Properties properties = new Properties();
         properties.put("node.id", String.valueOf(id));
         properties.put("process.roles", join(roles, role -> role.name().toLowerCase(Locale.ROOT)));
-        properties.put("log.dirs", String.join(",", node(id).logDataDirectories()));
         properties.put("listeners", join(roles, role -> listener(role) + "://" + address(id, role)));
         properties.put("inter.broker.listener.name", listener(Role.BROKER));
         properties.put("controller.listener.names", listener(Role.CONTROLLER));
@@ -115,10 +121,13 @@ public final class Topology {
             properties.putAll(saslProperties());
         }
         configs.forEach((key, value) -> properties.put(key, text(value)));
+        // As in Kafka's kit. The tiered storage tests set one value for all nodes.
+        properties.put("log.dirs", String.join(",", node(id).logDataDirectories()));
         properties.putAll(node(id).propertyOverrides());
         if (roles.contains(Role.BROKER)) {
             properties.remove("controller.quorum.auto.join.enable");
         }
+        bucket.configure(id, properties);
 
         // Kafka's kit binds sockets in advance and gives them to listeners with port 0.
         for (Role role : roles) {

@@ -57,6 +57,7 @@ public final class Worker {
             .selectors(DiscoverySelectors.selectClass(className))
             .filters(filter)
             .configurationParameter("junit.jupiter.params.displayname.default", "{argumentsWithNames}")
+            .configurationParameter("junit.jupiter.extensions.autodetection.enabled", "true")
             .build();
     }
 

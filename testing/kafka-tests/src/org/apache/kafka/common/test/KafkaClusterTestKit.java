@@ -149,10 +149,10 @@ public class KafkaClusterTestKit implements AutoCloseable {
             cluster.kill();
         }
 
-        // An executor reports termination just before its threads exit. Kafka's thread leak check comes next, and relies
-        // on a slow broker shutdown to cover that gap.
+        // An executor, and the timer of the bucket's server, stop just before their threads exit. Kafka's thread leak check
+        // comes next, and relies on a slow broker shutdown to cover that gap.
         for (Thread thread : Thread.getAllStackTraces().keySet()) {
-            if (thread.getName().startsWith("pool-") && !earlierThreads.contains(thread)) {
+            if (thread.getName().matches("pool-.*|idle-timeout-task") && !earlierThreads.contains(thread)) {
                 thread.join(THREAD_EXIT_MS_MAX);
             }
         }

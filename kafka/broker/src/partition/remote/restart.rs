@@ -8,6 +8,9 @@
 //!
 //! After a crash, the first offset of the local log tells which of the two states applies. Until step 4 the follower keeps fetching,
 //! so after any failure its next error starts over.
+//!
+//! The leader's oldest local segment is the next that it deletes, so local retention may overtake the new log before its first fetch.
+//! The follower then restarts without a backoff, and at the tiered end, which stays local the longest.
 
 use super::RemoteCall;
 use super::epochs::epoch_at;
@@ -69,6 +72,7 @@ impl<S: Storage> Partitions<S> {
     pub(in crate::partition) fn find_follower_start(&mut self, key: PartitionKey, leader_local_start: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let (position, is_empty) = (partition.log_position(), partition.offsets.is_empty());
+        let has_local_records = partition.offsets.local_start() < position.log_end;
         if partition.status.is_leader() || leader_local_start <= position.log_end {
             return;
         }
@@ -82,7 +86,8 @@ impl<S: Storage> Partitions<S> {
         }
 
         remote.restart = Restart::Searching;
-        let starts_at_tiered_end = is_empty && self.remote.settings.follower_starts_at_tiered_end;
+        let starts_at_tiered_end =
+            if is_empty { self.remote.settings.follower_starts_at_tiered_end } else { !has_local_records };
         let at_least = (!starts_at_tiered_end).then_some(leader_local_start.0);
         let request = Request::Partition(remote.id().clone(), Operation::FindFollowerStart { at_least });
         self.send_remote(request, RemoteCall::FollowerStart(FollowerStartCall { position, leader_local_start }));
@@ -112,11 +117,10 @@ impl<S: Storage> Partitions<S> {
         }
 
         let is_current = partition.is_serving() && partition.log_position() == call.position;
+        let was_empty = partition.offsets.is_empty();
         let Some(remote) = partition.tiered_mut().filter(|remote| remote.restart == Restart::Searching) else { return };
 
-        // A success backs off too, because the leader may reject the new log until it has corrected the manifest.
         remote.restart = Restart::Idle;
-        let is_first_attempt = remote.restart_backoff.extend(self.now_ms);
         let result = match result {
             Ok(Response::Resumed(resumed)) if is_current => {
                 partition.begin_restart(&mut self.store, resumed, call.leader_local_start).map_err(|it| it.to_string())
@@ -124,7 +128,13 @@ impl<S: Storage> Partitions<S> {
             Ok(_) => Ok(()),
             Err(failure) => Err(failure.to_string()),
         };
-        if is_first_attempt && let Err(reason) = result {
+
+        // Until it has corrected the manifest, the leader may reject each new log, which empties it again. So an empty log backs off
+        // after a success too. Any other log has passed the leader's validation, and each of its restarts is at a higher offset.
+        if (was_empty || result.is_err())
+            && partition.tiered_mut().is_some_and(|remote| remote.restart_backoff.extend(self.now_ms))
+            && let Err(reason) = result
+        {
             tracing::warn!("{}-{} cannot start at its leader's local log yet: {reason}", partition.name, key.index);
         }
     }

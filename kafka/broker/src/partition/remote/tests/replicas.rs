@@ -55,3 +55,26 @@ fn a_follower_whose_bucket_lacks_the_leaders_manifest_reports_it() {
     broker.partitions.handle_remote_result(rig.world.now, ticket, Ok(Response::Resumed(absent)));
     assert!(broker.remote_stats().failing.unwrap().cause.contains("remote.log.storage.url"));
 }
+
+#[test]
+fn a_follower_that_local_retention_has_overtaken_restarts_at_once_at_the_tiered_end() {
+    let mut rig = Rig::new();
+    rig.delete_locally(6);
+    rig.assign([2, 1], &[]);
+    let partitions = &mut rig.world.brokers[0].partitions;
+
+    // No time passes between the attempts.
+    for offset in [100, 200] {
+        partitions.find_follower_start(rig.key, Offset(offset - 10));
+        let (ticket, _) = std::iter::from_fn(|| partitions.poll_remote_request())
+            .find(|(_, it)| matches!(it, Request::Partition(_, Operation::FindFollowerStart { at_least: None })))
+            .unwrap();
+        let resumed = Resumed { summary: manifest(0, offset).unwrap(), offset, producers: Vec::new() };
+        partitions.handle_remote_result(rig.world.now, ticket, Ok(Response::Resumed(resumed)));
+
+        // The test store never makes the state file durable, so the restart is ended here.
+        let partition = partitions.table.get_mut(&rig.key).unwrap();
+        assert!(partition.is_restarting());
+        partition.reload_remote_state(&mut partitions.store);
+    }
+}

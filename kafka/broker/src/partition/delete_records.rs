@@ -26,7 +26,9 @@ impl<S: Storage> Partitions<S> {
 
         let offset = self.hold_back_deletion(key, offset);
         if let Some(partition) = self.table.get_mut(&key) {
-            partition.purgatory.await_low_watermark(offset, reply_to);
+            // Retention raises the start of a tiered log before that is durable. The response must not report an older one.
+            let visible_start = partition.tiered().map_or(offset, |_| partition.offsets.log_start_before_loss());
+            partition.purgatory.await_low_watermark(offset.max(visible_start), reply_to);
         }
         self.advance_log_start(key, offset.0);
     }

@@ -25,8 +25,8 @@ pub(crate) struct RemoteLog {
     pub(super) config: RemoteTopicConfig,
     /// What the state file has, or will have after the next write.
     pub(super) file: StateFile,
-    /// The last write of the file, until it is durable.
-    pending_write: Option<PendingWrite>,
+    /// The writes of the file that are not known to be durable, oldest first. Storage may skip all but the last.
+    pending_writes: Vec<PendingWrite>,
     /// The log start offset that a crash would restore.
     durable_log_start: Offset,
     /// Like the file's verified end, but only by a summary that was obtained since the replica opened. The bucket may have
@@ -57,7 +57,7 @@ impl RemoteLog {
             config,
             durable_log_start: file.log_start,
             file,
-            pending_write: None,
+            pending_writes: Vec::new(),
             confirmed_end: Offset(0),
             hold: Offset(0),
             lost: None,
@@ -87,7 +87,12 @@ impl RemoteLog {
     }
 
     pub(super) fn is_saving(&self) -> bool {
-        self.pending_write.is_some()
+        !self.pending_writes.is_empty()
+    }
+
+    /// Whether storage may delete more once the pending writes are durable, without another read of the manifest.
+    pub(super) fn is_raising_hold(&self) -> bool {
+        self.is_saving() && self.confirmed_end > self.hold
     }
 }
 
@@ -158,7 +163,7 @@ impl<C> Partition<C> {
         remote.hold = remote.hold.min(write.hold);
         store.set_upload_hold(self.log, remote.config.is_enabled.then_some(remote.hold.0));
 
-        let latest = match &remote.pending_write {
+        let latest = match remote.pending_writes.last() {
             Some(pending) => &pending.bytes[..],
             None => store.remote_state(self.log).unwrap_or_default(),
         };
@@ -166,25 +171,33 @@ impl<C> Partition<C> {
         if !is_unchanged {
             store.write_remote_state(self.log, write.bytes.clone());
         }
-        remote.pending_write = Some(write);
-        if is_unchanged && !was_saving {
-            self.complete_state_write(store);
-        }
+
+        // An earlier write must not allow what this one takes back.
+        let pending = &mut remote.pending_writes;
+        pending.retain(|it| it.bytes != write.bytes && it.log_start <= write.log_start && it.hold <= write.hold);
+        let earlier_count = pending.len();
+        pending.push(write);
+
+        // Storage reports only the last write. If the state changes faster than the disk writes it, only earlier ones ever complete.
+        let is_complete = is_unchanged && !was_saving;
+        self.complete_state_write(store, if is_complete { 0..1 } else { 0..earlier_count });
     }
 
-    /// Lets storage delete what the state file accounts for, if the last write is durable. Returns whether it is.
-    fn complete_state_write(&mut self, store: &mut impl Storage) -> bool {
+    /// Lets storage delete what the state file accounts for, if one of these pending writes is durable. Returns whether one is.
+    fn complete_state_write(&mut self, store: &mut impl Storage, mut candidates: Range<usize>) -> bool {
         let Some(remote) = self.remote.as_deref_mut() else { return false };
         let durable = store.remote_state(self.log).unwrap_or_default();
-        let Some(write) = remote.pending_write.take_if(|write| write.bytes == durable) else { return false };
+        let Some(index) = candidates.find(|index| remote.pending_writes[*index].bytes == durable) else { return false };
+        let PendingWrite { log_start, hold, .. } = remote.pending_writes[index];
+        remote.pending_writes.drain(..=index);
 
-        remote.durable_log_start = write.log_start;
+        remote.durable_log_start = log_start;
         // The end of a truncation saves the state again.
         if remote.config.is_enabled && !self.status.is_truncating() {
-            remote.hold = write.hold;
-            store.set_upload_hold(self.log, Some(write.hold.0));
-            if write.log_start.0 > store.offsets(self.log).local_start {
-                store.advance_log_start(self.log, write.log_start.0);
+            remote.hold = hold;
+            store.set_upload_hold(self.log, Some(hold.0));
+            if log_start.0 > store.offsets(self.log).local_start {
+                store.advance_log_start(self.log, log_start.0);
             }
         }
         true
@@ -202,7 +215,9 @@ impl<S: Storage> Partitions<S> {
 
     /// Storage has made a write of the state file durable.
     pub(in crate::partition) fn handle_remote_state_durable(&mut self, key: PartitionKey) {
-        if self.table.get_mut(&key).is_some_and(|partition| partition.complete_state_write(&mut self.store)) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let count = partition.remote.as_ref().map_or(0, |remote| remote.pending_writes.len());
+        if partition.complete_state_write(&mut self.store, count.saturating_sub(1)..count) {
             self.handle_log_start_checkpointed(key);
             self.continue_restart(key);
         }

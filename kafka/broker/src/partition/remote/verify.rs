@@ -85,8 +85,7 @@ impl<S: Storage> Partitions<S> {
     pub(in crate::partition) fn handle_upload_hold_reached(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let log_end = partition.offsets.log_end();
-        // A write in progress may be about to raise the hold.
-        let Some(remote) = partition.tiered_mut().filter(|remote| !remote.is_saving()) else { return };
+        let Some(remote) = partition.tiered_mut().filter(|remote| !remote.is_raising_hold()) else { return };
         if let Some(wait) = UploadWait::next_read(remote.check.upload_wait, remote.confirmed_end, log_end, self.now_ms)
         {
             remote.check.upload_wait = Some(wait);

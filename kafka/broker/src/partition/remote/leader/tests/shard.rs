@@ -6,13 +6,14 @@ use super::store::SegmentedStore;
 use crate::config::remote::{ENABLE, EVER_TIERED, URL};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::single_node::registration;
-use crate::io::{Now, ReadFault};
+use crate::io::{Now, Offset, ReadFault, ShardId};
 use crate::metadata::record::{self, Record};
 use crate::metadata::shadow::ROUND;
 use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::lifecycle::configs::log_config;
 use crate::partition::produce::compressed::CompressedRules;
 use crate::partition::produce::validate::AppendRules;
+use crate::partition::request::{PartitionResponse, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::settings::BrokerSettings;
 use crate::store::{DirChoice, NewLog};
@@ -305,6 +306,36 @@ fn retention_makes_the_log_start_durable_then_trims_then_deletes() {
     assert_eq!((shard.take_operations().as_str(), shard.extents()), ("trim", vec![0, 2, 4]));
     shard.advance(3_600_000);
     assert_eq!((shard.take_operations().as_str(), shard.extents()), ("trim", vec![2, 4]));
+}
+
+#[test]
+fn a_state_file_counts_although_a_later_one_is_always_pending() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(3);
+    let partitions = &mut shard.partitions;
+    for start in 1..5 {
+        partitions.raise_log_start(KEY, Offset(start));
+        assert_eq!(partitions.table[&KEY].replicated_log_start(&partitions.store), Offset(start - 1));
+
+        // Storage reports no write that has a successor.
+        partitions.store.flush_state();
+        partitions.store.events.clear();
+    }
+}
+
+#[test]
+fn delete_records_reports_no_lower_start_than_consumers_have_seen() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(3);
+    let partitions = &mut shard.partitions;
+    partitions.raise_log_start(KEY, Offset(4));
+    partitions.delete_records(ReplyTo { shard: ShardId(0), request_id: 0, slot: 0 }, KEY, 0);
+    assert!(partitions.poll().is_none());
+
+    partitions.store.flush_state();
+    partitions.handle_remote_state_durable(KEY);
+    let output = partitions.poll();
+    assert!(matches!(output, Some(PartitionOutput::Response(_, PartitionResponse::DeleteRecords(Ok(4))))));
 }
 
 #[test]

@@ -106,8 +106,10 @@ fn check_local_tier(scene: &Scene, topic: &TopicImage, key: PartitionKey, id: i3
     let is_uploaded = oldest.end <= scene.tier(key).tiered_end();
     let leads = scene.replica(id, key).is_some_and(|replica| replica.leads);
     let newer_bytes: u64 = newer.iter().map(|segment| segment.size_bytes).sum();
+    // An active segment with only the oldest message format has no timestamp, so its age does not make it roll.
+    let can_age = !scene.plan.has_clock_faults() && (oldest.max_timestamp >= 0 || !oldest.is_active);
     let is_due = limit(topic, "local.retention.bytes").is_some_and(|bytes_max| newer_bytes >= bytes_max)
-        || (limit(topic, "local.retention.ms").is_some() && !scene.plan.has_clock_faults());
+        || (limit(topic, "local.retention.ms").is_some() && can_age);
     ensure!(!is_due || oldest.size_bytes == 0 || !(is_uploaded || leads), "node {id} keeps {oldest:?}");
 
     let files = files_of(&scene.node(id).machine, &scene.log(key).name);

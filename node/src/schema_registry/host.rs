@@ -53,7 +53,6 @@ impl Host for NodeHost {
         let Some(authorizer) = &image.settings().security.authorizer else { return true };
         let (operation, resource, name) = match permission {
             Permission::DescribeTopic(name) => (Operation::Describe, Resource::Topic, name),
-            Permission::ReadTopic(name) => (Operation::Read, Resource::Topic, name),
             Permission::WriteTopic(name) => (Operation::Write, Resource::Topic, name),
             Permission::DeleteTopic(name) => (Operation::Delete, Resource::Topic, name),
             Permission::AlterTopicConfigs(name) => (Operation::AlterConfigs, Resource::Topic, name),
@@ -78,6 +77,10 @@ impl Host for NodeHost {
 
     fn history(&self) -> Option<String> {
         self.image()?.schema_history()
+    }
+
+    fn leader_epoch(&self) -> Option<i32> {
+        self.image()?.schema_leader_epoch()
     }
 
     fn validates(&self) -> bool {

@@ -45,7 +45,7 @@ impl Logins {
         }
     }
 
-    /// Returns the user's name, or `None` for an anonymous client.
+    /// Returns the user's name, or `None` for an anonymous client. Without credentials it neither sleeps nor verifies anything.
     pub(super) fn authenticate(
         &self,
         credentials: Credentials<'_>,
@@ -62,8 +62,8 @@ impl Logins {
             }
         }
 
-        match credentials.certificate.zip(others.filter(|it| it.accepts_certificates())) {
-            Some((certificate, others)) => others.verify_certificate(&[certificate.to_vec()]).map(Some),
+        match others.filter(|it| it.accepts_certificates() && !credentials.certificates.is_empty()) {
+            Some(others) => others.verify_certificate(credentials.certificates).map(Some),
             None if self.is_required => Err("send the credentials of a user of the brokers".to_owned()),
             None => Ok(None),
         }
@@ -100,7 +100,10 @@ impl Logins {
 
 /// The caller for an authenticated user, or for an anonymous one.
 pub(super) fn caller(user: Option<&str>, peer: IpAddr) -> Caller {
-    Caller { principal: format!("User:{}", user.unwrap_or("ANONYMOUS")), peer: peer.to_canonical() }
+    Caller {
+        principal: user.map_or_else(|| registry::ANONYMOUS.to_owned(), |user| format!("User:{user}")),
+        peer: peer.to_canonical(),
+    }
 }
 
 /// Remembers passwords that matched, because deriving a SCRAM key takes a millisecond or more. Entries are looked up by the user's
@@ -142,6 +145,29 @@ impl ScramCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_is_needed_only_if_a_listener_needs_one() {
+        let users = Secret([("alice".to_owned(), "secret".to_owned())].into());
+        let mut logins = Logins {
+            is_required: true,
+            has_authorizer: false,
+            checks: vec![Check::Plain(users)],
+            tokens_and_certificates: None,
+            scram: ScramCache::new(),
+        };
+        let user = |logins: &Logins, pair: Option<&str>| {
+            let header = pair.map(|pair| format!("Basic {}", STANDARD.encode(pair)));
+            logins.authenticate(Credentials { authorization: header.as_deref(), certificates: &[] }, None).ok()
+        };
+
+        assert_eq!(user(&logins, Some("alice:secret")), Some(Some("alice".to_owned())));
+        for pair in [None, Some("alice:wrong"), Some("unknown:")] {
+            assert_eq!(user(&logins, pair), None, "{pair:?}");
+        }
+        logins.is_required = false;
+        assert_eq!(user(&logins, Some("alice:unchecked")), Some(None));
+    }
 
     #[test]
     fn a_cached_password_is_refused_once_the_credential_changes() {

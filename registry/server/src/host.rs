@@ -4,6 +4,9 @@ use crate::Table;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+/// The principal of a caller that has not authenticated.
+pub const ANONYMOUS: &str = "User:ANONYMOUS";
+
 /// The node that runs a registry.
 pub trait Host: Send + Sync + 'static {
     /// Client settings that reach the cluster with the node's own credentials. The error says why there are none yet.
@@ -20,11 +23,14 @@ pub trait Host: Send + Sync + 'static {
     fn read_only(&self) -> Option<ReadOnly>;
 
     /// A value that changes whenever acknowledged records of `_schemas` may have been lost: by a region's promotion, a restore,
-    /// `cluster recover`, an unclean election or an accepted loss. `None` if that never happened.
+    /// `cluster recover` or an unclean election. `None` if that never happened. An accepted loss shows in the log itself.
     ///
     /// It must be the same on nodes with the same metadata, must never return to an earlier value, and must have changed by the time
     /// that the shortened log accepts writes. It runs often, and must not block.
     fn history(&self) -> Option<String>;
+
+    /// The leader epoch of `_schemas` in the metadata that [`Host::history`] comes from. It must not block.
+    fn leader_epoch(&self) -> Option<i32>;
 
     /// Whether [`Host::publish`] is needed, because some topic validates. Building the first table parses every schema.
     fn validates(&self) -> bool;
@@ -38,14 +44,14 @@ pub trait Host: Send + Sync + 'static {
 pub struct Credentials<'a> {
     /// The `Authorization` header, with its scheme: Basic or Bearer.
     pub authorization: Option<&'a str>,
-    /// The client's verified certificate, in DER.
-    pub certificate: Option<&'a [u8]>,
+    /// The client's certificate chain in DER, its own certificate first. Empty if it presented none.
+    pub certificates: &'a [Vec<u8>],
 }
 
 /// The authenticated sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// As in ACLs: `User:alice`, or `User:ANONYMOUS`.
+    /// As in ACLs: `User:alice`, or [`ANONYMOUS`].
     pub principal: String,
     /// The address that ACLs match.
     pub peer: IpAddr,
@@ -56,8 +62,6 @@ pub struct Caller {
 pub enum Permission<'a> {
     /// DESCRIBE on a topic, which READ and WRITE imply.
     DescribeTopic(&'a str),
-    /// READ on a topic.
-    ReadTopic(&'a str),
     /// WRITE on a topic.
     WriteTopic(&'a str),
     /// DELETE on a topic.

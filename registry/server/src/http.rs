@@ -3,8 +3,8 @@
 use crate::error::{Code, Result};
 use crate::limits::BODY_BYTES_MAX;
 use crate::request::Request;
-use crate::{Caller, Credentials, Registry};
-use http_server::{Handler, Limits, Listener, Response, Server};
+use crate::{ANONYMOUS, Caller, Credentials, Registry};
+use http_server::{CHUNK_BYTES, Handler, Limits, Listener, Response, Server};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,10 +33,16 @@ impl Registry {
         if !http.is_reading() && http.header("origin").is_some() {
             return Err(Code::Forbidden.with("The registry does not accept changes from web pages."));
         }
-        let certificate = http.certificates.first().map(Vec::as_slice);
-        let credentials = Credentials { authorization: http.header("authorization"), certificate };
+        let credentials = Credentials { authorization: http.header("authorization"), certificates: &http.certificates };
         let caller =
             self.store.host.authenticate(credentials, http.peer).map_err(|it| Code::Unauthenticated.with(it))?;
+
+        // A page can also point its own domain at the loopback address, and then read the responses.
+        if caller.principal == ANONYMOUS && http.local.ip().is_loopback() && http.is_for_public_name() {
+            return Err(
+                Code::Forbidden.with("Without authentication, address this registry as localhost or 127.0.0.1.")
+            );
+        }
 
         let method = if http.is_reading() { "GET" } else { http.method.as_str() };
         Ok((caller, Request::parse(method, &format!("{}?{}", http.path, http.query), &http.body)?))
@@ -63,7 +69,8 @@ impl Handler for Registry {
         let (caller, request) =
             self.admit(http).ok().filter(|(_, it)| it.query.text("format") != Some("serialized"))?;
         let body = self.store.peek(|state| self.known_schema(state, &caller, &request))?;
-        Some(self.response(Ok(body)))
+        // A large response needs a handler's thread, which bounds the memory of those that are not read.
+        (body.len() <= CHUNK_BYTES).then(|| self.response(Ok(body)))
     }
 
     fn respond(&self, http: &http_server::Request) -> Response {

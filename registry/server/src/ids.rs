@@ -2,10 +2,14 @@
 
 use crate::error::{Code, Result};
 use crate::json::{Json, as_i32, find, number, object, string};
-use crate::limits::ID_BLOCK;
+use crate::limits::{CONTEXTS_BYTES_MAX, ID_BLOCK};
+use crate::subject::DEFAULT_CONTEXT;
 use std::collections::BTreeMap;
 
-/// The ids that must not be assigned. It is stored in a record of its own, which compaction keeps.
+/// What a context adds to the mark besides its name.
+const CONTEXT_OVERHEAD_BYTES: usize = 16;
+
+/// The ids that must not be assigned. Every batch ends with it, so it survives compaction, and any loss but that of the last batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     /// The `Host::history` that the floor accounts for.
@@ -46,6 +50,16 @@ impl Mark {
         (self.history, self.floor) = (newer.history, self.floor.max(newer.floor));
     }
 
+    /// Refuses a new context that would make the mark too large for a batch. A context never leaves it.
+    pub(crate) fn require_room(&self, context: &str) -> Result<()> {
+        let names = self.highest.keys().map(String::as_str).chain([context]);
+        let is_new = context != DEFAULT_CONTEXT && !self.highest.contains_key(context);
+        if is_new && names.map(|name| name.len() + CONTEXT_OVERHEAD_BYTES).sum::<usize>() > CONTEXTS_BYTES_MAX {
+            return Err(Code::NotPermitted.with("The registry has too many contexts. Use an existing one."));
+        }
+        Ok(())
+    }
+
     pub(crate) fn next(&self, context: &str) -> Result<i32> {
         let highest = self.highest.get(context).map_or(self.floor, |id| self.floor.max(*id));
         let exhausted =
@@ -56,10 +70,18 @@ impl Mark {
     /// The mark to write before anything else, if records may have been lost since this one was written, and its topic setting.
     ///
     /// A second loss can take the new mark too, so the setting holds the floor outside the log: `FLOOR DIGEST`, with a digest of the
-    /// history. Nodes that skip for the same history thus agree on the floor, whichever of them stores the setting last.
-    pub(crate) fn skipped(&self, history: Option<&str>, setting: Option<&str>) -> Option<(Mark, String)> {
-        let history = history.filter(|it| self.history.as_deref() != Some(*it))?;
-        let digest = schemas::wire::format_guid(<md5::Md5 as md5::Digest>::digest(history.as_bytes()).into());
+    /// loss. Nodes that skip for the same loss thus agree on the floor, whichever of them stores the setting last.
+    pub(crate) fn skipped(
+        &self,
+        history: Option<&str>,
+        lost_tail: Option<i64>,
+        setting: Option<&str>,
+    ) -> Option<(Mark, String)> {
+        if self.history.as_deref() == history && lost_tail.is_none() {
+            return None;
+        }
+        let loss = format!("{} {}", history.unwrap_or_default(), lost_tail.unwrap_or(-1));
+        let digest = schemas::wire::format_guid(<md5::Md5 as md5::Digest>::digest(loss.as_bytes()).into());
 
         let setting = setting.unwrap_or_default();
         let (stored, stored_digest) = setting.split_once(' ').unwrap_or((setting, ""));
@@ -68,7 +90,7 @@ impl Mark {
         let is_stored = stored_digest == digest && stored > known;
         let floor = if is_stored { stored } else { known.max(stored).saturating_add(ID_BLOCK) };
 
-        let mark = Mark { history: Some(history.to_owned()), floor, highest: self.highest.clone() };
+        let mark = Mark { history: history.map(str::to_owned), floor, highest: self.highest.clone() };
         Some((mark, format!("{floor} {digest}")))
     }
 }

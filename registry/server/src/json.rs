@@ -29,6 +29,20 @@ pub(crate) fn parse_object(bytes: &[u8]) -> Result<Members, String> {
     }
 }
 
+/// An upper bound on the number of nested values in a document, found without parsing it.
+pub(crate) fn value_count(document: &[u8]) -> usize {
+    let (mut bytes, mut is_in_string, mut count) = (document.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b',' | b'[' | b'{' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
 /// A member's value. Null counts as absent.
 pub(crate) fn find<'a>(members: &'a [(String, Json)], name: &str) -> Option<&'a Json> {
     members.iter().find(|(key, value)| key == name && *value != Json::Null).map(|(_, value)| value)

@@ -6,7 +6,7 @@ use crate::{Host, TOPIC};
 use client::admin::configs::resource::{Change, Kind, Resource};
 use client::admin::groups;
 use client::admin::topics::change::{self, NewTopic};
-use client::conditional::{Appended, append_at};
+use client::conditional::{Appended, Leader, MARKER_SETTING, append_at};
 use client::consumer::each_record;
 use client::{At, Client, Error, FetchFrom, FetchLimits, Fetched, Isolation, Topics};
 use protocol::messages::MetadataRequest;
@@ -15,7 +15,6 @@ use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const MARKER_SETTING: &str = "ringlog.schema.registry";
 const FLOOR_SETTING: &str = "ringlog.schema.id.floor";
 /// The default election group of Confluent's registry and of Karapace.
 pub(crate) const ELECTION_GROUP: &str = "schema-registry";
@@ -96,8 +95,8 @@ impl KafkaLog {
 impl Log for KafkaLog {
     fn end(&mut self) -> Result<Option<End>, String> {
         let found = self.run(|client| client.retrying(confirmed_end))?;
-        self.leader = found.map_or(-1, |(leader, _)| leader);
-        Ok(found.map(|(_, end)| end))
+        self.leader = found.map_or(-1, |end| end.leader.id);
+        Ok(found)
     }
 
     fn read(&mut self, from: i64, take: Take<'_>) -> Result<i64, String> {
@@ -154,9 +153,9 @@ impl Log for KafkaLog {
         self.run(|client| Resource::new(Kind::Topics, TOPIC).change(client, &changes, false))
     }
 
-    fn append(&mut self, expected_end: i64, records: &[Record]) -> Outcome {
+    fn append(&mut self, leader: Leader, expected_end: i64, records: &[Record]) -> Outcome {
         use ErrorCode::{ClusterAuthorizationFailed, MessageTooLarge, TopicAuthorizationFailed};
-        let outcome = self.run(|client| match append_at(client, TOPIC, expected_end, records) {
+        let outcome = self.run(|client| match append_at(client, TOPIC, leader, expected_end, records) {
             Ok(Appended::Yes) => Ok(Outcome::Committed),
             Ok(Appended::Conflict) => Ok(Outcome::Conflict),
             Err(error) => match error.code() {
@@ -174,7 +173,7 @@ impl Log for KafkaLog {
 ///
 /// A new leader refuses ListOffsets until its high watermark is current (KIP-207). A deposed one does not know that it is, so a
 /// majority of its ISR must still be in its epoch afterwards: a successor and the followers that acknowledged a write would not be.
-fn confirmed_end(client: &mut Client) -> Result<Option<(i32, End)>, Error> {
+fn confirmed_end(client: &mut Client) -> Result<Option<End>, Error> {
     let stale = || Error::refused(ErrorCode::NotLeaderOrFollower, format!("{TOPIC}-0"));
     let cluster = client.metadata(Topics::Named(&[TOPIC]))?;
     if cluster.is_missing(TOPIC) {
@@ -199,7 +198,8 @@ fn confirmed_end(client: &mut Client) -> Result<Option<(i32, End)>, Error> {
             Err(_) => {}
         }
     }
-    if needed > 0 { Err(stale()) } else { Ok(Some((leader, End { topic_id: own.topic_id.0, offset }))) }
+    let end = End { topic_id: own.topic_id.0, leader: Leader { id: leader, epoch: own.epoch }, offset };
+    if needed > 0 { Err(stale()) } else { Ok(Some(end)) }
 }
 
 fn leadership(client: &mut Client, broker: i32) -> Result<Option<Leadership>, Error> {

@@ -29,7 +29,7 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use self::host::{Caller, Credentials, Host, Permission, ReadOnly};
+pub use self::host::{ANONYMOUS, Caller, Credentials, Host, Permission, ReadOnly};
 pub use self::http::CONNECTIONS_MAX;
 pub use self::registry::Registry;
 pub use self::status::{Counters, Status};

@@ -4,10 +4,14 @@ use std::time::Duration;
 
 /// The size of a request's body.
 pub(crate) const BODY_BYTES_MAX: usize = 2 << 20;
+/// The number of JSON values in a request's body. Parsed, each takes up to fifty times its size.
+pub(crate) const BODY_VALUES_MAX: usize = 20_000;
 /// The size of the records of one change, which form one batch. It leaves room below the default `max.message.bytes`.
 pub(crate) const BATCH_BYTES_MAX: usize = 1_000_000;
-/// The size of a subject's name.
+/// The size of a subject's name, with its context.
 pub(crate) const SUBJECT_BYTES_MAX: usize = 1024;
+/// The size of all contexts that have ever had a schema. They are in the mark, which every batch ends with.
+pub(crate) const CONTEXTS_BYTES_MAX: usize = 32 << 10;
 /// The number of threads that parse or compare schemas at once.
 pub(crate) const PARSES_MAX: usize = 2;
 /// The text of the schemas in each of the parse cache's two generations.

@@ -1,11 +1,13 @@
 //! The topic `_schemas`, as the registry uses it. `kafka` implements it on a cluster, and the tests in memory.
 
 use crate::record::Record;
+use client::conditional::Leader;
 
 /// The committed end of the topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct End {
     pub(crate) topic_id: [u8; 16],
+    pub(crate) leader: Leader,
     pub(crate) offset: i64,
 }
 
@@ -49,6 +51,6 @@ pub(crate) trait Log: Send {
 
     fn store_floor(&mut self, floor: &str) -> Result<(), String>;
 
-    /// Appends one batch if the log ends at `expected_end`.
-    fn append(&mut self, expected_end: i64, records: &[Record]) -> Outcome;
+    /// Appends one batch if `leader` still leads in its epoch, and the log ends at `expected_end`.
+    fn append(&mut self, leader: Leader, expected_end: i64, records: &[Record]) -> Outcome;
 }

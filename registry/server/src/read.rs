@@ -30,6 +30,12 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
             let pair = |it: &Version| object([("subject", string(&it.subject)), ("version", number(it.number))]);
             list(view, uses(view, *id)?.into_iter().map(pair))
         }
+        Read::IdsOf(guid) => {
+            first_readable(view, *guid, DEFAULT_CONTEXT)?;
+            let readable = holders(view, *guid, DEFAULT_CONTEXT).filter(|it| view.may_read(&it.subject));
+            let ids = BTreeSet::from_iter(readable.map(|it| (it.context(), it.id))).into_iter();
+            list(view, ids.map(|(context, id)| object([("context", string(context)), ("id", number(id))])))
+        }
 
         Read::Versions(name) => list(view, view.versions(&readable(name)?)?.into_iter().map(|it| number(it.number))),
         Read::Version(name, selector, Shape::Object) => view.describe(view.version(&readable(name)?, *selector)?)?,

@@ -2,7 +2,7 @@
 
 use crate::error::{Code, Error, Result};
 use crate::json::{self, Members, as_i32, find};
-use crate::limits::{BODY_BYTES_MAX, SUBJECT_BYTES_MAX};
+use crate::limits::{BODY_BYTES_MAX, BODY_VALUES_MAX};
 use crate::record::{Content, Kind};
 use crate::subject::{self, DEFAULT_CONTEXT};
 use schemas::wire::{SchemaId, parse_guid};
@@ -30,6 +30,8 @@ pub(crate) enum Read {
     Schema(SchemaId, Shape),
     SubjectsOf(SchemaId),
     VersionsOf(SchemaId),
+    /// The ids of a GUID, in all contexts.
+    IdsOf(SchemaId),
     Versions(String),
     Version(String, Selector, Shape),
     ReferencedBy(String, Selector),
@@ -111,14 +113,8 @@ impl Request {
 }
 
 fn route(method: &str, context: &str, segments: &[&str], body: &[u8]) -> Result<Option<Route>> {
-    let scope = |name: &str| {
-        if name.len() > SUBJECT_BYTES_MAX || name.chars().any(char::is_control) {
-            let message = format!("A subject has at most {SUBJECT_BYTES_MAX} bytes, and no control characters.");
-            return Err(Code::InvalidSubject.with(message));
-        }
-        Ok(subject::qualify(context, name))
-    };
-    let fields = || json::parse_object(body).map_err(|error| Code::BadRequest.with(format!("Invalid body: {error}")));
+    let scope = |name: &str| subject::checked(context, name);
+    let fields = || parse_body(body);
     let content = || Content::take(&mut fields()?).map_err(Error::invalid_schema);
     let (read, write) = (Route::Read, Route::Write);
 
@@ -136,6 +132,7 @@ fn route(method: &str, context: &str, segments: &[&str], body: &[u8]) -> Result<
                 ["schema"] => Read::Schema(id, Shape::Text),
                 ["subjects"] => Read::SubjectsOf(id),
                 ["versions"] => Read::VersionsOf(id),
+                ["ids"] if *by == "guids" => Read::IdsOf(id),
                 _ => return Ok(None),
             })
         }
@@ -169,6 +166,13 @@ fn route(method: &str, context: &str, segments: &[&str], body: &[u8]) -> Result<
         }
         _ => return Ok(None),
     }))
+}
+
+fn parse_body(body: &[u8]) -> Result<Members> {
+    if json::value_count(body) > BODY_VALUES_MAX {
+        return Err(Code::TooLarge.with(format!("The body has more than {BODY_VALUES_MAX} JSON values.")));
+    }
+    json::parse_object(body).map_err(|error| Code::BadRequest.with(format!("Invalid body: {error}")))
 }
 
 fn submission(mut fields: Members) -> Result<Submission> {

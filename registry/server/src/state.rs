@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// Some versions, in the order in which they were last written.
 type Versions = Vec<Arc<Version>>;
 
 /// Every subject, id and setting. The indexes hold exactly the versions of `subjects`, and no collection in them is empty.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     pub(crate) subjects: BTreeMap<Arc<str>, BTreeMap<i32, Arc<Version>>>,
-    /// The versions with an id, in all contexts.
+    /// The versions with an id, in all contexts, in the order in which they got it. If another registry has given the id to two
+    /// schemas, the first counts, as in Confluent. The other is not dropped, because Karapace can spell one schema in two ways.
     ids: HashMap<i32, Versions>,
     /// The versions with a GUID or digest.
     guids: HashMap<[u8; 16], Versions>,
@@ -38,19 +38,18 @@ impl State {
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
         match Entry::parse(key, value)? {
             Entry::Version(mut version) => {
-                if let Some(old) = self.remove(&version.subject, version.number) {
+                if let Some(old) = self.version(&version.subject, version.number) {
                     version.keys = old.keys.clone();
                     remember(&mut version.keys, key);
                 }
-                self.insert(version);
+                self.replace(version);
             }
             // Compaction may have removed the version or its soft delete, so neither is required.
             Entry::HardDelete { subject, version } => _ = self.remove(&subject, version),
             Entry::DeleteSubject { subject, version } => {
                 let live = self.versions(&subject).filter(|it| it.number <= version && !it.is_deleted);
                 for old in live.cloned().collect::<Versions>() {
-                    self.remove(&subject, old.number);
-                    self.insert(Version { is_deleted: true, ..Version::clone(&old) });
+                    self.replace(Version { is_deleted: true, ..Version::clone(&old) });
                 }
             }
             Entry::ClearSubject { subject } => {
@@ -113,7 +112,9 @@ impl State {
     /// A field of the scope's own setting, or else of its context's, or else of the global one.
     pub(crate) fn inherited(&self, kind: Kind, scope: &str, field: &str) -> Option<&Json> {
         let context = subject::qualify(subject::context(scope), "");
-        [scope, context.as_str(), ""].into_iter().find_map(|scope| find(&self.setting(kind, scope)?.value, field))
+        [scope, context.as_str(), "", subject::GLOBAL_SCOPE]
+            .into_iter()
+            .find_map(|scope| find(&self.setting(kind, scope)?.value, field))
     }
 
     /// The compatibility level in effect.
@@ -131,6 +132,17 @@ impl State {
     pub(crate) fn resolve(&self, name: &str) -> String {
         let alias = self.setting(Kind::Config, name).and_then(|config| find(&config.value, "alias")?.as_str());
         subject::qualify(subject::context(name), alias.filter(|it| !it.is_empty()).unwrap_or(name))
+    }
+
+    /// Inserts a version. A rewritten one keeps its place among the versions with its id.
+    fn replace(&mut self, version: Version) {
+        let id = version.id;
+        let place = self.with_id(id).iter().position(|it| it.subject == version.subject && it.number == version.number);
+        self.remove(&version.subject, version.number);
+        self.insert(version);
+        if let Some((versions, place)) = self.ids.get_mut(&id).zip(place) {
+            versions[place..].rotate_right(1);
+        }
     }
 
     fn insert(&mut self, version: Version) {

@@ -5,6 +5,7 @@ use crate::log::{End, Log};
 use crate::parser::Parser;
 use crate::state::State;
 use crate::{Host, Registration, Table, lock};
+use client::conditional::Leader;
 use schemas::wire::SchemaId;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -33,7 +34,11 @@ pub(crate) struct Replica {
     pub(crate) state: State,
     pub(crate) is_loaded: bool,
     pub(crate) origin: Origin,
+    /// The leader that reported the end.
+    pub(crate) leader: Leader,
     pub(crate) offset: i64,
+    /// The offset after the last record.
+    records_end: i64,
     pub(crate) skipped: u64,
 }
 
@@ -108,7 +113,7 @@ impl Store {
         let history = self.host.history();
         let end = session.log.end()?;
         let origin = Origin { topic_id: end.map(|it| it.topic_id), history };
-        let end = end.map_or(0, |End { offset, .. }| offset);
+        let (leader, end) = end.map_or((Leader::default(), 0), |End { leader, offset, .. }| (leader, offset));
 
         let (was_loaded, is_same_log, mut offset) = {
             let current = self.snapshot();
@@ -131,7 +136,7 @@ impl Store {
                 replica.apply(&records, next);
             }
             self.check_history(&origin)?;
-            if was_loaded {
+            if was_loaded && !is_same_log {
                 self.reloads.fetch_add(1, Relaxed);
                 tracing::warn!(offset, end, "reloaded `_schemas`, which may have lost records or been recreated");
             }
@@ -139,12 +144,24 @@ impl Store {
             let _old = std::mem::replace(&mut *self.current.write().unwrap_or_else(PoisonError::into_inner), replica);
             session.is_published = false;
         }
+        if self.snapshot().leader != leader {
+            let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+            Arc::make_mut(&mut *current).leader = leader;
+        }
         session.caught_up_at = Instant::now();
         self.check_history(&origin)
     }
 
+    /// Fails unless the replica's history covers every loss up to its leader's epoch. The leader may have newer metadata than this node.
+    pub(crate) fn check_losses_known(&self, replica: &Replica) -> Result<(), String> {
+        if self.host.leader_epoch().is_none_or(|known| known < replica.leader.epoch) {
+            return Err("this node's metadata is behind that of the topic's leader".to_owned());
+        }
+        self.check_history(&replica.origin)
+    }
+
     /// Fails if what was read may come from two different logs.
-    pub(crate) fn check_history(&self, origin: &Origin) -> Result<(), String> {
+    fn check_history(&self, origin: &Origin) -> Result<(), String> {
         if self.host.history() == origin.history { Ok(()) } else { Err("a failover is in progress".to_owned()) }
     }
 
@@ -165,6 +182,12 @@ impl Store {
 }
 
 impl Replica {
+    /// The log's end, if no record precedes it directly. Every batch of ours ends with the mark, which compaction keeps. So the last
+    /// offsets were given up, as `ringlog accept-loss` does, and may have held ids.
+    pub(crate) fn lost_tail(&self) -> Option<i64> {
+        (self.records_end < self.offset).then_some(self.offset)
+    }
+
     fn apply(&mut self, records: &[Read], next: i64) {
         for (offset, key, value) in records {
             let Err(reason) = self.state.apply(key, value.as_deref()) else { continue };
@@ -173,6 +196,7 @@ impl Replica {
                 tracing::warn!(offset, %reason, "skipped a record of `_schemas` that does not parse");
             }
         }
+        self.records_end = records.last().map_or(self.records_end, |(offset, ..)| offset + 1);
         self.offset = next;
     }
 }

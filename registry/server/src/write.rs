@@ -98,7 +98,7 @@ impl Writer {
         if replica.origin.topic_id.is_none() {
             return Ok(Step::Retry(session.log.create().err().unwrap_or_else(|| "it is being created".to_owned())));
         }
-        let access = match store.check_history(&replica.origin).and_then(|()| session.log.access()) {
+        let access = match store.check_losses_known(&replica).and_then(|()| session.log.access()) {
             Ok(access) => access,
             Err(reason) => return Ok(Step::Retry(reason)),
         };
@@ -110,11 +110,12 @@ impl Writer {
 
         // After a possible loss, the first append skips the ids that the lost records may have had.
         let history = replica.origin.history.as_deref();
-        if let Some((mark, setting)) = replica.state.mark.skipped(history, access.floor.as_deref()) {
+        if let Some((mark, setting)) = replica.state.mark.skipped(history, replica.lost_tail(), access.floor.as_deref())
+        {
             if let Err(reason) = session.log.store_floor(&setting) {
                 return Ok(Step::Retry(reason));
             }
-            return match session.log.append(replica.offset, &[record::mark(&mark)]) {
+            return match session.log.append(replica.leader, replica.offset, &[record::mark(&mark)]) {
                 Outcome::Refused(reason) => Err(Error::store(reason)),
                 outcome => {
                     tracing::info!(
@@ -127,10 +128,7 @@ impl Writer {
             };
         }
 
-        if let Err(reason) = store.check_history(&replica.origin) {
-            return Ok(Step::Retry(reason));
-        }
-        match session.log.append(replica.offset, &decision.records) {
+        match session.log.append(replica.leader, replica.offset, &decision.records) {
             Outcome::Committed => Ok(self.committed(decision)),
             Outcome::Conflict => {
                 self.conflicts.fetch_add(1, Relaxed);

@@ -62,12 +62,18 @@ impl MetadataImage {
         }
     }
 
+    /// The leader epoch of `_schemas`, up to which [`schema_history`](Self::schema_history) knows of losses.
+    #[doc(hidden)]
+    pub fn schema_leader_epoch(&self) -> Option<i32> {
+        Some(self.topic(TOPIC)?.partition(0)?.leader_epoch)
+    }
+
     /// A text that changes whenever `_schemas` may have lost acknowledged records; `None` if it never has. A promoted region and a
     /// restored cluster have a new generation, and a recovery of the quorum leaves a gap in the leader epochs.
     #[doc(hidden)]
     pub fn schema_history(&self) -> Option<String> {
         let topic = self.topic(TOPIC);
-        let epoch = topic.and_then(|it| it.partition(0)).map_or(0, |it| it.leader_epoch.max(0));
+        let epoch = self.schema_leader_epoch().unwrap_or(0).max(0);
         let recoveries = (epoch - first_epoch(generation_of(epoch))) / LEADER_EPOCH_GAP;
         let unclean = topic.and_then(|it| it.overrides.get(UNCLEAN_EPOCH)).map_or("0", |epoch| epoch.trim());
         Some(format!("{}.{recoveries}.{unclean}", self.generation())).filter(|history| history != "0.0.0")

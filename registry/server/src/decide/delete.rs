@@ -15,7 +15,7 @@ pub(super) fn subject(view: &View<'_>, subject: &str) -> Result<Decision> {
     require_writable(view, subject)?;
 
     let (deleted, mut records) = match (is_permanent, live.is_empty()) {
-        (true, true) => (&all, tombstones(view, &all)),
+        (true, true) => (&all, tombstones(&all)),
         (false, false) => (&live, vec![record::delete_subject(subject, highest)]),
         (true, false) => {
             let message = format!("Subject '{subject}' was not deleted first before being permanently deleted");
@@ -47,7 +47,7 @@ pub(super) fn version(view: &View<'_>, subject: &str, selector: Selector) -> Res
 
     let name = format!("Subject '{subject}' Version {}", version.number);
     let records = match (is_permanent, version.is_deleted) {
-        (true, true) => tombstones(view, &[version]),
+        (true, true) => tombstones(&[version]),
         (false, false) => vec![Version { is_deleted: true, ..version.clone() }.record()],
         (true, false) => {
             let message = format!("{name} was not deleted first before being permanently deleted");
@@ -65,10 +65,8 @@ pub(super) fn version(view: &View<'_>, subject: &str, selector: Selector) -> Res
     Ok(Decision { records, response: number(version.number), summary })
 }
 
-/// The mark comes first, since compaction may now erase the highest id.
-fn tombstones(view: &View<'_>, versions: &[&Version]) -> Vec<Record> {
-    let tombstones = versions.iter().flat_map(|it| &it.keys).map(|key| (key.clone(), None));
-    std::iter::once(record::mark(&view.state.mark)).chain(tombstones).collect()
+fn tombstones(versions: &[&Version]) -> Vec<Record> {
+    versions.iter().flat_map(|it| &it.keys).map(|key| (key.clone(), None)).collect()
 }
 
 /// A soft-deleted referrer prevents a hard delete too: its id can still be read, and would change its meaning if the version number

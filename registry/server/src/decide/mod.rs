@@ -7,7 +7,7 @@ pub(crate) mod settings;
 use crate::error::{Code, Result};
 use crate::json::Json;
 use crate::limits::BATCH_BYTES_MAX;
-use crate::record::Record;
+use crate::record::{self, Record};
 use crate::request::Write;
 use crate::view::{Action, View};
 
@@ -25,13 +25,16 @@ pub(crate) struct Decision {
 }
 
 pub(crate) fn decide(view: &View<'_>, write: &Write) -> Result<Decision> {
-    let decision = match write {
+    let mut decision = match write {
         Write::Register(name, submission) => register::decide(view, &view.subject(Action::Register, name)?, submission),
         Write::DeleteSubject(name) => delete::subject(view, &view.subject(Action::Delete, name)?),
         Write::DeleteVersion(name, selector) => delete::version(view, &view.subject(Action::Delete, name)?, *selector),
         Write::Set(kind, scope, fields) => settings::set(view, *kind, scope, fields),
         Write::Unset(kind, scope) => settings::unset(view, *kind, scope),
     }?;
+    if !decision.records.is_empty() {
+        decision.records.push(record::mark(&view.state.mark));
+    }
 
     let size = |(key, value): &Record| RECORD_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, Vec::len);
     let bytes: usize = decision.records.iter().map(size).sum();

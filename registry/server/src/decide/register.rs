@@ -28,6 +28,7 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
     }
 
     require_writable(view, subject)?;
+    state.mark.require_room(context)?;
     let next = state.versions(subject).next_back().map_or(Some(1), |it| it.number.checked_add(1));
     let number = submission.version.or(next).ok_or_else(|| Code::NotPermitted.with("No version number is left."))?;
     let version = match (is_import, submission.id) {
@@ -50,8 +51,10 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
             candidate.validate()?;
             require_compatible(view, subject, &candidate)?;
 
-            let mut known = state.with_guid(candidate.content.digest()).iter();
-            let id = match known.find(|it| it.context() == context && *it.content == candidate.content) {
+            // Another registry may have given one id to two schemas. It then stands for the first.
+            let first = |id: i32| state.with_id(id).iter().find(|it| it.context() == context);
+            let mut known = state.with_guid(candidate.content.digest()).iter().filter_map(|it| first(it.id));
+            let id = match known.find(|it| *it.content == candidate.content) {
                 Some(same) => same.id,
                 None => state.mark.next(context)?,
             };

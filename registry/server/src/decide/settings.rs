@@ -68,7 +68,9 @@ fn effective(view: &View<'_>, kind: Kind, scope: &str) -> Json {
     }
     let context = subject::qualify(subject::context(scope), "");
     let mut config = json::members([(LEVEL, string(view.state.level(scope)))]);
-    for setting in ["", context.as_str(), scope].into_iter().filter_map(|it| view.state.setting(kind, it)) {
+    for setting in
+        [subject::GLOBAL_SCOPE, "", context.as_str(), scope].into_iter().filter_map(|it| view.state.setting(kind, it))
+    {
         for (name, value) in setting.value.iter().filter(|(name, value)| name != "subject" && *value != Json::Null) {
             json::set(&mut config, name, value.clone());
         }
@@ -89,7 +91,7 @@ fn config_changes(view: &View<'_>, scope: &str, fields: &Members) -> Result<Memb
             }
             ("alias", Json::String(alias)) => {
                 if !alias.is_empty() {
-                    view.authorize(Action::Read, alias)?;
+                    view.authorize(Action::Read, &subject::checked(subject::context(scope), alias)?)?;
                 }
                 ("alias", value.clone())
             }

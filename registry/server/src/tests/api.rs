@@ -37,6 +37,8 @@ fn a_schema_has_one_id_under_all_subjects() {
     );
     let guid = send(&node, "GET /schemas/ids/1", &NONE).unwrap()["guid"].as_str().unwrap().to_owned();
     check(&node, &[(format!("GET /schemas/guids/{guid}").as_str(), NONE, Ok(a))]);
+    let ids = send(&node, &format!("GET /schemas/guids/{guid}/ids"), &NONE);
+    assert_eq!(ids, Ok(json!([{ "context": ".", "id": 1 }])));
 }
 
 #[test]
@@ -170,11 +172,32 @@ fn contexts_have_their_own_ids_and_configs() {
             ("GET /config/:.x:t", NONE, Err(40408)),
             ("GET /config/:.x:t?defaultToGlobal=true", NONE, level("FULL")),
             ("GET /config", NONE, level("BACKWARD")),
+            ("PUT /config/:.__GLOBAL:", json!({ "compatibility": "FORWARD" }), Ok(json!({}))),
+            ("GET /config/s?defaultToGlobal=true", NONE, level("FORWARD")),
             ("PUT /config", json!({ "compatibility": "SOME" }), Err(42203)),
             ("PUT /config/other", json!({ "alias": "s" }), Ok(json!({ "alias": "s" }))),
             ("GET /subjects/other/versions/1", NONE, Ok(json!({ "subject": "s" }))),
         ],
     );
+}
+
+#[test]
+fn no_spelling_of_a_subject_overwrites_its_versions() {
+    let node = Cluster::default().node();
+    check(&node, &[("POST /subjects/s/versions", record(&[]), id(1))]);
+    for depth in 1..6 {
+        let line = format!("POST /subjects/{}s/versions", ":.:".repeat(depth));
+        check(&node, &[(line.as_str(), record(&["incompatible"]), Err(409))]);
+    }
+    check(&node, &[("GET /subjects/s/versions/1", NONE, id(1))]);
+}
+
+#[test]
+fn contexts_cannot_fill_the_mark() {
+    let node = Cluster::default().node();
+    let register = |index: usize| send(&node, &format!("POST /subjects/:.{index:0>1000}:s/versions"), &record(&[]));
+    assert_eq!((0..100).position(|index| register(index).is_err()), Some(32));
+    check(&node, &[("POST /subjects/s/versions", record(&[]), id(1))]);
 }
 
 #[test]
@@ -240,6 +263,9 @@ fn limits_are_client_errors() {
             ("POST /subjects/s/versions", json!({ "schema": "[".repeat(100_000) }), Err(42201)),
             ("POST /subjects/s/versions", with(record(&[]), "schemaType", json!("XML")), Err(42201)),
             ("POST /subjects/s/versions", json!([]), Err(400)),
+            ("POST /subjects/s/versions", with(record(&[]), "unknown", json!(vec![0; 30_000])), Err(413)),
+            ("PUT /config/s", json!({ "alias": "x".repeat(2000) }), Err(42208)),
+            ("POST /contexts/%00/subjects/s/versions", record(&[]), Err(42208)),
             ("POST /subjects/%00/versions", record(&[]), Err(42208)),
             ("GET /subjects/%f/versions", NONE, Err(400)),
         ],

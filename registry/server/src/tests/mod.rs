@@ -1,12 +1,14 @@
 //! Registries on an in-memory topic that can lose responses, delay appends, compact and lose its tail.
 
 mod api;
+mod port;
 mod simulation;
 mod topic;
 
 use crate::log::{Access, End, Log, Outcome, Take};
 use crate::record::Record;
-use crate::{Caller, Credentials, Host, Permission, ReadOnly, Registry, Table, lock};
+use crate::{ANONYMOUS, Caller, Credentials, Host, Permission, ReadOnly, Registry, Table, lock};
+use client::conditional::Leader;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,6 +24,8 @@ enum Fault {
     Delayed,
     /// The node dies with the request in flight. Its caller gets an error.
     Crash,
+    /// Just before it arrives, an unclean election leaves a log of the expected length.
+    Election,
 }
 
 #[derive(Default)]
@@ -36,7 +40,10 @@ struct World {
     compacted: i64,
     access: Access,
     is_down: bool,
-    losses: u32,
+    /// It is also the leader epoch.
+    losses: i32,
+    /// The losses that the nodes' metadata lacks, until they have noticed that it is behind.
+    unseen_losses: i32,
     read_only: Option<ReadOnly>,
     faults: Vec<Fault>,
     in_flight: Vec<(i64, Vec<Record>)>,
@@ -109,7 +116,11 @@ impl Cluster {
 impl Log for Cluster {
     fn end(&mut self) -> Result<Option<End>, String> {
         let world = self.world();
-        let end = world.topic_id.map(|id| End { topic_id: [id; 16], offset: world.end });
+        let end = world.topic_id.map(|id| End {
+            topic_id: [id; 16],
+            leader: Leader { id: 1, epoch: world.losses },
+            offset: world.end,
+        });
         if world.is_down { Err("no leader".to_owned()) } else { Ok(end) }
     }
 
@@ -137,12 +148,18 @@ impl Log for Cluster {
         Ok(())
     }
 
-    fn append(&mut self, expected_end: i64, records: &[Record]) -> Outcome {
+    fn append(&mut self, leader: Leader, expected_end: i64, records: &[Record]) -> Outcome {
         let mut world = self.world();
         world.deliver();
+        if world.faults.pop_if(|fault| matches!(fault, Fault::Election)).is_some() {
+            world.lose_batches(0);
+        }
+        if leader.epoch != world.losses {
+            return Outcome::Conflict;
+        }
         let Some(fault) = world.faults.pop() else { return world.append(expected_end, records) };
         match fault {
-            Fault::LostRequest => {}
+            Fault::LostRequest | Fault::Election => {}
             Fault::LostResponse => _ = world.append(expected_end, records),
             Fault::Delayed | Fault::Crash => world.in_flight.push((expected_end, records.to_vec())),
         }
@@ -159,8 +176,9 @@ impl Host for Cluster {
         Err("the log is in memory".to_owned())
     }
 
-    fn authenticate(&self, _: Credentials<'_>, _: IpAddr) -> Result<Caller, String> {
-        Err("there is no port".to_owned())
+    /// The `Authorization` header is the principal.
+    fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String> {
+        Ok(Caller { principal: credentials.authorization.unwrap_or(ANONYMOUS).to_owned(), peer })
     }
 
     /// `admin` may do anything. Any other user may describe and write the topic of the same name.
@@ -175,7 +193,14 @@ impl Host for Cluster {
     }
 
     fn history(&self) -> Option<String> {
-        Some(self.world().losses).filter(|it| *it > 0).map(|it| it.to_string())
+        let world = self.world();
+        Some(world.losses - world.unseen_losses).filter(|it| *it > 0).map(|it| it.to_string())
+    }
+
+    fn leader_epoch(&self) -> Option<i32> {
+        let mut world = self.world();
+        let unseen = std::mem::take(&mut world.unseen_losses);
+        Some(world.losses - unseen)
     }
 
     fn validates(&self) -> bool {

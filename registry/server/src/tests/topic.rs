@@ -19,13 +19,18 @@ fn records_have_confluents_format_and_only_a_write_creates_the_topic() {
             ("DELETE /subjects/s", NONE, Ok(json!([1]))),
         ],
     );
+    let mark_key = r#"{"keytype":"NOOP","subject":"__ringlog_ids","magic":0}"#;
+    let mark = (mark_key, r#"{"history":null,"floor":0,"highest":{".":1}}"#);
     let expected = [
         (
             r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#,
             r#"{"subject":"s","version":1,"id":1,"schema":"\"int\"","deleted":false}"#,
         ),
+        (mark_key, r#"{"history":null,"floor":0,"highest":{}}"#),
         (r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, r#"{"compatibilityLevel":"BACKWARD","normalize":true}"#),
+        mark,
         (r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}"#, r#"{"subject":"s","version":1}"#),
+        mark,
     ];
     assert_eq!(cluster.world().texts(), expected.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))));
 }
@@ -50,7 +55,7 @@ fn foreign_records_keep_their_keys_and_fields() {
         ],
     );
     assert_eq!(node.status().skipped_records, 1);
-    assert!(cluster.world().texts().pop().unwrap().1.unwrap().ends_with(r#""future":[1.0],"deleted":true}"#));
+    assert!(cluster.world().texts().remove(4).1.unwrap().ends_with(r#""future":[1.0],"deleted":true}"#));
 
     check(&node, &[("DELETE /subjects/s/versions/1?permanent=true", NONE, Ok(json!(1)))]);
     cluster.world().compact();
@@ -93,6 +98,66 @@ fn ids_are_skipped_after_each_loss_even_of_the_last_skip() {
 }
 
 #[test]
+fn a_write_does_not_reach_a_later_leader() {
+    let cluster = Cluster::default();
+    let node = cluster.node();
+    check(&node, &[("POST /subjects/s/versions", record(&[]), id(1))]);
+    cluster.world().faults.push(Fault::Election);
+    check(&node, &[("POST /subjects/t/versions", record(&["a"]), id(ID_BLOCK + 2))]);
+}
+
+#[test]
+fn a_node_with_old_metadata_does_not_reuse_a_lost_id() {
+    let cluster = Cluster::default();
+    check(&cluster.node(), &[("POST /subjects/s/versions", record(&[]), id(1))]);
+    cluster.world().lose_batches(1);
+    cluster.world().unseen_losses = 1;
+    check(&cluster.node(), &[("POST /subjects/s/versions", record(&["a"]), id(ID_BLOCK + 1))]);
+}
+
+#[test]
+fn an_accepted_loss_frees_no_id() {
+    // The batches start at 0, 2 and 4. Lost offsets stay in the log, without records.
+    for (lost, next_id) in [(2..4, 3), (2..6, ID_BLOCK + 2), (0..6, ID_BLOCK + 1)] {
+        let cluster = Cluster::default();
+        check(
+            &cluster.node(),
+            &[
+                ("POST /subjects/s/versions", record(&[]), id(1)),
+                ("POST /subjects/t/versions", record(&["a"]), id(2)),
+                ("PUT /config", json!({ "normalize": true }), Ok(json!({}))),
+            ],
+        );
+        cluster.world().records.retain(|offset, _| !lost.contains(offset));
+        check(
+            &cluster.node(),
+            &[
+                ("POST /subjects/u/versions", record(&["b"]), id(next_id)),
+                ("POST /subjects/v/versions", record(&["c"]), id(next_id + 1)),
+            ],
+        );
+    }
+}
+
+#[test]
+fn an_id_that_another_registry_used_twice_keeps_its_first_schema() {
+    let cluster = Cluster::default();
+    for (subject, schema) in [("s", "\"int\""), ("t", "\"long\"")] {
+        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1 });
+        cluster.world().produce(&key.to_string(), Some(&json!({ "id": 1, "schema": schema }).to_string()));
+    }
+    cluster.world().access.is_marked = true;
+    check(
+        &cluster.node(),
+        &[
+            ("DELETE /subjects/s", NONE, Ok(json!([1]))),
+            ("GET /schemas/ids/1", NONE, Ok(json!({ "schema": "\"int\"" }))),
+            ("POST /subjects/u/versions", json!({ "schema": "\"long\"" }), id(2)),
+        ],
+    );
+}
+
+#[test]
 fn an_unknown_outcome_is_read_back() {
     for fault in [Fault::LostRequest, Fault::LostResponse, Fault::Delayed] {
         let cluster = Cluster::default();
@@ -100,7 +165,7 @@ fn an_unknown_outcome_is_read_back() {
         check(&node, &[("POST /subjects/s/versions", record(&[]), id(1))]);
         cluster.world().faults.push(fault);
         check(&node, &[("DELETE /subjects/s", NONE, Ok(json!([1])))]);
-        assert_eq!(cluster.world().end, 2, "{fault:?}");
+        assert_eq!(cluster.world().end, 4, "{fault:?}");
     }
 }
 

@@ -63,7 +63,7 @@ impl<S: Storage> Partitions<S> {
         }
         if params.mirror_end_offset.is_some() || partition.rules.is_mirrored {
             match params.mirror_end_offset.filter(|_| partition.schemas.is_registry && !partition.rules.is_mirrored) {
-                Some(expected_end) => partition.check_conditional_append(expected_end, params.acks)?,
+                Some(expected_end) => partition.check_conditional_append(expected_end, &params.records, params.acks)?,
                 None => return self.try_append_mirrored(now, reply_to, key, params),
             }
         }

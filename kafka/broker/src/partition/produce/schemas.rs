@@ -16,7 +16,7 @@ use crate::partition::producers::BatchSequence;
 use crate::partition::replica::Partition;
 use crate::partition::request::{Acks, ProduceError, ReplyTo};
 use protocol::ErrorCode;
-use protocol::batch::{Depth, NamedSchema, RecordSchemas, SchemaRef, validate_produce_with_schemas};
+use protocol::batch::{BatchView, Depth, NamedSchema, RecordSchemas, SchemaRef, validate_produce_with_schemas};
 
 const PARTS: [&str; 2] = ["key", "value"];
 
@@ -29,9 +29,20 @@ pub(in crate::partition) struct SchemaWait {
 }
 
 impl<C> Partition<C> {
-    /// Checks the condition of an append to the registry's topic. A blocked append is checked again at each attempt.
+    /// Checks the condition of an append to the registry's topic. The batch's header has the leader epoch that the
+    /// writer expects, or -1 for any. A blocked append is checked again at each attempt.
     #[cold]
-    pub(super) fn check_conditional_append(&self, expected_end: i64, acks: Acks) -> Result<(), ProduceError> {
+    pub(super) fn check_conditional_append(
+        &self,
+        expected_end: i64,
+        records: &[u8],
+        acks: Acks,
+    ) -> Result<(), ProduceError> {
+        // A batch that does not parse fails validation.
+        if let Ok((batch, _)) = BatchView::parse(records) {
+            self.check_epoch(batch.leader_epoch())?;
+        }
+
         let log_end = self.offsets.log_end().0;
         if acks != Acks::All {
             Err(ProduceError::new(ErrorCode::InvalidRequiredAcks, "a conditional append needs acks=all".to_owned()))

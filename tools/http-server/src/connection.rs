@@ -21,6 +21,8 @@ use tokio::time::timeout;
 /// For a TLS handshake, for a request body, and for the peer to read one chunk of a response.
 pub(crate) const IO_TIMEOUT: Duration = Duration::from_secs(20);
 const HEAD_BYTES_MAX: usize = 64 << 10;
+/// A body of this size needs no share of the listener's memory, so it never waits for peers that announce large ones and stall.
+const SMALL_BODY_BYTES: u64 = 16 << 10;
 
 /// What the connections of one listener share.
 pub(crate) struct Service {
@@ -71,6 +73,7 @@ impl Connection {
         // Reserve memory before reading: there may be far more connections than handlers.
         let bytes_max = service.limits.body_bytes_max;
         let expected_bytes = body.size_hint().upper().unwrap_or(u64::MAX).min(bytes_max as u64);
+        let expected_bytes = if expected_bytes <= SMALL_BODY_BYTES { 0 } else { expected_bytes };
         let expected_bytes = u32::try_from(expected_bytes).map_err(io::Error::other)?;
         let memory = Arc::clone(&service.body_bytes).acquire_many_owned(expected_bytes);
         let memory = memory.await.map_err(io::Error::other)?;
@@ -95,7 +98,8 @@ impl Connection {
         let (sender, receiver) = oneshot::channel();
         tokio::task::spawn_blocking(move || {
             // The handler keeps its permits while it runs, so that a peer that disconnects cannot start any number of them.
-            let _permits = (self, thread, memory);
+            // It does not keep the connection's slot, which the accept loop waits for after an eviction.
+            let _permits = (thread, memory);
             send(service.handler.respond(&request), sender, abort);
         });
         receiver.await.map_err(io::Error::other)?

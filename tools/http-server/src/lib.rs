@@ -8,6 +8,9 @@ mod listener;
 mod request;
 mod response;
 
+#[cfg(test)]
+mod tests;
+
 pub use hyper::Method;
 pub use hyper::body::Bytes;
 pub use listener::{Listener, Server, affordable_connections};
@@ -19,7 +22,7 @@ use std::time::Duration;
 /// Responds to the requests of one listener.
 pub trait Handler: Send + Sync + 'static {
     /// Responds on the thread that serves all connections, so it must not block. `None` passes the request to
-    /// [`respond`](Self::respond).
+    /// [`respond`](Self::respond). Every connection can hold such a response, so it should not exceed [`CHUNK_BYTES`].
     fn respond_inline(&self, _request: &Request) -> Option<Response> {
         None
     }
@@ -40,7 +43,7 @@ pub struct Limits {
     pub connections_max: usize,
     /// How many threads run [`Handler::respond`] at a time. Further requests wait.
     pub handlers_max: usize,
-    /// The size of one request body. All bodies together take at most `handlers_max` times this.
+    /// The size of one request body. All bodies above 16 KiB together take at most `handlers_max` times this.
     pub body_bytes_max: usize,
     /// How long a connection may take to send its next request head.
     pub idle_timeout: Duration,

@@ -12,6 +12,8 @@ use std::sync::Arc;
 /// The size of a document's field that is not a string: parsed, JSON may take a hundred times its size.
 const FIELD_BYTES_MAX: usize = 16 << 10;
 const FIELDS_MAX: usize = 16;
+/// Top-level domains that public DNS does not have, as in `host.docker.internal`.
+const PRIVATE_DOMAINS: [&str; 3] = ["internal", "localdomain", "localhost"];
 
 /// A request. It is not `Debug`, because its headers hold credentials.
 pub struct Request {
@@ -73,10 +75,22 @@ impl Request {
 
     /// Whether the Host header names this machine in a way that DNS rebinding cannot imitate.
     pub fn is_for_localhost(&self) -> bool {
+        let host = self.host();
+        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+
+    /// Whether the Host header has a name that public DNS can resolve, as DNS rebinding needs.
+    pub fn is_for_public_name(&self) -> bool {
+        let is_private = |domain: &str| PRIVATE_DOMAINS.iter().any(|it| it.eq_ignore_ascii_case(domain));
+        let host = self.host();
+        host.parse::<IpAddr>().is_err() && host.rsplit_once('.').is_some_and(|(_, domain)| !is_private(domain))
+    }
+
+    /// The Host header without its port and brackets.
+    fn host(&self) -> &str {
         let host = self.header("host").unwrap_or_default();
         let host = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map_or(host, |(host, _)| host);
-        host.eq_ignore_ascii_case("localhost")
-            || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        host.trim_matches(['[', ']'])
     }
 }
 

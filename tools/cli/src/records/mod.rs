@@ -9,6 +9,7 @@ pub use own::{DeleteRecordsArgs, run};
 use crate::client::{Client, Error};
 use crate::failure::Failure;
 use client::admin::configs::resource::{Kind, Resource};
+use client::conditional::MARKER_SETTING;
 use protocol::ErrorCode;
 
 /// The failure of one partition of `topic`. A DeleteRecords response has no error message, so the cause is looked up here.
@@ -20,6 +21,11 @@ fn partition_failure(client: &mut Client, topic: &str, error: Error) -> Failure 
         let message = Some(cause.to_owned());
         Failure::from(Error::Refused { what: what.clone(), code: ErrorCode::PolicyViolation, message })
     };
+    if is_registry(client, topic) {
+        let hint = format!("remove its setting {MARKER_SETTING} first, and then change its cleanup.policy");
+        return refused("the topic holds the schema registry's schemas").hint(hint);
+    }
+
     let enable_delete = format!(
         "a compacted topic needs `delete` in cleanup.policy, which also enables retention: \
          ringlog configs set topic {topic} cleanup.policy=compact,delete"
@@ -31,6 +37,11 @@ fn partition_failure(client: &mut Client, topic: &str, error: Error) -> Failure 
         Some(false) => refused("the topic is read-only").hint(use_primary),
         None => refused("the topic is compacted or read-only").hint(enable_delete).hint(use_primary),
     }
+}
+
+fn is_registry(client: &mut Client, topic: &str) -> bool {
+    let marker = Resource::new(Kind::Topics, topic).entry(client, MARKER_SETTING);
+    marker.ok().flatten().and_then(|entry| entry.value).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// Whether `cleanup.policy` has `compact` without `delete`. `None` if it cannot be read, as without the DESCRIBE_CONFIGS permission.

@@ -1,6 +1,7 @@
 //! `ringlog cluster status`: prints what [`client::admin::health`] finds.
 
 mod one_cluster;
+mod schema_registry;
 
 use super::{grouped, joined};
 use crate::client::Client;
@@ -52,6 +53,9 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
             Output::Table => {
                 print_nodes(&status, io)?;
                 print_operations(&mut client, picture, io)?;
+                if let Some(line) = schema_registry::line(&mut client, picture) {
+                    writeln!(io.out, "{line}")?;
+                }
                 warn_of_unreplicated_internal_topics(picture, io);
                 print_partitions(picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
             }

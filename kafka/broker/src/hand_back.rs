@@ -296,6 +296,18 @@ mod tests {
     }
 
     #[test]
+    fn the_schema_settings_are_left_out() {
+        let settings = Vec::from_iter(topic::SCHEMAS.iter().map(|key| setting(Topic, "t", key.name, key.default)));
+        let (image, before) = (image().with(&settings, 20).expect("they fit"), Replay::default());
+        let checkpoint = hand_back(&image, before.image()).checkpoint();
+        assert!(topic::SCHEMAS.iter().all(|key| checkpoint.left_out.contains(key.name)), "{:?}", checkpoint.left_out);
+
+        let mut log = Replay::default();
+        log.restore(12, &checkpoint.bytes).expect("Kafka reads it");
+        assert_eq!(configs(log.image(), Topic, "t"), [("retention.ms".to_owned(), "5".to_owned())].into());
+    }
+
+    #[test]
     fn what_kafka_had_and_we_do_not_use_goes_back_with_it() {
         let quota = |remove| {
             let entity = vec![EntityData { entity_type: "user".into(), entity_name: Some("u".into()) }];

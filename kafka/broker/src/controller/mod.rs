@@ -279,6 +279,8 @@ mod feature_tests;
 #[cfg(test)]
 mod placement_tests;
 #[cfg(test)]
+mod schema_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod tiered_tests;

@@ -104,6 +104,30 @@ fn a_conditional_append_needs_the_marker_the_log_end_and_all_acks() {
 }
 
 #[test]
+fn a_conditional_append_is_fenced_by_the_leader_epoch() {
+    let mut node = Node::new(&MARKED);
+    let mut batch = node.batch(Codec::None, &[Some(b"v")], &[]);
+    let epoch = node.feed.image().unwrap().topic("t").unwrap().partitions[0].leader_epoch;
+    for (expected_epoch, expected) in [(epoch + 1, ErrorCode::UnknownLeaderEpoch), (epoch, ErrorCode::None)] {
+        protocol::batch::patch(&mut batch, 0, expected_epoch);
+        let seq = node.send(&batch, -1, 0);
+        assert_eq!(node.result(seq).unwrap().0, expected, "epoch {expected_epoch}");
+    }
+}
+
+#[test]
+fn keys_are_validated_under_their_own_subject() {
+    let mut node = Node::new(&[("confluent.key.schema.validation", "true")]);
+    let mut builder = BatchBuilder::new();
+    builder.append(node.world.now.wall_ms, Some(&[0_u8, 0, 0, 0, 1][..]), Some(&b"any value"[..]), &[]);
+    let (with_id, without_id) = (builder.build(), node.batch(Codec::None, &[None], &[]));
+
+    assert_eq!(node.verdict(&with_id, "t-value"), ErrorCode::InvalidRecord);
+    assert_eq!(node.verdict(&with_id, "t-key"), ErrorCode::None);
+    assert_eq!(node.verdict(&without_id, "t-key"), ErrorCode::InvalidRecord);
+}
+
+#[test]
 fn the_marked_topic_is_protected_until_the_marker_is_removed() {
     let Node { mut world, conn, .. } = Node::new(&MARKED);
     let set = |world: &mut World, key: &str, value: &str| {

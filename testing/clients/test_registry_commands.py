@@ -127,3 +127,9 @@ def test_an_import_keeps_ids_resumes_and_refuses_a_conflict(avsc):
         assert document(target, "register", "local", avsc('"double"'))["id"] == taken
         assert f"id {taken} " in schemas(target, "import", "--from", source.registry, code=1).err
         schemas(target, "get", "late", code=5)
+
+
+def test_status_names_the_registry_and_delete_records_its_setting(node, avsc):
+    schemas(node, "register", "guarded", avsc(record(ID)))
+    assert b"schema registry: served by node" in ours("cluster", "status", "-b", node.address).out
+    assert "ringlog.schema.registry" in ours("delete-records", "_schemas:0:1", "-b", node.address, code=1).err

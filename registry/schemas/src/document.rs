@@ -58,6 +58,16 @@ impl Json {
         self.as_object()?.iter().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
+    /// Roughly the length of its text, for charging work against a budget.
+    pub(crate) fn size(&self) -> usize {
+        2 + match self {
+            Json::Null | Json::Bool(_) => 0,
+            Json::Number(text) | Json::String(text) => text.len(),
+            Json::Array(items) => items.iter().map(Json::size).sum(),
+            Json::Object(members) => members.iter().map(|(name, value)| name.len() + value.size()).sum(),
+        }
+    }
+
     /// The members of an object.
     pub fn as_object(&self) -> Option<&[(String, Json)]> {
         if let Json::Object(members) = self { Some(members) } else { None }

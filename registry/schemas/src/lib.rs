@@ -10,6 +10,8 @@ pub mod limits;
 pub mod wire;
 
 mod avro;
+mod calendar;
+mod decimal;
 mod error;
 mod json_schema;
 mod protobuf;
@@ -68,7 +70,7 @@ pub enum Policy {
     /// An optional property cannot be added to an open object, or removed from a closed one.
     #[default]
     Strict,
-    /// Both are allowed.
+    /// Both are allowed, and so is closing an open object.
     Lenient,
 }
 
@@ -164,7 +166,11 @@ impl Schema {
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 path: "/".to_owned(),
-                problem: format!("the reader is {}, and the writer is {}", self.format().name(), writer.format().name()),
+                problem: format!(
+                    "the reader is {}, and the writer is {}",
+                    self.format().name(),
+                    writer.format().name()
+                ),
                 remedy: "register the schema under another subject".to_owned(),
             }],
         }

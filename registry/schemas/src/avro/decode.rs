@@ -10,7 +10,14 @@ use std::fmt::{Display, Write};
 
 pub(super) fn decode(schema: &Schema, payload: &[u8], style: Style) -> Result<String, DecodeError> {
     let mut decoder = Decoder { types: &schema.types, input: Input(payload), output: String::new(), style };
-    decoder.value(schema.root, 0).map_err(|mismatch| DecodeError(mismatch.message()))?;
+    let root = &schema.types[schema.root];
+    let decoded = if matches!(root.kind, Kind::Bytes) {
+        // Confluent's serializers write a payload of type `bytes` as it is, without a length.
+        decoder.input.take(payload.len()).and_then(|bytes| decoder.bytes(root, bytes))
+    } else {
+        decoder.value(schema.root, 0)
+    };
+    decoded.map_err(|mismatch| DecodeError(mismatch.message()))?;
     match decoder.input.0.len() {
         0 => Ok(decoder.output),
         len => {
@@ -116,10 +123,7 @@ impl Decoder<'_> {
             Kind::Bytes | Kind::Fixed(..) => {
                 let bytes =
                     if let Kind::Fixed(_, size) = this.kind { self.input.take(size)? } else { self.input.bytes()? };
-                match logical.and_then(|logical| logical.format_bytes(bytes)) {
-                    Some(json) => self.write(json),
-                    None => write_string(&mut self.output, bytes.iter().copied().map(char::from)),
-                }
+                self.bytes(this, bytes)?;
             }
             Kind::Enum(enumeration) => {
                 let symbol = self.choice(&enumeration.symbols, "symbol")?;
@@ -128,6 +132,14 @@ impl Decoder<'_> {
             _ => self.write("null"),
         }
         Ok(())
+    }
+
+    fn bytes(&mut self, this: &Type, bytes: &[u8]) -> Result<(), Mismatch> {
+        match this.logical.filter(|_| self.style == Style::Readable).and_then(|logical| logical.format_bytes(bytes)) {
+            Some(json) => self.write(json),
+            None => write_string(&mut self.output, bytes.iter().copied().map(char::from)),
+        }
+        self.check_room(0)
     }
 
     fn choice<'c, T>(&mut self, choices: &'c [T], noun: &str) -> Result<&'c T, Mismatch> {

@@ -4,7 +4,7 @@
 //! `float` come last, because they round.
 
 use super::Schema;
-use super::binary::{Mismatch, write_bytes, write_long};
+use super::binary::{Input, Mismatch, write_bytes, write_long};
 use super::logical::Logical;
 use super::model::{Budget, Kind, Record, Type, TypeId, Types, Union};
 use crate::EncodeError;
@@ -17,10 +17,13 @@ pub(super) fn encode(schema: &Schema, text: &str) -> Result<Vec<u8>, EncodeError
     let json = Json::parse(text).map_err(|problem| EncodeError(format!("the value is not valid JSON: {problem}")))?;
     let budget = Budget(COMPARISON_STEPS_MAX + 4 * text.len());
     let mut encoder = Encoder { types: &schema.types, output: Vec::new(), budget, is_in_default: false };
-    match encoder.value(schema.root, &json, 0) {
-        Ok(()) => Ok(encoder.output),
-        Err(mismatch) => Err(EncodeError(mismatch.message())),
+    let failed = |mismatch: Mismatch| EncodeError(mismatch.message());
+    encoder.value(schema.root, &json, 0).map_err(failed)?;
+    // Confluent's deserializers read a payload of type `bytes` as it is, without a length.
+    if matches!(schema.types[schema.root].kind, Kind::Bytes) {
+        return Input(&encoder.output).bytes().map(Vec::from).map_err(failed);
     }
+    Ok(encoder.output)
 }
 
 struct Encoder<'a> {

@@ -1,8 +1,8 @@
 //! Logical types in the readable style. A value that has no readable form, such as a year after 9999, keeps its standard one.
 
-use super::calendar;
-use super::decimal::Decimal;
 use super::model::Kind;
+use crate::calendar;
+use crate::decimal::Decimal;
 use crate::document::Json;
 use crate::wire::{format_guid, parse_guid};
 

@@ -1,9 +1,7 @@
 //! Apache Avro, as its Java library 1.12.1 parses, prints and compares it, because Confluent's registry uses that library.
 
 mod binary;
-mod calendar;
 mod compatibility;
-mod decimal;
 mod decode;
 mod defaults;
 mod encode;

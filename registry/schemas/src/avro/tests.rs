@@ -142,9 +142,10 @@ fn logical_types_are_readable() {
         ),
     ];
     for (members, payload, readable) in cases {
-        let schema = parse(&format!("{{'type':{members}}}"));
-        assert_eq!(schema.decode(payload, Style::Readable), Ok(json(readable)));
-        assert_eq!(schema.encode(&json(readable), None).as_deref(), Ok(payload));
+        let schema = parse(&record("R", &format!("{{'name':'v','type':{{'type':{members}}}}}")));
+        let readable = json(&format!("{{'v':{readable}}}"));
+        assert_eq!(schema.decode(payload, Style::Readable).as_ref(), Ok(&readable));
+        assert_eq!(schema.encode(&readable, None).as_deref(), Ok(payload));
     }
     for refused in ["1.234", "1e58", "\"12.50\""] {
         assert_fails(
@@ -233,7 +234,7 @@ fn generated_values_round_trip_in_both_styles() {
     let mut generator = Generator(0x9e37_79b9_7f4a_7c15);
     for _ in 0..1000 {
         let mut payload = Vec::new();
-        let text = generator.value(&mut payload, 0);
+        let text = record("Root", &format!("{{'name':'v','type':{}}}", generator.value(&mut payload, 0)));
         let schema = parse(&text);
         assert_eq!(parse(&schema.canonical()).canonical(), schema.canonical());
         for style in [Style::Readable, Style::Standard] {
@@ -242,4 +243,15 @@ fn generated_values_round_trip_in_both_styles() {
             assert!(schema.decode(&payload[..payload.len() - 1], style).is_err(), "{text}");
         }
     }
+}
+
+#[test]
+fn bytes_at_the_top_level_have_no_length() {
+    let schema = parse("'bytes'");
+    assert_eq!(schema.decode(b"abc", Style::Standard).unwrap(), json("'abc'"));
+    assert_eq!(schema.encode(&json("'abc'"), None).unwrap(), b"abc");
+    assert_eq!(
+        parse(&record("R", "{'name':'b','type':'bytes'}")).encode(&json("{'b':'abc'}"), None).unwrap(),
+        b"\x06abc"
+    );
 }

@@ -25,6 +25,10 @@ pub(super) struct Graph {
 #[derive(Debug, Default)]
 pub(super) struct Node {
     pub(super) has_default: bool,
+    /// Kafka Connect has written its `bytes` with more than one JSON type.
+    pub(super) is_connect_bytes: bool,
+    /// The steps that one visit costs. References can make a large node be visited very often.
+    pub(super) cost: usize,
     pub(super) constraints: BTreeMap<&'static str, Json>,
     pub(super) single: BTreeMap<&'static str, NodeId>,
     pub(super) lists: BTreeMap<&'static str, Vec<NodeId>>,
@@ -45,6 +49,22 @@ impl Node {
     pub(super) fn single_or_anything(&self, keyword: &str) -> NodeId {
         self.single.get(keyword).copied().unwrap_or(ANYTHING)
     }
+
+    /// The subschema for the properties that it does not declare.
+    pub(super) fn other_properties(&self) -> NodeId {
+        self.single.get("additionalProperties").copied().unwrap_or(self.single_or_anything("unevaluatedProperties"))
+    }
+
+    /// The subschema for the items after its tuple.
+    pub(super) fn other_items(&self) -> NodeId {
+        self.single.get("items").copied().unwrap_or(self.single_or_anything("unevaluatedItems"))
+    }
+
+    fn size(&self) -> usize {
+        let constraints: usize = self.constraints.values().map(Json::size).sum();
+        let names: usize = self.maps.values().flat_map(BTreeMap::keys).map(|name| 2 + name.len()).sum();
+        constraints + names + 2 * self.lists.values().map(Vec::len).sum::<usize>()
+    }
 }
 
 impl Graph {
@@ -58,7 +78,7 @@ impl Graph {
 
         let mut builder =
             Builder { resolver: Resolver::new(root, references)?, ids: HashMap::new(), found: Vec::new() };
-        let root = builder.id(Location { document: 0, json: root });
+        let root = builder.id(Location::root(0, root));
 
         // A work list instead of recursion: a chain of references is deep, although its JSON is flat.
         let mut nodes = vec![Node::default(), Node::default()];
@@ -95,11 +115,13 @@ impl<'a> Builder<'a> {
 
     fn translate(&mut self, location: Location<'a>) -> Result<Node, String> {
         let (json, draft) = (location.json, self.resolver.draft(location));
-        let mut node = Node { has_default: json.get("default").is_some(), ..Node::default() };
+        let location = self.resolver.enter(location);
+        let is_connect_bytes = json.get("connect.type").and_then(Json::as_str) == Some("bytes");
+        let mut node = Node { has_default: json.get("default").is_some(), is_connect_bytes, ..Node::default() };
 
         // Up to draft 7, the siblings of a `$ref` are ignored.
         if draft >= Draft::V2019 || json.get("$ref").and_then(Json::as_str).is_none() {
-            for (keyword, value) in json.as_object().unwrap_or_default() {
+            for (keyword, value) in json.as_object().unwrap_or_default().iter().filter(|it| draft.knows(&it.0)) {
                 self.add_keyword(&mut node, keyword, Location { json: value, ..location });
             }
             upgrade_tuple(&mut node);
@@ -113,6 +135,7 @@ impl<'a> Builder<'a> {
                 node.lists.entry("allOf").or_default().push(self.id(target));
             }
         }
+        node.cost = 1 + node.size() / 32;
         Ok(node)
     }
 

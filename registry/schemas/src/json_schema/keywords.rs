@@ -22,6 +22,12 @@ impl Draft {
         Draft::ALL.into_iter().find(|it| named == Some(bare(it.url()))).unwrap_or(Draft::V7)
     }
 
+    /// Whether the keyword applies. An older draft ignores these, and they would reject documents that it accepts.
+    pub(super) fn knows(self, keyword: &str) -> bool {
+        self >= Draft::V2019
+            || !matches!(keyword, "unevaluatedItems" | "unevaluatedProperties" | "maxContains" | "minContains")
+    }
+
     /// The URL of its metaschema.
     pub(super) fn url(self) -> &'static str {
         match self {

@@ -32,8 +32,9 @@ impl Schema {
         dependencies: &[Dependency<'_>],
         strictness: Strictness,
     ) -> Result<Schema, ParseError> {
-        let document =
+        let mut document =
             Json::parse(text).map_err(|error| ParseError(format!("the schema is not valid JSON: {error}")))?;
+        respell_numbers(&mut document);
         let referenced = dependencies.iter().map(|it| match Json::parse(it.text) {
             Ok(json) => Ok((it.name, json)),
             Err(error) => Err(ParseError(format!("the reference {} is not valid JSON: {error}", it.name))),
@@ -74,6 +75,41 @@ impl Schema {
         validator.validate(&self.graph, &json).map_err(EncodeError)?;
         Ok(json.to_string().into_bytes())
     }
+}
+
+/// Confluent's registry stores numbers as Java prints them. A schema must have one canonical form before and after that.
+fn respell_numbers(json: &mut Json) {
+    match json {
+        Json::Number(digits) => {
+            if let Some(respelled) = as_big_decimal(digits) {
+                *digits = respelled;
+            }
+        }
+        Json::Array(items) => items.iter_mut().for_each(respell_numbers),
+        Json::Object(members) => members.iter_mut().for_each(|it| respell_numbers(&mut it.1)),
+        _ => {}
+    }
+}
+
+/// The text of Java's `BigDecimal`: plain, unless the number is below 10^-6 or its exponent stands for trailing zeros.
+fn as_big_decimal(number: &str) -> Option<String> {
+    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
+    let joined = format!("{whole}{fraction}");
+    let significant = joined.trim_start_matches(['-', '0']);
+    let sign = if number.starts_with('-') && !significant.is_empty() { "-" } else { "" };
+    let digits = format!("{significant:0>1}");
+
+    let magnitude = digits.len() as i64 - 1 - scale;
+    let (digits, decimals, suffix) = match usize::try_from(scale) {
+        Ok(scale) if magnitude >= -6 => {
+            ("0".repeat((scale + 1).saturating_sub(digits.len())) + &digits, scale, String::new())
+        }
+        _ => (digits.clone(), digits.len() - 1, format!("E{magnitude:+}")),
+    };
+    let (whole, fraction) = digits.split_at(digits.len() - decimals);
+    Some(format!("{sign}{whole}{}{fraction}{suffix}", if fraction.is_empty() { "" } else { "." }))
 }
 
 /// The value with the members of every object sorted by name.

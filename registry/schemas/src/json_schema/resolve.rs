@@ -9,6 +9,14 @@ use std::collections::HashMap;
 pub(super) struct Location<'a> {
     pub(super) document: usize,
     pub(super) json: &'a Json,
+    /// The nearest enclosing subschema that has a URL of its own, as each part of a bundle does.
+    pub(super) resource: &'a Json,
+}
+
+impl<'a> Location<'a> {
+    pub(super) fn root(document: usize, json: &'a Json) -> Self {
+        Location { document, json, resource: json }
+    }
 }
 
 pub(super) struct Resolver<'a> {
@@ -35,11 +43,11 @@ impl<'a> Resolver<'a> {
 
         // The names of references come first, so that an `$id` cannot shadow one.
         for (index, (name, json)) in references.iter().enumerate() {
-            resolver.add_url(name, Location { document: index + 1, json });
+            resolver.add_url(name, Location::root(index + 1, json));
         }
         for (document, (json, draft)) in resolver.documents.clone().into_iter().enumerate() {
             walk(json, &mut String::new(), &mut |_, json| {
-                resolver.add_identifiers(Location { document, json }, draft);
+                resolver.add_identifiers(Location::root(document, json), draft);
                 Ok(())
             })?;
         }
@@ -50,11 +58,17 @@ impl<'a> Resolver<'a> {
         self.documents[location.document].1
     }
 
+    /// The location as its own keywords see it.
+    pub(super) fn enter(&self, location: Location<'a>) -> Location<'a> {
+        let (url, _) = identifier(location.json, self.draft(location));
+        if url.is_empty() { location } else { Location { resource: location.json, ..location } }
+    }
+
     /// The subschema that `reference` names, as seen from `from`.
     pub(super) fn resolve(&mut self, from: Location<'a>, reference: &str) -> Result<Location<'a>, String> {
         let (url, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let base = if url.is_empty() {
-            Some(Location { document: from.document, json: self.documents[from.document].0 })
+            Some(Location::root(from.document, from.resource))
         } else {
             self.by_url.get(url).copied().or_else(|| *self.by_file_name.get(file_name(url))?)
         };
@@ -65,19 +79,24 @@ impl<'a> Resolver<'a> {
             ));
         };
 
-        let target = match fragment.strip_prefix('/') {
-            Some(pointer) => self.follow(base.json, pointer),
-            None if fragment.is_empty() => Some(base.json),
-            None => self.anchors.get(&(base.document, fragment)).copied(),
-        };
-        let target = target.filter(|it| is_schema(it)).map(|json| Location { document: base.document, json });
+        // Some generators give every subschema an `$id`, and still mean the document's root.
+        let root = url.is_empty().then(|| Location::root(from.document, self.documents[from.document].0));
+        let target = self.fragment(base, fragment).or_else(|| self.fragment(root?, fragment));
         target.ok_or_else(|| format!("the $ref {reference:?} points at no schema; check the part after `#`"))
+    }
+
+    fn fragment(&mut self, base: Location<'a>, fragment: &str) -> Option<Location<'a>> {
+        let json = match fragment.strip_prefix('/') {
+            Some(pointer) => self.follow(base.json, pointer)?,
+            None if fragment.is_empty() => base.json,
+            None => self.anchors.get(&(base.document, fragment))?,
+        };
+        is_schema(json).then_some(Location { json, ..base })
     }
 
     fn add_identifiers(&mut self, location: Location<'a>, draft: Draft) {
         let text = |keyword: &str| location.json.get(keyword).and_then(Json::as_str);
-        let id = text(if draft == Draft::V4 { "id" } else { "$id" }).unwrap_or_default();
-        let (url, fragment) = id.split_once('#').unwrap_or((id, ""));
+        let (url, fragment) = identifier(location.json, draft);
         if !url.is_empty() {
             self.add_url(url, location);
         }
@@ -108,6 +127,12 @@ impl<'a> Resolver<'a> {
             }
         })
     }
+}
+
+/// The URL and the fragment of a subschema's `$id`. Either can be empty.
+fn identifier(schema: &Json, draft: Draft) -> (&str, &str) {
+    let id = schema.get(if draft == Draft::V4 { "id" } else { "$id" }).and_then(Json::as_str).unwrap_or_default();
+    id.split_once('#').unwrap_or((id, ""))
 }
 
 fn file_name(url: &str) -> &str {

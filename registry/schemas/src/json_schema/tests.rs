@@ -56,7 +56,7 @@ const RELAXATIONS: &[(&str, &str, &str)] = &[
         "{'items':[{},{}],'additionalItems':false}",
         "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL",
     ),
-    ("{'properties':{'a':{'type':'string'}}}", "{'properties':{}}", "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"),
+    ("{'properties':{'a':{'type':'string'}}}", "{'properties':{}}", "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"),
     (
         "{'additionalProperties':false}",
         "{'additionalProperties':false,'properties':{'a':{}}}",
@@ -196,4 +196,77 @@ fn the_deepest_accepted_input_fits_the_stack() {
 fn exponential_validation_is_refused() {
     let schema = parse("{'allOf':[{'items':{'$ref':'#'}},{'items':{'$ref':'#'}},{'items':{'$ref':'#'}}]}");
     assert!(encode(&schema, &("[".repeat(20) + &"]".repeat(20))).unwrap_err().contains("too costly"));
+}
+
+#[test]
+fn the_lenient_policy_allows_closing_an_object() {
+    let (integers, strings) =
+        ("{'additionalProperties':{'type':'integer'}}", "{'additionalProperties':{'type':'string'}}");
+    for reader in ["{'additionalProperties':false}", integers] {
+        assert_eq!(kinds(reader, "{'type':'object'}", Policy::Lenient), [""; 0]);
+    }
+    assert_eq!(kinds(integers, strings, Policy::Lenient), ["ADDITIONAL_PROPERTIES_NARROWED"]);
+}
+
+#[test]
+fn the_keywords_of_newer_drafts_count_only_in_those_drafts() {
+    let modern = |body: &str| format!("{{'$schema':'https://json-schema.org/draft/2020-12/schema',{body}}}");
+    for (narrow, wide, kind) in [
+        ("'unevaluatedProperties':false", "'title':'open'", "ADDITIONAL_PROPERTIES_REMOVED"),
+        (
+            "'unevaluatedProperties':false",
+            "'unevaluatedProperties':false,'properties':{'a':{'type':'null'}}",
+            "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+        ),
+        ("'unevaluatedItems':false", "'title':'open'", "ADDITIONAL_ITEMS_REMOVED"),
+        ("'contains':{},'maxContains':1", "'contains':{},'maxContains':2", "MAX_CONTAINS_DECREASED"),
+    ] {
+        assert_eq!(kinds(&modern(narrow), &modern(wide), Policy::Strict), [kind]);
+        assert_eq!(kinds(&modern(wide), &modern(narrow), Policy::Strict), [""; 0]);
+    }
+    assert!(encode(&parse("{'unevaluatedProperties':false}"), "{'a':1}").is_ok());
+}
+
+#[test]
+fn a_type_can_be_spelled_out_and_connect_can_change_that_of_bytes() {
+    assert_eq!(kinds("{'type':'object','properties':{}}", "{'properties':{}}", Policy::Strict), [""; 0]);
+    let bytes = |kind: &str| format!("{{'type':'{kind}','connect.type':'bytes'}}");
+    assert_eq!(kinds(&bytes("number"), &bytes("string"), Policy::Strict), [""; 0]);
+}
+
+#[test]
+fn numbers_are_printed_as_java_prints_them() {
+    let canonical =
+        parse("{'examples':[10,-0,1.50,-0.0,1e3,1.5e+308,12.5e1,-1e-7,0.000001,0.00000010,25e-3]}").canonical();
+    assert_eq!(canonical, json("{'examples':[10,0,1.50,0.0,1E+3,1.5E+308,125,-1E-7,0.000001,1.0E-7,0.025]}"));
+    assert_eq!(parse(&canonical).canonical(), canonical);
+}
+
+#[test]
+fn a_pointer_in_a_bundle_starts_at_its_own_resource() {
+    let schema = parse(
+        "{'items':{'$ref':'part.json'},'definitions':{'id':{'type':'string'},'other':{'type':'null'},'part':{'$id':'part.json',
+        'definitions':{'id':{'type':'integer'}},'properties':{'a':{'$ref':'#/definitions/id'},'b':{'$ref':'#/definitions/other'}}}}}",
+    );
+    assert!(encode(&schema, "[{'a':1,'b':null}]").is_ok());
+    assert!(encode(&schema, "[{'a':'x'}]").is_err());
+}
+
+#[test]
+fn patterns_are_enforced_unless_they_are_too_long() {
+    let schema = parse(r"{'pattern':'^\\w{3,40}$'}");
+    assert!(encode(&schema, "'a_1'").is_ok() && encode(&schema, "'a b'").is_err());
+    assert!(encode(&parse(&format!("{{'pattern':'{}'}}", "a".repeat(2001))), "'b'").is_ok());
+}
+
+#[test]
+fn a_large_subschema_is_charged_on_every_visit() {
+    let large = format!("'definitions':{{'large':{{'const':'{}'}}}}", "x".repeat(500_000));
+    let properties = |body: &str| (0..1000).map(|it| format!("'{it}':{body}")).collect::<Vec<_>>().join(",");
+    let reader = format!("{{{large},'properties':{{{}}}}}", properties("{'$ref':'#/definitions/large'}"));
+    let writer = format!("{{'properties':{{{}}}}}", properties("{'const':'y'}"));
+    assert_eq!(kinds(&reader, &writer, Policy::Strict), ["SCHEMA_TOO_COMPLEX"]);
+
+    let schema = parse(&format!("{{'allOf':[{}]}}", ["{'minLength':1}"; 1000].join(",")));
+    assert!(encode(&schema, &format!("'{}'", "x".repeat(500_000))).unwrap_err().contains("too costly"));
 }

@@ -18,6 +18,8 @@ const NESTING_MAX: usize = 64;
 /// The patterns that one validator or comparison compiles, and the compiled size of each.
 const PATTERNS_MAX: usize = 256;
 const PATTERN_BYTES_MAX: usize = 256 << 10;
+/// The length of a pattern. Parsing can take kilobytes for each character, before the compiled size is checked.
+const PATTERN_LENGTH_MAX: usize = 2000;
 
 pub(super) struct Validator {
     schemas: Schemas,
@@ -147,9 +149,14 @@ fn definition(node: &Node, patterns_left: &mut usize) -> Value {
 /// Whether validating `json` stays within the limits, if every subschema that could apply does.
 fn is_affordable(graph: &Graph, id: NodeId, json: &Json, nesting: usize, steps_left: &mut usize) -> bool {
     let node = &graph.nodes[id];
-    let enum_size = node.constraints.get("enum").and_then(Json::as_array).map_or(0, <[Json]>::len);
-    let size = json.as_array().map(<[Json]>::len).or(json.as_object().map(<[_]>::len)).unwrap_or(0);
-    let Some(left) = steps_left.checked_sub(1 + size + enum_size / 16).filter(|_| nesting < NESTING_MAX) else {
+    // These keywords read the whole value.
+    let is_scanned =
+        ["pattern", "minLength", "maxLength", "uniqueItems"].iter().any(|it| node.constraints.contains_key(it));
+    let scanned = if is_scanned { json.size() / 32 } else { 0 };
+    let matches = 1 + node.map("patternProperties").len();
+    let names = json.as_object().unwrap_or_default().iter().map(|it| 1 + it.0.len() * matches / 32);
+    let size = json.as_array().map_or_else(|| names.sum(), <[Json]>::len);
+    let Some(left) = steps_left.checked_sub(node.cost.max(1) + size + scanned).filter(|_| nesting < NESTING_MAX) else {
         return false;
     };
     *steps_left = left;
@@ -169,8 +176,9 @@ fn is_affordable(graph: &Graph, id: NodeId, json: &Json, nesting: usize, steps_l
         }),
         Json::Object(members) => members.iter().all(|(name, value)| {
             let named = node.map("properties").get(name).into_iter().chain(node.map("patternProperties").values());
-            let others = singles(&["additionalProperties", "unevaluatedProperties", "propertyNames"]);
+            let others = singles(&["additionalProperties", "unevaluatedProperties"]);
             named.copied().chain(others).all(|id| applies(id, value))
+                && singles(&["propertyNames"]).all(|id| applies(id, &Json::String(name.clone())))
         }),
         _ => true,
     }
@@ -204,5 +212,10 @@ impl Patterns {
 }
 
 fn compile_pattern(pattern: &str) -> Option<regex::Regex> {
-    regex::RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build().ok()
+    if pattern.len() > PATTERN_LENGTH_MAX {
+        return None;
+    }
+    // These classes are ASCII in JSON Schema. Their Unicode forms would exceed the size limit after a few repetitions.
+    let narrowed = pattern.split(r"\\").map(|it| it.replace(r"\w", "[0-9A-Za-z_]").replace(r"\d", "[0-9]"));
+    regex::RegexBuilder::new(&narrowed.collect::<Vec<_>>().join(r"\\")).size_limit(PATTERN_BYTES_MAX).build().ok()
 }

@@ -30,7 +30,8 @@ const GOOGLE_TYPES: &[(&str, &str, &str)] = &[
 ];
 
 const META: &str = r#"package confluent; import "google/protobuf/descriptor.proto";
-    message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+    message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; repeated Rule rules = 4; }
+    message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
     extend google.protobuf.FileOptions { Meta file_meta = 1088; }
     extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
     extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
@@ -40,12 +41,16 @@ const META: &str = r#"package confluent; import "google/protobuf/descriptor.prot
 const DECIMAL: &str =
     "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }";
 
+const VARIANT: &str = "package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }";
+
 /// The text of the built-in file with this import path.
 pub(super) fn text(path: &str) -> Option<String> {
     let body = match path {
         "confluent/meta.proto" => META.to_owned(),
-        // Python's generated code has the second spelling.
-        "confluent/type/decimal.proto" | "confluent/types/decimal.proto" => DECIMAL.to_owned(),
+        "confluent/type/decimal.proto" => DECIMAL.to_owned(),
+        // Python's generated code also has this spelling, and one schema can reach both.
+        "confluent/types/decimal.proto" => "import public \"confluent/type/decimal.proto\";".to_owned(),
+        "confluent/type/variant.proto" => VARIANT.to_owned(),
         _ => {
             let name = path.strip_prefix("google/type/")?.strip_suffix(".proto")?;
             let (_, import, declarations) = GOOGLE_TYPES.iter().find(|it| it.0 == name)?;
@@ -60,5 +65,11 @@ pub(super) fn text(path: &str) -> Option<String> {
 #[test]
 fn every_google_type_links() {
     let imports = GOOGLE_TYPES.iter().map(|it| format!("import 'google/type/{}.proto';", it.0));
-    assert_eq!(super::parse::link(&imports.collect::<Vec<_>>().concat(), &[]).err(), None);
+    assert_eq!(super::parse::link(&imports.collect::<Vec<_>>().concat(), &[], crate::Strictness::New).err(), None);
+}
+
+#[test]
+fn both_spellings_of_the_decimal_file_link_together() {
+    let text = "import 'confluent/type/decimal.proto'; import 'confluent/types/decimal.proto';";
+    assert_eq!(super::parse::link(text, &[], crate::Strictness::New).err(), None);
 }

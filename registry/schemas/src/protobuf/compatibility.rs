@@ -2,14 +2,14 @@
 
 use super::{messages, print::type_name};
 use crate::Incompatibility;
-use crate::limits::INCOMPATIBILITIES_MAX;
+use crate::limits::{COMPARISON_STEPS_MAX, INCOMPATIBILITIES_MAX};
 use prost_reflect::{Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 use std::collections::HashSet;
 
 const NEW_NUMBER: &str = "restore the field, and add another with a new number";
 
 pub(super) fn compare(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<Incompatibility> {
-    let mut comparison = Comparison { found: Vec::new(), pending: messages(writer) };
+    let mut comparison = Comparison { found: Vec::new(), pending: Vec::new() };
     if reader.package_name() != writer.package_name() {
         let problem = format!(
             "the reader's package is '{}', and the writer's is '{}'",
@@ -19,16 +19,10 @@ pub(super) fn compare(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<I
         comparison.report("PACKAGE_CHANGED", "", problem, "keep the package, or use another subject");
         return comparison.found;
     }
-    // Each message is compared once, including imported ones that fields use, so the work is linear.
-    let mut seen = HashSet::new();
-    comparison.pending.reverse();
-    while let Some(written) = comparison.pending.pop() {
+    for written in messages(writer) {
         let name = written.full_name();
-        if !seen.insert(name.to_owned()) {
-            continue;
-        }
         match reader.parent_pool().get_message_by_name(name) {
-            Some(read) => comparison.message(&read, &written),
+            Some(read) => comparison.pending.push((read, written)),
             None => comparison.report(
                 "MESSAGE_REMOVED",
                 name,
@@ -37,13 +31,30 @@ pub(super) fn compare(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<I
             ),
         }
     }
+
+    // Each pair is compared once, including the imported messages that fields use.
+    let (mut seen, mut steps) = (HashSet::new(), 0);
+    comparison.pending.reverse();
+    while let Some((read, written)) = comparison.pending.pop() {
+        if !seen.insert((read.full_name().to_owned(), written.full_name().to_owned())) {
+            continue;
+        }
+        steps +=
+            (read.full_name().len() + written.full_name().len()) / 32 + read.fields().len() + written.fields().len();
+        if steps > COMPARISON_STEPS_MAX {
+            let remedy = "simplify the schema, or set the subject's compatibility to NONE";
+            comparison.report("SCHEMA_TOO_COMPLEX", "", "the schemas are too complex to compare".to_owned(), remedy);
+            break;
+        }
+        comparison.message(&read, &written);
+    }
     comparison.found
 }
 
 struct Comparison {
     found: Vec<Incompatibility>,
-    /// The writer's messages that are still to be compared.
-    pending: Vec<MessageDescriptor>,
+    /// The reader's and the writer's messages that are still to be compared.
+    pending: Vec<(MessageDescriptor, MessageDescriptor)>,
 }
 
 impl Comparison {
@@ -62,7 +73,10 @@ impl Comparison {
             let problem = format!("the reader requires the field '{}', and the writer does not", read.name());
             self.report("REQUIRED_FIELD_ADDED", read.full_name(), problem, "make the field optional");
         }
-        let read_oneofs: HashSet<String> = reader.oneofs().map(|it| it.name().to_owned()).collect();
+        // A oneof can be removed as a whole. It remains if the reader has its name or any of its fields.
+        let survivors =
+            writer.fields().filter(|it| reader.get_field(it.number()).is_some()).filter_map(|it| oneof(&it));
+        let kept_oneofs: HashSet<String> = reader.oneofs().chain(survivors).map(|it| it.name().to_owned()).collect();
         for written in writer.fields() {
             let (name, read) = (written.name(), reader.get_field(written.number()));
             if let Some(read) = &read {
@@ -71,9 +85,7 @@ impl Comparison {
                 let problem = format!("the reader lacks the writer's required field '{name}'");
                 self.report("REQUIRED_FIELD_REMOVED", written.full_name(), problem, "keep the field");
             }
-            if let Some(old) = oneof(&written).filter(|it| read_oneofs.contains(it.name()))
-                && read.as_ref().and_then(oneof).is_none_or(|it| it.name() != old.name())
-            {
+            if let Some(old) = oneof(&written).filter(|it| read.is_none() && kept_oneofs.contains(it.name())) {
                 let problem = format!("the reader's oneof '{}' lacks the writer's field '{name}'", old.name());
                 self.report("ONEOF_FIELD_REMOVED", written.full_name(), problem, "keep the field in the oneof");
             }
@@ -109,8 +121,8 @@ impl Comparison {
                 return self.field(&a.map_entry_value_field(), &b.map_entry_value_field());
             }
             (Kind::Message(_), Kind::Message(_)) if reader.is_group() != writer.is_group() => "FIELD_KIND_CHANGED",
-            (Kind::Message(a), Kind::Message(b)) if a.full_name() == b.full_name() => {
-                return self.pending.push(b.clone());
+            (Kind::Message(a), Kind::Message(b)) if local_name(a) == local_name(b) => {
+                return self.pending.push((a.clone(), b.clone()));
             }
             (Kind::Message(_), Kind::Message(_)) => "FIELD_NAMED_TYPE_CHANGED",
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
@@ -130,6 +142,11 @@ impl Comparison {
         );
         self.report(kind, reader.full_name(), problem, NEW_NUMBER);
     }
+}
+
+/// The name within its package. An imported message can move to another package, such as that of a new version.
+fn local_name(message: &MessageDescriptor) -> &str {
+    message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
 /// The field's oneof, unless that only marks it as `optional`.

@@ -1,11 +1,15 @@
 //! Protocol Buffers. Everything is derived from the linked descriptor, so a schema is the same whether it arrives as text or in Base64.
 
 mod builtin;
+mod check;
 mod compatibility;
+mod cost;
+mod dialect;
 mod parse;
 mod payload;
 mod print;
 mod raw;
+mod readable;
 #[cfg(test)]
 mod tests;
 
@@ -25,12 +29,12 @@ impl Schema {
         dependencies: &[Dependency<'_>],
         strictness: Strictness,
     ) -> Result<Schema, ParseError> {
-        let schema = Schema(parse::link(text, dependencies).map_err(ParseError)?);
+        let schema = Schema(parse::link(text, dependencies, strictness).map_err(ParseError)?);
         // The canonical form is what a registry stores, and it can exceed a limit that the text did not.
         if strictness == Strictness::New {
             let canonical = schema.canonical();
             crate::limits::check_sizes(&canonical, dependencies)?;
-            parse::link(&canonical, dependencies)
+            parse::link(&canonical, dependencies, strictness)
                 .map_err(|error| ParseError(format!("in its canonical form, {error}")))?;
         }
         Ok(schema)
@@ -45,7 +49,7 @@ impl Schema {
     }
 
     pub(crate) fn serialized(&self) -> String {
-        BASE64_STANDARD.encode(parse::without_source_info(&self.0.encode_to_vec()))
+        BASE64_STANDARD.encode(self.0.encode_to_vec())
     }
 
     pub(crate) fn record_names(&self) -> Vec<String> {
@@ -70,13 +74,8 @@ fn messages(file: &FileDescriptor) -> Vec<MessageDescriptor> {
     let mut all: Vec<_> = file.messages().collect();
     let mut next = 0;
     while let Some(message) = all.get(next).cloned() {
-        all.extend(children(&message));
+        all.extend(message.child_messages().filter(|it| !it.is_map_entry()));
         next += 1;
     }
     all
-}
-
-/// The messages that are declared directly in this one. Message indexes count only these.
-fn children(message: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor> {
-    message.child_messages().filter(|it| !it.is_map_entry())
 }

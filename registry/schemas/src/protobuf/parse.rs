@@ -1,26 +1,35 @@
 //! Parses `.proto` text or a Base64 descriptor, and links it with its dependencies and the built-in files. Nothing is read from disk.
 
-use super::{builtin, print, raw};
-use crate::Dependency;
-use crate::limits::{DEPTH_MAX, REFERENCE_DEPTH_MAX};
+use super::{builtin, check, dialect, print, raw};
+use crate::limits::{DEPTH_MAX, REFERENCE_DEPTH_MAX, TOTAL_BYTES_MAX};
+use crate::{Dependency, Strictness};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage};
-use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
+use prost_reflect::{DescriptorError, DescriptorPool, FileDescriptor};
+use prost_types::FileDescriptorProto;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 /// The file name of the schema itself, as other registries have it in a serialized descriptor.
 const ROOT: &str = "default";
 /// The nesting of brackets. The parts of a dotted name also nest an option's value, and the total must stay within `DEPTH_MAX`.
 pub(super) const NESTING_MAX: usize = DEPTH_MAX / 3;
-/// The length of a type's full name. The linker copies it for every field, so a long one would multiply the schema's size.
-const NAME_BYTES_MAX: usize = 1024;
 /// Built-in files extend a chain of references by this much.
 const BUILTIN_DEPTH: usize = 4;
 const EDITIONS: &str = "Protobuf editions are not supported; use syntax = \"proto3\" or \"proto2\"";
 
-pub(super) fn link(text: &str, dependencies: &[Dependency<'_>]) -> Result<FileDescriptor, String> {
-    let mut linker = Linker { pool: DescriptorPool::new(), dependencies, importers: Vec::new() };
+pub(super) fn link(
+    text: &str,
+    dependencies: &[Dependency<'_>],
+    strictness: Strictness,
+) -> Result<FileDescriptor, String> {
+    let mut linker = Linker {
+        pool: DescriptorPool::new(),
+        dependencies,
+        strictness,
+        importers: Vec::new(),
+        extensions: check::Extensions::default(),
+        printed_bytes: 0,
+    };
     linker.add(ROOT, text)?;
     linker.pool.get_file_by_name(ROOT).ok_or_else(|| "the schema was not linked".to_owned())
 }
@@ -30,6 +39,10 @@ struct Linker<'a> {
     dependencies: &'a [Dependency<'a>],
     /// The chain of files whose imports are being linked.
     importers: Vec<String>,
+    strictness: Strictness,
+    extensions: check::Extensions,
+    /// The size of the text that descriptors have expanded to.
+    printed_bytes: usize,
 }
 
 impl Linker<'_> {
@@ -37,7 +50,11 @@ impl Linker<'_> {
         // No `.proto` text is Base64, because every statement has a semicolon or a brace.
         match BASE64_STANDARD.decode(text.trim()) {
             Ok(bytes) if !bytes.is_empty() => {
-                let text = self.descriptor_to_text(name, bytes)?;
+                let text = self.descriptor_to_text(name, &bytes)?;
+                self.printed_bytes += text.len();
+                if self.printed_bytes > TOTAL_BYTES_MAX {
+                    return Err(format!("the descriptor has more than {TOTAL_BYTES_MAX} bytes as text"));
+                }
                 self.add_text(name, &text)
             }
             _ => self.add_text(name, text),
@@ -50,34 +67,53 @@ impl Linker<'_> {
             let (line, column) = line.fold((0, 0), |(count, _), it| (count + 1, it.len() + 1));
             located(&format!("{name}:{line}:{column}: {problem}"))
         })?;
-        // Only the `Debug` form of these errors has the position.
-        let file = File::from_source(name, text).map_err(|error| located(&format!("{error:?}")))?;
-        let file = FileDescriptorProto::from(file);
+        let written = parse_text(name, text)?;
+        // With positions, the linker would search all of them for every option and every error.
+        let mut file = FileDescriptorProto { source_code_info: None, ..written.clone() };
+        if dialect::is_descriptor_proto(&file) {
+            file = FileDescriptorProto { source_code_info: None, ..parse_text(name, &descriptor_proto_text()?)? };
+        } else {
+            dialect::arrange_map_entries(&mut file.message_type);
+            check::file(&file)?;
+        }
         self.add_imports(&file)?;
-        check_names(&file)?;
-        check_map_entries(&file.message_type)?;
-        self.pool.add_file_descriptor_proto(file).map_err(|error| located(&format!("{error:?}")))
+        if dialect::import_meta(&mut file, &self.pool) {
+            self.add_imports(&file)?;
+        }
+        // A dependency has been registered already, so it is a stored schema.
+        if self.strictness == Strictness::Stored || name != ROOT {
+            dialect::drop_undeclared_options(&mut file, &self.extensions);
+        }
+        self.extensions.add(&file)?;
+        self.pool.add_file_descriptor_proto(file).map_err(|error| link_error(&error, &written))
     }
 
     /// A descriptor can hold what text cannot. Going through text guarantees that the canonical form parses.
-    fn descriptor_to_text(&mut self, name: &str, mut bytes: Vec<u8>) -> Result<String, String> {
+    fn descriptor_to_text(&mut self, name: &str, bytes: &[u8]) -> Result<String, String> {
+        let malformed = "the schema is neither .proto text nor a descriptor in Base64";
+        let mut bytes = without_source_info(bytes).ok_or(malformed)?;
+        let mut file = FileDescriptorProto::decode(&bytes[..]).map_err(|error| format!("{malformed}: {error}"))?;
+        // The linker panics on a syntax that it does not know, and an empty one is among those.
+        let syntax = match file.syntax() {
+            "" | "proto2" => "proto2",
+            "proto3" => "proto3",
+            "editions" => return Err(EDITIONS.to_owned()),
+            _ => return Err("the descriptor's syntax is neither \"proto3\" nor \"proto2\"".to_owned()),
+        };
         // The last value of a field wins, so this renames the file.
-        bytes.extend(FileDescriptorProto { name: Some(name.to_owned()), ..Default::default() }.encode_to_vec());
-        let file = FileDescriptorProto::decode(&bytes[..])
-            .map_err(|error| format!("the schema is neither .proto text nor a descriptor in Base64: {error}"))?;
-        if file.syntax() == "editions" {
-            return Err(EDITIONS.to_owned());
+        file.name = Some(name.to_owned());
+        let overrides =
+            FileDescriptorProto { name: file.name.clone(), syntax: Some(syntax.to_owned()), ..Default::default() };
+        bytes.extend(overrides.encode_to_vec());
+        if dialect::is_descriptor_proto(&file) {
+            return descriptor_proto_text();
         }
-        check_descriptor(&file.message_type, 1)?;
-        check_names(&file)?;
-        // An option in text form would reach its recursive parser without `check_text`.
-        if has_uninterpreted_option(&file.transcode_to_dynamic()) {
-            return Err("the descriptor has uninterpreted options; send one that a compiler produced".to_owned());
-        }
-        check_map_entries(&file.message_type)?;
+        check::compiled(&mut file)?;
+        check::file(&file)?;
         self.add_imports(&file)?;
+        self.extensions.check(&file)?;
         let mut pool = self.pool.clone();
-        pool.decode_file_descriptor_proto(&without_source_info(&bytes)[..]).map_err(|error| error.to_string())?;
+        pool.decode_file_descriptor_proto(&bytes[..]).map_err(|error| error.to_string())?;
         let file = pool.get_file_by_name(name).ok_or("the descriptor was not linked")?;
         Ok(print::file(&file, print::Form::Canonical))
     }
@@ -101,7 +137,7 @@ impl Linker<'_> {
         }
         // Clients also register the well-known types as references. Decoding relies on their shape, so ours take precedence.
         if let Ok(file) = GoogleFileResolver::new().open_file(path) {
-            let file = FileDescriptorProto::from(file);
+            let file = FileDescriptorProto { source_code_info: None, ..file.into() };
             self.add_imports(&file)?;
             return self.pool.add_file_descriptor_proto(file).map_err(|error| error.to_string());
         }
@@ -113,6 +149,32 @@ impl Linker<'_> {
             path,
             &text.ok_or_else(|| format!("the import \"{path}\" is not found; add a reference with that name"))?,
         )
+    }
+}
+
+/// The text of the built-in `descriptor.proto`. It replaces a client's copy, because the linker panics if options have other types.
+fn descriptor_proto_text() -> Result<String, String> {
+    let file =
+        GoogleFileResolver::new().open_file("google/protobuf/descriptor.proto").map_err(|error| error.to_string())?;
+    let mut pool = DescriptorPool::new();
+    pool.add_file_descriptor_proto(FileDescriptorProto { source_code_info: None, ..file.into() })
+        .map_err(|error| error.to_string())?;
+    let file = pool.files().next().ok_or("descriptor.proto was not linked")?;
+    Ok(print::file(&file, print::Form::Canonical))
+}
+
+fn parse_text(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
+    // Only the `Debug` form of these errors has the position.
+    File::from_source(name, text).map(Into::into).map_err(|error| located(&format!("{error:?}")))
+}
+
+/// A linker's error with its position in the file as it was written.
+fn link_error(error: &DescriptorError, written: &FileDescriptorProto) -> String {
+    let path = dialect::written_path(written, error.path().unwrap_or_default());
+    let mut locations = written.source_code_info.iter().flat_map(|it| &it.location);
+    match locations.find(|it| it.path == path).map(|it| &it.span[..]) {
+        Some([line, column, ..]) => located(&format!("{}:{}:{}: {error}", written.name(), line + 1, column + 1)),
+        _ => error.to_string(),
     }
 }
 
@@ -162,71 +224,15 @@ fn check_text(text: &str) -> Result<(), (usize, String)> {
     Ok(())
 }
 
-/// Rejects messages that nest deeper than text can.
-fn check_descriptor(messages: &[DescriptorProto], depth: usize) -> Result<(), String> {
-    if depth > NESTING_MAX && !messages.is_empty() {
-        return Err(format!("the descriptor nests deeper than {NESTING_MAX} levels"));
-    }
-    messages.iter().try_for_each(|it| check_descriptor(&it.nested_type, depth + 1))
-}
-
-fn check_names(file: &FileDescriptorProto) -> Result<(), String> {
-    fn longest(messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> usize {
-        let messages = messages.iter().map(|it| it.name().len() + 1 + longest(&it.nested_type, &it.enum_type));
-        messages.chain(enums.iter().map(|it| it.name().len() + 1)).max().unwrap_or(0)
-    }
-    let services = file.service.iter().map(|it| it.name().len() + 1);
-    if file.package().len() + services.fold(longest(&file.message_type, &file.enum_type), usize::max) > NAME_BYTES_MAX {
-        return Err(format!(
-            "a full name is longer than {NAME_BYTES_MAX} bytes; shorten the package or the type's name"
-        ));
-    }
-    Ok(())
-}
-
-fn has_uninterpreted_option(descriptor: &DynamicMessage) -> bool {
-    descriptor.fields().any(|(field, value)| {
-        let items = value.as_list().unwrap_or(std::slice::from_ref(value));
-        field.name() == "uninterpreted_option"
-            || items.iter().filter_map(|it| it.as_message()).any(has_uninterpreted_option)
-    })
-}
-
-/// `prost-reflect` panics on a map whose entry is not a key and a value, and text can declare one with `option map_entry`.
-fn check_map_entries(messages: &[DescriptorProto]) -> Result<(), String> {
-    use prost_types::field_descriptor_proto::{Label, Type};
-    for message in messages {
-        let is_valid = matches!(&message.field[..], [key, value]
-            if (key.number(), value.number()) == (1, 2)
-                && key.type_name().is_empty()
-                && !matches!(key.r#type(), Type::Double | Type::Float | Type::Bytes)
-                && key.label() != Label::Repeated
-                && value.label() != Label::Repeated);
-        if let Some(options) = &message.options {
-            let is_explicit =
-                options.uninterpreted_option.iter().flat_map(|it| &it.name).any(|it| it.name_part == "map_entry");
-            if is_explicit || (options.map_entry() && !is_valid) {
-                return Err(format!(
-                    "{} is not a valid map entry; declare the field as map<key, value>",
-                    message.name()
-                ));
-            }
-        }
-        check_map_entries(&message.nested_type)?;
-    }
-    Ok(())
-}
-
 /// An encoded `FileDescriptorProto` without its positions and comments. Decoding it with `prost` would also drop custom options.
-pub(super) fn without_source_info(mut file: &[u8]) -> Vec<u8> {
+fn without_source_info(mut file: &[u8]) -> Option<Vec<u8>> {
     const SOURCE_CODE_INFO: u32 = 9;
     let mut kept = Vec::new();
-    loop {
+    while !file.is_empty() {
         let before = file;
-        match raw::field(&mut file) {
-            Some((SOURCE_CODE_INFO, _)) => {}
-            Some(_) => kept.extend(&before[..before.len() - file.len()]),
-            None => return [&kept, before].concat(),
+        if raw::field(&mut file)?.0 != SOURCE_CODE_INFO {
+            kept.extend(&before[..before.len() - file.len()]);
         }
     }
+    Some(kept)
 }

@@ -2,7 +2,8 @@
 //!
 //! The JSON is written here, because `prost-reflect` orders maps randomly, and bounds neither its output nor the nesting of `Any`.
 
-use super::{children, messages};
+use super::cost::Budget;
+use super::{messages, readable};
 use crate::Style;
 use crate::document::{Json, quoted};
 use crate::limits::{DECODED_BYTES_MAX, DEPTH_MAX};
@@ -16,8 +17,9 @@ use std::collections::HashMap;
 
 pub(super) fn decode(file: &FileDescriptor, mut payload: &[u8], style: Style) -> Result<String, String> {
     let descriptor = read_indexes(file, &mut payload).ok_or("the message indexes name no message of the schema")?;
-    let mut writer = Writer { text: String::new(), style };
-    writer.message(&read(descriptor, payload)?, 0)?;
+    let mut writer = Writer { text: String::new(), style, budget: Budget::default() };
+    let message = writer.read(descriptor, payload)?;
+    writer.message(&message, 0)?;
     Ok(writer.text)
 }
 
@@ -34,8 +36,9 @@ pub(super) fn encode(file: &FileDescriptor, json: &str, name: Option<&str>) -> R
                 format!("the schema has no message {name}; it has {}", names.join(", "))
             })?,
     };
-    let document = Json::parse(json)?;
-    let message = from_json(descriptor, json).map_err(|error| {
+    let mut document = Json::parse(json)?;
+    readable::standardize(descriptor, &mut document)?;
+    let message = from_json(descriptor, &document.to_string()).map_err(|error| {
         // The error does not name the field, so find the member that fails on its own.
         let fails = |member: &&(String, Json)| {
             from_json(descriptor, &Json::Object(vec![(*member).clone()]).to_string()).is_err()
@@ -55,19 +58,16 @@ fn from_json(descriptor: &MessageDescriptor, json: &str) -> serde_json::Result<D
     DynamicMessage::deserialize(descriptor.clone(), &mut serde_json::Deserializer::from_str(json))
 }
 
-fn read(descriptor: MessageDescriptor, bytes: &[u8]) -> Result<DynamicMessage, String> {
-    DynamicMessage::decode(descriptor.clone(), bytes)
-        .map_err(|error| format!("it is not a valid {}: {error}", descriptor.full_name()))
-}
-
 /// The count and the indexes are zigzag varints. A count of 0 stands for the first message.
 fn read_indexes(file: &FileDescriptor, payload: &mut &[u8]) -> Option<MessageDescriptor> {
     let mut next = || decode_varint(payload).ok().filter(|it| it & 1 == 0).and_then(|it| usize::try_from(it >> 1).ok());
     let count = next()?;
     let mut message = file.messages().nth(if count == 0 { 0 } else { next()? })?;
     for _ in 1..count {
-        let child = children(&message).nth(next()?)?;
-        message = child;
+        // JavaScript's serializer does not count the entries of maps, and an entry is never a record's message.
+        let index = next()?;
+        let counted = message.child_messages().nth(index).filter(|it| !it.is_map_entry());
+        message = counted.or_else(|| message.child_messages().filter(|it| !it.is_map_entry()).nth(index))?;
     }
     Some(message)
 }
@@ -76,7 +76,7 @@ fn indexes(message: &MessageDescriptor) -> Vec<u8> {
     let mut path = Vec::new();
     for it in std::iter::successors(Some(message.clone()), MessageDescriptor::parent_message) {
         path.push(match it.parent_message() {
-            Some(parent) => children(&parent).take_while(|sibling| *sibling != it).count(),
+            Some(parent) => parent.child_messages().take_while(|sibling| *sibling != it).count(),
             None => it.parent_file().messages().take_while(|sibling| *sibling != it).count(),
         });
     }
@@ -105,9 +105,16 @@ fn well_known(message: &MessageDescriptor) -> Option<&str> {
 struct Writer {
     text: String,
     style: Style,
+    budget: Budget,
 }
 
 impl Writer {
+    fn read(&mut self, descriptor: MessageDescriptor, bytes: &[u8]) -> Result<DynamicMessage, String> {
+        self.budget.charge(&descriptor, bytes)?;
+        DynamicMessage::decode(descriptor.clone(), bytes)
+            .map_err(|error| format!("it is not a valid {}: {error}", descriptor.full_name()))
+    }
+
     /// Starts a member or, without a name, an element.
     fn next(&mut self, name: Option<&str>) {
         if !self.text.ends_with(['{', '[']) {
@@ -121,6 +128,12 @@ impl Writer {
     fn message(&mut self, message: &DynamicMessage, depth: usize) -> Result<(), String> {
         if depth >= DEPTH_MAX {
             return Err(format!("it nests deeper than {DEPTH_MAX} levels"));
+        }
+        if self.style == Style::Readable
+            && let Some(json) = readable::format(message)
+        {
+            self.text += &json.to_string();
+            return Ok(());
         }
         let descriptor = message.descriptor();
         match well_known(&descriptor) {
@@ -147,8 +160,9 @@ impl Writer {
         let (descriptor, is_readable) = (message.descriptor(), self.style == Style::Readable);
         for field in descriptor.descriptor_proto().field.iter().filter_map(|it| descriptor.get_field_by_name(it.name()))
         {
-            // A zero is not on the wire, but people expect to see it.
-            if message.has_field(&field) || (is_readable && !field.supports_presence()) {
+            // A zero is not on the wire, but people expect to see it. Confluent's consumer also prints the defaults of proto2.
+            let has_default = field.containing_oneof().is_none() && field.kind().as_message().is_none();
+            if message.has_field(&field) || !field.supports_presence() || (has_default && !is_readable) {
                 self.next(Some(if is_readable { field.name() } else { field.json_name() }));
                 self.value(&message.get_field(&field), &field.kind(), depth)?;
             }
@@ -164,15 +178,21 @@ impl Writer {
     /// A type that the schema does not import is shown in Base64, so that the rest of the record stays readable.
     fn any(&mut self, message: &DynamicMessage, depth: usize) -> Result<(), String> {
         let any: prost_types::Any = message.transcode_to().map_err(|error| error.to_string())?;
+        if any == prost_types::Any::default() {
+            self.text += "{}";
+            return Ok(());
+        }
         self.text.extend(["{\"@type\":", &quoted(&any.type_url)]);
         let name = any.type_url.rsplit('/').next().unwrap_or_default();
         match message.descriptor().parent_pool().get_message_by_name(name) {
             Some(descriptor) if well_known(&descriptor).is_none() => {
-                return self.members(&read(descriptor, &any.value)?, depth + 1);
+                let packed = self.read(descriptor, &any.value)?;
+                return self.members(&packed, depth + 1);
             }
             Some(descriptor) => {
                 self.next(Some("value"));
-                self.message(&read(descriptor, &any.value)?, depth + 1)?;
+                let packed = self.read(descriptor, &any.value)?;
+                self.message(&packed, depth + 1)?;
             }
             None => self.text.extend([",\"value\":", &quoted(&BASE64_STANDARD.encode(&any.value))]),
         }

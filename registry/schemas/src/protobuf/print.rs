@@ -1,12 +1,15 @@
 //! Prints a linked descriptor as `.proto` text. Messages keep their order in every form, because message indexes depend on it.
 
-use super::{children, payload::sorted_entries};
+use super::payload::sorted_entries;
+use crate::limits::TOTAL_BYTES_MAX;
 use prost_reflect::{
     DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor,
     ServiceDescriptor, Syntax, Value,
 };
 use prost_types::FieldDescriptorProto;
 use prost_types::field_descriptor_proto::{Label, Type};
+use std::cell::Cell;
+use std::collections::HashSet;
 
 const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
 
@@ -19,8 +22,15 @@ pub(super) enum Form {
 }
 
 pub(super) fn file(file: &FileDescriptor, form: Form) -> String {
-    let mut printer =
-        Printer { text: String::new(), depth: 0, scope: file.package_name().to_owned(), form, syntax: file.syntax() };
+    let mut printer = Printer {
+        text: String::new(),
+        depth: 0,
+        scope: file.package_name().to_owned(),
+        form,
+        syntax: file.syntax(),
+        maps: HashSet::new(),
+        room: Room(Cell::new(TOTAL_BYTES_MAX)),
+    };
     printer.file(file);
     printer.text
 }
@@ -32,6 +42,9 @@ struct Printer {
     scope: String,
     form: Form,
     syntax: Syntax,
+    /// The full names of the entries that are printed as `map<key, value>`, instead of as a message.
+    maps: HashSet<String>,
+    room: Room,
 }
 
 impl Printer {
@@ -95,8 +108,8 @@ impl Printer {
         if !messages.is_empty() || !enums.is_empty() || !extensions.is_empty() {
             self.gap();
         }
-        let groups: Vec<Kind> = extensions.iter().filter(|it| it.is_group()).map(ExtensionDescriptor::kind).collect();
-        for message in messages.iter().filter(|&it| !groups.iter().any(|group| group.as_message() == Some(it))) {
+        let groups = message_names(extensions.iter().filter(|it| it.is_group()).map(ExtensionDescriptor::kind));
+        for message in messages.iter().filter(|it| !groups.contains(it.full_name())) {
             self.block(&format!("message {}", message.name()), |it| it.message(message));
         }
         enums.iter().for_each(|it| self.enumeration(it));
@@ -108,7 +121,7 @@ impl Printer {
     }
 
     fn options(&mut self, of: &DynamicMessage) {
-        self.paragraph(&options(of).iter().map(|it| format!("option {it};")).collect::<Vec<_>>());
+        self.paragraph(&options(of, &self.room).iter().map(|it| format!("option {it};")).collect::<Vec<_>>());
     }
 
     fn reserved<'a>(
@@ -129,13 +142,14 @@ impl Printer {
         let ranges = proto.reserved_range.iter().map(|it| (it.start().into(), i64::from(it.end()) - 1));
         self.reserved(ranges, FIELD_NUMBER_MAX, message.reserved_names());
 
+        self.maps.extend(implicit_entries(message, self.form));
         // A descriptor's fields are in the order of declaration, and `fields` has them by number.
         let declared = proto.field.iter().filter_map(|it| message.get_field_by_name(it.name()));
         let fields = self.ordered(declared, FieldDescriptor::number);
         if !fields.is_empty() {
             self.gap();
         }
-        let mut printed = std::collections::HashSet::new();
+        let mut printed = HashSet::new();
         for field in &fields {
             match field.containing_oneof().filter(|it| !it.is_synthetic()) {
                 None => self.field(field.field_descriptor_proto(), &field.kind(), &field.options()),
@@ -154,8 +168,10 @@ impl Printer {
         let ranges =
             proto.extension_range.iter().map(|it| range(it.start().into(), i64::from(it.end()) - 1, FIELD_NUMBER_MAX));
         self.paragraph(&ranges.map(|it| format!("extensions {it};")).collect::<Vec<_>>());
-        let groups: Vec<Kind> = fields.iter().filter(|it| it.is_group()).map(FieldDescriptor::kind).collect();
-        let nested = children(message).filter(|it| !groups.iter().any(|group| group.as_message() == Some(it)));
+        let groups = message_names(fields.iter().filter(|it| it.is_group()).map(FieldDescriptor::kind));
+        let nested = message
+            .child_messages()
+            .filter(|it| !groups.contains(it.full_name()) && !self.maps.contains(it.full_name()));
         self.declarations(nested.collect(), message.child_enums().collect(), message.child_extensions().collect());
         self.scope = outer;
     }
@@ -173,7 +189,7 @@ impl Printer {
         if let Some(name) = field.json_name.as_ref().filter(|&it| *it != default_json_name(field.name())) {
             settings.push(format!("json_name = {}", quote(name)));
         }
-        settings.extend(options(field_options));
+        settings.extend(options(field_options, &self.room));
         let tail = format!("= {}{}", field.number(), bracketed(&settings));
         let label = match field.label() {
             Label::Repeated => "repeated ",
@@ -183,7 +199,9 @@ impl Printer {
             Label::Optional => "",
         };
         match kind {
-            Kind::Message(entry) if entry.is_map_entry() => {
+            Kind::Message(entry)
+                if self.maps.contains(entry.full_name()) && is_own_entry(field, entry, &self.scope) =>
+            {
                 let (key, value) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
                 self.line(&format!("map<{}, {}> {} {tail};", type_name(&key), type_name(&value), field.name()));
             }
@@ -204,8 +222,9 @@ impl Printer {
             let declared = enumeration.enum_descriptor_proto().value.iter().enumerate();
             let constants = printer.ordered(declared, |(index, it)| (*index > 0, it.number()));
             let constants = constants.iter().filter_map(|(_, it)| enumeration.get_value_by_name(it.name()));
-            let lines =
-                constants.map(|it| format!("{} = {}{};", it.name(), it.number(), bracketed(&options(&it.options()))));
+            let lines = constants.map(|it| {
+                format!("{} = {}{};", it.name(), it.number(), bracketed(&options(&it.options(), &printer.room)))
+            });
             printer.paragraph(&lines.collect::<Vec<_>>());
         });
     }
@@ -224,7 +243,7 @@ impl Printer {
                     method.name(),
                     side(method.is_server_streaming(), method.output())
                 );
-                if options(&method.options()).is_empty() {
+                if options(&method.options(), &printer.room).is_empty() {
                     printer.line(&format!("{head};"));
                 } else {
                     printer.block(&head, |it| it.options(&method.options()));
@@ -232,6 +251,34 @@ impl Printer {
             }
         });
     }
+}
+
+/// The entries that can be printed as `map<key, value>`. In Confluent's Java and Python serializers, an entry that precedes a nested
+/// message counts towards that message's index, so it must keep its place. Their normalized form has no entries.
+fn implicit_entries(message: &MessageDescriptor, form: Form) -> HashSet<String> {
+    let is_map = |field: &FieldDescriptor| {
+        field
+            .kind()
+            .as_message()
+            .is_some_and(|it| is_own_entry(field.field_descriptor_proto(), it, message.full_name()))
+    };
+    let entries = message_names(message.fields().filter(is_map).map(|it| it.kind()));
+    if form == Form::Normalized {
+        return entries;
+    }
+    let nested: Vec<String> = message.child_messages().map(|it| it.full_name().to_owned()).collect();
+    nested.into_iter().rev().take_while(|it| entries.contains(it)).collect()
+}
+
+/// Whether a compiler would generate this entry for the field.
+fn is_own_entry(field: &FieldDescriptorProto, entry: &MessageDescriptor, scope: &str) -> bool {
+    entry.is_map_entry()
+        && field.label() == Label::Repeated
+        && entry.full_name() == format!("{scope}.{}Entry", default_json_name(&format!("_{}", field.name())))
+}
+
+fn message_names(kinds: impl Iterator<Item = Kind>) -> HashSet<String> {
+    kinds.filter_map(|it| it.as_message().map(|it| it.full_name().to_owned())).collect()
 }
 
 /// Whether the group is declared beside the field and named after it, so that it is printed once.
@@ -267,40 +314,56 @@ fn bracketed(settings: &[String]) -> String {
     if settings.is_empty() { String::new() } else { format!(" [{}]", settings.join(", ")) }
 }
 
-fn options(options: &DynamicMessage) -> Vec<String> {
-    members(options, " = ", ('(', ')'))
+/// The bytes that names in options can still take. A list repeats a long name for each short element. Names are left out only from a
+/// text that is already far too large to be accepted.
+struct Room(Cell<usize>);
+
+impl Room {
+    fn take<'a>(&self, name: &'a str) -> &'a str {
+        self.0.set(self.0.get().saturating_sub(name.len()));
+        if self.0.get() > 0 { name } else { "_" }
+    }
+}
+
+fn options(options: &DynamicMessage, room: &Room) -> Vec<String> {
+    members(options, " = ", ('(', ')'), room)
 }
 
 /// Each value that is set, with its name. An option and a member of its value differ only in punctuation.
-fn members(message: &DynamicMessage, separator: &str, (open, close): (char, char)) -> Vec<String> {
+fn members(message: &DynamicMessage, separator: &str, (open, close): (char, char), room: &Room) -> Vec<String> {
     let root = if open == '(' { "." } else { "" };
-    let fields = message.fields().map(|(it, value)| (it.name().to_owned(), it.kind(), value));
+    // The text format calls a group by its type's name.
+    let spelled = |field: &FieldDescriptor| match field.kind() {
+        Kind::Message(group) if field.is_group() => group.name().to_owned(),
+        _ => field.name().to_owned(),
+    };
+    let fields = message.fields().map(|(it, value)| (spelled(&it), it.kind(), value));
     let extensions =
         message.extensions().map(|(it, value)| (format!("{open}{root}{}{close}", it.full_name()), it.kind(), value));
     let mut lines = Vec::new();
     for (name, kind, value) in fields.chain(extensions) {
-        lines.extend(constants(value, &kind).iter().map(|it| format!("{name}{separator}{it}")));
+        lines.extend(constants(value, &kind, room).iter().map(|it| format!("{}{separator}{it}", room.take(&name))));
     }
     lines
 }
 
 /// The value as a constant, or as one for each element of a list or map.
-fn constants(value: &Value, kind: &Kind) -> Vec<String> {
+fn constants(value: &Value, kind: &Kind, room: &Room) -> Vec<String> {
     vec![match value {
-        Value::List(items) => return items.iter().flat_map(|it| constants(it, kind)).collect(),
+        Value::List(items) => return items.iter().flat_map(|it| constants(it, kind, room)).collect(),
         Value::Map(entries) => {
             let kind = kind.as_message().map_or(Kind::Bytes, |it| it.map_entry_value_field().kind());
-            let one = |it: &Value| constants(it, &kind).concat();
+            let one = |it: &Value| constants(it, &kind, room).concat();
             let entries = sorted_entries(entries).into_iter();
             return entries
                 .map(|(key, value)| format!("{{ key: {}, value: {} }}", one(&key.clone().into()), one(value)))
                 .collect();
         }
-        Value::Message(it) => format!("{{ {} }}", members(it, ": ", ('[', ']')).join(", ")),
+        Value::Message(it) => format!("{{ {} }}", members(it, ": ", ('[', ']'), room).join(", ")),
         Value::EnumNumber(number) => kind
             .as_enum()
             .and_then(|it| it.get_value(*number))
-            .map_or_else(|| number.to_string(), |it| it.name().to_owned()),
+            .map_or_else(|| number.to_string(), |it| room.take(it.name()).to_owned()),
         Value::String(it) => quote(it),
         Value::Bytes(it) => format!("\"{}\"", it.escape_ascii()),
         Value::Bool(it) => it.to_string(),

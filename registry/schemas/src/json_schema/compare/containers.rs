@@ -3,17 +3,27 @@
 //! An object is *open* if it allows any additional property, and *closed* if it allows none. The writer of an open object may already have
 //! used any name with any type, so a reader cannot add a property to it.
 
+use super::Comparison;
 use super::scalars::Bound;
-use super::{Comparison, Part, View};
 use crate::Policy;
 use crate::document::Json;
-use crate::json_schema::graph::{Graph, NOTHING, Node, NodeId};
+use crate::json_schema::graph::{NOTHING, Node, NodeId};
 use std::collections::{BTreeSet, HashMap};
 
 impl<'a> Comparison<'a> {
     pub(super) fn compare_arrays(&mut self, reader: &'a Node, writer: &'a Node) {
         self.compare_bound(reader, writer, Bound::Upper("maxItems", ["MAX_ITEMS_ADDED", "MAX_ITEMS_DECREASED"]));
         self.compare_bound(reader, writer, Bound::Lower("minItems", ["MIN_ITEMS_ADDED", "MIN_ITEMS_INCREASED"]));
+        self.compare_bound(
+            reader,
+            writer,
+            Bound::Upper("maxContains", ["MAX_CONTAINS_ADDED", "MAX_CONTAINS_DECREASED"]),
+        );
+        self.compare_bound(
+            reader,
+            writer,
+            Bound::Lower("minContains", ["MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"]),
+        );
         let is_unique = |node: &Node| node.constraints.get("uniqueItems") == Some(&Json::Bool(true));
         if is_unique(reader) && !is_unique(writer) {
             let problem = format!("only the reader requires the items of {} to be unique", self.subject());
@@ -21,11 +31,11 @@ impl<'a> Comparison<'a> {
         }
 
         let (read_tuple, written_tuple) = (reader.list("prefixItems"), writer.list("prefixItems"));
-        let (read_rest, written_rest) = (reader.single_or_anything("items"), writer.single_or_anything("items"));
+        let (read_rest, written_rest) = (reader.other_items(), writer.other_items());
         for index in 0..read_tuple.len().max(written_tuple.len()) {
             let read = read_tuple.get(index).copied().unwrap_or(read_rest);
             let written = written_tuple.get(index).copied().unwrap_or(written_rest);
-            if index >= written_tuple.len() && is_open(self.writer, written) && !is_open(self.reader, read) {
+            if index >= written_tuple.len() && self.is_open(self.writer, written) && !self.is_open(self.reader, read) {
                 let problem = format!("the reader constrains item {index}, which can be anything in the writer");
                 self.report("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", problem, "only a closed tuple can gain items");
             } else if read == NOTHING && written != NOTHING {
@@ -56,10 +66,11 @@ impl<'a> Comparison<'a> {
             self.compare_bound(reader, writer, bound);
         }
 
+        let required = names(reader.constraints.get("required"));
         for (name, &property) in read {
             match written.get(name) {
                 Some(&old) => self.descend(&["properties", name], property, old),
-                None => self.compare_added_property(name, property, writer),
+                None => self.compare_added_property(name, property, writer, required.contains(name.as_str())),
             }
         }
         for (name, &property) in written.iter().filter(|it| !read.contains_key(it.0)) {
@@ -70,13 +81,18 @@ impl<'a> Comparison<'a> {
         self.compare_dependencies(reader, writer);
     }
 
-    fn compare_added_property(&mut self, name: &'a str, property: NodeId, writer: &'a Node) {
+    fn compare_added_property(&mut self, name: &'a str, property: NodeId, writer: &'a Node, is_required: bool) {
         let written = self.undeclared_property(writer, name);
-        if !is_open(self.writer, written) {
+        if !self.is_open(self.writer, written) {
             self.descend(&["properties", name], property, written);
-        } else if self.policy == Policy::Strict && !is_open(self.reader, property) {
+        } else if self.policy == Policy::Strict && !self.is_open(self.reader, property) {
+            let kind = match (is_required, self.reader.nodes[property].has_default) {
+                (false, _) => "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                (true, false) => "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                (true, true) => "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
+            };
             self.report(
-                "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                kind,
                 format!("the reader adds the property {name:?}, which the writer's open object allows with any type"),
                 "set the subject's compatibilityPolicy to LENIENT, or start a subject whose objects have \
                  \"additionalProperties\": false",
@@ -100,16 +116,21 @@ impl<'a> Comparison<'a> {
     /// The subschema for a name that is not in `properties`.
     fn undeclared_property(&mut self, object: &Node, name: &str) -> NodeId {
         for (pattern, &schema) in object.map("patternProperties") {
-            if self.spend(1 + name.len() / 16) && self.patterns.compile(pattern).is_some_and(|it| it.is_match(name)) {
+            if !self.spend(1 + (name.len() + pattern.len()) / 16) {
+                break;
+            }
+            if self.patterns.compile(pattern).is_some_and(|it| it.is_match(name)) {
                 return schema;
             }
         }
-        object.single_or_anything("additionalProperties")
+        object.other_properties()
     }
 
     fn compare_additional_properties(&mut self, reader: &'a Node, writer: &'a Node) {
-        let [read, written] = [reader, writer].map(|it| it.single_or_anything("additionalProperties"));
-        if read == NOTHING && written != NOTHING {
+        let [read, written] = [reader, writer].map(Node::other_properties);
+        if self.policy == Policy::Lenient && (read == NOTHING || self.is_open(self.writer, written)) {
+            // The lenient policy assumes that a writer sends only the properties that it declares.
+        } else if read == NOTHING && written != NOTHING {
             let problem = format!("only the writer allows additional properties in {}", self.subject());
             self.report("ADDITIONAL_PROPERTIES_REMOVED", problem, "keep additionalProperties as it was");
         } else if !self.attempt(|it| it.descend(&["additionalProperties"], read, written)).is_empty() {
@@ -165,11 +186,6 @@ impl<'a> Comparison<'a> {
             }
         }
     }
-}
-
-/// Whether the subschema accepts any value.
-fn is_open(graph: &Graph, node: NodeId) -> bool {
-    matches!(Part::whole(node).resolve(graph).1, View::Anything)
 }
 
 fn names(list: Option<&Json>) -> BTreeSet<&str> {

@@ -1,7 +1,7 @@
 //! Whether a reader's schema accepts every document that a writer's does.
 //!
 //! The comparison is structural, as in other registries: it pairs keywords, and reports a change that it cannot show to be a relaxation.
-//! This file handles `allOf`, `anyOf`, `oneOf` and lists of types. `if`, `contains`, `propertyNames` and `unevaluated*` are not compared.
+//! This file handles `allOf`, `anyOf`, `oneOf` and lists of types. `if`, `contains` and `propertyNames` are not compared.
 
 mod containers;
 mod scalars;
@@ -15,6 +15,8 @@ use std::collections::HashSet;
 
 /// A level of a document takes up to two levels of comparison.
 const NESTING_MAX: usize = 2 * DEPTH_MAX;
+/// How much of a property's name a path shows.
+const STEP_CHARS_MAX: usize = 200;
 
 pub(super) fn incompatibilities(reader: &Graph, writer: &Graph, policy: Policy) -> Vec<Incompatibility> {
     let mut comparison = Comparison {
@@ -32,7 +34,7 @@ pub(super) fn incompatibilities(reader: &Graph, writer: &Graph, policy: Policy) 
     comparison.compare(Part::whole(reader.root), Part::whole(writer.root));
 
     if comparison.steps > COMPARISON_STEPS_MAX {
-        comparison.found.clear();
+        (comparison.found, comparison.steps) = (Vec::new(), 0);
         let remedy = "simplify the schema, or set the subject's compatibility to NONE";
         comparison.report("SCHEMA_TOO_COMPLEX", "the schemas are too complex to compare".to_owned(), remedy);
     }
@@ -102,17 +104,6 @@ impl<'a> Part<'a> {
             (Facet::Alternatives(keyword), _) => View::Union(keyword, wholes(keyword).collect()),
         }
     }
-
-    /// Skips references and other wrappers of one part. The loop is bounded, because they can form a cycle.
-    fn resolve(mut self, graph: &'a Graph) -> (Part<'a>, View<'a>) {
-        for _ in 0..NESTING_MAX {
-            match self.view(graph) {
-                View::All(parts) | View::Union(_, parts) if parts.len() == 1 => self = parts[0],
-                view => return (self, view),
-            }
-        }
-        (self, self.view(graph))
-    }
 }
 
 struct Comparison<'a> {
@@ -138,8 +129,8 @@ impl<'a> Comparison<'a> {
         if !self.spend(1) {
             return;
         }
-        let (reader, writer) = (reader.resolve(self.reader), writer.resolve(self.writer));
-        if self.assumed.insert((reader.0, writer.0)) {
+        let (reader, writer) = (self.resolve(reader, self.reader), self.resolve(writer, self.writer));
+        if self.spend(0) && self.assumed.insert((reader.0, writer.0)) {
             self.trail.push((reader.0, writer.0));
             self.nesting += 1;
             self.compare_views(reader, writer);
@@ -147,10 +138,26 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn compare_views(&mut self, (reader, reads): (Part<'a>, View<'a>), (writer, writes): (Part<'a>, View<'a>)) {
-        let size = |view: &View<'_>| if let View::All(it) | View::Union(_, it) = view { it.len() } else { 0 };
-        self.spend((size(&reads) + size(&writes)) / 16);
+    /// Skips references and other wrappers of one part. The loop is bounded, because they can form a cycle.
+    fn resolve(&mut self, mut part: Part<'a>, graph: &'a Graph) -> (Part<'a>, View<'a>) {
+        for _ in 0..NESTING_MAX {
+            if !self.spend(graph.nodes[part.node].cost) {
+                return (part, View::Anything);
+            }
+            match part.view(graph) {
+                View::All(parts) | View::Union(_, parts) if parts.len() == 1 => part = parts[0],
+                view => return (part, view),
+            }
+        }
+        (part, part.view(graph))
+    }
 
+    /// Whether the subschema accepts any value.
+    fn is_open(&mut self, graph: &'a Graph, node: NodeId) -> bool {
+        matches!(self.resolve(Part::whole(node), graph).1, View::Anything)
+    }
+
+    fn compare_views(&mut self, (reader, reads): (Part<'a>, View<'a>), (writer, writes): (Part<'a>, View<'a>)) {
         match (reads, writes) {
             (View::Anything, _) | (_, View::Nothing) => {}
             (View::Nothing, _) => {
@@ -209,6 +216,12 @@ impl<'a> Comparison<'a> {
     }
 
     fn compare_plain(&mut self, reader: Plain<'a>, writer: Plain<'a>) {
+        if reader.kind != writer.kind && reader.node.is_connect_bytes && writer.node.is_connect_bytes {
+            return;
+        }
+        // Other registries take a schema that has properties for an object, so the reader can spell that out.
+        let implied = reader.kind.filter(|it| *it == "object" && writer.node.maps.contains_key("properties"));
+        let writer = Plain { kind: writer.kind.or(implied), ..writer };
         if !self.compare_types(reader.kind, writer.kind) {
             return;
         }
@@ -263,6 +276,9 @@ impl<'a> Comparison<'a> {
     }
 
     fn report(&mut self, kind: &'static str, problem: String, remedy: &str) {
+        if !self.spend(0) {
+            return;
+        }
         let path = self.path_text();
         self.spend(1 + (path.len() + problem.len()) / 64);
         if self.room() > 0 {
@@ -275,7 +291,13 @@ impl<'a> Comparison<'a> {
     }
 
     fn path_text(&self) -> String {
-        format!("#/{}", self.path.join("/"))
+        // A recursive schema can repeat a very long name at every level.
+        let steps: Vec<&str> = self
+            .path
+            .iter()
+            .map(|it| it.char_indices().nth(STEP_CHARS_MAX).map_or(*it, |(end, _)| &it[..end]))
+            .collect();
+        format!("#/{}", steps.join("/"))
     }
 
     /// What the current path describes, for a message.

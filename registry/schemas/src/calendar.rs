@@ -2,7 +2,7 @@
 
 const DAY_SECONDS: i64 = 86_400;
 
-pub(super) fn format_date(days: i64) -> Option<String> {
+pub(crate) fn format_date(days: i64) -> Option<String> {
     if !(year_start(0)..year_start(10_000)).contains(&days) {
         return None;
     }
@@ -17,20 +17,20 @@ pub(super) fn format_date(days: i64) -> Option<String> {
     Some(format!("{year:04}-{month:02}-{:02}", day + 1))
 }
 
-pub(super) fn parse_date(text: &str) -> Option<i64> {
+pub(crate) fn parse_date(text: &str) -> Option<i64> {
     let [year, month, day] = numbers(text, '-', [4, 2, 2])?;
     let is_valid = (1..=12).contains(&month) && (1..=month_days(year, month)).contains(&day);
     is_valid.then(|| year_start(year) + (1..month).map(|earlier| month_days(year, earlier)).sum::<i64>() + day - 1)
 }
 
-pub(super) fn format_time(ticks: i64, digits: u32) -> Option<String> {
+pub(crate) fn format_time(ticks: i64, digits: u32) -> Option<String> {
     let (seconds, fraction) = (ticks.div_euclid(10_i64.pow(digits)), ticks.rem_euclid(10_i64.pow(digits)));
     let (hour, minute, second, width) = (seconds / 3600, seconds / 60 % 60, seconds % 60, digits as usize);
     (0..DAY_SECONDS).contains(&seconds).then(|| format!("{hour:02}:{minute:02}:{second:02}.{fraction:0width$}"))
 }
 
 /// Refuses a fraction that would have to be rounded.
-pub(super) fn parse_time(text: &str, digits: u32) -> Option<i64> {
+pub(crate) fn parse_time(text: &str, digits: u32) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let [hour, minute, second] = numbers(whole, ':', [2, 2, 2])?;
     let width = digits as usize;
@@ -39,19 +39,19 @@ pub(super) fn parse_time(text: &str, digits: u32) -> Option<i64> {
         .then(|| (hour * 3600 + minute * 60 + second) * 10_i64.pow(digits) + fraction)
 }
 
-pub(super) fn format_timestamp(ticks: i64, digits: u32) -> Option<String> {
+pub(crate) fn format_timestamp(ticks: i64, digits: u32) -> Option<String> {
     let day = DAY_SECONDS * 10_i64.pow(digits);
     Some(format!("{}T{}", format_date(ticks.div_euclid(day))?, format_time(ticks.rem_euclid(day), digits)?))
 }
 
-pub(super) fn parse_timestamp(text: &str, digits: u32) -> Option<i64> {
+pub(crate) fn parse_timestamp(text: &str, digits: u32) -> Option<i64> {
     let (date, time) = text.split_once(['T', ' '])?;
     let midnight = i128::from(parse_date(date)? * DAY_SECONDS) * 10_i128.pow(digits);
     i64::try_from(midnight + i128::from(parse_time(time, digits)?)).ok()
 }
 
 /// A timestamp that ends with `Z` or an offset such as `+02:00`.
-pub(super) fn parse_instant(text: &str, digits: u32) -> Option<i64> {
+pub(crate) fn parse_instant(text: &str, digits: u32) -> Option<i64> {
     if let Some(utc) = text.strip_suffix('Z') {
         return parse_timestamp(utc, digits);
     }

@@ -9,19 +9,19 @@ const BYTES_MAX: usize = 1024;
 const BILLION: u64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Decimal {
+pub(crate) struct Decimal {
     pub precision: usize,
     pub scale: usize,
 }
 
 impl Decimal {
-    pub(super) fn of(schema: &Json) -> Option<Decimal> {
+    pub(crate) fn of(schema: &Json) -> Option<Decimal> {
         let number = |json: &Json| usize::try_from(i32::try_from(json.as_i64()?).ok()?).ok();
         let (precision, scale) = (number(schema.get("precision")?)?, schema.get("scale").map_or(Some(0), number)?);
         (precision > 0 && scale <= precision).then_some(Decimal { precision, scale })
     }
 
-    pub(super) fn format(self, bytes: &[u8]) -> Option<String> {
+    pub(crate) fn format(self, bytes: &[u8]) -> Option<String> {
         if bytes.len() > BYTES_MAX || self.scale > DIGITS_MAX {
             return None;
         }
@@ -50,7 +50,7 @@ impl Decimal {
     }
 
     /// Converts a JSON number to `size` bytes, or to the fewest. Refuses one that would have to be rounded or exceeds the precision.
-    pub(super) fn parse(self, number: &str, size: Option<usize>) -> Option<Vec<u8>> {
+    pub(crate) fn parse(self, number: &str, size: Option<usize>) -> Option<Vec<u8>> {
         // Least significant first.
         let mut bytes = vec![0_u8];
         for digit in self.unscaled_digits(number.trim_start_matches('-'))?.bytes() {

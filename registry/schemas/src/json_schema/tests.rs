@@ -270,3 +270,14 @@ fn a_large_subschema_is_charged_on_every_visit() {
     let schema = parse(&format!("{{'allOf':[{}]}}", ["{'minLength':1}"; 1000].join(",")));
     assert!(encode(&schema, &format!("'{}'", "x".repeat(500_000))).unwrap_err().contains("too costly"));
 }
+
+#[test]
+fn a_schema_reads_itself_through_negation_false_and_nested_unions() {
+    for schema in [
+        "{'items':{'not':{'$ref':'#'}}}",
+        "{'allOf':[false,{'type':'null'}]}",
+        "{'oneOf':[{'type':'null'},{'anyOf':[{'type':'string'},{'type':'array'}]}]}",
+    ] {
+        assert_eq!(kinds(schema, schema, Policy::Strict), [""; 0], "{schema}");
+    }
+}

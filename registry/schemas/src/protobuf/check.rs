@@ -5,7 +5,7 @@ use super::parse::NESTING_MAX;
 use crate::limits::COMPARISON_STEPS_MAX;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// The length of a type's full name, an import's path, or a member's name. The linker and the printer copy them for every use.
 const NAME_BYTES_MAX: usize = 1024;
@@ -29,10 +29,17 @@ pub(super) fn compiled(file: &mut FileDescriptorProto) -> Result<(), String> {
 
 /// Checks a file in either form.
 pub(super) fn file(file: &FileDescriptorProto) -> Result<(), String> {
-    file.dependency.iter().try_for_each(|it| name("", it).map(drop))?;
+    file.dependency.iter().try_for_each(|it| length(it))?;
+    length(file.package())?;
+    if !file.package().is_empty() {
+        file.package().split('.').try_for_each(|it| name("", it).map(drop))?;
+    }
     file.extension.iter().try_for_each(|it| name("", it.name()).map(drop))?;
-    file.service.iter().try_for_each(|it| name(file.package(), it.name()).map(drop))?;
-    types(&name("", file.package())?, &file.message_type, &file.enum_type)
+    for service in &file.service {
+        name(file.package(), service.name())?;
+        service.method.iter().try_for_each(|it| name("", it.name()).map(drop))?;
+    }
+    types(file.package(), &file.message_type, &file.enum_type)
 }
 
 fn types(scope: &str, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> Result<(), String> {
@@ -61,12 +68,21 @@ fn types(scope: &str, messages: &[DescriptorProto], enums: &[EnumDescriptorProto
     Ok(())
 }
 
-/// The full name of a declaration.
+/// The full name of a declaration. A descriptor can have any text as a name, and `prost-reflect` panics when it cannot look one up.
 fn name(scope: &str, name: &str) -> Result<String, String> {
-    if scope.len() + name.len() >= NAME_BYTES_MAX {
+    let full_name = if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") };
+    length(&full_name)?;
+    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+        return Err(format!("the name {name:?} is invalid; use letters, digits and underscores"));
+    }
+    Ok(full_name)
+}
+
+fn length(name: &str) -> Result<(), String> {
+    if name.len() > NAME_BYTES_MAX {
         return Err(format!("a name is longer than {NAME_BYTES_MAX} bytes; shorten it, or its package"));
     }
-    Ok(if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") })
+    Ok(())
 }
 
 /// The linker would collect an error for every pair of a number and a range. A range excludes its end.
@@ -100,6 +116,32 @@ fn map_entry(message: &DescriptorProto) -> Result<(), String> {
     Ok(())
 }
 
+/// The cost of following `import public`. `prost-reflect` follows every path to a file, and their number can be exponential.
+#[derive(Default)]
+pub(super) struct Imports {
+    /// The steps that importing each file takes.
+    costs: HashMap<String, usize>,
+    spent: usize,
+}
+
+impl Imports {
+    /// Charges for a file whose imports have been added.
+    pub(super) fn add(&mut self, file: &FileDescriptorProto) -> Result<(), String> {
+        let cost = |path: &String| self.costs.get(path).copied().unwrap_or(0);
+        let own =
+            file.dependency.len().saturating_mul(1 + (file.public_dependency.len() + file.weak_dependency.len()) / 16);
+        self.spent = file.dependency.iter().map(cost).fold(self.spent.saturating_add(own), usize::saturating_add);
+        if self.spent > COMPARISON_STEPS_MAX {
+            return Err("the imports are too complex to follow; use fewer public imports".to_owned());
+        }
+        let public =
+            file.public_dependency.iter().filter_map(|&index| file.dependency.get(usize::try_from(index).ok()?));
+        let total = public.map(cost).fold(own, usize::saturating_add);
+        self.costs.insert(file.name().to_owned(), total);
+        Ok(())
+    }
+}
+
 /// The extensions of the files that are linked. `prost-reflect` accepts two with one number, and panics if their types differ.
 #[derive(Default)]
 pub(super) struct Extensions {
@@ -113,7 +155,8 @@ impl Extensions {
     pub(super) fn check(&self, file: &FileDescriptorProto) -> Result<HashSet<(String, i32)>, String> {
         let mut numbers = HashSet::new();
         for extension in declared_extensions(file) {
-            let key = (name("", extension.extendee().rsplit('.').next().unwrap_or_default())?, extension.number());
+            let key = (extension.extendee().rsplit('.').next().unwrap_or_default().to_owned(), extension.number());
+            length(&key.0)?;
             if self.numbers.contains(&key) || !numbers.insert(key.clone()) {
                 return Err(format!("two extensions of {} have the number {}; change one of them", key.0, key.1));
             }

@@ -15,6 +15,8 @@ const ROOT: &str = "default";
 pub(super) const NESTING_MAX: usize = DEPTH_MAX / 3;
 /// Built-in files extend a chain of references by this much.
 const BUILTIN_DEPTH: usize = 4;
+/// The length of a comment or a string that the lexer can take in any alphabet.
+const UNESCAPED_BYTES_MAX: usize = 256;
 const EDITIONS: &str = "Protobuf editions are not supported; use syntax = \"proto3\" or \"proto2\"";
 
 pub(super) fn link(
@@ -28,6 +30,7 @@ pub(super) fn link(
         strictness,
         importers: Vec::new(),
         extensions: check::Extensions::default(),
+        imports: check::Imports::default(),
         printed_bytes: 0,
     };
     linker.add(ROOT, text)?;
@@ -41,6 +44,7 @@ struct Linker<'a> {
     importers: Vec<String>,
     strictness: Strictness,
     extensions: check::Extensions,
+    imports: check::Imports,
     /// The size of the text that descriptors have expanded to.
     printed_bytes: usize,
 }
@@ -62,12 +66,12 @@ impl Linker<'_> {
     }
 
     fn add_text(&mut self, name: &str, text: &str) -> Result<(), String> {
-        check_text(text).map_err(|(offset, problem)| {
+        let text = prepare_text(text).map_err(|(offset, problem)| {
             let line = text.as_bytes()[..offset].split(|&byte| byte == b'\n');
             let (line, column) = line.fold((0, 0), |(count, _), it| (count + 1, it.len() + 1));
             located(&format!("{name}:{line}:{column}: {problem}"))
         })?;
-        let written = parse_text(name, text)?;
+        let written = parse_text(name, &text)?;
         // With positions, the linker would search all of them for every option and every error.
         let mut file = FileDescriptorProto { source_code_info: None, ..written.clone() };
         if dialect::is_descriptor_proto(&file) {
@@ -125,7 +129,7 @@ impl Linker<'_> {
         self.importers.push(file.name().to_owned());
         file.dependency.iter().try_for_each(|path| self.import(path))?;
         self.importers.pop();
-        Ok(())
+        self.imports.add(file)
     }
 
     fn import(&mut self, path: &str) -> Result<(), String> {
@@ -187,7 +191,10 @@ fn located(error: &str) -> String {
 }
 
 /// Rejects editions, and nesting that would overflow the stack of the parser of options. The error has the offset.
-fn check_text(text: &str) -> Result<(), (usize, String)> {
+///
+/// The lexer recurses for each byte beyond ASCII in a comment or a string, so the result has those bytes as escapes.
+fn prepare_text(text: &str) -> Result<String, (usize, String)> {
+    let mut prepared = String::with_capacity(text.len());
     let bytes = text.as_bytes();
     let (mut at, mut depth, mut dots, mut is_first) = (0, 0_usize, 0, true);
     while let Some(&byte) = bytes.get(at) {
@@ -219,9 +226,23 @@ fn check_text(text: &str) -> Result<(), (usize, String)> {
         if depth > NESTING_MAX || dots > DEPTH_MAX / 2 {
             return Err((at, format!("it nests deeper than {NESTING_MAX} levels")));
         }
+        // Short tokens stay as they are, so that errors after them have the right column.
+        let length = (length..rest.len()).find(|it| text.is_char_boundary(at + it)).unwrap_or(rest.len());
+        let token = &text[at..at + length];
+        if length <= UNESCAPED_BYTES_MAX {
+            prepared += token;
+        } else {
+            for byte in token.bytes() {
+                if byte.is_ascii() {
+                    prepared.push(byte.into());
+                } else {
+                    prepared += &format!("\\{byte:o}");
+                }
+            }
+        }
         at += length;
     }
-    Ok(())
+    Ok(prepared)
 }
 
 /// An encoded `FileDescriptorProto` without its positions and comments. Decoding it with `prost` would also drop custom options.

@@ -221,6 +221,7 @@ fn what_would_panic_or_swamp_the_linker_is_rejected() {
         ("package google.protobuf; message FileOptions { optional int32 x = 1; } option x = 5;".to_owned(), "built in"),
         (format!("message M {{ reserved {}1; {fields} }}", "1,".repeat(2000)), "too many ranges"),
         (BASE64_STANDARD.encode(b"\x62\x06proto4"), "syntax is neither"),
+        (BASE64_STANDARD.encode(b"\x22\x04\x0a\x02.M"), "the name \".M\" is invalid"),
         ("message M { reserved 1 to 9; optional bool a = 9; }".to_owned(), "has reserved"),
         (format!("message M {{ oneof {long}{long} {{ bool a = 1; }} }}"), "longer than"),
     ] {
@@ -327,4 +328,31 @@ fn a_damaged_descriptor_is_rejected_or_keeps_its_meaning() {
         }
     }
     assert!(accepted > 0 && rejected > 0);
+}
+
+#[test]
+fn exponentially_many_public_imports_are_rejected() {
+    let imports =
+        |level: usize| format!("import public 'a{level}'; import public 'b{level}'; import public 'c{level}';");
+    let file = |level: usize, side: char| {
+        (format!("{side}{level}"), if level == 0 { String::new() } else { imports(level - 1) })
+    };
+    let files: Vec<_> = (0..30).flat_map(|level| ['a', 'b', 'c'].map(|side| file(level, side))).collect();
+    let dependencies: Vec<_> = files.iter().map(|(name, text)| Dependency { name, text }).collect();
+    assert!(Schema::parse(&imports(3), &dependencies, Strictness::New).is_ok());
+    assert!(Schema::parse(&imports(29), &dependencies, Strictness::New).unwrap_err().0.contains("too complex"));
+}
+
+#[test]
+fn long_text_beyond_ascii_fits_the_stack() {
+    let run = || {
+        let long = "語1".repeat(10_000) + &"é".repeat(20_000);
+        let schema = proto3(&format!(
+            "// {long}\n /* {long} */ import 'confluent/meta.proto'; option java_package = '{long}';
+             option (confluent.file_meta) = {{ doc: '{long}' }};"
+        ));
+        assert_eq!(schema.canonical().matches(&long).count(), 2);
+        assert!(parse(&long).is_err() && parse(&format!("'{long}\\")).is_err());
+    };
+    std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run).unwrap().join().unwrap();
 }

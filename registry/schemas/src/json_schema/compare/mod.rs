@@ -27,6 +27,7 @@ pub(super) fn incompatibilities(reader: &Graph, writer: &Graph, policy: Policy) 
         found: Vec::new(),
         assumed: HashSet::new(),
         trail: Vec::new(),
+        is_exchanged: false,
         patterns: Patterns::default(),
         nesting: 0,
         steps: 0,
@@ -106,6 +107,9 @@ impl<'a> Part<'a> {
     }
 }
 
+/// A reader's part, a writer's part, and whether the graphs are exchanged, which changes what their ids mean.
+type Pair<'a> = (Part<'a>, Part<'a>, bool);
+
 struct Comparison<'a> {
     reader: &'a Graph,
     writer: &'a Graph,
@@ -113,9 +117,10 @@ struct Comparison<'a> {
     path: Vec<&'a str>,
     found: Vec<Incompatibility>,
     /// The pairs that have been or are being compared. Assuming that they are compatible ends the recursion of recursive schemas.
-    assumed: HashSet<(Part<'a>, Part<'a>)>,
+    assumed: HashSet<Pair<'a>>,
     /// The same in order, so that a failed attempt can retract its assumptions.
-    trail: Vec<(Part<'a>, Part<'a>)>,
+    trail: Vec<Pair<'a>>,
+    is_exchanged: bool,
     patterns: Patterns,
     nesting: usize,
     steps: usize,
@@ -130,8 +135,9 @@ impl<'a> Comparison<'a> {
             return;
         }
         let (reader, writer) = (self.resolve(reader, self.reader), self.resolve(writer, self.writer));
-        if self.spend(0) && self.assumed.insert((reader.0, writer.0)) {
-            self.trail.push((reader.0, writer.0));
+        let pair = (reader.0, writer.0, self.is_exchanged);
+        if self.spend(0) && self.assumed.insert(pair) {
+            self.trail.push(pair);
             self.nesting += 1;
             self.compare_views(reader, writer);
             self.nesting -= 1;
@@ -160,11 +166,15 @@ impl<'a> Comparison<'a> {
     fn compare_views(&mut self, (reader, reads): (Part<'a>, View<'a>), (writer, writes): (Part<'a>, View<'a>)) {
         match (reads, writes) {
             (View::Anything, _) | (_, View::Nothing) => {}
-            (View::Nothing, _) => {
+            (View::Nothing, View::Anything | View::Plain(_)) => {
                 self.report("TYPE_CHANGED", "the reader accepts no value here".to_owned(), "keep the old subschema");
             }
             (View::All(parts), _) => parts.into_iter().for_each(|it| self.compare(it, writer)),
-            (View::Union("oneOf", _), View::Union("anyOf", _)) => {
+            (View::Union("oneOf", parts), View::Union("anyOf", _)) => {
+                // The writer's anyOf can be nested in a oneOf, and then has a counterpart among the reader's alternatives.
+                if parts.into_iter().any(|part| self.attempt(|it| it.compare(part, writer)).is_empty()) {
+                    return;
+                }
                 let problem = "the reader has oneOf where the writer has anyOf".to_owned();
                 self.report("COMBINED_TYPE_CHANGED", problem, "keep anyOf");
             }
@@ -249,17 +259,19 @@ impl<'a> Comparison<'a> {
         let Some(&excluded) = reader.single.get("not") else { return };
         let also_excluded = writer.single.get("not").copied().unwrap_or(NOTHING);
 
-        // Assumptions are about node ids, which mean other nodes while the graphs are exchanged.
-        let saved = (std::mem::take(&mut self.assumed), std::mem::take(&mut self.trail));
-        std::mem::swap(&mut self.reader, &mut self.writer);
+        self.exchange();
         let found = self.attempt(|it| it.compare(Part::whole(also_excluded), Part::whole(excluded)));
-        std::mem::swap(&mut self.reader, &mut self.writer);
-        (self.assumed, self.trail) = saved;
+        self.exchange();
 
         if !found.is_empty() {
             let problem = format!("the reader's `not` excludes more values of {}", self.subject());
             self.report("NOT_TYPE_EXTENDED", problem, "exclude no more than before");
         }
+    }
+
+    fn exchange(&mut self) {
+        std::mem::swap(&mut self.reader, &mut self.writer);
+        self.is_exchanged = !self.is_exchanged;
     }
 
     /// Compares two subschemas at `steps` below the current path.

@@ -3,7 +3,8 @@
 #
 #   install.sh --system         only the Debian packages of the quick tier
 #   install.sh                  what the quick tier needs
-#   install.sh --full           also Kafka 3.9, Burrow, franz-go, Helm, Docker Compose, actionlint and the previous release of Ringlog
+#   install.sh --full           also Kafka 3.9, Burrow, franz-go, Confluent's JavaScript serializers, Helm, Docker Compose,
+#                               actionlint and the previous release of Ringlog
 #   install.sh --applications   what the quick tier needs, and Flink, Spark, Debezium, PostgreSQL, Spring Kafka and sarama
 #
 # As root, it installs missing tools with apt-get. Otherwise it lists them and exits 0, and the tests that need them are skipped.
@@ -109,14 +110,20 @@ with_pip() {
   fi
 }
 
+# node_modules STAMP PACKAGE DIRECTORY
+node_modules() {
+  if current "$1" "$here/$2" && [ -d "$cache/$3/node_modules" ]; then return; fi
+  rm -f "$cache/$1.stamp"
+  mkdir -p "$cache/$3"
+  cp "$here/$2" "$cache/$3/"
+  npm install --include=dev --prefix "$cache/$3" --no-audit --no-fund --loglevel=error >/dev/null
+  stamp "$1" "$here/$2"
+}
+
 with_npm() {
   has npm || return 0
-  if current npm "$here/package.json" && [ -d "$cache/npm/node_modules" ]; then return; fi
-  rm -f "$cache/npm.stamp"
-  mkdir -p "$cache/npm"
-  cp "$here/package.json" "$cache/npm/"
-  npm install --include=dev --prefix "$cache/npm" --no-audit --no-fund --loglevel=error >/dev/null
-  stamp npm "$here/package.json"
+  node_modules npm package.json npm
+  if $full; then node_modules serializers-npm serializers/package.json serializers; fi
 }
 
 with_go() {
@@ -130,6 +137,19 @@ with_go() {
   go build -mod=mod -o bin/logins .
   go test -mod=mod -c -vet=off -o bin/kgo.test github.com/twmb/franz-go/pkg/kgo
   stamp franz-go "$here"/go/*
+}
+
+franz_go_sr() {
+  $full && has go || return 0
+  local sources=("$here"/serializers/{go.mod,main.go})
+  if current serializers-go "${sources[@]}" && [ -d "$cache/serializers/bin" ]; then return; fi
+  rm -f "$cache/serializers-go.stamp"
+  has_go || { report "Go 1.21 or later, for franz-go's sr"; return; }
+  mkdir -p "$cache/serializers/go"
+  cd "$cache/serializers/go"
+  cp "${sources[@]}" .
+  go build -mod=mod -o ../bin/sr .
+  stamp serializers-go "${sources[@]}"
 }
 
 sarama() {
@@ -232,7 +252,7 @@ if has flock && ! flock -n 9; then
 fi
 
 pids=()
-for part in with_maven with_pip with_npm with_go sarama with_conda kubernetes_schemas servers previous_release semver_checks; do
+for part in with_maven with_pip with_npm with_go franz_go_sr sarama with_conda kubernetes_schemas servers previous_release semver_checks; do
   "$part" &
   pids+=($!)
 done

@@ -39,6 +39,8 @@ INSTALLED = {
     "released/19c43844/ringlog": "release 0.2 (a clone with its history, then install.sh --full)",
     "released/884f4a16/ringlog": "release 0.3 (a clone with its history, then install.sh --full)",
     "franz-go/bin": "franz-go (Go 1.21 or later, then install.sh --full)",
+    "serializers/node_modules": "Confluent's JavaScript serializers (Debian package npm, then install.sh --full)",
+    "serializers/bin": "franz-go's sr (Go 1.21 or later, then install.sh --full)",
     "applications/postgresql/bin": "PostgreSQL (micromamba, then install.sh --applications)",
     **{f"applications/{name}": f"the jars of {name} (Debian package maven, then install.sh --applications)"
        for name in ("debezium", "flink-1", "flink-2", "spark", "spring")},

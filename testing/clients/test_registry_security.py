@@ -1,0 +1,124 @@
+"""The schema registry with the broker's certificate, SCRAM users and ACLs."""
+import base64
+import ssl
+
+import pytest
+import servers
+from confluent_kafka.schema_registry import SchemaRegistryError
+from ours import ours, wait_for
+from registries import LISTENER, ORDER, VALIDATED, Api, deserialize, framed, record, serialize
+from secured import issue
+from traffic import send
+
+pytestmark = pytest.mark.ours
+USERS = ["admin", "writer", "reader", "stranger", "leaver"]
+
+
+class SecuredRegistry(servers.Ringlog):
+    """`writer` produces to the topics that start with `orders`, `reader` consumes them, and `admin` may do everything."""
+
+    transport = "tcp"
+
+    def __init__(self, folder):
+        port, self.url, self.ca = servers.free_port(), f"https://127.0.0.1:{servers.free_port()}", str(folder / "ca.pem")
+        settings = {
+            "listeners": f"SASL_SSL://127.0.0.1:{port}", "listener.security.protocol.map": "SASL_SSL:SASL_SSL", LISTENER: self.url,
+            "ssl.keystore.type": "PEM", "ssl.keystore.location": issue(folder, "broker", "/CN=broker"), "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:admin",
+        }
+        users = [word for user in USERS for word in ("--add-scram", f"SCRAM-SHA-256=[name={user},password=s3cret-{user}]")]
+        ours("kafka-storage", "format", "-c", servers.write_properties(folder / "format", {"log.dirs": folder / "data"}), *users)
+        self.admin_file = servers.write_properties(folder / "admin", self.login("admin") | {"ssl.truststore.location": self.ca})
+        super().__init__(["--shards", "1"], data=folder / "data", port=port, settings=settings)
+        self.admin("acls", "allow", "writer", "producer", "--topic", "orders", "--prefixed")
+        self.admin("acls", "allow", "reader", "consumer", "--topic", "orders", "--group", "orders", "--prefixed")
+
+    def login(self, user):
+        return {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-256", "sasl.username": user, "sasl.password": f"s3cret-{user}"}
+
+    def admin(self, *words):
+        return ours(*words, "-b", self.address, "--command-config", self.admin_file)
+
+    def api(self, user=None, password=None):
+        basic = base64.b64encode(f"{user}:{password or f's3cret-{user}'}".encode()).decode()
+        return Api(self.url, context=ssl.create_default_context(cafile=self.ca), **({"authorization": f"Basic {basic}"} if user else {}))
+
+    def serializer(self, user):
+        """The settings of Confluent's client."""
+        return {"ssl.ca.location": self.ca, "basic.auth.user.info": f"{user}:s3cret-{user}"}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with SecuredRegistry(tmp_path_factory.mktemp("secured")) as node:
+        yield node
+        assert "s3cret" not in node.said()
+
+
+def test_a_request_needs_tls_and_a_users_password(node):
+    assert node.api("stranger").get("/subjects") == []
+    for api in (node.api(), node.api("stranger", "wrong"), node.api("nobody"), node.api("admin", "s3cret-stranger")):
+        assert api.call("GET", "/subjects")[0] == 401
+    with pytest.raises(OSError, match="CERTIFICATE_VERIFY_FAILED"):
+        Api(node.url).get("/subjects")
+
+
+def test_a_changed_password_ends_the_cached_login(node):
+    assert node.api("leaver").call("GET", "/subjects")[0] == 200
+    node.admin("kafka-configs", "--alter", "--user", "leaver", "--add-config", "SCRAM-SHA-256=[password=s3cret-new]")
+    wait_for(lambda: node.api("leaver").call("GET", "/subjects")[0] == 401, seconds=20)
+    assert node.api("leaver", "s3cret-new").call("GET", "/subjects")[0] == 200
+
+
+def test_serializers_need_the_acls_of_the_topic_and_of_its_references(node):
+    with pytest.raises(SchemaRegistryError, match=r"shop\.Customer") as raised:
+        serialize(node.url, "AVRO", "orders", **node.serializer("writer"))
+    assert raised.value.http_status_code == 403
+
+    node.admin("acls", "allow", "writer", "producer", "--topic", "shop.Customer")
+    node.admin("acls", "allow", "reader", "consumer", "--topic", "shop.Customer", "--group", "*")
+    written = serialize(node.url, "AVRO", "orders", **node.serializer("writer"))
+    assert deserialize(node.url, "AVRO", "orders", **written, **node.serializer("reader")) == ORDER
+
+    # The broker reads `_schemas` with its own credentials, since the producer may not.
+    node.admin("topics", "create", "orders", *(f"--config={key}={it}" for key, it in VALIDATED.items()))
+    client = node.client | node.login("writer") | {"ssl.ca.location": node.ca}
+    assert (send(client, "orders", [written]), len(send(client, "orders", [{"value": framed(999)}]))) == ([], 1)
+
+
+def test_each_operation_needs_its_permission(node):
+    body = {"schema": record("Return")}
+    node.api("writer").register("orders.returns-value", body["schema"])
+    subject = "/subjects/orders.returns-value"
+    allowed = [
+        ("GET", f"{subject}/versions/1", None, {"writer", "reader"}),
+        ("POST", subject, body, {"writer", "reader"}),
+        ("POST", f"{subject}/versions", body, {"writer"}),
+        ("PUT", "/config/orders.returns-value", {"compatibility": "FULL"}, set()),
+        ("PUT", "/config", {"compatibility": "BACKWARD"}, set()),
+        ("PUT", "/mode", {"mode": "READWRITE"}, set()),
+        ("DELETE", subject, None, set()),
+    ]
+    for method, path, body, users in allowed:
+        statuses = {user: node.api(user).call(method, path, body)[0] for user in ("stranger", "reader", "writer", "admin")}
+        assert statuses == {user: 200 if user in {"admin", *users} else 403 for user in statuses}, (method, path)
+
+
+def test_no_route_reveals_a_schema_of_another_topic(node):
+    secret_id = node.api("admin").register("salaries-value", record("Salary", confidential="long"))
+    guid = node.api("admin").get("/subjects/salaries-value/versions/1")["guid"]
+    by_id = [f"/schemas/ids/{secret_id}{tail}" for tail in ("", "/schema", "/subjects", "/versions", "?subject=orders-value")]
+    writer = node.api("writer")
+    for path in [*by_id, f"/schemas/guids/{guid}", "/subjects/salaries-value/versions/latest/schema"]:
+        assert writer.call("GET", path)[0] in (403, 404), path
+    for path in ("/subjects?deleted=true", "/schemas"):
+        assert "salar" not in str(writer.get(path)).lower(), path
+
+    # A reference or an alias must not lend a subject's permissions to another.
+    references = [{"name": "shop.Salary", "subject": "salaries-value", "version": 1}]
+    assert writer.try_register("orders.paid-value", record("Paid", salary="shop.Salary"), references=references)[0] == 403
+    node.api("admin").ok("PUT", "/config/orders.alias-value", {"alias": "salaries-value"})
+    assert writer.call("GET", "/subjects/orders.alias-value/versions/1")[0] == 403
+
+    node.admin("acls", "allow", "writer", "producer", "--topic", "salaries")
+    assert writer.schema(secret_id)["name"] == "Salary"

@@ -4,6 +4,7 @@
 #   docker compose --file packaging/compose.yaml up --wait
 #
 # Clients on the host use localhost:9092, and other containers ringlog-1:19092. The console is at http://localhost:9644.
+# For the schema registry on http://localhost:8081, add `--file packaging/compose.registry.yaml`.
 name: ringlog
 
 x-node: &node

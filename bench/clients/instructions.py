@@ -1,14 +1,18 @@
 """User-space instructions per produce request, counted by callgrind over all threads of a one-shard broker.
 
-usage: python3 bench/clients/instructions.py [--idempotent] [--partitions N] [--profile FILE]
+usage: python3 bench/clients/instructions.py [--idempotent] [--records N] [--validate] [--partitions N] [--profile FILE]
 
-Needs valgrind and `cargo build --release -p node -p bench`. Every batch has one 100-byte record. By default `bench produce`
+Needs valgrind and `cargo build --release -p node -p bench`. By default a batch has one 100-byte record, and `bench produce`
 sends one partition per request, on 16 connections with 32 requests in flight each. The count excludes startup and a warm-up.
 It includes the work per turn, so it varies a little with the number of requests in a turn.
+
+For the cost of validating schema ids, compare `--idempotent` with and without `--validate`. Both send the same bytes.
 """
 import argparse
 import base64
 import contextlib
+import functools
+import json
 import pathlib
 import re
 import shutil
@@ -19,6 +23,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from typing import IO
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "testing" / "clients"))
@@ -29,11 +34,14 @@ TOPIC = "bench"
 CONNECTIONS = 16
 #: The most that an idempotent producer may have in flight.
 IDEMPOTENT_DEPTH = 5
+SCHEMA_ID = 1
 PRODUCE, INIT_PRODUCER_ID = 0, 22
+#: Where a Produce response has its first partition's error, not counting the number of partitions.
+FIRST_ERROR_CODE = 4 + 1 + 1 + 16 + 4
 
 
-def run(*command: object) -> None:
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=300)
+def run(*command: object, stdin: IO[str] | None = None) -> None:
+    done = subprocess.run([str(word) for word in command], stdin=stdin, capture_output=True, text=True, timeout=300)
     if done.returncode:
         sys.exit(f"{command[0]} failed: {done.stdout}{done.stderr}")
 
@@ -44,12 +52,13 @@ def broker(options: argparse.Namespace, home: pathlib.Path, address: str) -> Ite
     # Valgrind does not see what io_uring does to memory, hence the posix driver.
     command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={home}/profile", options.ringlog, "start",
                "--io", "posix", "--shards", "1", "--listen", address, "--data-dir", home / "data"]
+    configs = [("confluent.value.schema.validation", "true")] if options.validate else []
     with open(home / "log", "w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
         try:
             deadline = time.monotonic() + 60
             while True:
                 with contextlib.suppress(ConnectionRefusedError):
-                    [(_, code, message)] = raw.create(address, [(TOPIC, options.partitions, 1, [])])
+                    [(_, code, message)] = raw.create(address, [(TOPIC, options.partitions, 1, configs)])
                     assert code == 0, message
                     break
                 if process.poll() is not None or time.monotonic() > deadline:
@@ -58,6 +67,16 @@ def broker(options: argparse.Namespace, home: pathlib.Path, address: str) -> Ite
             yield process.pid
         finally:
             process.terminate()
+
+
+def register_schema(options: argparse.Namespace, home: pathlib.Path, address: str) -> None:
+    """Writes to `_schemas` directly, so that no registry port adds its instructions."""
+    names = {"subject": f"{TOPIC}-value", "version": 1}
+    key, value = {"keytype": "SCHEMA", **names, "magic": 1}, {**names, "id": SCHEMA_ID, "schema": '"bytes"'}
+    (home / "schema").write_text(f"{json.dumps(key)}|{json.dumps(value)}\n")
+    run(options.ringlog, "topics", "create", "_schemas", "-p", 1, "-c", "cleanup.policy=compact", "-b", address)
+    with open(home / "schema") as line:
+        run(options.ringlog, "produce", "_schemas", "--key-separator", "|", "-b", address, stdin=line)
 
 
 def crc_table_entry(crc: int) -> int:
@@ -69,11 +88,15 @@ def crc_table_entry(crc: int) -> int:
 CRC_TABLE = [crc_table_entry(byte) for byte in range(256)]
 
 
-def batch(producer_id: int, sequence: int) -> bytes:
-    """A batch of one record without a key."""
+def record(offset_delta: int) -> bytes:
+    """A record without a key, whose value starts with a schema id."""
+    body = b"\0\0" + varint(2 * offset_delta) + b"\x01\xc8\x01" + struct.pack(">bi95x", 0, SCHEMA_ID) + b"\0"
+    return varint(2 * len(body)) + body
+
+
+def batch(producer_id: int, sequence: int, count: int) -> bytes:
     now_ms = int(time.time() * 1000)
-    record = b"\xd6\x01\0\0\0\x01\xc8\x01" + bytes(100) + b"\0"
-    body = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, producer_id, 0, sequence, 1) + record
+    body = struct.pack(">hiqqqhii", 0, count - 1, now_ms, now_ms, producer_id, 0, sequence, count) + b"".join(map(record, range(count)))
     crc = 0xFFFFFFFF
     for byte in body:
         crc = crc >> 8 ^ CRC_TABLE[(crc ^ byte) & 0xFF]
@@ -106,14 +129,15 @@ def produce_idempotently(options: argparse.Namespace, home: pathlib.Path, addres
 
         first, deadline = 0, time.monotonic() + seconds
         while time.monotonic() < deadline:
-            sequences = range(first, first + IDEMPOTENT_DEPTH)
-            rounds = [b"".join(produce_frame(topic_id, options.partitions, batch(producer_id, sequence)) for sequence in sequences)
+            sequences = range(first, first + IDEMPOTENT_DEPTH * options.records, options.records)
+            rounds = [b"".join(produce_frame(topic_id, options.partitions, batch(producer_id, it, options.records)) for it in sequences)
                       for producer_id in producers]
             for connection, frames in zip(producers.values(), rounds, strict=True):
                 connection.sendall(frames)
             for connection in producers.values():
                 for _ in sequences:
-                    raw.response(connection)
+                    code, = struct.unpack_from(">h", raw.response(connection).data, FIRST_ERROR_CODE + len(varint(options.partitions + 1)))
+                    assert code == 0, f"Produce failed with error {code}"
             first = sequences.stop
 
 
@@ -136,25 +160,30 @@ def main() -> None:
     parser.add_argument("--partitions", type=int, default=1, help="partitions of the topic")
     parser.add_argument("--idempotent", action="store_true",
                         help="send as Java does: Produce v13, idempotent, 5 in flight, every partition in each request")
+    parser.add_argument("--records", type=int, default=1, help="records in each batch; needs --idempotent")
+    parser.add_argument("--validate", action="store_true", help="the topic validates the schema ids of values; needs --idempotent")
     parser.add_argument("--profile", help="keep the profile in this file, for callgrind_annotate")
     options = parser.parse_args()
+    if (options.validate or options.records > 1) and not options.idempotent:
+        parser.error("--validate and --records need --idempotent")
 
     address = f"127.0.0.1:{ports.free_port()}"
     with tempfile.TemporaryDirectory() as directory, broker(options, home := pathlib.Path(directory), address) as pid:
-        produce(options, address, seconds=2)
+        if options.validate:
+            register_schema(options, home, address)
+        load = functools.partial(produce_idempotently, options, home) if options.idempotent else functools.partial(produce, options)
+        load(address, seconds=2)
         before = record_count(options, address)
         run("callgrind_control", "--zero", pid)
-        if options.idempotent:
-            produce_idempotently(options, home, address, options.seconds)
-        else:
-            produce(options, address, options.seconds)
-        requests = (record_count(options, address) - before) // (options.partitions if options.idempotent else 1)
+        load(address, options.seconds)
+        records = record_count(options, address) - before
+        requests = records // options.records // (options.partitions if options.idempotent else 1)
         run("callgrind_control", "--dump", pid)
 
         [instructions] = re.findall(r"^totals: (\d+)", (home / "profile.1").read_text(), re.MULTILINE)
         if options.profile:
             shutil.copy(home / "profile.1", options.profile)
-    print(f"{int(instructions) / requests:.0f} instructions per request ({requests} requests)")
+    print(f"{int(instructions) / requests:.0f} instructions per request ({requests} requests), {int(instructions) / records:.1f} per record")
 
 
 if __name__ == "__main__":

@@ -19,9 +19,10 @@ def host(tmp_path):
         yield host
 
 
-def compose(host, **variables):
-    """The containers of the compose file, started and healthy."""
-    line = [needs.installed("deployment/bin") / "docker-compose", "--file", PACKAGING / "compose.yaml", "config", "--format", "json"]
+def compose(host, *additions, **variables):
+    """The containers of the compose file and of these additions, started and healthy."""
+    files = [f"--file={PACKAGING / name}" for name in ("compose.yaml", *additions)]
+    line = [needs.installed("deployment/bin") / "docker-compose", *files, "config", "--format", "json"]
     services = json.loads(subprocess.check_output(line, env={"HOME": host.folder, **variables}))["services"]
     [build] = (it["build"] for it in services.values() if "build" in it)
     assert (PACKAGING / "Containerfile").samefile(f"{build['context']}/{build['dockerfile']}")
@@ -62,8 +63,19 @@ def test_the_compose_file_serves_the_host_and_survives_a_node(host):
 
 def test_without_a_token_the_console_stays_inside_its_container(host):
     node = compose(host)[0]
-    assert node.passes() and not node.passes("/", 9644)
+    assert node.passes() and not node.passes("/", 9644) and not node.passes("/subjects", 8081)
     assert "remote.log.storage" not in node.said()
+
+
+def test_every_node_of_the_compose_file_serves_the_schema_registry(host):
+    compose(host, "compose.registry.yaml")
+    assert host.http("http://127.0.0.1:8081/subjects/orders-value/versions", "POST", {"schema": '"int"'}).status == 200
+    assert [json.loads(host.http(f"http://127.0.0.1:{port}/subjects").text) for port in (8082, 8083)] == [["orders-value"]] * 2
+
+
+def test_the_registry_flag_serves_beyond_the_container(host):
+    node = Container(host, "ringlog", {}, {}, [*host.image.config["Entrypoint"], "--registry"]).start()
+    wait_for(lambda: node.passes("/subjects", 8081))
 
 
 def test_the_compose_file_passes_on_a_bucket(host):

@@ -1,4 +1,5 @@
 """The Helm chart: validated against Kubernetes' schemas, and its pods run in network namespaces. The tests play the kubelet's part."""
+import base64
 import contextlib
 import json
 import re
@@ -29,6 +30,7 @@ OPEN = {"replicas": 4, "console": {"tokenSecretName": "console"}, "config": {"lo
 SINGLE = {"replicas": 1, "controllers": 1, "sasl": {"secretName": "passwords", "users": ["admin", "app"]}}
 BUCKET = {"tieredStorage": {"url": "s3://history", "endpoint": "http://127.0.0.1:9", "region": "eu-west-1", "secretName": "bucket"}}
 KEY_FILE = {"tieredStorage": {"url": "gs://history", "secretName": "bucket"}}
+REGISTRY = {"schemaRegistry": {"enabled": True}}
 IDENTITY = {"tieredStorage": {"url": "az://history", "credentials": "web-identity"},
             "serviceAccount": {"create": True, "annotations": {"azure.workload.identity/client-id": "id"}}}
 
@@ -130,7 +132,7 @@ def test_the_chart_archive_renders_like_its_source(tmp_path):
 
 
 def test_the_resources_match_kubernetes_schemas(tmp_path):
-    for index, values in enumerate([{}, SECURED, MUTUAL, OPEN, SINGLE, BUCKET, KEY_FILE, IDENTITY]):
+    for index, values in enumerate([{}, SECURED, MUTUAL, OPEN, SINGLE, BUCKET, KEY_FILE, IDENTITY, REGISTRY]):
         linted = helm(tmp_path, values, "lint", "--strict")
         assert linted.returncode == 0, linted.stdout
         (tmp_path / f"{index}.yaml").write_text(helm(tmp_path, values).stdout)
@@ -150,6 +152,7 @@ def test_the_resources_match_kubernetes_schemas(tmp_path):
     ({"external": {"enabled": True}}, "open to anyone"),
     (SECURED | {"external": {"enabled": True, "type": "LoadBalancer"}}, "external.host with {id}"),
     (SECURED | {"console": {"tokenSecretName": "a"}}, "without SASL"),
+    (SINGLE | REGISTRY, "schemaRegistry.enabled needs tls.secretName"),
     ({"config": {"log.dirs": "/tmp"}}, "sets log.dirs itself"),
     ({"config": {"listeners": "A://:1"}}, "sets listeners itself"),
     ({"tieredStorage": {"url": "history"}}, "/tieredStorage/url"),
@@ -262,6 +265,25 @@ def test_secrets_racks_and_node_ports_take_effect(tmp_path):
         pods[0].stop()
         pods[0].environment["ZONE"] = ""
         assert pods[0].start().process.wait(60) != 0 and "add worker-0 to rack.byNode" in pods[0].said()
+
+
+def test_the_schema_registry_is_off_by_default(tmp_path):
+    assert "8081" not in helm(tmp_path, {}).stdout
+    resources = render(tmp_path, REGISTRY)
+    assert "\nschema.registry.listener=:8081\n" in resources["ConfigMap", "ringlog"]["data"]["server.properties"]
+    assert [it["port"] for it in resources["Service", "ringlog-registry"]["spec"]["ports"]] == [8081]
+
+
+def test_the_schema_registry_has_the_clusters_certificate_and_users(tmp_path):
+    with installed(tmp_path, SECURED | REGISTRY) as (host, pods):
+        trust = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+
+        def register(user, password):
+            basic = base64.b64encode(f"{user}:{password}".encode()).decode()
+            url = f"https://{pods[0].address}:8081/subjects/orders-value/versions"
+            return host.http(url, "POST", {"schema": '"int"'}, trust, authorization=f"Basic {basic}").status
+
+        assert [register("admin", "wrong"), register("app", "s3cret-app"), register("admin", "s3cret-admin")] == [401, 403, 200]
 
 
 def test_a_rolling_restart_waits_until_it_is_safe_and_loses_nothing(tmp_path):

@@ -66,6 +66,11 @@ console:
   # A Secret with the entry `token`, for a cluster without SASL. The console gets a Service with this, or with both TLS and SASL.
   tokenSecretName: ""
 
+schemaRegistry:
+  # Serves the schema registry at the Service NAME-registry, port 8081. With TLS it uses HTTPS, the certificate must also name
+  # NAME-registry.NAMESPACE.svc.DOMAIN, and clients need a SASL user's password or a certificate.
+  enabled: false
+
 rack:
   # Sets broker.rack to the pod's zone, and spreads the pods evenly over the zones.
   enabled: false

@@ -28,6 +28,11 @@ labels:
 {{ if or .Values.console.tokenSecretName (and .Values.sasl.secretName .Values.tls.secretName (ne .Values.tls.clientAuth "required")) }}true{{ end }}
 {{- end }}
 
+{{/* Not empty if the registry is on. `helm upgrade --reuse-values` from an older chart has no such value. */}}
+{{- define "ringlog.hasRegistry" -}}
+{{ if (.Values.schemaRegistry).enabled }}true{{ end }}
+{{- end }}
+
 {{/* Empty for the namespace's default account. */}}
 {{- define "ringlog.serviceAccountName" -}}
 {{ .Values.serviceAccount.name | default (ternary (include "ringlog.name" .) "" .Values.serviceAccount.create) }}
@@ -50,6 +55,8 @@ labels:
     {{- fail "tls.clientAuth and tls.combinedPem need tls.secretName" }}
   {{- else if and .console.tokenSecretName $authenticates }}
     {{- fail "console.tokenSecretName is for clusters without SASL or mTLS; with SASL, users log in with their passwords" }}
+  {{- else if and (include "ringlog.hasRegistry" $) .sasl.secretName (not .tls.secretName) }}
+    {{- fail "with SASL, schemaRegistry.enabled needs tls.secretName, because its clients send their passwords" }}
   {{- else if has "ringlog-node" .sasl.users }}
     {{- fail "sasl.users: ringlog-node is reserved for the nodes" }}
   {{- else if and .rack.byNode (not .rack.enabled) }}

@@ -14,6 +14,9 @@ metrics.listener=:9404
 {{- if include "ringlog.hasRemoteConsole" . }}
 admin.listener={{ if .Values.tls.secretName }}https://{{ end }}:9644
 {{- end }}
+{{- if include "ringlog.hasRegistry" . }}
+schema.registry.listener={{ if .Values.tls.secretName }}https://{{ end }}:8081
+{{- end }}
 
 {{- if .Values.tls.secretName }}
 {{- if .Values.tls.combinedPem }}

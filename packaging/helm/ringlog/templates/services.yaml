@@ -43,6 +43,19 @@ spec:
   ports:
     - {name: console, port: 9644, targetPort: console}
 {{- end }}
+{{- if include "ringlog.hasRegistry" . }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-registry
+  {{- include "ringlog.metadata" . | nindent 2 }}
+spec:
+  selector:
+    {{- include "ringlog.selector" . | nindent 4 }}
+  ports:
+    - {name: registry, port: 8081, targetPort: registry}
+{{- end }}
 {{- if .Values.external.enabled }}
 {{- range $id := until (int .Values.replicas) }}
 ---

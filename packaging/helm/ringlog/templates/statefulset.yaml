@@ -73,6 +73,9 @@ spec:
             - {name: external, containerPort: 9095}
             - {name: metrics, containerPort: 9404}
             - {name: console, containerPort: 9644}
+            {{- if include "ringlog.hasRegistry" . }}
+            - {name: registry, containerPort: 8081}
+            {{- end }}
           # It succeeds during log recovery, so there is no startup probe.
           livenessProbe:
             httpGet: {path: /livez, port: metrics}

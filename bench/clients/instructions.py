@@ -9,9 +9,7 @@ It includes the work per turn, so it varies a little with the number of requests
 For the cost of validating schema ids, compare `--idempotent` with and without `--validate`. Both send the same bytes.
 """
 import argparse
-import base64
 import contextlib
-import functools
 import json
 import pathlib
 import re
@@ -35,7 +33,7 @@ CONNECTIONS = 16
 #: The most that an idempotent producer may have in flight.
 IDEMPOTENT_DEPTH = 5
 SCHEMA_ID = 1
-PRODUCE, INIT_PRODUCER_ID = 0, 22
+PRODUCE, METADATA, INIT_PRODUCER_ID = 0, 3, 22
 #: Where a Produce response has its first partition's error, not counting the number of partitions.
 FIRST_ERROR_CODE = 4 + 1 + 1 + 16 + 4
 
@@ -115,9 +113,15 @@ def produce_frame(topic_id: bytes, partitions: int, records: bytes) -> bytes:
     return struct.pack(">i", len(header) + len(body)) + header + body
 
 
-def produce_idempotently(options: argparse.Namespace, home: pathlib.Path, address: str, seconds: int) -> None:
-    metadata = (home / "data" / f"{TOPIC}-0" / "partition.metadata").read_text()
-    topic_id = base64.urlsafe_b64decode(metadata.split()[-1] + "==")
+def find_topic_id(address: str) -> bytes:
+    """Metadata v10, whose response has the id after the name."""
+    name = varint(len(TOPIC) + 1) + TOPIC.encode()
+    response = raw.ask(address, METADATA, 10, varint(2) + bytes(16) + name + bytes(5), flexible=True)
+    return response.data.split(name, 1)[1][:16]
+
+
+def produce_idempotently(options: argparse.Namespace, address: str, seconds: int) -> None:
+    topic_id = find_topic_id(address)
     host, port = address.rsplit(":", 1)
     with contextlib.ExitStack() as stack:
         producers = {}
@@ -171,11 +175,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory, broker(options, home := pathlib.Path(directory), address) as pid:
         if options.validate:
             register_schema(options, home, address)
-        load = functools.partial(produce_idempotently, options, home) if options.idempotent else functools.partial(produce, options)
-        load(address, seconds=2)
+        load = produce_idempotently if options.idempotent else produce
+        load(options, address, seconds=2)
         before = record_count(options, address)
         run("callgrind_control", "--zero", pid)
-        load(address, options.seconds)
+        load(options, address, options.seconds)
         records = record_count(options, address) - before
         requests = records // options.records // (options.partitions if options.idempotent else 1)
         run("callgrind_control", "--dump", pid)

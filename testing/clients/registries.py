@@ -18,7 +18,7 @@ FORMATS = ["AVRO", "PROTOBUF", "JSON"]
 ORDER = {"id": "a-1", "quantity": 3, "customer": {"name": "Zoë"}}
 
 
-def record(name: str, **fields: object) -> str:
+def record(name: str, /, **fields: object) -> str:
     """The text of an Avro record in the namespace `shop`."""
     return json.dumps({"type": "record", "name": name, "namespace": "shop", "fields": [{"name": key, "type": it} for key, it in fields.items()]})
 

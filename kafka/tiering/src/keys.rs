@@ -11,6 +11,11 @@ pub fn topic_directory(topic: &RemoteTopic) -> String {
     format!("{}/{:.TOPIC_NAME_CHARS_MAX$}-{:032x}/", topic.cluster_id, topic.name, u128::from_be_bytes(topic.id))
 }
 
+/// The topic directory of an extent, a page or a manifest.
+pub(crate) fn topic_directory_of(key: &str) -> Option<&str> {
+    key.rmatch_indices('/').nth(1).map(|(at, _)| &key[..=at])
+}
+
 /// `<topic directory><partition index>/`
 pub fn partition_directory(partition: &RemotePartition) -> String {
     format!("{}{}/", topic_directory(&partition.topic), partition.index)
@@ -39,6 +44,11 @@ pub fn page(partition: &RemotePartition, base_offset: i64, leader_epoch: i32, ra
 /// The key of an object that tests conditional writes. Each probe has its own, so that nodes do not disturb each other.
 pub fn probe(cluster_id: &str, random: u64) -> String {
     format!("{cluster_id}/probe-{random:016x}")
+}
+
+/// `<cluster id>/probe-results/`, which shows the nodes that use this bucket.
+pub fn probe_results(cluster_id: &str) -> String {
+    format!("{cluster_id}/probe-results/")
 }
 
 /// `<cluster id>/journal/`

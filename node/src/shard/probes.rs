@@ -16,9 +16,19 @@ impl Shard {
     /// Serves `probes` from now on, and sends the metrics that clients push to `pushes`.
     pub fn set_probes(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
         (self.probes, self.pushes) = (Some(probes), pushes);
+        if let Ok(mut slot) = self.supplement.lock() {
+            slot.schema_feed = Some(Arc::clone(self.broker.schema_feed()));
+        }
     }
 
     pub(super) fn serve_probes(&mut self) {
+        // No probes arrive before the node is ready, and a conflict keeps it from becoming so.
+        if !self.broker.is_ready()
+            && let Ok(mut slot) = self.supplement.lock()
+        {
+            slot.has_metadata_conflict = self.broker.has_metadata_conflict();
+        }
+
         while let Some(probe) = self.probes.as_ref().and_then(|probes| probes.try_recv().ok()) {
             // The requester may have timed out, so a failed send is ignored.
             match probe {
@@ -81,6 +91,7 @@ impl Shard {
             turn_times: self.turn_times,
             messages: self.mailboxes.sent(),
             wakeups: self.mailboxes.wakeups(),
+            schema_feed: Some(Arc::clone(self.broker.schema_feed())),
         };
         if let Ok(mut slot) = self.supplement.lock() {
             *slot = supplement;

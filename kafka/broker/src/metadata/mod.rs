@@ -23,6 +23,7 @@ pub mod released;
 pub(crate) mod remote_deletion;
 pub mod replay;
 pub(crate) mod restore;
+pub(crate) mod schemas;
 pub(crate) mod shadow;
 pub mod snapshot;
 

@@ -3,8 +3,10 @@
 mod formats;
 mod journal;
 mod reads;
+mod restore;
 mod restore_points;
 mod retention;
 mod rig;
+mod sharing;
 mod world;
 mod writes;

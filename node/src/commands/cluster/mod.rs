@@ -81,6 +81,9 @@ pub struct ClusterStartArgs {
     /// configuration.
     #[arg(long)]
     secure: bool,
+    /// Serve the schema registry on every node, at port 8081 and the following ones.
+    #[arg(long)]
+    registry: bool,
     /// A property to persist in every node's server.properties; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = layout::property)]
     overrides: Vec<(String, String)>,
@@ -119,8 +122,8 @@ fn start(args: &ClusterStartArgs, io: &mut Io<'_>) -> Outcome {
 /// A channel with one message per stop signal.
 fn stops() -> Result<Receiver<()>, Failure> {
     let signals = Signals::block().map_err(|error| Failure::failed(format!("signals: {error}")))?;
-    let (tell, stops) = mpsc::channel();
-    std::thread::spawn(move || while signals.wait() == Signal::Counts || tell.send(()).is_ok() {});
+    let (stop_sender, stops) = mpsc::channel();
+    std::thread::spawn(move || while signals.wait() == Signal::Counts || stop_sender.send(()).is_ok() {});
     Ok(stops)
 }
 

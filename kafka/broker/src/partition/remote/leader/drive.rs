@@ -27,6 +27,7 @@ impl<S: Storage> Partitions<S> {
     pub(super) fn drive_remote_leader(&mut self, now: Now, key: PartitionKey, turn: Option<Turn>) {
         let old = self.remote.leaders.remove(key);
         let Some(partition) = self.table.get(&key).filter(|partition| partition.status.is_leader()) else {
+            self.remote.leaders.forget(key);
             return self.remote.journal.retire(key, now.mono_ms);
         };
         let Some(remote) = partition.remote.as_deref() else { return };
@@ -63,11 +64,16 @@ impl<S: Storage> Partitions<S> {
             return self.close_remote_log(key);
         }
         let summary = leader.session().map(Session::summary).or(self.remote_log(key).summary());
+        let tiered_end = summary.map_or(0, |summary| summary.offsets.end);
         let sizes = TierSizes {
             remote_bytes: summary.map_or(0, |summary| summary.size_bytes),
             set_aside_bytes: summary.map_or(0, |summary| summary.set_aside_bytes),
-            pending_bytes: upload::pending_bytes(&view, summary.map_or(0, |summary| summary.offsets.end)),
+            pending_bytes: upload::pending_bytes(&view, tiered_end),
         };
+        // Without a backup, only the start of an extent finds a hold.
+        if backup.is_some() || sizes.pending_bytes == 0 {
+            self.remote.leaders.update_hold(key, upload::is_held_by_backup(&view, tiered_end), now.mono_ms);
+        }
         self.remote.leaders.insert(key, Led { term, leader, sizes });
         self.remote.leaders.scheduler.wake_at(key, timer.wake_ms);
     }
@@ -153,15 +159,16 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Whether the segment waits for a repair, or for the other region. A region failover may revoke the transactions
-    /// that compaction must still spare, and an extent's list of aborted transactions cannot change.
+    /// above the final end, and an extent's list of aborted transactions cannot change.
     fn is_upload_blocked(&mut self, key: PartitionKey, plan: &ExtentPlan) -> bool {
         let Some(partition) = self.table.get_mut(&key) else { return true };
         let stable_end = partition.last_stable_offset().min(Offset(plan.segment.end));
         let damaged = self.store.damaged_offsets(partition.log).unwrap_or_default();
         // With a backup, the plan already ends below the holdback.
         let is_backed_up = partition.remote.as_ref().is_some_and(|remote| remote.config().is_backed_up);
-        (!is_backed_up && partition.compactable_end(&self.region, self.now_ms) < stable_end)
-            || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
+        let is_held = !is_backed_up && partition.final_end(&self.region, self.now_ms) < stable_end;
+        self.remote.leaders.update_hold(key, is_held, self.now_ms);
+        is_held || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
     }
 
     /// Makes the next read of an extent, or sends it if it is complete. One read per tick keeps the shard responsive.
@@ -214,7 +221,7 @@ impl<S: Storage> Partitions<S> {
         // Advancing the holdback counts as a change of the partition, which would keep an idle one awake.
         let mut final_end = schedule.final_end();
         if final_end != self.table[&key].last_stable_offset().0 {
-            final_end = self.table.get_mut(&key)?.compactable_end(&self.region, self.now_ms).0;
+            final_end = self.table.get_mut(&key)?.final_end(&self.region, self.now_ms).0;
         }
         let view =
             schedule.advance(key, final_end, now.wall_ms, extent_age_ms(self.remote.settings.backup_interval_ms));

@@ -2,6 +2,7 @@
 
 use super::{MetadataImage, TopicImage};
 use crate::config::remote::EVER_TIERED;
+use crate::config::schemas::SchemaRules;
 use crate::config::topic::{COMPRESSION_VALIDATE, MAX_DECOMPRESSED_MESSAGE_BYTES};
 use crate::io::ShardId;
 use protocol::Uuid;
@@ -96,7 +97,9 @@ fn diff_where(
 
     for (before, topic) in changed_topics(old, new) {
         let settings_differ = before.is_some_and(|before| {
-            before.settings != topic.settings || untyped_overrides(before) != untyped_overrides(topic)
+            before.settings != topic.settings
+                || untyped_overrides(before) != untyped_overrides(topic)
+                || SchemaRules::of(&before.overrides) != SchemaRules::of(&topic.overrides)
         });
         for (partition, state) in (0..).zip(&topic.partitions).filter(|(index, _)| is_wanted(new, topic.id, *index)) {
             let what = match before.and_then(|before| before.partition(partition)) {

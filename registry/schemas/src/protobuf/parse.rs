@@ -118,6 +118,8 @@ impl Linker<'_> {
 
 /// Spells out a position in the schema itself, whose file name means nothing to its author.
 fn located(error: &str) -> String {
+    // `protox` has this message for an import with a URL, an absolute path or `..` too.
+    let error = &error.replace("invalid group name", "invalid group name or import; an import must name a reference");
     match error.splitn(4, ':').collect::<Vec<_>>()[..] {
         [ROOT, line, column, problem] => format!("line {line}, column {column}:{problem}"),
         _ => error.to_owned(),

@@ -9,7 +9,8 @@ import needs
 import pytest
 import servers
 from admin_calls import make_topic
-from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, SchemaRegistryError, ServerConfig, header_schema_id_serializer
+from confluent_kafka.schema_registry import (ConfigCompatibilityLevel, Schema, SchemaRegistryClient, SchemaRegistryError, ServerConfig,
+                                             header_schema_id_serializer)
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from registries import DESCRIPTORS, FORMATS, ORDER, SCHEMAS, VALIDATED, Registry, deserialize, quote, record, serialize
@@ -88,7 +89,7 @@ def test_a_schema_evolves_and_an_incompatible_one_names_the_field(client, topic_
     client.register_schema(subject, Schema(json.dumps(optional), "AVRO"))
     assert AvroDeserializer(client, json.dumps(optional))(old, context) == {"weight": 2, "carrier": "unknown"}
 
-    client.set_config(subject, ServerConfig(compatibility="NONE"))
+    client.set_config(subject, ServerConfig(compatibility=ConfigCompatibilityLevel.NONE))
     client.register_schema(subject, Schema('"string"', "AVRO"))
     assert (client.get_compatibility(subject), client.get_versions(subject)) == ("NONE", [1, 2, 3])
 

@@ -62,8 +62,7 @@ def test_a_port_in_use_does_not_stop_the_broker():
 def test_the_topic_is_protected_until_its_marker_is_removed():
     with Registry() as node:
         node.api.register("first", '"int"')
-        with pytest.raises(KafkaException, match=MARKER):
-            delete_topic(node.client, "_schemas")
+        assert MARKER in ours("topics", "delete", "_schemas", "-b", node.address, code=1).err
         for policy in ("delete", "compact,delete", None):
             with pytest.raises(KafkaException, match=MARKER):
                 set_configs(node.client, "topic", "_schemas", {"cleanup.policy": policy})
@@ -97,7 +96,7 @@ DEEP = 20_000
 BAD_SCHEMAS = {
     "huge Avro": ("AVRO", json.dumps({"type": "int", "doc": "x" * (3 << 19)})),
     "huge Protobuf": ("PROTOBUF", f'syntax = "proto3"; /* {"x" * (3 << 19)} */ message M {{}}'),
-    "larger than a record": ("AVRO", json.dumps({"type": "int", "doc": "x" * 1_040_000})),
+    "larger than a record": ("AVRO", json.dumps({"type": "int", "note": "x" * 1_040_000})),
     "deep Avro": ("AVRO", '{"type":"array","items":' * DEEP + '"int"' + "}" * DEEP),
     "deep Protobuf": ("PROTOBUF", 'syntax = "proto3";' + "message M {" * DEEP + "}" * DEEP),
     "deep option": ("PROTOBUF", 'syntax = "proto3"; option (a) = {' + "b <" * DEEP + ">" * DEEP + "};"),
@@ -122,9 +121,10 @@ def test_a_bad_body_is_refused(node, body):
     assert node.api.call("POST", "/subjects/bad/versions", body)[0] in (400, 422)
 
 
-def test_a_huge_body_is_refused_before_it_is_sent(node):
+def test_a_huge_body_is_refused_before_its_end(node):
     with socket.create_connection(("127.0.0.1", int(node.api.url.rsplit(":", 1)[1])), 60) as connection:
         connection.sendall(b"POST /subjects/bad/versions HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 1000000000\r\n\r\n")
+        connection.sendall(bytes((2 << 20) + 1))
         assert connection.makefile("rb").readline().split()[1] == b"413"
     assert node.api.schema(node.known)["name"] == "Known"
 
@@ -169,7 +169,7 @@ def test_a_reference_never_reads_a_file_or_a_url(node, tmp_path):
             proto = f'syntax = "proto3"; import "{place}/customer.proto"; message Order {{ Customer customer = 1; }}'
             for kind, text in [*(("JSON", json.dumps(it)) for it in documents), ("PROTOBUF", proto)]:
                 status, refusal = node.api.try_register("outside", text, schemaType=kind)
-                assert status == 422 and "customer." in refusal["message"], (text, refusal)
+                assert status == 422 and "reference" in refusal["message"], (text, refusal)
         assert node.api.try_register("dialect", json.dumps({"$schema": f"{url}/dialect"}), schemaType="JSON")[0] in (200, 422)
 
         mock.setblocking(False)

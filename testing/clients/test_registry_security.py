@@ -37,7 +37,7 @@ class SecuredRegistry(servers.Ringlog):
         return {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-256", "sasl.username": user, "sasl.password": f"s3cret-{user}"}
 
     def admin(self, *words):
-        return ours(*words, "-b", self.address, "--command-config", self.admin_file)
+        return ours(*words, "--bootstrap-server", self.address, "--command-config", self.admin_file)
 
     def api(self, user=None, password=None):
         basic = base64.b64encode(f"{user}:{password or f's3cret-{user}'}".encode()).decode()

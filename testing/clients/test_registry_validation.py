@@ -37,7 +37,8 @@ def test_a_rejection_names_the_id_and_the_subject(node, topic_name, schema_id):
     foreign = node.api.register("elsewhere", record("Foreign"))
     cases = {b"plain": "has no schema id", b"\0\0": "has no schema id", framed(999_999): "schema id 999999 is not registered",
              framed(foreign): f"schema id {foreign} is not registered"}
-    with kafka.KafkaProducer(bootstrap_servers=node.address) as producer:
+    # Its idempotent producer would repeat the first error for all later records.
+    with kafka.KafkaProducer(bootstrap_servers=node.address, enable_idempotence=False) as producer:
         for value, reason in cases.items():
             with pytest.raises(kafka.errors.InvalidRecordError, match=f"{reason}.*{topic_name}-value"):
                 producer.send(topic_name, value).get(60)

@@ -4,14 +4,20 @@ import ssl
 
 import pytest
 import servers
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka.schema_registry import SchemaRegistryError
 from ours import ours, wait_for
 from registries import LISTENER, ORDER, VALIDATED, Api, deserialize, framed, record, serialize
-from secured import issue
+from secured import issue, jaas
 from traffic import send
 
 pytestmark = pytest.mark.ours
 USERS = ["admin", "writer", "reader", "stranger", "leaver"]
+
+
+def basic_api(url, ca, user, password=None):
+    basic = base64.b64encode(f"{user}:{password or f's3cret-{user}'}".encode()).decode()
+    return Api(url, context=ssl.create_default_context(cafile=ca), **({"authorization": f"Basic {basic}"} if user else {}))
 
 
 class SecuredRegistry(servers.Ringlog):
@@ -40,8 +46,7 @@ class SecuredRegistry(servers.Ringlog):
         return ours(*words, "--bootstrap-server", self.address, "--command-config", self.admin_file)
 
     def api(self, user=None, password=None):
-        basic = base64.b64encode(f"{user}:{password or f's3cret-{user}'}".encode()).decode()
-        return Api(self.url, context=ssl.create_default_context(cafile=self.ca), **({"authorization": f"Basic {basic}"} if user else {}))
+        return basic_api(self.url, self.ca, user, password)
 
     def serializer(self, user):
         """The settings of Confluent's client."""
@@ -122,3 +127,29 @@ def test_no_route_reveals_a_schema_of_another_topic(node):
 
     node.admin("acls", "allow", "writer", "producer", "--topic", "salaries")
     assert writer.schema(secret_id)["name"] == "Salary"
+
+
+@pytest.mark.full
+def test_the_nodes_of_a_secured_cluster_write_with_their_own_credentials(tmp_path):
+    """The Helm chart's layout: SASL and TLS everywhere, and certificates between the nodes."""
+    pem, ca = issue(tmp_path, "node", "/CN=node"), tmp_path / "ca.pem"
+    login = jaas("PLAIN", 'username="node" password="s3cret-node" user_node="s3cret-node" user_app="s3cret-app"')
+    settings = {
+        "listener.security.protocol.map": "CLIENT:SASL_SSL,PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name": "PLAINTEXT",
+        "ssl.keystore.location": pem, "ssl.truststore.location": ca, "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN", "sasl.mechanism.controller.protocol": "PLAIN",
+        **{f"listener.name.{name}.plain.sasl.jaas.config": login for name in ("client", "plaintext", "controller")},
+        **{f"listener.name.{name}.ssl.client.auth": "required" for name in ("plaintext", "controller")},
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:node",
+    }
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_TIMEOUTS | settings) as cluster:
+        for it in cluster.nodes:
+            it.url = f"https://127.0.0.1:{servers.free_port()}"
+            listeners = f"CLIENT://127.0.0.1:{servers.free_port()},PLAINTEXT://{it.address},CONTROLLER://{it.controller}"
+            it.configure(cluster.settings | {"listeners": listeners, LISTENER: it.url})
+        cluster.start().await_voters()
+
+        ids = [basic_api(it.url, ca, "node").register(f"s{it.id}", record(f"R{it.id}")) for it in cluster.nodes]
+        for it in cluster.nodes:
+            assert [basic_api(it.url, ca, "node").schema(schema_id)["name"] for schema_id in ids] == ["R1", "R2", "R3"]
+            assert [basic_api(it.url, ca, user).try_register("s", '"int"')[0] for user in (None, "app")] == [401, 403]

@@ -91,7 +91,9 @@ impl<'a> Candidate<'a> {
 
         // A Base64 descriptor has lost the spelling of its source, and another registry prints in its own way.
         let is_descriptor = self.content.format == "PROTOBUF" && !self.submitted.contains([' ', ';', '{']);
-        let is_foreign = stored.canonical != version.content.text;
+        // Karapace stores a JSON Schema with sorted keys, which is also one of our canonical forms.
+        let is_sorted = self.content.format == "JSON" && stored.canonical == *stored.normalized();
+        let is_foreign = is_sorted || stored.canonical != version.content.text;
         stored.canonical == self.parsed.canonical
             || ((self.is_normalized || is_descriptor || is_foreign) && stored.normalized() == self.parsed.normalized())
     }

@@ -4,6 +4,7 @@ import json
 import socket
 import struct
 import subprocess
+import time
 
 import claims
 import needs
@@ -151,6 +152,24 @@ def test_the_cluster_status_reports_refusals_at_a_limit(small, exhaust):
     assert causes()[1] == []
     exhaust(client)
     wait_for(lambda: causes() == (1, ["memory_limit"]), seconds=30)
+
+
+def test_a_fetch_without_a_session_is_no_refusal():
+    node = servers.Ringlog(extra=["--shards", "1", *servers.overrides({"fetch.sessions.bytes.max": 1 << 20})])
+    try:
+        assert raw.create(node.address, [(*TOPIC, 1, [])])[0][1] == 0
+        client = claims.Client(node.address)
+        with client.socket:
+            client.until_served(claims.produce(TOPIC, claims.batch(1)))
+            assert any(client.call([claims.fetch(TOPIC)])[0][10:14] == bytes(4) for _ in range(500))
+        wait_for(lambda: "a fetch gets no session" in node.said(), seconds=30)
+
+        # A refusal reaches the status with the shard's next tick.
+        end = time.monotonic() + 2
+        while time.monotonic() < end:
+            ours("cluster", "status", "-b", node.address)
+    finally:
+        node.stop()
 
 
 def test_the_log_names_the_remedy_for_a_limit(small):

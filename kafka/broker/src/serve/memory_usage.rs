@@ -35,6 +35,8 @@ impl<S: Storage> Broker<S> {
     pub(super) fn publish_memory_refusals(&self) {
         let groups = &self.coordinators.groups.coordinator;
         let [members, offsets] = groups.pools();
+
+        // Fetch sessions are left out. A fetch without one still gets its records, as in Kafka when its cache is full.
         let pools = [
             members,
             offsets,
@@ -42,8 +44,6 @@ impl<S: Storage> Broker<S> {
             &self.coordinators.transactions.coordinator.memory,
             &self.coordinators.share_state.memory,
             &self.partitions.producer_memory.pool,
-            &self.fetch_sessions.memory,
-            &self.fetch_sessions.node_memory,
             &self.fetch_sessions.share_memory,
             &self.fetch_sessions.share_partition_memory,
             &self.response_memory.waiting,

@@ -173,7 +173,8 @@ impl<S: Storage> Partitions<S> {
             let advice = if repair.status() == Status::Blocked {
                 "If the disk is full, free the space of two segments"
             } else {
-                "Start any of its replicas that are down. Otherwise `ringlog skip-corrupt` gives up only the corrupt batches; \
+                "Start any of its replicas that are down. If its directory was replaced by an older copy, stop the node and put the \
+                 original back. Otherwise `ringlog skip-corrupt` gives up only the corrupt or missing batches; \
                  kafka-delete-records would delete all earlier records too"
             };
             tracing::error!(

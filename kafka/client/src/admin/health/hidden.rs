@@ -43,7 +43,8 @@ pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
                 named(damage::list(client, id, TIMEOUT).unwrap_or_default().iter().map(ToString::to_string))
         {
             problems.push(format!(
-                "node {id} has corrupt or missing batches in {names}: see `ringlog skip-corrupt --help`"
+                "node {id} has corrupt or missing batches in {names}: if files were moved or replaced, stop the node and \
+                 put the originals back. Otherwise see `ringlog skip-corrupt --help`"
             ));
         }
 

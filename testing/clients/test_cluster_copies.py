@@ -229,6 +229,26 @@ def test_a_snapshot_of_the_only_replica_waits_for_the_original(cluster, tmp_path
     assert "Changed the configuration" not in cluster[9].said()
 
 
+def test_a_snapshot_from_a_brokers_first_start_waits_for_the_original(tmp_path):
+    with Cluster([Node(tmp_path, 1)], LONG_SESSIONS) as cluster:
+        node = cluster.start().add(Node(tmp_path, 3, "broker")).start()
+        wait_for((node.data / ".ringlog/incarnations").exists, every=0)
+        copy = snapshot(node, tmp_path / "snapshot")
+        assert (copy / ".ringlog/disk-probe").read_bytes()
+
+        node.ready()
+        create(cluster, "single", [3])
+        await_later_generation(node.data)
+        node.stop()
+        swap(node, copy)
+        node.start().says("single-0 stays offline")
+
+        node.stop()
+        swap(node, copy)
+        node.start().ready()
+        assert cluster.read("single") == {0: VALUES}
+
+
 @pytest.mark.full
 def test_an_old_copy_of_one_data_disk_stops_only_its_own_partitions(tmp_path):
     with Cluster([Node(tmp_path, 9, "controller"), Node(tmp_path, 1, "broker")], LONG_SESSIONS) as cluster:
@@ -295,6 +315,7 @@ def test_a_restored_partition_directory_of_the_last_leader_names_the_election_th
 
         advice = "it waits for its damaged or missing log on node 3"
         wait_for(lambda: any(advice in it["why"] for it in follower.status().get("unhealthy_partitions", [])), seconds=60)
+        assert b"put the originals back" in ours("cluster", "status", "-b", follower.address, code=1).out
         assert "--election-type unclean" in ours("skip-corrupt", "t-0", "-b", follower.address).err
 
         wait_for(lambda: unclean(follower).out.startswith(b"Successfully"), seconds=60)

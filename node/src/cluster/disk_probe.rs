@@ -16,9 +16,15 @@ const FILE: &str = ".ringlog/disk-probe";
 const FILE_BYTES_MAX: u64 = 4 << 10;
 
 /// The contents of the last probe in `dir`. Empty if the file is missing or torn, or if a release up to 0.3 wrote it.
-pub(crate) async fn read(io: &Io, dir: &Path) -> Vec<u8> {
+/// The file then gets `first_contents`.
+pub(crate) async fn read_or_create(io: &Io, dir: &Path, first_contents: &[u8]) -> Vec<u8> {
     let file = log::read_whole(io, &dir.join(FILE), FILE_BYTES_MAX).await.unwrap_or_default();
-    log::open_copy(&file).map(<[u8]>::to_vec).unwrap_or_default()
+    let found = log::open_copy(&file).map(<[u8]>::to_vec).unwrap_or_default();
+    if found.is_empty() {
+        // The first probe repeats this write, and reports a failure.
+        let _ = write(io, dir.join(FILE), &log::seal_copy(first_contents)).await;
+    }
+    found
 }
 
 /// Writes and flushes `contents`, which always have the same length, in `dir`, and measures its volume.

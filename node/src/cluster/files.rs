@@ -5,7 +5,7 @@ use super::quorum_log::{Membership, QuorumLog, scrub};
 use super::{Inbox, checkpoints, disk_probe};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
-use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
+use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
 use broker::{Broker, Input, ShardId};
 use engine::log::{self, LogLimits};
 use engine::shard::{Io, join_bounded};
@@ -14,9 +14,11 @@ use node_storage::checkpoints::PRIVATE;
 pub use node_storage::checkpoints::high_watermarks;
 use node_storage::member::{INCARNATIONS, note_incarnation};
 pub use node_storage::member::{inherit, predecessors};
+use protocol::Uuid;
 use raft::{DiskOp, OffsetAndEpoch};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -74,12 +76,14 @@ impl ClusterFiles {
         if me == ShardId(0) {
             let settings = broker.image().settings();
             let (own, mut opened, mut noted) = (incarnation_id(settings), None, None);
+            let dirs = broker.store().dirs().iter().zip(&settings.log_dirs);
+            let dirs: Vec<_> = dirs.map(|(dir, state)| (!state.is_offline).then(|| dir.path.clone())).collect();
             let steps: [Pin<Box<dyn Future<Output = ()>>>; 2] = [
                 Box::pin(async { opened = Some(QuorumLog::start(io, data, settings.cluster()).await) }),
                 // The file marks the log as shared, so only its first write has to wait for the log.
                 Box::pin(async {
                     if predecessors(io, data).await.is_ok_and(|it| !it.incarnations.is_empty()) {
-                        noted = Some(note_incarnation(io, data, own).await);
+                        noted = Some(note_process(io, data, &dirs, own).await);
                     }
                 }),
             ];
@@ -90,18 +94,10 @@ impl ClusterFiles {
                 broker.adopt_metadata_loss(end, kraft_version);
             }
             if !opened.is_private() {
-                let noted = if let Some(noted) = noted { noted } else { note_incarnation(io, data, own).await };
-                found.predecessors =
+                let noted = if let Some(noted) = noted { noted } else { note_process(io, data, &dirs, own).await };
+                let (earlier, probe_contents) =
                     noted.map_err(|error| RecoverError::Home { path: private.join(INCARNATIONS), error })?;
-
-                let mut probe_contents = Vec::new();
-                for (dir, state) in broker.store().dirs().iter().zip(&broker.image().settings().log_dirs) {
-                    probe_contents.push(if state.is_offline {
-                        Vec::new()
-                    } else {
-                        disk_probe::read(io, &dir.path).await
-                    });
-                }
+                found.predecessors = earlier;
                 broker.adopt_previous_run(probe_contents, opened.committed());
             }
             (log, metadata) = (Some(opened), found);
@@ -258,4 +254,26 @@ impl ClusterFiles {
     pub fn is_writing(&self) -> bool {
         self.is_writing.get() || self.is_log_busy.get()
     }
+}
+
+/// Records this process in the log directories, of which the offline ones are `None`. Returns its predecessors, and what
+/// each probe file held.
+///
+/// The probe files come first. A snapshot with this incarnation and without them would pass for the original.
+async fn note_process(
+    io: &Io,
+    data: &Path,
+    dirs: &[Option<PathBuf>],
+    own: Uuid,
+) -> io::Result<(Predecessors, Vec<Vec<u8>>)> {
+    let first_contents = broker::internal::first_probe_contents(own);
+    let mut probe_contents = Vec::new();
+    for dir in dirs {
+        probe_contents.push(match dir {
+            Some(dir) => disk_probe::read_or_create(io, dir, &first_contents).await,
+            None => Vec::new(),
+        });
+    }
+
+    Ok((note_incarnation(io, data, own).await?, probe_contents))
 }

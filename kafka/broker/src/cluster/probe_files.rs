@@ -110,6 +110,11 @@ impl Contents {
     }
 }
 
+/// What this process writes to a probe file that it finds without a generation, until it has registered.
+pub(crate) fn first_contents(incarnation: Uuid) -> Vec<u8> {
+    Contents::Unregistered(fingerprint(incarnation)).encode()
+}
+
 /// An incarnation id, folded to the size of a count.
 fn fingerprint(incarnation: Uuid) -> u32 {
     incarnation.0.as_chunks::<4>().0.iter().fold(0, |sum: u32, word| sum.rotate_left(5) ^ u32::from_be_bytes(*word))

@@ -360,6 +360,16 @@ def test_a_single_node_starts_on_its_log_directory_that_had_vanished(tmp_path):
         assert cluster.read("single") == {0: VALUES}
 
 
+def test_a_single_node_asks_for_the_disk_of_its_empty_metadata_log_dir(tmp_path):
+    node, metadata = Node(tmp_path, 1), tmp_path / "metadata"
+    with Cluster([node], {**LONG_SESSIONS, "metadata.log.dir": metadata}) as cluster:
+        cluster.start().stop(1)
+        metadata.rename(tmp_path / "original")
+        metadata.mkdir()
+        assert node.start().process.wait(60) == 1
+        assert "its disk is mounted" in node.said()
+
+
 def test_a_single_node_puts_no_new_partition_in_an_empty_mount_point(tmp_path):
     node, second = Node(tmp_path, 1), tmp_path / "second"
     with Cluster([node], {**LONG_SESSIONS, "log.dirs": f"{node.data},{second}"}) as cluster:

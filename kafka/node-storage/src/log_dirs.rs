@@ -55,9 +55,10 @@ pub enum LogDirsError {
     },
     /// It is not listed any more.
     #[error(
-        "log.dirs does not list {path} (directory.id {id}) any more, which {why}. List it again, and move its \
-         partitions to other directories first (kafka-reassign-partitions.sh); to abandon its data, remove the file \
-         {record}, and the same one in every other directory of log.dirs"
+        "log.dirs does not list {path} (directory.id {id}) any more, which {why}. If it is metadata.log.dir, check \
+         that its disk is mounted. Otherwise list it again, and move its partitions to other directories first \
+         (kafka-reassign-partitions.sh); to abandon its data, remove the file {record}, and the same one in every \
+         other directory of log.dirs"
     )]
     Missing {
         /// Where it was.

@@ -178,8 +178,12 @@ impl FileData {
             }
         }
         self.volatile.retain(|_, versions| !versions.is_empty());
-        self.lengths.retain(|change| change.seq > moment.lengths_upto);
-        self.durable_len = moment.len;
+
+        // A sync that completed meanwhile may have made a later length durable.
+        if self.lengths.first().is_some_and(|change| change.seq <= moment.lengths_upto) {
+            self.lengths.retain(|change| change.seq > moment.lengths_upto);
+            self.durable_len = moment.len;
+        }
     }
 
     /// The last version of the sectors in `at..at + len` is durable, and the length if it is needed to read them.
@@ -194,7 +198,9 @@ impl FileData {
                 self.volatile.remove(&index);
             }
         }
-        if end > self.durable_len {
+
+        // The last synced length may be enough, and an unsynced truncation since then still cut these sectors off.
+        if end > self.durable_len || self.lengths.iter().any(|change| end > change.bytes) {
             self.durable_len = self.len;
             self.lengths.clear();
         }
@@ -370,6 +376,28 @@ mod tests {
             assert_eq!(file.read(0, 1), b"c");
         });
         assert_eq!(got, BTreeSet::from([b"c".to_vec()]));
+    }
+
+    #[test]
+    fn no_earlier_length_cuts_off_a_synchronous_write() {
+        let write = |file: &mut FileData| {
+            file.write(BLOCK as u64, &[b'n'; BLOCK], 3, || true);
+            file.sync_range(BLOCK as u64, BLOCK as u64);
+        };
+        let expected = BTreeSet::from([[[b'o'; BLOCK], [b'n'; BLOCK]].concat()]);
+
+        let after_truncation = outcomes(&[b'o'; 2 * BLOCK], |file| {
+            file.set_len(BLOCK as u64, 2);
+            write(file);
+        });
+        assert_eq!(after_truncation, expected);
+
+        let during_sync = outcomes(&[b'o'; BLOCK], |file| {
+            let moment = file.moment();
+            write(file);
+            file.sync(moment);
+        });
+        assert_eq!(during_sync, expected);
     }
 
     #[test]

@@ -138,6 +138,20 @@ fn produce_sized(node: &mut Node, codec: Codec, value_bytes: usize) -> i16 {
 }
 
 #[test]
+fn a_producer_that_recovery_found_in_the_log_lasts_for_its_expiration_time() {
+    let mut node = Node::start(&[]);
+    let mut builder = BatchBuilder::new().producer(7, 0, 0);
+    builder.append(node.world.now.wall_ms, None, Some(b"v"), &[]);
+    let batch = builder.build();
+    assert_eq!(produce(&mut node.world, node.conn, &[("t", 0, &batch)])[0].base_offset, 0);
+
+    node.world.restart_from_metadata(2);
+    (0..2).for_each(|_| node.world.advance(600_000));
+    let conn = node.log_in("secret");
+    assert_eq!(produce(&mut node.world, conn, &[("t", 0, &batch)])[0].base_offset, 0);
+}
+
+#[test]
 fn a_topic_limits_each_decompressed_record() {
     let mut node = Node::start(&[]);
     // A record has 7 bytes besides its value.

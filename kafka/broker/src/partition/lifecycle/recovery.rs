@@ -71,6 +71,11 @@ impl RecoveredState {
         }
     }
 
+    /// The producer state of each recovered log.
+    pub(in crate::partition) fn producers_mut(&mut self) -> impl Iterator<Item = &mut Producers> {
+        self.logs.values_mut().map(|unopened| &mut unopened.producers)
+    }
+
     pub(super) fn logs(&self) -> impl Iterator<Item = (&PartitionKey, &UnopenedLog)> {
         self.logs.iter()
     }

@@ -24,6 +24,13 @@ impl Producers {
         self.expire_notes(now_ms, expiration_ms);
     }
 
+    /// Recovery runs before the broker has a clock, and leaves the time of the producers' last appends at 0. Their expiration
+    /// begins at `now_ms` instead. Earlier releases also wrote that 0 into their snapshots.
+    pub(in crate::partition) fn set_unknown_times(&mut self, now_ms: i64) {
+        self.by_id.values_mut().filter(|it| it.seen_ms == 0).for_each(|it| it.seen_ms = now_ms);
+        self.by_age = None;
+    }
+
     /// The batches below `end` were committed without this replica, or read from a log without a snapshot.
     pub(in crate::partition) fn record_history_end(&mut self, end: i64) {
         self.history_end = end;

@@ -25,8 +25,9 @@ impl ProducerExpiration {
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Starts the timer of the check.
+    /// Starts the timer of the check, and the expiration of the producers that recovery found in the logs.
     pub(crate) fn start(&mut self, now: Now) {
+        self.recovered.producers_mut().for_each(|producers| producers.set_unknown_times(now.wall_ms));
         self.producer_expiration.checked_ms = now.mono_ms;
         self.producer_expiration.clock_jumps.note(now);
     }

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 pub(super) struct NodeHost {
-    logins: Logins,
+    pub(super) logins: Logins,
     /// Set once the shards serve.
     pub(super) shards: OnceLock<Shards>,
 }

@@ -93,13 +93,19 @@ impl SchemaRegistry {
         let _ = catch_ups.as_ref().map(|sender| sender.try_send(()));
     }
 
-    /// The console's client: of the external registry, or else of this one with the permissions of `user`.
+    /// The console's client: of the external registry, or else of this one. Either has the permissions of `user`.
     pub(crate) fn client(&self, user: Option<&str>, peer: IpAddr) -> Option<registry_client::Client> {
-        if let Some((url, user_info)) = &self.external {
-            return registry_client::Client::http(url, user_info.as_ref().map(|it| it.0.as_str())).ok();
+        let (registry, caller) = (Arc::clone(&self.registry), logins::caller(user, peer));
+        let Some((url, user_info)) = &self.external else {
+            return Some(registry_client::Client::new(InProcess { registry, caller }));
+        };
+
+        // The external registry sees only the node's credentials, so the ACLs are applied here.
+        let client = registry_client::Client::http(url, user_info.as_ref().map(|it| it.0.as_str())).ok()?;
+        if !self.host.logins.has_authorizer {
+            return Some(client);
         }
-        let caller = logins::caller(user, peer);
-        Some(registry_client::Client::new(InProcess { registry: Arc::clone(&self.registry), caller }))
+        Some(registry_client::restrict(client, move |subject| registry.may_read(&caller, subject)))
     }
 
     /// Writes the registry's metrics.

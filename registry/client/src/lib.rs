@@ -6,7 +6,9 @@ mod client;
 mod codec;
 mod error;
 mod http;
+mod restricted;
 
 pub use client::{Client, Definition, Reference, Transport, Verdict, Version, VersionSelector, escape};
 pub use codec::{Codec, Decoded, Encoder, Undecoded};
 pub use error::Error;
+pub use restricted::restrict;

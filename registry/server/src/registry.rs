@@ -56,6 +56,11 @@ impl Registry {
         self.finish(request.and_then(|request| self.execute(caller, &request)))
     }
 
+    /// Whether the ACLs let `caller` read a subject of this name. It does not block.
+    pub fn may_read(&self, caller: &Caller, subject: &str) -> bool {
+        self.store.host.allows(caller, Permission::DescribeTopic(crate::subject::topic(subject)))
+    }
+
     /// Blocks until every acknowledged change is applied, and published if [`Host::validates`]. Concurrent callers share the work.
     pub fn catch_up(&self) -> Result<(), String> {
         self.store.catch_up().map(drop)

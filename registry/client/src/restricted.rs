@@ -1,0 +1,147 @@
+//! Shares one client's credentials between users, each of whom may read only some subjects.
+//!
+//! The rule is that of the built-in registry: a schema is readable if one of its subjects is. Only the reads that the console makes
+//! are passed on.
+
+use crate::{Client, Error, Transport, escape};
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+struct Restricted<F> {
+    client: Client,
+    may_read: F,
+}
+
+/// A client that only reads, and only the subjects that `may_read` accepts. Any other call is rejected with status 403.
+pub fn restrict(client: Client, may_read: impl Fn(&str) -> bool + Send + Sync + 'static) -> Client {
+    Client::new(Restricted { client, may_read })
+}
+
+impl<F: Fn(&str) -> bool> Transport for Restricted<F> {
+    fn send(&self, method: &str, path_and_query: &str, _body: Option<&str>) -> Result<(u16, String), String> {
+        let result = if method == "GET" { self.read(path_and_query) } else { Err(unsupported(path_and_query)) };
+        match result {
+            Ok(document) => Ok((200, document.to_string())),
+            Err(Error::Rejected { status, code, message }) => {
+                Ok((status, json!({"error_code": code, "message": message}).to_string()))
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+impl<F: Fn(&str) -> bool> Restricted<F> {
+    fn read(&self, path_and_query: &str) -> Result<Value, Error> {
+        let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
+        let segments: Vec<&str> = path.split('/').skip(1).collect();
+        match segments.as_slice() {
+            ["subjects"] | ["schemas", "ids", _, "versions"] => self.readable(path_and_query).map(Value::Array),
+            ["subjects", subject, "versions", ..] | ["config", subject] => {
+                self.authorize(&percent_decode_str(subject).decode_utf8_lossy())?;
+                // An alias leads to another subject.
+                let document = self.get(path_and_query)?;
+                if let Some(target) = document["subject"].as_str() {
+                    self.authorize(target)?;
+                }
+                Ok(document)
+            }
+            ["schemas", "ids", id] if self.may_read_id(id, query)? => self.get(path_and_query),
+            ["schemas", "guids", guid] if self.may_read_guid(guid)? => self.get(path_and_query),
+            ["schemas", "ids" | "guids", id] => {
+                Err(forbidden(format!("Schema {id} needs DESCRIBE on the topic of one of its subjects.")))
+            }
+            _ => Err(unsupported(path_and_query)),
+        }
+    }
+
+    fn authorize(&self, subject: &str) -> Result<(), Error> {
+        if (self.may_read)(subject) {
+            return Ok(());
+        }
+        Err(forbidden(format!("Subject '{subject}' needs DESCRIBE on its topic.")))
+    }
+
+    /// `query` selects the id's context. Records outlive a soft deletion of their schema, so deleted versions count.
+    fn may_read_id(&self, id: &str, query: &str) -> Result<bool, Error> {
+        let path = format!("/schemas/ids/{id}/versions?deleted=true&{query}");
+        Ok(!self.readable(path.trim_end_matches('&'))?.is_empty())
+    }
+
+    fn may_read_guid(&self, guid: &str) -> Result<bool, Error> {
+        let ids = self.get(&format!("/schemas/guids/{guid}/ids"))?;
+        for entry in ids.as_array().into_iter().flatten() {
+            let (Some(id), Some(context)) = (entry["id"].as_i64(), entry["context"].as_str()) else { continue };
+            let query = format!("subject={}", escape(&format!(":{context}:")));
+            if self.may_read_id(&id.to_string(), &query)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The readable entries of a list of subjects or of versions.
+    fn readable(&self, path: &str) -> Result<Vec<Value>, Error> {
+        let Value::Array(mut entries) = self.get(path)? else { return Err(Error::Malformed(path.to_owned())) };
+        entries.retain(|it| it.get("subject").unwrap_or(it).as_str().is_some_and(&self.may_read));
+        Ok(entries)
+    }
+
+    fn get(&self, path: &str) -> Result<Value, Error> {
+        self.client.call("GET", path, None)
+    }
+}
+
+fn forbidden(message: String) -> Error {
+    Error::Rejected { status: 403, code: 40301, message }
+}
+
+fn unsupported(path: &str) -> Error {
+    forbidden(format!("The call to {path} is not allowed with shared credentials."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The subject `a/b` has schema 1, and `closed` has both 1 and 2. `alias` leads to `closed`.
+    struct Registry;
+
+    impl Transport for Registry {
+        fn send(&self, _: &str, path: &str, _: Option<&str>) -> Result<(u16, String), String> {
+            let document = match path.split('?').next().unwrap() {
+                "/subjects" => json!(["a/b", "closed"]),
+                "/schemas/ids/1/versions" => json!([{"subject": "closed"}, {"subject": "a/b"}]),
+                "/schemas/ids/2/versions" => json!([{"subject": "closed"}]),
+                "/schemas/guids/one/ids" => json!([{"context": ".", "id": 1}]),
+                "/schemas/guids/two/ids" => json!([{"context": ".", "id": 2}]),
+                "/subjects/alias/versions/1" => json!({"subject": "closed"}),
+                _ => json!({}),
+            };
+            Ok((200, document.to_string()))
+        }
+    }
+
+    #[test]
+    fn only_readable_subjects_and_their_schemas_are_passed_on() {
+        let client = restrict(Client::new(Registry), |subject| ["a/b", "alias"].contains(&subject));
+        let is_forbidden =
+            |method, path| matches!(client.call(method, path, None), Err(Error::Rejected { status: 403, .. }));
+
+        assert_eq!(client.subjects().unwrap(), ["a/b"]);
+        assert_eq!(client.call("GET", "/schemas/ids/1/versions", None).unwrap(), json!([{"subject": "a/b"}]));
+        for path in ["/subjects/a%2Fb/versions/1", "/config/a%2Fb", "/schemas/ids/1", "/schemas/guids/one"] {
+            assert!(client.call("GET", path, None).is_ok(), "{path}");
+            assert!(is_forbidden("DELETE", path), "{path}");
+        }
+        for path in [
+            "/subjects/closed/versions",
+            "/subjects/alias/versions/1",
+            "/config/closed",
+            "/schemas/ids/2?subject=a%2Fb",
+            "/schemas/guids/two",
+            "/schemas",
+        ] {
+            assert!(is_forbidden("GET", path), "{path}");
+        }
+    }
+}

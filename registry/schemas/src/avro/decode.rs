@@ -21,7 +21,8 @@ pub(super) fn decode(schema: &Schema, payload: &[u8], style: Style) -> Result<St
     match decoder.input.0.len() {
         0 => Ok(decoder.output),
         len => {
-            Err(DecodeError(format!("{len} bytes follow the value, so it was probably written with another schema")))
+            let rest = if len == 1 { "1 byte follows".to_owned() } else { format!("{len} bytes follow") };
+            Err(DecodeError(format!("{rest} the value, so it was probably written with another schema")))
         }
     }
 }

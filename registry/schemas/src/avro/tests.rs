@@ -116,7 +116,7 @@ fn long_chains_and_wide_unions_stay_within_the_limits() {
 fn malformed_payloads_are_refused() {
     let nulls = parse("{'type':'array','items':'null'}");
     assert_fails(nulls.decode(b"\xfe\xff\xff\xff\x7f\0", Style::Readable), "exceeds");
-    assert_fails(nulls.decode(b"\0\0", Style::Readable), "1 bytes follow");
+    assert_fails(nulls.decode(b"\0\0", Style::Readable), "1 byte follows");
     assert_eq!(nulls.decode(b"\x03\0\x02\0", Style::Readable).as_deref(), Ok("[null,null,null]"));
     assert_fails(
         parse(&record("R", "{'name':'s','type':'string'}")).decode(b"\x04a", Style::Readable),

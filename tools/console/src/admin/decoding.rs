@@ -11,6 +11,9 @@ use schemas::wire::{self, SchemaId};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
+/// The built-in registry is the default, even where the producers use another.
+const OTHER_REGISTRY: &str = "if the producer uses another registry, set admin.schema.registry.url";
+
 /// How much of a record is sent, in bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Extent {
@@ -139,6 +142,9 @@ impl Decoder {
         match codec.decode(&format!("{}-{suffix}", record.topic), bytes, header, Style::Readable) {
             Ok(it) => Outcome::Decoded { json: it.json, format: it.format.name(), schema: Some(it.id) },
             Err(Undecoded::NoSchemaId) => Outcome::Plain,
+            Err(Undecoded::Lookup(id, error)) if error.is_not_found() => {
+                Outcome::Failed(format!("schema {id} is not available: {error}; {OTHER_REGISTRY}"))
+            }
             Err(reason) => Outcome::Failed(reason.to_string()),
         }
     }

@@ -1,4 +1,4 @@
-"""Working with records and topics in the console, in a browser and without a schema registry."""
+"""Working with records and topics in the console, in a browser and without registered schemas."""
 import csv
 import io
 import json
@@ -75,10 +75,10 @@ def test_a_search_compares_ignores_case_and_survives_a_reload(console):
     expect(console.page.get_by_label("Value contains")).to_have_value("KÖLN")
 
 
-def test_without_a_registry_the_schema_id_raw_protobuf_and_integers_are_shown(console):
+def test_an_unknown_schema_id_raw_protobuf_and_integers_are_shown(console):
     produce(console.broker.address, "binary", [{"key": (2**63 - 1).to_bytes(8, "big"), "value": b"\0\0\0\0\x2a\0\x08\x96\x01", "partition": 0}])
     console.open("topic?name=binary").says("1 shown").main.locator("summary").click()
-    console.says("schema 42, but no schema registry is configured")
+    console.says("schema 42 is not available")
 
     console.set(Decode_keys="Integer", Decode_values="Raw Protobuf", Key_contains="5807").press("Search")
     expect(console.column("Messages", 4)).to_have_text([str(2**63 - 1)])
@@ -98,6 +98,8 @@ def test_a_large_value_is_downloaded_and_produced_again_byte_for_byte(console):
     console.open("topic?name=large", token=True).says("1 shown").main.locator("summary").click()
     assert downloaded(console.says("in all)").screenshot("record"), "Download the value") == LARGE
     console.press("Show all").says("18ff0")
+    # The dump fits the table's width, and scrolls, so that the buttons stay near.
+    assert console.main.locator(".scroll").evaluate("it => it.scrollWidth <= it.clientWidth && it.clientHeight < innerHeight")
 
     console.press("Produce again").press("Produce").says("partition 1, at offset 1")
     first, second = stored(console.broker, "large", 1, 2)

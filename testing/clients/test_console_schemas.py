@@ -81,9 +81,12 @@ def test_filters_apply_to_decoded_records(console, topic, fields, offsets):
 
 def test_a_record_is_produced_with_the_subject_of_its_topic(console):
     expect(console.open("topic?name=typed&tab=Produce", token=True).page.get_by_label("Encode the value")).to_have_value("typed-value")
+    expect(console.says("Avro, version 1").says('"name": "city"').page.get_by_label("Protobuf message of the value")).to_be_hidden()
     console.set(Value='{"id": 1}').press("Send").says("does not match typed-value").says("city")
     console.set(Value='{"id": 1, "city": "Rome"}').press("Send").says("at offset 0")
     assert [it.value() for it in read_to_ends(console.broker.client, "typed", {0: 1})] == [framed(console.broker.order_id, b"\x02\x08Rome")]
+
+    expect(console.set(Encode_the_value="money").says("int64 cents").page.get_by_label("Protobuf message of the value")).to_be_visible()
 
 
 def test_two_versions_are_compared(console):

@@ -68,7 +68,7 @@ export function group(signal, parameters) {
   const remove = async () => {
     if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "This deletes its committed offsets. The group must have no members.")], () => post("delete-group", { name }))) location.hash = "#/groups";
   };
-  fill(changes, reset(name, topic), h("p", {}, h("button", { type: "button", click: remove }, "Delete the group")));
+  fill(changes, reset(name, topic), h("h2", {}, "Delete"), h("p", {}, h("button", { type: "button", click: remove }, "Delete the group")));
   return [region, changes];
 }
 

@@ -69,7 +69,7 @@ function draw(/** @type {AbortSignal} */ signal) {
   const title = [topic, group, broker, subject, schema].some((it) => it === page) ? `${kind} ${parameters.get(page === schema ? "id" : "name") ?? ""}` : kind;
   document.title = `${title} · Ringlog`;
   for (const entry of document.querySelectorAll("header nav a")) {
-    if ([`#/${name}`, `#/${name}s`].includes(entry.getAttribute("href") ?? "")) entry.setAttribute("aria-current", "page");
+    if ([`#/${name}`, `#/${page === schema ? "subject" : name}s`].includes(entry.getAttribute("href") ?? "")) entry.setAttribute("aria-current", "page");
     else entry.removeAttribute("aria-current");
   }
   const exit = gate && session.may_change && h("button", { type: "button", click: logOut }, `Log out ${session.user ?? ""}`);

@@ -81,8 +81,9 @@ export const select = (options, attributes = {}) => h("select", attributes, Obje
  * @param {string} button
  * @param {Content} fields
  * @param {() => Promise<Content | void>} submit
+ * @param {Content} beside Goes next to the button.
  */
-export function form(button, fields, submit, kind = "") {
+export function form(button, fields, submit, kind = "", beside = null) {
   const said = h("p", { role: "status" });
   let isBusy = false;
   async function run(/** @type {Event} */ event) {
@@ -97,7 +98,7 @@ export function form(button, fields, submit, kind = "") {
     }
     isBusy = false;
   }
-  return h("form", { class: kind, submit: run }, fields, h("button", { type: "submit" }, button), said);
+  return h("form", { class: kind, submit: run }, fields, h("div", { class: "bar" }, h("button", { type: "submit" }, button), beside), said);
 }
 
 /**
@@ -111,7 +112,7 @@ export function ask(title, button, fields, submit) {
     const cancel = h("button", { type: "button", click: () => dialog.close() }, "Cancel");
     const close = () => { dialog.remove(); resolve(dialog.returnValue === "done"); };
     /** @type {HTMLDialogElement} */
-    const dialog = h("dialog", { "aria-label": title, close }, h("h2", {}, title), form(button, fields, done, "tall"), cancel);
+    const dialog = h("dialog", { "aria-label": title, close }, h("h2", {}, title), form(button, fields, done, "tall", cancel));
     document.body.append(dialog);
     dialog.showModal();
   });

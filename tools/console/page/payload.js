@@ -19,11 +19,14 @@ export function preview(it, format, length) {
 
 /** All that the broker has sent. @param {Payload} it @param {string} format */
 export function expanded(it, format) {
-  if (format === "auto" && it?.decoded) return h("pre", {}, indented(it.decoded.json), it.decoded.cut && "\n…");
-  if (!it?.bytes) return h("pre", {}, preview(it, format, 0));
+  if (format === "auto" && it?.decoded) return block([indented(it.decoded.json), it.decoded.cut && "\n…"]);
+  if (!it?.bytes) return block(preview(it, format, 0));
   const rest = it.cut && `\n… (${bytes(it.bytes)} in all)`;
-  return isHex(it, format) ? h("pre", { class: "dump" }, dump(raw(it)), rest) : h("pre", {}, indented(text(it)), rest);
+  return isHex(it, format) ? block([dump(raw(it)), rest], "dump") : block([indented(text(it)), rest]);
 }
+
+/** It scrolls if it is long, so it takes the keyboard's focus. @param {Content} content */
+export const block = (content, kind = "") => h("pre", { class: kind, tabindex: 0 }, content);
 
 /** @param {NonNullable<Payload>} it @param {string} format */
 const isHex = (it, format) => (format === "auto" ? isBinary(it) : format === "hex");

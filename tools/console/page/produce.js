@@ -1,13 +1,15 @@
 // The form that produces one record, optionally with a subject's schema.
 import { get, post } from "./api.js";
-import { field, form, h, select } from "./parts.js";
+import { field, fill, form, h, problem, select } from "./parts.js";
+import { FORMAT_NAMES } from "./payload.js";
+import { readable } from "./schemas.js";
 
 /** @param {AbortSignal} signal @param {string} topic */
 export function produce(signal, topic) {
-  const [key, partition] = [h("input", { placeholder: "none" }), h("input", { type: "number", min: 0, placeholder: "chosen by key" })];
+  const [key, partition] = [h("input", { placeholder: "none" }), h("input", { type: "number", min: 0, placeholder: "by key" })];
   const [value, headers] = [h("textarea", { rows: 8 }), h("textarea", { rows: 2, placeholder: "name=value, one per line" })];
   const isNull = h("input", { type: "checkbox", change: () => { value.disabled = isNull.checked; } });
-  const [keySchema, valueSchema] = ["key", "value"].map((part) => schemaFields(topic, part));
+  const [keySchema, valueSchema] = ["key", "value"].map((part) => schemaFields(signal, topic, part));
 
   // Without a registry, or the permission to read it, the form sends text.
   get("subjects", {}, signal).then(({ subjects }) => [keySchema, valueSchema].forEach((it) => it.offer(subjects)), () => {});
@@ -26,13 +28,27 @@ export function produce(signal, topic) {
   return [form("Send", fields, send, "tall")];
 }
 
-/** They appear once there are subjects, with the topic's own selected. @param {string} topic @param {string} part */
-function schemaFields(topic, part) {
+/** They appear once there are subjects, with the topic's own selected. @param {AbortSignal} signal @param {string} topic @param {string} part */
+function schemaFields(signal, topic, part) {
   const subject = select({ "": "None: send the text" }, { change: () => choose() });
   const message = h("input", { placeholder: "the first" });
-  const ofMessage = field(`Protobuf message of the ${part}`, message);
-  const element = h("div", { class: "bar", hidden: true }, field(`Encode the ${part} from JSON with`, subject), ofMessage);
-  const choose = () => { ofMessage.hidden = !subject.value; };
+  const [ofMessage, schema] = [field(`Protobuf message of the ${part}`, message), h("div")];
+  const element = h("div", { hidden: true }, h("div", { class: "bar" }, field(`Encode the ${part} from JSON with`, subject), ofMessage), schema);
+
+  /** Shows the schema that the JSON must match. */
+  async function choose() {
+    const name = subject.value;
+    [ofMessage.hidden, message.value] = [true, ""];
+    fill(schema);
+    if (!name) return;
+
+    const latest = await get("subject", { name }, signal).catch(problem);
+    if (name !== subject.value) return;
+    if (latest instanceof Element) return fill(schema, latest);
+    const { definition, version } = latest;
+    ofMessage.hidden = definition.schemaType !== "PROTOBUF";
+    fill(schema, h("details", {}, h("summary", {}, `${FORMAT_NAMES[definition.schemaType]}, version ${version}`), h("pre", { class: "card" }, readable(definition))));
+  }
 
   function offer(/** @type {string[]} */ subjects) {
     for (const name of subjects) subject.append(h("option", { value: name, selected: name === `${topic}-${part}` }, name));

@@ -1,8 +1,8 @@
 // One record in the list, and what can be done with records: copy, download, produce again and redrive.
 import { call, lines, post } from "./api.js";
 import { content, EXPORTERS } from "./export.js";
-import { action, ask, copy, counted, download, field, fill, h } from "./parts.js";
-import { expanded, FORMAT_NAMES, preview, raw } from "./payload.js";
+import { action, ask, bytes, copy, counted, download, field, fill, h } from "./parts.js";
+import { block, expanded, FORMAT_NAMES, preview, raw } from "./payload.js";
 import { schemaLink } from "./schemas.js";
 
 /** The topic of a search, and how it decodes. @typedef {{topic: string, "decode-key": string, "decode-value": string}} Source */
@@ -31,7 +31,7 @@ export async function readWhole(source, records, signal = null) {
 
 /** The value's first line, which opens to the record and its actions. @param {Source} source @param {Message} it @param {string} format */
 export function opened(source, it, format) {
-  const [body, said] = [h("div"), h("span", { role: "status" })];
+  const [body, said] = [h("div", { class: "record" }), h("span", { role: "status" })];
 
   async function whole() {
     const [record] = await readWhole(source, [it]);
@@ -46,11 +46,9 @@ export function opened(source, it, format) {
 
   function draw(/** @type {Message} */ record) {
     const { key, value, headers } = record;
-    const showsKey = key?.decoded || key?.undecoded || preview(key, format, KEY_LENGTH).endsWith("…");
     const isCut = [key, value, ...headers.map(([, own]) => own)].some((own) => own?.cut || own?.decoded?.cut);
-    fill(body, expanded(value, format), decoding(value, `${source.topic}-value`),
-      showsKey && [h("pre", { class: "faint" }, "key: "), expanded(key, format), decoding(key, `${source.topic}-key`)],
-      headers.map(([name, own]) => h("pre", { class: "faint" }, `${name}: ${preview(own, format, Infinity)}${own?.cut ? " …" : ""}`)),
+    fill(body, part("Value", value, format, `${source.topic}-value`), key && part("Key", key, format, `${source.topic}-key`),
+      headers.length > 0 && [h("p", { class: "faint" }, "Headers"), block(headers.map(([name, own]) => `${name}: ${preview(own, format, Infinity)}${own?.cut ? " …" : ""}`).join("\n"))],
       h("div", { class: "bar" },
         isCut && action("Show all", said, async () => draw(await whole())),
         value && action("Copy the value", said, async () => copy(content((isCut ? await whole() : record).value)[0] ?? "")),
@@ -64,10 +62,14 @@ export function opened(source, it, format) {
   return h("details", { toggle: () => draw(it) }, h("summary", {}, h("code", {}, preview(it.value, format, VALUE_LENGTH))), body);
 }
 
-/** How it was decoded, or why not. @param {Payload} it @param {string} subject */
-function decoding(it, subject) {
-  if (it?.undecoded) return h("p", { class: "warn" }, `Not decoded: ${it.undecoded}.`);
-  return it?.decoded && h("p", { class: "faint" }, FORMAT_NAMES[it.decoded.format], it.decoded.schema && [", ", schemaLink(it.decoded.schema, subject)]);
+/** A key or value, with how it was decoded, or why not. @param {string} title @param {Payload} it @param {string} format @param {string} subject */
+function part(title, it, format, subject) {
+  const decoding = it?.decoded && [", ", FORMAT_NAMES[it.decoded.format], it.decoded.schema && [", ", schemaLink(it.decoded.schema, subject)]];
+  return [
+    h("p", { class: "faint" }, title, it && `: ${bytes(it.bytes)}`, decoding),
+    it?.undecoded && h("p", { class: "warn" }, `Not decoded: ${it.undecoded.replace(/\.?$/, ".")}`),
+    expanded(it, format),
+  ];
 }
 
 /** @param {string} topic @param {Message} it */

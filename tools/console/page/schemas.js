@@ -6,11 +6,12 @@ import { FORMAT_NAMES, indented } from "./payload.js";
 import { linked, searchable, table, textual } from "./table.js";
 
 const NO_REGISTRY = "No schema registry is configured. Set schema.registry.listener for the built-in one, or admin.schema.registry.url for another.";
+const NO_SUBJECTS = "There is no subject yet. Serializers register their schemas at schema.registry.listener. To show another registry, set admin.schema.registry.url.";
 
 /** Under the default naming strategy. */
 const topicOf = (/** @type {string} */ subject) => /^([\w.-]+)-(?:key|value)$/.exec(subject)?.[1] ?? null;
 
-const readable = (/** @type {Definition} */ it) => (it.schemaType === "PROTOBUF" ? it.schema.trimEnd() : indented(it.schema));
+export const readable = (/** @type {Definition} */ it) => (it.schemaType === "PROTOBUF" ? it.schema.trimEnd() : indented(it.schema));
 
 /** @param {{subject: string, version: number}} it */
 const versionLink = (it) => h("a", { href: address("subject", { name: it.subject, version: String(it.version) }) }, `${it.subject}, version ${it.version}`);
@@ -27,7 +28,7 @@ export function subjects(/** @type {AbortSignal} */ signal) {
   const bar = h("div", { class: "bar" }, list.box);
   poll(signal, bar, 10, async () => {
     const response = await get("subjects", {}, signal);
-    empty = response.has_registry ? "There is no subject yet. One appears when a serializer registers a schema." : NO_REGISTRY;
+    empty = response.has_registry ? NO_SUBJECTS : NO_REGISTRY;
     list.set(response.subjects);
   });
   return [bar, list.body];
@@ -74,7 +75,8 @@ export function subject(signal, parameters) {
 export function schema(signal, parameters) {
   return loaded(signal, async () => {
     const it = await get("schema", { id: parameters.get("id") ?? "", name: parameters.get("name") ?? "" }, signal);
-    return [h("p", {}, `${FORMAT_NAMES[it.definition.schemaType]}.`), h("ul", {}, it.uses.map((use) => h("li", {}, versionLink(use)))), definition(it.definition)];
+    const uses = it.uses.length > 0 && [h("h2", {}, "Registered as"), h("ul", {}, it.uses.map((use) => h("li", {}, versionLink(use))))];
+    return [h("p", {}, `Format: ${FORMAT_NAMES[it.definition.schemaType]}.`), definition(it.definition), uses];
   });
 }
 

@@ -115,7 +115,7 @@ async function purge(/** @type {string} */ name) {
 async function addPartitions(/** @type {string} */ name) {
   const count = (await get("topic", { name })).partitions.length;
   const total = h("input", { type: "number", required: true, min: count + 1, value: count + 1 });
-  const warning = `It has ${counted(count, "partition")}. More cannot be removed again, and keys move to other partitions, which breaks their order.`;
+  const warning = `It has ${counted(count, "partition")}. Partitions cannot be removed later. New records of a key may go to another partition, which breaks their order.`;
   const submit = () => post("add-partitions", { name, partitions: total.value });
   return (await ask(`Add partitions to ${name}`, "Add", [h("p", {}, warning), field("New total", total)], submit)) && "The partitions are added.";
 }

@@ -42,6 +42,7 @@ export function watchTraffic(signal, region, name, take) {
   poll(signal, region, INTERVAL_S, async () => {
     const now = await get("traffic", { name }, signal);
     const note = now.unavailable.map((it) => h("p", { class: "warn" }, `Throughput lacks broker ${it.broker}: ${it.why}`));
+    if (!now.brokers.length && !note.length) note.push(h("p", { class: "faint" }, "Throughput needs DESCRIBE on the cluster."));
     take(before?.brokers.length && now.brokers.length ? rates(before, now) : null, note);
     before = now;
   });
@@ -59,5 +60,5 @@ export function throughput(signal, name) {
     const series = (/** @type {number} */ index) => points.map(([at, values]) => /** @type {Point} */ ([at, values[index]]));
     refresh(region, note, h("div", { class: "grid" }, chart("Bytes in", series(0), byteRate), chart("Bytes out", series(1), byteRate), chart("Records in", series(2), recordRate)));
   });
-  return [h("p", { class: "faint" }, "Summed over all brokers since this page was opened, without replication. It needs DESCRIBE on the cluster."), region];
+  return [h("p", { class: "faint" }, "Summed over all brokers since this page was opened, without replication."), region];
 }

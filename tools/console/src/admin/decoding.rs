@@ -11,8 +11,8 @@ use schemas::wire::{self, SchemaId};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
-/// The built-in registry is the default, even where the producers use another.
-const OTHER_REGISTRY: &str = "if the producer uses another registry, set admin.schema.registry.url";
+/// A small big-endian integer starts like a schema id. The built-in registry is the default, even where producers use another.
+const UNKNOWN_ID: &str = "the bytes may only resemble a schema id; for another registry, set admin.schema.registry.url";
 
 /// How much of a record is sent, in bytes.
 #[derive(Clone, Copy)]
@@ -143,7 +143,7 @@ impl Decoder {
             Ok(it) => Outcome::Decoded { json: it.json, format: it.format.name(), schema: Some(it.id) },
             Err(Undecoded::NoSchemaId) => Outcome::Plain,
             Err(Undecoded::Lookup(id, error)) if error.is_not_found() => {
-                Outcome::Failed(format!("schema {id} is not available: {error}; {OTHER_REGISTRY}"))
+                Outcome::Failed(format!("schema {id} is not available ({error}): {UNKNOWN_ID}"))
             }
             Err(reason) => Outcome::Failed(reason.to_string()),
         }

@@ -11,6 +11,7 @@ import pytest
 import test_restore
 from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import KafkaError, Producer
+from confluent_kafka.admin import AdminClient
 from ours import ours, wait_for
 from registries import VALIDATED, Registry, framed, record, with_registries
 from test_regions import Region, level
@@ -63,6 +64,15 @@ def test_a_schema_from_one_node_is_valid_on_the_others_at_once(cluster):
     assert errors == []
     produce(schema_id + 1)
     assert errors == [KafkaError.INVALID_RECORD] * 3
+
+
+def test_the_topic_gets_a_replica_on_a_broker_that_is_down(tmp_path):
+    with three_nodes(tmp_path) as cluster:
+        cluster.stop(3)
+        admin = AdminClient({"bootstrap.servers": cluster[1].address})
+        wait_for(lambda: 3 not in admin.list_topics(timeout=30).brokers)
+        assert cluster[1].api.register("first", record("First")) == 1
+        assert sorted(admin.list_topics("_schemas", timeout=30).topics["_schemas"].partitions[0].replicas) == [1, 2, 3]
 
 
 class Registrar(threading.Thread):

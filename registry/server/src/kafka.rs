@@ -117,23 +117,16 @@ impl Log for KafkaLog {
 
     fn create(&mut self) -> Result<(), String> {
         self.run(|client| {
-            let replicas = client.metadata(Topics::None)?.brokers.len().clamp(1, 3);
-            let configs = [
-                ("cleanup.policy", "compact"),
-                ("unclean.leader.election.enable", "false"),
-                ("min.insync.replicas", if replicas == 3 { "2" } else { "1" }),
-                (MARKER_SETTING, "true"),
-            ];
-            let topic = NewTopic {
-                name: TOPIC.to_owned(),
-                partitions: Some(1),
-                replication_factor: i16::try_from(replicas).ok(),
-                assignment: Vec::new(),
-                configs: configs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
-            };
-            match change::create(client, &topic, false) {
-                Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
-                result => result,
+            // The topic keeps its replication factor, so a broker that is down counts too.
+            let mut replicas = client.nodes()?.all.len().clamp(1, 3);
+            loop {
+                let Err(error) = change::create(client, &new_topic(replicas), false) else { return Ok(()) };
+                match error.code() {
+                    Some(ErrorCode::TopicAlreadyExists) => return Ok(()),
+                    // A cordoned or decommissioned broker is registered, but takes no replica.
+                    Some(ErrorCode::InvalidReplicationFactor) if replicas > 1 => replicas -= 1,
+                    _ => return Err(error),
+                }
             }
         })
     }
@@ -166,6 +159,22 @@ impl Log for KafkaLog {
             },
         });
         outcome.unwrap_or_else(Outcome::Unknown)
+    }
+}
+
+fn new_topic(replicas: usize) -> NewTopic {
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("unclean.leader.election.enable", "false"),
+        ("min.insync.replicas", if replicas == 3 { "2" } else { "1" }),
+        (MARKER_SETTING, "true"),
+    ];
+    NewTopic {
+        name: TOPIC.to_owned(),
+        partitions: Some(1),
+        replication_factor: i16::try_from(replicas).ok(),
+        assignment: Vec::new(),
+        configs: configs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
     }
 }
 

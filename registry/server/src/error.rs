@@ -28,6 +28,7 @@ pub(crate) enum Code {
     NotPermitted = 42205,
     Referenced = 42206,
     InvalidSubject = 42208,
+    ContextNotEmpty = 42211,
     Store = 50001,
     Timeout = 50002,
 }

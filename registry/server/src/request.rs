@@ -47,6 +47,8 @@ pub(crate) enum Write {
     Register(String, Submission),
     DeleteSubject(String),
     DeleteVersion(String, Selector),
+    /// By its scope, `:.name:`.
+    DeleteContext(String),
     Set(Kind, String, Members),
     Unset(Kind, String),
 }
@@ -90,7 +92,7 @@ impl Request {
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         let (context, segments) = match segments.as_slice() {
             ["contexts", context, rest @ ..] if !rest.is_empty() => {
-                let context = format!(".{}", context.trim_matches(':').trim_start_matches('.'));
+                let context = context_name(context);
                 for name in ["subject", "subjectPrefix"] {
                     let qualified = subject::qualify(&context, query.text(name).unwrap_or_default());
                     query.0.insert(0, (name.to_owned(), qualified));
@@ -122,6 +124,7 @@ fn route(method: &str, context: &str, segments: &[&str], body: &[u8]) -> Result<
         ("GET" | "POST", []) => Route::Constant("{}"),
         ("GET", ["schemas", "types"]) => Route::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
         ("GET", ["contexts"]) => read(Read::Contexts),
+        ("DELETE", ["contexts", name]) => write(Write::DeleteContext(subject::checked(&context_name(name), "")?)),
         ("GET", ["schemas"]) => read(Read::Schemas),
         ("GET", ["schemas", by @ ("ids" | "guids"), id, rest @ ..]) => {
             let parsed =
@@ -166,6 +169,11 @@ fn route(method: &str, context: &str, segments: &[&str], body: &[u8]) -> Result<
         }
         _ => return Ok(None),
     }))
+}
+
+/// A path may spell the context `.name` as `name` or `:.name:`.
+fn context_name(segment: &str) -> String {
+    format!(".{}", segment.trim_matches(':').trim_start_matches('.'))
 }
 
 fn parse_body(body: &[u8]) -> Result<Members> {

@@ -5,6 +5,7 @@ use crate::error::{Code, Error, Result};
 use crate::json::{Json, number};
 use crate::record::{self, Kind, Record, Version};
 use crate::request::Selector;
+use crate::subject::{self, GLOBAL_SCOPE};
 use crate::view::View;
 
 pub(super) fn subject(view: &View<'_>, subject: &str) -> Result<Decision> {
@@ -29,7 +30,7 @@ pub(super) fn subject(view: &View<'_>, subject: &str) -> Result<Decision> {
     for version in deleted {
         require_unreferenced(view, version, |referrer| *referrer.subject != *subject)?;
     }
-    records.extend([Kind::Config, Kind::Mode].into_iter().flat_map(|kind| settings::tombstones(view, kind, subject)));
+    records.extend(setting_tombstones(view, subject));
 
     let response = Json::Array(deleted.iter().map(|it| number(it.number)).collect());
     Ok(Decision { records, response, summary: format!("{} subject {subject:?}", verb(view)) })
@@ -63,6 +64,26 @@ pub(super) fn version(view: &View<'_>, subject: &str, selector: Selector) -> Res
 
     let summary = format!("{} version {} of subject {subject:?}", verb(view), version.number);
     Ok(Decision { records, response: number(version.number), summary })
+}
+
+/// A context exists while it has subjects, so only its config and mode are left to delete. Its ids are not used again.
+pub(super) fn context(view: &View<'_>, scope: &str) -> Result<Decision> {
+    view.authorize_cluster()?;
+    if scope.is_empty() || scope == GLOBAL_SCOPE || !subject::split(scope).1.is_empty() {
+        return Err(Code::NotPermitted.with("Only a named context can be deleted, and its name has no colon."));
+    }
+    require_writable(view, scope)?;
+    if let Some(name) = view.state.subjects.keys().find(|it| subject::has_prefix(it, scope)) {
+        let message = format!("Context '{scope}' is not empty. Permanently delete subject '{name}' first.");
+        return Err(Code::ContextNotEmpty.with(message));
+    }
+
+    let (records, summary) = (setting_tombstones(view, scope), format!("deleted context {scope:?}"));
+    Ok(Decision { records, response: Json::Object(Vec::new()), summary })
+}
+
+fn setting_tombstones(view: &View<'_>, scope: &str) -> Vec<Record> {
+    [Kind::Config, Kind::Mode].into_iter().flat_map(|kind| settings::tombstones(view, kind, scope)).collect()
 }
 
 fn tombstones(versions: &[&Version]) -> Vec<Record> {

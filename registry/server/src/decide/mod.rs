@@ -29,6 +29,7 @@ pub(crate) fn decide(view: &View<'_>, write: &Write) -> Result<Decision> {
         Write::Register(name, submission) => register::decide(view, &view.subject(Action::Register, name)?, submission),
         Write::DeleteSubject(name) => delete::subject(view, &view.subject(Action::Delete, name)?),
         Write::DeleteVersion(name, selector) => delete::version(view, &view.subject(Action::Delete, name)?, *selector),
+        Write::DeleteContext(scope) => delete::context(view, scope),
         Write::Set(kind, scope, fields) => settings::set(view, *kind, scope, fields),
         Write::Unset(kind, scope) => settings::unset(view, *kind, scope),
     }?;

@@ -182,6 +182,27 @@ fn contexts_have_their_own_ids_and_configs() {
 }
 
 #[test]
+fn only_an_empty_context_is_deleted_and_its_ids_stay_used() {
+    let node = Cluster::default().node();
+    check_as(&node, "t", &[("DELETE /contexts/.x", NONE, Err(40301))]);
+    check(
+        &node,
+        &[
+            ("POST /subjects/:.x:t/versions", record(&[]), id(1)),
+            ("PUT /config/:.x:", json!({ "compatibility": "FULL" }), Ok(json!({}))),
+            ("DELETE /subjects/:.x:t", NONE, Ok(json!([1]))),
+            ("DELETE /contexts/.x", NONE, Err(42211)),
+            ("DELETE /subjects/:.x:t?permanent=true", NONE, Ok(json!([1]))),
+            ("DELETE /contexts/:.:", NONE, Err(42205)),
+            ("DELETE /contexts/.x:t", NONE, Err(42205)),
+            ("DELETE /contexts/x", NONE, Ok(json!({}))),
+            ("GET /config/:.x:", NONE, Err(40408)),
+            ("POST /subjects/:.x:t/versions", record(&["a"]), id(2)),
+        ],
+    );
+}
+
+#[test]
 fn no_spelling_of_a_subject_overwrites_its_versions() {
     let node = Cluster::default().node();
     check(&node, &[("POST /subjects/s/versions", record(&[]), id(1))]);

@@ -136,3 +136,13 @@ impl<'a> Candidate<'a> {
         Ok(problems)
     }
 }
+
+/// The subject's newest version, if [`Candidate::find`] would certainly return it for this content. It parses nothing.
+pub(crate) fn verbatim<'a>(view: &View<'a>, subject: &str, content: &Content) -> Option<&'a Version> {
+    let newest: &Version = view.state.versions(subject).next_back()?;
+    let Content { format, text, references, metadata: None, rule_set: None } = content else { return None };
+    let is_same =
+        *format == newest.content.format && *text == newest.content.text && *references == newest.content.references;
+    let is_readable = references.iter().all(|it| view.may_read(&subject::qualify(newest.context(), &it.subject)));
+    (is_same && is_readable && !newest.is_deleted && view.shows(newest)).then_some(newest)
+}

@@ -1,10 +1,10 @@
-//! The registry's HTTP port: authentication, and the path that serves known ids without a thread switch.
+//! The registry's HTTP port: authentication, and the path that serves known schemas without a thread switch.
 
 use crate::error::{Code, Result};
-use crate::limits::BODY_BYTES_MAX;
+use crate::limits::{BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX};
 use crate::request::Request;
 use crate::{ANONYMOUS, Caller, Credentials, Registry};
-use http_server::{CHUNK_BYTES, Handler, Limits, Listener, Response, Server};
+use http_server::{CHUNK_BYTES, Handler, Limits, Listener, Method, Response, Server};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,12 +63,16 @@ impl Handler for Registry {
     fn respond_inline(&self, http: &http_server::Request) -> Option<Response> {
         // Checking credentials can block, and so can the parse that a format needs.
         let is_anonymous = http.header("authorization").is_none() && http.certificates.is_empty();
-        if !(is_anonymous && http.is_reading() && http.path.starts_with("/schemas/")) {
+        let is_by_id = http.is_reading() && http.path.starts_with("/schemas/");
+        let is_by_text = http.method == Method::POST && http.path.starts_with("/subjects/") && self.store.is_leased();
+        if !(is_anonymous && (is_by_id || is_by_text) && http.body.len() <= INLINE_BODY_BYTES_MAX) {
             return None;
         }
         let (caller, request) =
             self.admit(http).ok().filter(|(_, it)| it.query.text("format") != Some("serialized"))?;
-        let body = self.store.peek(|state| self.known_schema(state, &caller, &request))?;
+        let body = self.store.peek(|state| {
+            self.known_schema(state, &caller, &request).or_else(|| self.known_version(state, &caller, &request))
+        })?;
         // A large response needs a handler's thread, which bounds the memory of those that are not read.
         (body.len() <= CHUNK_BYTES).then(|| self.response(Ok(body)))
     }

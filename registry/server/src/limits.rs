@@ -20,6 +20,10 @@ pub(crate) const CACHE_BYTES_MAX: usize = 4 << 20;
 pub(crate) const ID_BLOCK: i32 = 100_000;
 /// How long a write is repeated after conflicts and unknown outcomes.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long after the start of a catch-up a lookup may succeed without another. Deletions and settings take this much longer.
+pub(crate) const LEASE: Duration = Duration::from_millis(25);
+/// The size of a body that is parsed on the thread that serves all connections.
+pub(crate) const INLINE_BODY_BYTES_MAX: usize = 16 << 10;
 /// The age at which a state is reloaded, since compaction may have removed tombstones that it has not seen. It is far below the
 /// default `delete.retention.ms`.
 pub(crate) const STATE_AGE_MAX: Duration = Duration::from_secs(3600);

@@ -2,13 +2,14 @@
 
 use crate::error::{Error, Result};
 use crate::kafka::KafkaLog;
+use crate::limits::LEASE;
 use crate::log::Log;
-use crate::request::{Query, Read, Request, Route};
+use crate::request::{Query, Read, Request, Route, Submission, Write};
 use crate::state::State;
 use crate::store::Store;
-use crate::view::View;
+use crate::view::{Action, View};
 use crate::write::{self, Writer};
-use crate::{Caller, Counters, Host, Permission, Status, decide, lock, read};
+use crate::{Caller, Counters, Host, Permission, Status, candidate, decide, lock, read};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Once};
@@ -35,12 +36,17 @@ impl Registry {
     /// Does no I/O, and starts no thread.
     pub fn new(host: Arc<dyn Host>) -> Arc<Registry> {
         let log = Box::new(KafkaLog::new(host.clone()));
-        Arc::new(Registry::with_log(host, log, BACKOFF_STEP))
+        Arc::new(Registry::with_log(host, log, BACKOFF_STEP, LEASE))
     }
 
-    pub(crate) fn with_log(host: Arc<dyn Host>, log: Box<dyn Log>, backoff_step: Duration) -> Registry {
+    pub(crate) fn with_log(
+        host: Arc<dyn Host>,
+        log: Box<dyn Log>,
+        backoff_step: Duration,
+        lease: Duration,
+    ) -> Registry {
         Registry {
-            store: Store::new(host, log),
+            store: Store::new(host, log, lease),
             writer: Writer::new(backoff_step),
             follower: Once::new(),
             is_stopped: AtomicBool::new(false),
@@ -103,6 +109,9 @@ impl Registry {
         let query = &request.query;
         match &request.route {
             Route::Constant(body) => Ok((*body).to_owned()),
+            Route::Read(route @ Read::Lookup(..)) => {
+                self.store.search(|state| self.with_view(state, caller, query, |view| read::respond(view, route)))
+            }
             Route::Read(route) => {
                 if let Some(body) = self.known_schema(&self.store.snapshot().state, caller, request) {
                     return Ok(body);
@@ -115,6 +124,10 @@ impl Registry {
                 let decision = self.writer.write(&self.store, &decide)?;
                 if !decision.records.is_empty() {
                     tracing::info!(principal = ?caller.principal, peer = %caller.peer, "schema registry: {}", decision.summary);
+                    // Other nodes may still find a version that is now gone, until their leases have expired.
+                    if !matches!(route, Write::Register(..)) {
+                        std::thread::sleep(self.store.lease);
+                    }
                     // The change is committed either way, and the next request catches up again.
                     _ = self.store.catch_up();
                 }
@@ -130,6 +143,21 @@ impl Registry {
             read::schema(view, id, read::requested_context(view), shape)
         })
         .ok()
+    }
+
+    /// The response to a lookup or a registration that repeats a subject's newest text. It needs no parse, but a leased state.
+    pub(crate) fn known_version(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
+        let (action, name, content) = match &request.route {
+            Route::Read(Read::Lookup(name, content)) => (Action::Read, name, content),
+            Route::Write(Write::Register(name, Submission { content, id: None, version: None })) => {
+                (Action::Register, name, content)
+            }
+            _ => return None,
+        };
+        self.with_view(state, caller, &request.query, |view| {
+            let version = candidate::verbatim(view, &view.subject(action, name).ok()?, content)?;
+            view.describe(version).ok().map(|it| it.to_string())
+        })
     }
 
     /// Counts a request, and returns its status and body.

@@ -1,5 +1,6 @@
 //! This node's copy of `_schemas`: catching up, reloading, and publishing the validation table. Writes are in `write`.
 
+use crate::error::{self, Error};
 use crate::limits::STATE_AGE_MAX;
 use crate::log::{End, Log};
 use crate::parser::Parser;
@@ -10,7 +11,7 @@ use schemas::wire::SchemaId;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The number of skipped records that are logged for each load.
 const SKIPS_LOGGED_MAX: u64 = 20;
@@ -25,6 +26,10 @@ pub(crate) struct Store {
     started: AtomicU64,
     /// Why the last one failed.
     pub(crate) error: Mutex<Option<String>>,
+    /// See [`LEASE`](crate::limits::LEASE).
+    pub(crate) lease: Duration,
+    /// When the last catch-up started, if it succeeded.
+    leased_at: Mutex<Option<Instant>>,
     pub(crate) reloads: AtomicU64,
 }
 
@@ -61,7 +66,7 @@ pub(crate) struct Session {
 pub(crate) type Read = (i64, Vec<u8>, Option<Vec<u8>>);
 
 impl Store {
-    pub(crate) fn new(host: Arc<dyn Host>, log: Box<dyn Log>) -> Store {
+    pub(crate) fn new(host: Arc<dyn Host>, log: Box<dyn Log>, lease: Duration) -> Store {
         Store {
             host,
             parser: Parser::default(),
@@ -69,6 +74,8 @@ impl Store {
             session: Mutex::new(Session { log, caught_up_at: Instant::now(), is_published: false }),
             started: AtomicU64::new(0),
             error: Mutex::new(None),
+            lease,
+            leased_at: Mutex::new(None),
             reloads: AtomicU64::new(0),
         }
     }
@@ -86,6 +93,21 @@ impl Store {
         lock(&self.session)
     }
 
+    /// Whether a state that is read after this call has every acknowledged deletion and setting. It may lack a registration.
+    pub(crate) fn is_leased(&self) -> bool {
+        lock(&self.leased_at).is_some_and(|at| at.elapsed() < self.lease)
+    }
+
+    /// Runs a search whose success a new registration cannot invalidate. Only a miss, or an expired lease, needs a broker.
+    pub(crate) fn search<T>(&self, attempt: impl Fn(&State) -> error::Result<T>) -> error::Result<T> {
+        if self.is_leased()
+            && let Ok(found) = attempt(&self.snapshot().state)
+        {
+            return Ok(found);
+        }
+        attempt(&self.catch_up().map_err(Error::store)?.state)
+    }
+
     /// Returns a state with every change that was acknowledged before the call.
     pub(crate) fn catch_up(&self) -> Result<Arc<Replica>, String> {
         let arrival = self.started.load(SeqCst);
@@ -94,7 +116,9 @@ impl Store {
         // A catch-up that started after this caller arrived is as good as its own, so all waiters share one.
         if self.started.load(SeqCst) == arrival {
             self.started.fetch_add(1, SeqCst);
+            let start = Instant::now();
             let error = self.advance(&mut session).err();
+            *lock(&self.leased_at) = error.is_none().then_some(start);
             *lock(&self.error) = error;
         }
         if let Some(error) = lock(&self.error).clone() {

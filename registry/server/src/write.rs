@@ -51,7 +51,7 @@ impl Writer {
         let deadline = Instant::now() + WRITE_TIMEOUT;
 
         // Most registrations change nothing, and need not wait for those that do.
-        let decision = decide(&store.catch_up().map_err(Error::store)?.state)?;
+        let decision = store.search(decide)?;
         if decision.records.is_empty() {
             return Ok(decision);
         }

@@ -109,7 +109,11 @@ impl Cluster {
     }
 
     fn node(&self) -> Registry {
-        Registry::with_log(Arc::new(self.clone()), Box::new(self.clone()), Duration::ZERO)
+        self.node_with_lease(Duration::ZERO)
+    }
+
+    fn node_with_lease(&self, lease: Duration) -> Registry {
+        Registry::with_log(Arc::new(self.clone()), Box::new(self.clone()), Duration::ZERO, lease)
     }
 }
 

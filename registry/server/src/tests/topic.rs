@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::limits::ID_BLOCK;
+use crate::request::Request;
 use schemas::wire::SchemaId;
 
 #[test]
@@ -195,6 +196,59 @@ fn without_a_leader_only_known_ids_are_served() {
         ],
     );
     check(&cluster.node(), &[("POST /subjects/t/versions", record(&["a"]), Err(50001))]);
+}
+
+#[test]
+fn during_a_lease_only_a_miss_needs_the_topic() {
+    let cluster = Cluster::default();
+    let node = cluster.node_with_lease(Duration::MAX);
+    check(&node, &[("POST /subjects/s/versions", record(&[]), id(1))]);
+    check(&cluster.node(), &[("POST /subjects/t/versions", record(&["a"]), id(2))]);
+    check(&node, &[("POST /subjects/t", record(&["a"]), id(2))]);
+
+    cluster.world().is_down = true;
+    check(
+        &node,
+        &[
+            ("POST /subjects/s", record(&[]), id(1)),
+            ("POST /subjects/s/versions", record(&[]), id(1)),
+            ("POST /subjects/s", record(&["a"]), Err(50001)),
+        ],
+    );
+}
+
+#[test]
+fn a_deletion_outlasts_the_leases_of_other_nodes() {
+    let cluster = Cluster::default();
+    let [reader, writer] = [(); 2].map(|()| cluster.node_with_lease(Duration::from_millis(200)));
+    check(&reader, &[("POST /subjects/s/versions", record(&[]), id(1))]);
+    check(&writer, &[("DELETE /subjects/s", NONE, Ok(json!([1])))]);
+    check(&reader, &[("POST /subjects/s", record(&[]), Err(40401))]);
+}
+
+#[test]
+fn a_verbatim_match_is_what_the_full_lookup_returns() {
+    let node = Cluster::default().node();
+    for subject in ["s", "deleted", "secret"] {
+        check(&node, &[(format!("POST /subjects/{subject}/versions").as_str(), record(&[]), id(1))]);
+    }
+    check(&node, &[("DELETE /subjects/deleted", NONE, Ok(json!([1])))]);
+
+    for (user, path, body, is_hit) in [
+        ("s", "/subjects/s", record(&[]), true),
+        ("s", "/subjects/s/versions", record(&[]), true),
+        ("s", "/subjects/secret", record(&[]), false),
+        ("s", "/subjects/s", record(&["a"]), false),
+        ("s", "/subjects/s", with(record(&[]), "schemaType", json!("JSON")), false),
+        ("s", "/subjects/s", with(record(&[]), "metadata", json!({})), false),
+        ("s", "/subjects/s/versions", with(record(&[]), "id", json!(7)), false),
+        ("admin", "/subjects/deleted/versions?deleted=true", record(&[]), false),
+    ] {
+        let (caller, body) = (Caller { principal: user.to_owned(), peer: [127, 0, 0, 1].into() }, body.to_string());
+        let request = Request::parse("POST", path, body.as_bytes()).unwrap();
+        let quick = node.known_version(&node.store.snapshot().state, &caller, &request);
+        assert_eq!(quick, is_hit.then(|| node.call(&caller, "POST", path, Some(&body)).1), "{path} {body}");
+    }
 }
 
 #[test]

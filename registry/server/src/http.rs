@@ -3,9 +3,11 @@
 use crate::error::{Code, Result};
 use crate::limits::{BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX};
 use crate::request::Request;
-use crate::{ANONYMOUS, Caller, Credentials, Registry};
+use crate::{ANONYMOUS, Caller, Credentials, Registry, lock};
 use http_server::{CHUNK_BYTES, Handler, Limits, Listener, Method, Response, Server};
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The file descriptors that the port's connections can take. Every serializer keeps one open.
@@ -18,6 +20,32 @@ const LIMITS: Limits = Limits {
     body_bytes_max: BODY_BYTES_MAX,
     idle_timeout: Duration::from_secs(300),
 };
+
+/// Keyed hashes of the `Authorization` headers that were valid when last checked. They decide which queue a request waits in, and
+/// never whether it is admitted.
+#[derive(Default)]
+pub(crate) struct Verified {
+    key: RandomState,
+    hashes: Mutex<HashSet<u64>>,
+}
+
+impl Verified {
+    pub(crate) fn contains(&self, header: &str) -> bool {
+        lock(&self.hashes).contains(&self.key.hash_one(header))
+    }
+
+    fn insert(&self, header: &str) {
+        let (hash, mut hashes) = (self.key.hash_one(header), lock(&self.hashes));
+        if hashes.len() > CONNECTIONS_MAX {
+            hashes.clear();
+        }
+        hashes.insert(hash);
+    }
+
+    fn remove(&self, header: &str) {
+        lock(&self.hashes).remove(&self.key.hash_one(header));
+    }
+}
 
 impl Registry {
     /// Follows the topic, and serves the port on the calling thread for as long as the process lives.
@@ -34,8 +62,13 @@ impl Registry {
             return Err(Code::Forbidden.with("The registry does not accept changes from web pages."));
         }
         let credentials = Credentials { authorization: http.header("authorization"), certificates: &http.certificates };
-        let caller =
-            self.store.host.authenticate(credentials, http.peer).map_err(|it| Code::Unauthenticated.with(it))?;
+        let caller = self.store.host.authenticate(credentials, http.peer);
+        match credentials.authorization {
+            Some(header) if caller.is_ok() => self.verified.insert(header),
+            Some(header) => self.verified.remove(header),
+            None => {}
+        }
+        let caller = caller.map_err(|it| Code::Unauthenticated.with(it))?;
 
         // A page can also point its own domain at the loopback address, and then read the responses.
         if caller.principal == ANONYMOUS && http.local.ip().is_loopback() && http.is_for_public_name() {
@@ -75,6 +108,10 @@ impl Handler for Registry {
         })?;
         // A large response needs a handler's thread, which bounds the memory of those that are not read.
         (body.len() <= CHUNK_BYTES).then(|| self.response(Ok(body)))
+    }
+
+    fn is_unverified(&self, http: &http_server::Request) -> bool {
+        http.header("authorization").is_some_and(|header| !self.verified.contains(header))
     }
 
     fn respond(&self, http: &http_server::Request) -> Response {

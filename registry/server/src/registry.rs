@@ -1,6 +1,7 @@
 //! One node's registry: it routes requests, and follows the topic in the background.
 
 use crate::error::{Error, Result};
+use crate::http::Verified;
 use crate::kafka::KafkaLog;
 use crate::limits::LEASE;
 use crate::log::Log;
@@ -24,6 +25,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// A schema registry over the cluster's topic `_schemas`.
 pub struct Registry {
     pub(crate) store: Store,
+    pub(crate) verified: Verified,
     writer: Writer,
     follower: Once,
     is_stopped: AtomicBool,
@@ -47,6 +49,7 @@ impl Registry {
     ) -> Registry {
         Registry {
             store: Store::new(host, log, lease),
+            verified: Verified::default(),
             writer: Writer::new(backoff_step),
             follower: Once::new(),
             is_stopped: AtomicBool::new(false),

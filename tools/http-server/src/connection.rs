@@ -29,6 +29,9 @@ pub(crate) struct Service {
     handler: Arc<dyn Handler>,
     pub(crate) limits: Limits,
     threads: Arc<Semaphore>,
+    /// The shares of `threads` for large responses, which a peer may read slowly, and for unverified credentials.
+    large_responses: Arc<Semaphore>,
+    unverified: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
 }
 
@@ -37,8 +40,57 @@ impl Service {
         assert!(limits.connections_max > 0 && limits.handlers_max > 0, "{limits:?} allow no request");
         let threads = Arc::new(Semaphore::new(limits.handlers_max));
         let body_bytes = Arc::new(Semaphore::new(limits.handlers_max * limits.body_bytes_max));
-        Service { handler, limits, threads, body_bytes }
+        let large_responses = Arc::new(Semaphore::new(limits.handlers_max.div_ceil(2)));
+        let unverified = Arc::new(Semaphore::new(limits.handlers_max.div_ceil(4)));
+        Service { handler, limits, threads, large_responses, unverified, body_bytes }
     }
+
+    /// Runs the handler on a thread. `None` if it discarded a large response, because it had no `share` and none was free.
+    async fn run(
+        self: Arc<Self>,
+        job: Arc<Job>,
+        share: Option<OwnedSemaphorePermit>,
+    ) -> io::Result<Option<hyper::Response<Chunks>>> {
+        let is_unverified = self.handler.is_unverified(&job.request);
+        let unverified = if is_unverified { Some(acquire(&self.unverified).await?) } else { None };
+        let thread = acquire(&self.threads).await?;
+
+        let (sender, receiver) = oneshot::channel();
+        tokio::task::spawn_blocking(move || {
+            // The handler keeps its permits while it runs, so that a peer that disconnects cannot start any number of them.
+            // It does not keep the connection's slot, which the accept loop waits for after an eviction.
+            let _permits = (thread, unverified);
+            let response = self.handler.respond(&job.request);
+
+            // Waiting for a share would hold this thread, or the response's memory. Only a read can be repeated instead.
+            let is_large = matches!(&response.body, Body::Complete(bytes) if bytes.len() > CHUNK_BYTES);
+            let _share = match share {
+                None if is_large && job.request.is_reading() => {
+                    let Ok(share) = Arc::clone(&self.large_responses).try_acquire_owned() else {
+                        let _ = sender.send(None);
+                        return;
+                    };
+                    Some(share)
+                }
+                share => share,
+            };
+            send(response, sender, job.abort.clone());
+        });
+        receiver.await.map_err(io::Error::other)?.transpose()
+    }
+}
+
+/// A request that needs a handler's thread.
+struct Job {
+    request: Request,
+    /// Closes its connection.
+    abort: mpsc::Sender<()>,
+    /// Its body's share of the listener's memory.
+    _memory: OwnedSemaphorePermit,
+}
+
+async fn acquire(semaphore: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
+    Arc::clone(semaphore).acquire_owned().await.map_err(io::Error::other)
 }
 
 #[derive(Clone)]
@@ -94,15 +146,14 @@ impl Connection {
             return outgoing;
         }
 
-        let thread = Arc::clone(&service.threads).acquire_owned().await.map_err(io::Error::other)?;
-        let (sender, receiver) = oneshot::channel();
-        tokio::task::spawn_blocking(move || {
-            // The handler keeps its permits while it runs, so that a peer that disconnects cannot start any number of them.
-            // It does not keep the connection's slot, which the accept loop waits for after an eviction.
-            let _permits = (thread, memory);
-            send(service.handler.respond(&request), sender, abort);
-        });
-        receiver.await.map_err(io::Error::other)?
+        let job = Arc::new(Job { request, abort, _memory: memory });
+        let mut share = None;
+        loop {
+            if let Some(response) = Arc::clone(&service).run(Arc::clone(&job), share).await? {
+                return Ok(response);
+            }
+            share = Some(acquire(&service.large_responses).await?);
+        }
     }
 }
 
@@ -121,9 +172,9 @@ fn buffered(Response { status, headers, body }: Response) -> Outgoing {
 
 /// Passes a response from a handler's thread to hyper. A large one holds the thread until the peer has read it, which bounds the
 /// memory of unread responses.
-fn send(response: Response, sender: oneshot::Sender<Outgoing>, abort: mpsc::Sender<()>) {
+fn send(response: Response, sender: oneshot::Sender<Option<Outgoing>>, abort: mpsc::Sender<()>) {
     if matches!(&response.body, Body::Complete(bytes) if bytes.len() <= CHUNK_BYTES) {
-        let _ = sender.send(buffered(response));
+        let _ = sender.send(Some(buffered(response)));
         return;
     }
     let (len, write): (Option<usize>, Writer) = match response.body {
@@ -131,7 +182,7 @@ fn send(response: Response, sender: oneshot::Sender<Outgoing>, abort: mpsc::Send
         Body::Streamed(write) => (None, write),
     };
     let (chunks, queued) = mpsc::channel(2);
-    let _ = sender.send(outgoing(response.status, response.headers, len, Chunks::Queued(queued)));
+    let _ = sender.send(Some(outgoing(response.status, response.headers, len, Chunks::Queued(queued))));
 
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, Sink { chunks, abort });
     let _ = write(&mut out).and_then(|()| out.flush());

@@ -27,7 +27,13 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
-    /// Responds on a thread of its own, and may block.
+    /// Whether the request has credentials that may be wrong, and slow to check. Such requests share a quarter of the threads, so
+    /// that guessing does not keep known clients out. It must not block.
+    fn is_unverified(&self, _request: &Request) -> bool {
+        false
+    }
+
+    /// Responds on a thread of its own, and may block. A GET with a large response may be run twice.
     fn respond(&self, request: &Request) -> Response;
 
     /// The response to a body that is malformed or exceeds [`Limits::body_bytes_max`]. It must not block.

@@ -7,6 +7,8 @@ use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
+/// More than a socket's buffers take.
+const HUGE_BYTES: usize = 64 << 20;
 const LIMITS: Limits = Limits {
     connections_max: 8,
     handlers_max: 1,
@@ -14,7 +16,7 @@ const LIMITS: Limits = Limits {
     idle_timeout: Duration::from_secs(600),
 };
 
-/// A request for `/block` meets the test at the barrier twice: when it has started, and before it ends.
+/// A request for `/block` meets the test at the barrier twice: when it has started, and before it ends. One for `/huge` does once.
 struct Routes(Barrier);
 
 impl Handler for Routes {
@@ -22,7 +24,15 @@ impl Handler for Routes {
         (request.path == "/inline").then(|| Response::new(200, TEXT, "inline"))
     }
 
+    fn is_unverified(&self, request: &Request) -> bool {
+        request.query == "unverified"
+    }
+
     fn respond(&self, request: &Request) -> Response {
+        if request.path == "/huge" {
+            self.0.wait();
+            return Response::new(200, TEXT, "x".repeat(HUGE_BYTES));
+        }
         if request.path == "/block" {
             self.0.wait();
             self.0.wait();
@@ -100,6 +110,38 @@ fn a_small_body_does_not_wait_for_the_memory_of_large_ones() {
 
     routes.0.wait();
     assert_eq!(result(large), Some((200, BODY_BYTES_MAX)));
+}
+
+#[test]
+fn slow_readers_leave_threads_for_other_requests() {
+    let (address, routes) = start(Limits { handlers_max: 2, ..LIMITS });
+    let request = "GET /huge HTTP/1.1\r\nConnection: close\r\n\r\n";
+    let first = send(address, request);
+    routes.0.wait();
+    first.peek(&mut [0]).unwrap();
+    let second = send(address, request);
+    routes.0.wait();
+    assert_eq!(result(post(address, "/", 2)), Some((200, 2)));
+
+    // Neither was aborted to make room, and the second runs again.
+    assert_eq!(result(first), Some((200, HUGE_BYTES)));
+    routes.0.wait();
+    assert_eq!(result(second), Some((200, HUGE_BYTES)));
+}
+
+#[test]
+fn unverified_credentials_leave_threads_for_other_requests() {
+    let (address, routes) = start(Limits { handlers_max: 2, ..LIMITS });
+    let first = post(address, "/block?unverified", 0);
+    routes.0.wait();
+    let mut second = post(address, "/?unverified", 1);
+    assert_eq!(result(post(address, "/", 2)), Some((200, 2)));
+    second.set_nonblocking(true).unwrap();
+    assert_eq!(second.read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+
+    second.set_nonblocking(false).unwrap();
+    routes.0.wait();
+    assert_eq!((result(first), result(second)), (Some((200, 0)), Some((200, 1))));
 }
 
 #[test]

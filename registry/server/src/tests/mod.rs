@@ -180,8 +180,11 @@ impl Host for Cluster {
         Err("the log is in memory".to_owned())
     }
 
-    /// The `Authorization` header is the principal.
+    /// The `Authorization` header is the principal, unless it is `wrong`.
     fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String> {
+        if credentials.authorization == Some("wrong") {
+            return Err("invalid password".to_owned());
+        }
         Ok(Caller { principal: credentials.authorization.unwrap_or(ANONYMOUS).to_owned(), peer })
     }
 

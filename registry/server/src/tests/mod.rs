@@ -109,7 +109,11 @@ impl Cluster {
     }
 
     fn node(&self) -> Registry {
-        Registry::with_log(Arc::new(self.clone()), Box::new(self.clone()), Duration::ZERO)
+        self.node_with_lease(Duration::ZERO)
+    }
+
+    fn node_with_lease(&self, lease: Duration) -> Registry {
+        Registry::with_log(Arc::new(self.clone()), Box::new(self.clone()), Duration::ZERO, lease)
     }
 }
 
@@ -176,8 +180,11 @@ impl Host for Cluster {
         Err("the log is in memory".to_owned())
     }
 
-    /// The `Authorization` header is the principal.
+    /// The `Authorization` header is the principal, unless it is `wrong`.
     fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String> {
+        if credentials.authorization == Some("wrong") {
+            return Err("invalid password".to_owned());
+        }
         Ok(Caller { principal: credentials.authorization.unwrap_or(ANONYMOUS).to_owned(), peer })
     }
 

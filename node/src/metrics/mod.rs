@@ -47,7 +47,7 @@ use tiering::counters::Counters;
 /// Where the console puts its token, in the first log directory.
 pub(crate) const TOKEN_FILE: &str = ".ringlog/console-token";
 /// The console's threads yield to the shards on their cores, but still get a tenth of the CPU.
-pub(crate) const NICENESS: i32 = 10;
+const NICENESS: i32 = 10;
 /// The most client telemetry pushes that wait to be decoded. Further ones are dropped.
 const PUSHES_MAX: usize = 16;
 

@@ -8,7 +8,6 @@ mod logins;
 
 use crate::config::Config;
 use crate::config::console::{REGISTRY_URL, REGISTRY_USER_INFO};
-use crate::metrics::NICENESS;
 use crate::sys;
 use broker::internal::SchemaFeed;
 use console::exposition::Exposition;
@@ -52,11 +51,10 @@ impl SchemaRegistry {
         })
     }
 
-    /// Serves the REST API on a new thread.
+    /// Serves the REST API on a new thread. Producers wait for it, so its priority is not lowered as the console's is.
     pub(crate) fn serve(&self, listener: Listener) -> io::Result<()> {
         let registry = Arc::clone(&self.registry);
         sys::spawn_without_signals("registry", move || {
-            sys::lower_priority(NICENESS);
             if let Err(error) = registry.serve(listener) {
                 tracing::error!("the schema registry is unavailable until a restart: {error}");
             }

@@ -61,7 +61,7 @@ impl LogSet {
     fn apply_retention(&mut self, id: LogId) -> bool {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return false };
         let holds = log.retention.holds;
-        let choice = choose_below(log, holds.lowest(), self.wall);
+        let mut choice = choose_below(log, holds.lowest(), self.wall);
 
         // Only sealed segments are uploaded, and the owner checks on an upload only once it holds retention up.
         if holds.is_tiered() {
@@ -72,6 +72,11 @@ impl LogSet {
             if due.roll && !choice.roll && log.status.is_online() {
                 log.roll(self.wall);
                 self.run_queue.push(log);
+            }
+
+            // These records stay in the partition, so their producers must survive a crash.
+            if let Some(start) = log.snapshots.replay_start().filter(|_| log.status.is_online()) {
+                choice = choose_below(log, Offset(holds.lowest().0.min(start)), self.wall);
             }
         }
 

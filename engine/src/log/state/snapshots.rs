@@ -14,7 +14,10 @@ pub(crate) struct Snapshots {
     /// The offsets of the snapshots that are on disk or being written, ascending.
     offsets: Vec<i64>,
     pending: Option<Snapshot>,
-    is_writing: bool,
+    /// The offset of the snapshot that is being written.
+    writing: Option<i64>,
+    /// The last write failed for a shortage.
+    is_short: bool,
     /// The earliest time of the next write after a failure.
     retry_at: Mono,
 }
@@ -30,7 +33,14 @@ impl Snapshots {
     }
 
     pub(crate) fn is_writing(&self) -> bool {
-        self.is_writing
+        self.writing.is_some()
+    }
+
+    /// While a snapshot is on its way to disk, the offset from which recovery would still have to read the log. `None`
+    /// otherwise, and during a shortage, which only the deletion of segments may end.
+    pub(crate) fn replay_start(&self) -> Option<i64> {
+        let newest = self.offsets.iter().copied().rfind(|&offset| Some(offset) != self.writing);
+        ((self.pending.is_some() || self.is_writing()) && !self.is_short).then(|| newest.unwrap_or(0))
     }
 
     /// Queues a snapshot, in place of any that has not been written yet.
@@ -39,13 +49,13 @@ impl Snapshots {
     }
 
     pub(crate) fn is_write_due(&self, now: Mono) -> bool {
-        self.pending.is_some() && !self.is_writing && self.retry_at <= now
+        self.pending.is_some() && !self.is_writing() && self.retry_at <= now
     }
 
     /// Returns the snapshot to write, and the offsets of the old ones to delete afterwards.
     pub(crate) fn begin_write(&mut self) -> Option<(Snapshot, Vec<i64>)> {
         let snapshot = self.pending.take()?;
-        self.is_writing = true;
+        self.writing = Some(snapshot.offset);
         self.offsets.retain(|&offset| offset != snapshot.offset);
         self.offsets.push(snapshot.offset);
         self.offsets.sort_unstable();
@@ -55,14 +65,14 @@ impl Snapshots {
     }
 
     pub(crate) fn end_write(&mut self) {
-        self.is_writing = false;
+        (self.writing, self.is_short) = (None, false);
     }
 
     /// Queues a snapshot again that could not be written, unless a newer one is queued.
     pub(crate) fn retry(&mut self, snapshot: Snapshot, at: Mono) {
         self.offsets.retain(|&offset| offset != snapshot.offset);
         self.pending.get_or_insert(snapshot);
-        self.retry_at = at;
+        (self.retry_at, self.is_short) = (at, true);
     }
 
     /// Forgets the snapshots above the new log end offset `end`, and returns the offsets of their files.
@@ -96,6 +106,25 @@ mod tests {
         snapshots.queue(at(30));
         let (snapshot, obsolete) = snapshots.begin_write().unwrap();
         assert_eq!((snapshot.offset, obsolete, snapshots.offsets()), (30, vec![10], &[20, 30][..]));
+    }
+
+    #[test]
+    fn the_log_is_needed_until_a_snapshot_is_durable_but_not_during_a_shortage() {
+        let mut snapshots = Snapshots::recovered(vec![10]);
+        assert_eq!(snapshots.replay_start(), None);
+        snapshots.queue(at(30));
+        assert_eq!(snapshots.replay_start(), Some(10));
+        snapshots.begin_write().unwrap();
+        assert_eq!(snapshots.replay_start(), Some(10));
+
+        snapshots.queue(at(40));
+        snapshots.end_write();
+        assert_eq!(snapshots.replay_start(), Some(30));
+
+        let (snapshot, _) = snapshots.begin_write().unwrap();
+        snapshots.end_write();
+        snapshots.retry(snapshot, Mono(5));
+        assert_eq!(snapshots.replay_start(), None);
     }
 
     #[test]

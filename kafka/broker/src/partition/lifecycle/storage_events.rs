@@ -19,7 +19,11 @@ impl<S: Storage> Partitions<S> {
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StorageEvent::SegmentSealed { .. } => {
                 self.wake_remote_leader(key);
-                self.snapshot_producers(key);
+                // A pending snapshot is above this durable segment already. Replacing it could postpone it until
+                // local retention has deleted the segment.
+                if !self.table.get(&key).is_some_and(|it| it.tiered().is_some() && it.snapshots.is_pending()) {
+                    self.snapshot_producers(key);
+                }
             }
             StorageEvent::CompactionDue { .. } => self.handle_compaction_due(key),
             StorageEvent::Truncated { .. } => {

@@ -27,6 +27,11 @@ impl ProducerSnapshots {
         self.written
     }
 
+    /// Whether a snapshot waits for the log to be durable up to its offset.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
     /// Recovery has loaded the producer state from the snapshot at `offset`, or from the log alone.
     pub(crate) fn handle_recovery(&mut self, offset: Option<Offset>) {
         (self.written, self.pending) = (offset, None);

@@ -94,6 +94,7 @@ def test_a_single_node_comes_back_with_its_records_offsets_and_settings(tmp_path
         ours("kafka-configs", "--bootstrap-server", old.address, "--alter", "--user", "alice", "--add-config", "SCRAM-SHA-256=[password=secret]")
         before = {topic: records(old, topic) for topic in ("plain", "table")}
         await_backup(restore)
+        assert "only the backup of the target itself" in restore("-b", old.address, code=2)
         assert "is not empty" in restore("-b", old.address, "--from", re.search(r"cluster (\S+)", restore("--dry-run"))[1], code=1)
         old.kill()
 
@@ -260,6 +261,7 @@ def test_a_topic_that_was_interrupted_after_its_copy_gets_no_later_records(tmp_p
 @pytest.mark.full
 def test_it_refuses_a_running_cluster_and_a_wrong_password(tmp_path, settings, restore, monkeypatch):
     with nodes(tmp_path, settings) as old, nodes(tmp_path, settings) as new:
+        wait_for(lambda: "has no topics" in restore("--dry-run", "--from", new.id, code=None), every=0.5)
         old.create("t", 1, 1)
         for value in (b"a", b"b"):
             assert old.write("t", [value]) == []

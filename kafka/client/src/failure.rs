@@ -110,6 +110,9 @@ const DYNAMIC_FORMS: [(&str, &str); 4] = [
     ("log.roll.jitter.hours", "log.roll.jitter.ms"),
 ];
 
+/// How a cluster without a bucket refuses a tiered topic.
+const NO_TIERED_STORAGE: &str = "Tiered Storage functionality is disabled in the broker.";
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let exit = match &error {
@@ -154,6 +157,10 @@ impl From<Error> for Failure {
             Error::Refused { code: ErrorCode::SecurityDisabled, .. } => failure.hint(
                 "to enable ACLs, set authorizer.class.name and super.users on every node and restart; see docs/security.md",
             ),
+            // The broker uses Kafka's words, which name no setting.
+            Error::Refused { message: Some(message), .. } if message.contains(NO_TIERED_STORAGE) => {
+                failure.hint("for Ringlog, restart every broker with remote.log.storage.url; see docs/tiered-storage.md")
+            }
             // Kafka has no error code of its own for a read-only setting.
             Error::Refused { message: Some(message), .. } if message.contains("Cannot update these configs dynamically") => {
                 failure.hint(match DYNAMIC_FORMS.iter().find(|(fixed, _)| message.contains(fixed)) {
@@ -205,6 +212,9 @@ mod tests {
         let message = Some("Cannot update these configs dynamically: [num.partitions]".to_owned());
         let read_only = Error::Refused { what: "broker 1".to_owned(), code: ErrorCode::InvalidRequest, message };
         assert!(reported(&Failure::from(read_only)).contains("hint: set it in server.properties"));
+        let message = Some(NO_TIERED_STORAGE.to_owned());
+        let no_bucket = Error::Refused { what: "topic `t`".to_owned(), code: ErrorCode::InvalidConfig, message };
+        assert!(reported(&Failure::from(no_bucket)).contains("remote.log.storage.url"));
     }
 
     #[test]

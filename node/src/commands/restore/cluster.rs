@@ -100,6 +100,13 @@ fn choose_backup(
     bucket: &BlockingService,
     new_id: &str,
 ) -> Result<String, Failure> {
+    let backups = bucket.run(async |it| it.list_backups().await).map_err(|error| source.explain(&error))?;
+    if args.from.is_none() && matches!(&backups[..], [only] if only == new_id) {
+        return Err(Failure::usage(format!("the bucket has only the backup of the target itself, cluster {new_id}"))
+            .hint("if that is the old cluster, name a new one with -b, or restore one topic with --topic")
+            .hint("if it is the new cluster, check the bucket's URL with its prefix, and that the cluster id is new"));
+    }
+
     let is_candidate = |id: &str, head: &Head| {
         id != new_id && head.point.is_some() && head.claim.as_ref().is_none_or(|claim| claim.cluster_id == new_id)
     };

@@ -23,6 +23,10 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     } else {
         let (backup, contents) = Contents::of_cluster(source, &bucket, &cluster_id, args, signs)?;
         report::print_backup(&backup, &contents, io)?;
+        // The target of a restore keeps such a restore point until its next one.
+        if Contents::user_topics(&backup).next().is_none() {
+            io.notice("this backup has no topics. If its cluster was just restored, keep the older backup for now");
+        }
         report::print_deleted_topics(&backup, io)?;
         let cut = contents.find_cut(source, &backup, signs)?;
         let size_bytes = verify(source, &contents, &|log| log.inherited_end_max(&cut), signs)?;

@@ -337,6 +337,8 @@ def test_accepting_the_loss_gets_past_a_missing_extent(tmp_path, settings, resto
     with nodes(tmp_path, settings) as new:
         options = ["-b", new.address, "--from", old.id, "--topic", "history"]
         loss = re.search(r"history-0 lacks the offsets 0 to (\d+)", restore(*options, code=1))
+        assert loss[0] in restore("-b", new.address, code=1)
+        assert f"Lost: {loss[0]}" in restore("--dry-run", "--from", old.id, "--accept-loss")
         assert f"Lost: {loss[0]}" in restore(*options, "--accept-loss")
         assert int(loss[1]) < 15 and new.read("history")[0] == [tiered.value(number) for number in range(int(loss[1]) + 1, 35)]
 

@@ -103,6 +103,29 @@ impl Service {
         Ok(directories)
     }
 
+    /// The base offsets of the extents that a listing lacks, and of the pages that cannot be read. A running cluster may have
+    /// trimmed them meanwhile, so only [`Service::read_backup_log`] proves a loss.
+    pub async fn unlisted_extents(&self, partition: &RemotePartition) -> Result<Vec<i64>, Failure> {
+        let stored = self.0.fetch_manifest(partition).await?;
+        let (mut directories, mut listed, mut offsets) = (BTreeSet::new(), BTreeSet::<String>::new(), Vec::new());
+        for entry in &stored.live()?.entries {
+            let Some(extents) = unless_lost(self.0.extents(entry).await)? else {
+                offsets.push(entry.offsets().start);
+                continue;
+            };
+            for extent in &extents {
+                let directory = extent.key.trim_end_matches(|it: char| it != '/');
+                if directories.insert(directory.to_owned()) {
+                    listed.extend(self.0.calls.list(directory).await?.into_iter().map(|object| object.key));
+                }
+                if !listed.contains(&extent.key) {
+                    offsets.push(extent.offsets.start);
+                }
+            }
+        }
+        Ok(offsets)
+    }
+
     /// A block of an extent, or some pieces of the journal.
     async fn download(&self, log: &BackupLog, offset: i64) -> Result<Download, Failure> {
         if offset >= log.plan.extents.end {

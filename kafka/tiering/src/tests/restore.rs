@@ -63,6 +63,18 @@ fn the_extents_of_a_restored_cluster_are_in_the_directories_of_both() {
 }
 
 #[test]
+fn a_listing_reveals_a_missing_extent_that_was_inherited() {
+    let rig = Rig::new();
+    rig.fill(3);
+    inherit(&rig, "cluster", "heir", i64::MAX);
+    let unlisted = || rig.world.run(rig.service.unlisted_extents(&partition_in("heir"))).unwrap();
+    assert!(unlisted().is_empty());
+
+    rig.world.store().delete_now(&rig.keys(".extent")[1..2]);
+    assert_eq!(unlisted(), [2]);
+}
+
+#[test]
 fn a_missing_extent_loses_only_its_own_offsets() {
     let writer = Rig::new();
     writer.fill(3);

@@ -58,6 +58,7 @@ impl Contents {
         backup.snapshot.topics.retain(|topic| !args.exclude.contains(&topic.name));
         let mut contents = Contents::load(source, bucket, cluster_id, &backup.snapshot.topics, args, signs)?;
         contents.check_complete(&backup, args)?;
+        contents.check_inherited(source, signs)?;
         Ok((backup, contents))
     }
 
@@ -198,6 +199,19 @@ impl Contents {
         let Some(first) = self.losses.first().filter(|_| !args.accept_loss) else { return Ok(()) };
         let more = if self.losses.len() > 1 { format!(", and {} more", self.losses.len() - 1) } else { String::new() };
         Err(damaged(&format!("{first}{more}")))
+    }
+
+    /// A restore does not read the extents that it inherits, so it lists them, and reads where one is absent.
+    fn check_inherited(&self, source: &Source, signs: Signs) -> Outcome {
+        let (logs, connect) = (Vec::from_iter(self.of_users().filter(|log| log.is_inherited())), || source.connect());
+        workers::run(signs, "listing tiered partitions", &logs, connect, |bucket, log, _| {
+            let unlisted = bucket.run(async |it| it.unlisted_extents(log.remote()).await);
+            for offset in unlisted.map_err(|error| source.explain(&error))? {
+                log.read(source, bucket, offset)?;
+            }
+            Ok(())
+        })?;
+        Ok(())
     }
 }
 

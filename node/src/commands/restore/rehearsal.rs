@@ -35,7 +35,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         if contents.of_users().any(StoredLog::is_inherited) {
             writeln!(
                 io.out,
-                "The history of tiered topics is not copied, so it was not read. --topic reads all of one."
+                "The history of tiered topics is not copied, so it was only listed. --topic reads all of one."
             )?;
         }
         (contents, size_bytes)

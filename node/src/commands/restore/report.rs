@@ -21,7 +21,7 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
     writeln!(io.out, "The backup of cluster {} is complete up to {}.", contents.cluster_id(), time::text(taken_ms))?;
     writeln!(
         io.out,
-        "Later writes may be lost. That cluster wrote to the bucket at least every {}, for the last time {lag} after that point.",
+        "Later writes may be lost. Its controller wrote to the bucket at least every {}, for the last time {lag} after that point.",
         duration(backup.head.writer.interval_ms.div_ceil(1000))
     )?;
     let is_restored = |id: [u8; 16]| contents.of_users().any(|log| log.remote().topic.id == id);
@@ -84,6 +84,9 @@ pub(super) fn print_restored(
     )?;
 
     print_directories(directories, io)?;
+    if !directories.is_empty() && !contents.skipped().is_empty() {
+        io.notice("consumers stop at a loss in tiered history: delete the records up to its end, or copy the rest with --topic");
+    }
     writeln!(
         io.out,
         "Retention and compaction are suspended, because the old brokers' files may have had other defaults. Check the topics' \

@@ -85,11 +85,13 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
         "Transactions that were open at the end of the backup are aborted. Group offsets are not restored."
     )?;
     let old_retention = topic.configs.iter().find(|it| it.key == RETENTION_MS);
-    writeln!(
-        io.out,
-        "Its {RETENTION_MS} is -1, so that the restored records do not expire at once. It was {}.",
-        old_retention.map_or("the brokers' default", |it| &it.value)
-    )?;
+    let old_retention = old_retention.map_or("the brokers' default", |it| &it.value);
+    if old_retention != "-1" {
+        writeln!(
+            io.out,
+            "Its {RETENTION_MS} is -1, so that the restored records do not expire at once. It was {old_retention}."
+        )?;
+    }
     Ok(())
 }
 

@@ -213,6 +213,10 @@ def test_a_tiered_topic_is_restored_without_its_history_being_copied(tmp_path, s
         said = restore("-b", third.address)
         assert f"{old.id}/history-" in said and f"{new.id}/history-" in said, said
         assert values(third) == [tiered.value(number) for number in range(15, 65)]
+
+        # A single broker frees its disk too.
+        tiered.write(third.client, "history", range(65, 90))
+        tiered.await_offload(third.address, "history", 70)
     assert old_objects() == objects
 
 

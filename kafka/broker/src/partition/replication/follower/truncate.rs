@@ -157,8 +157,11 @@ impl<S: Storage> Partitions<S> {
             follower.cancel_backoff();
         }
         partition.reload_remote_state(&mut self.store);
-        self.store.mark_replicated(partition.log);
-        partition.update_replication_hold(&mut self.store);
+        // A single broker gets here when it adopts a manifest. Its high watermark would never raise the hold again.
+        if self.has_peers {
+            self.store.mark_replicated(partition.log);
+            partition.update_replication_hold(&mut self.store);
+        }
 
         // An observer is a leader, so its own followers must learn of the truncation.
         if let Some(observer) = partition.region.observer_mut() {

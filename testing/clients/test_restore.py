@@ -94,6 +94,7 @@ def test_a_single_node_comes_back_with_its_records_offsets_and_settings(tmp_path
         ours("kafka-configs", "--bootstrap-server", old.address, "--alter", "--user", "alice", "--add-config", "SCRAM-SHA-256=[password=secret]")
         before = {topic: records(old, topic) for topic in ("plain", "table")}
         await_backup(restore)
+        assert "only the backup of the target itself" in restore("-b", old.address, code=2)
         assert "is not empty" in restore("-b", old.address, "--from", re.search(r"cluster (\S+)", restore("--dry-run"))[1], code=1)
         old.kill()
 
@@ -212,6 +213,10 @@ def test_a_tiered_topic_is_restored_without_its_history_being_copied(tmp_path, s
         said = restore("-b", third.address)
         assert f"{old.id}/history-" in said and f"{new.id}/history-" in said, said
         assert values(third) == [tiered.value(number) for number in range(15, 65)]
+
+        # A single broker frees its disk too.
+        tiered.write(third.client, "history", range(65, 90))
+        tiered.await_offload(third.address, "history", 70)
     assert old_objects() == objects
 
 
@@ -260,6 +265,7 @@ def test_a_topic_that_was_interrupted_after_its_copy_gets_no_later_records(tmp_p
 @pytest.mark.full
 def test_it_refuses_a_running_cluster_and_a_wrong_password(tmp_path, settings, restore, monkeypatch):
     with nodes(tmp_path, settings) as old, nodes(tmp_path, settings) as new:
+        wait_for(lambda: "has no topics" in restore("--dry-run", "--from", new.id, code=None), every=0.5)
         old.create("t", 1, 1)
         for value in (b"a", b"b"):
             assert old.write("t", [value]) == []
@@ -335,6 +341,8 @@ def test_accepting_the_loss_gets_past_a_missing_extent(tmp_path, settings, resto
     with nodes(tmp_path, settings) as new:
         options = ["-b", new.address, "--from", old.id, "--topic", "history"]
         loss = re.search(r"history-0 lacks the offsets 0 to (\d+)", restore(*options, code=1))
+        assert loss[0] in restore("-b", new.address, code=1)
+        assert f"Lost: {loss[0]}" in restore("--dry-run", "--from", old.id, "--accept-loss")
         assert f"Lost: {loss[0]}" in restore(*options, "--accept-loss")
         assert int(loss[1]) < 15 and new.read("history")[0] == [tiered.value(number) for number in range(int(loss[1]) + 1, 35)]
 

@@ -92,7 +92,7 @@ impl Control {
 
         let is_new = stored.is_none();
         let catalog = stored.unwrap_or(Catalog::new(shards));
-        let lost_checkpoints = checkpoints::findings(&path, &catalog.topics);
+        let lost_checkpoints = checkpoints::findings(&path, &catalog.topics)?;
         let (scan, strays) = directory.scan(&catalog)?;
         let mut control = Control { directory, catalog, topics: Vec::new(), shards: Vec::new(), rotation: 0, handle };
         let devices = Devices::new(shards, FlushPolicy::default());

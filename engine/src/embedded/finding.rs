@@ -39,8 +39,8 @@ pub enum FindingKind {
     /// the directory `path`, which is reported until it is removed. A read-only engine creates that directory in memory only.
     #[non_exhaustive]
     SetAside { path: PathBuf },
-    /// A checkpoint was damaged beyond repair. Truncated records may be back, an empty partition may have restarted at a lower
-    /// offset, and the loss of its newest records cannot be detected. Every partition has this finding.
+    /// A checkpoint was deleted, or damaged beyond repair. Truncated records may be back, an empty partition may have restarted at
+    /// a lower offset, and the loss of its newest records cannot be detected. Every partition has this finding.
     CheckpointLost,
 }
 

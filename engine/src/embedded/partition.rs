@@ -114,6 +114,8 @@ impl Partition {
     }
 
     /// Reads from an offset or another [`Start`], to the end that the partition has when the reader is first used.
+    ///
+    /// If a reader from [`Start::Earliest`] or [`Start::Time`] finds its first record deleted, it takes the current start and end.
     pub fn read(&self, start: impl Into<Start>) -> Reader {
         Reader::new(self.clone(), start.into(), End::Current)
     }

@@ -29,17 +29,31 @@ fn a_tail_that_recovery_drops_is_reported_once() {
 
 #[test]
 fn a_lost_checkpoint_is_reported_once_for_every_partition() {
-    let (dir, _) = filled();
-    let private = dir.path().join(".ringlog");
-    for name in names(&private).iter().filter(|name| name.ends_with(".rckp")) {
-        fs::write(private.join(name), "").unwrap();
-    }
+    let losses: [fn(PathBuf); 2] = [|file| fs::write(file, "").unwrap(), |file| fs::remove_file(file).unwrap()];
+    for lose in losses {
+        let (dir, _) = filled();
+        let private = dir.path().join(".ringlog");
+        for name in names(&private).iter().filter(|name| name.ends_with(".rckp")) {
+            lose(private.join(name));
+        }
 
-    let (engine, _) = open(&dir);
-    let found = Vec::from_iter(engine.findings().iter().map(|it| (it.partition, it.kind.clone())));
-    assert_eq!(found, [0, 1].map(|partition| (partition, FindingKind::CheckpointLost)));
-    drop(engine);
-    assert_eq!(open(&dir).0.findings(), []);
+        let (engine, _) = open(&dir);
+        let found = Vec::from_iter(engine.findings().iter().map(|it| (it.partition, it.kind.clone())));
+        assert_eq!(found, [0, 1].map(|partition| (partition, FindingKind::CheckpointLost)));
+        drop(engine);
+        assert_eq!(open(&dir).0.findings(), []);
+    }
+}
+
+#[test]
+fn the_error_for_an_unreadable_checkpoint_names_it() {
+    let (dir, _) = filled();
+    let checkpoint = dir.path().join(".ringlog/floor-merged.rckp");
+    fs::remove_file(&checkpoint).unwrap();
+    fs::create_dir(&checkpoint).unwrap();
+
+    let Err(Error::Io { path, .. }) = Engine::open(&dir).wait() else { panic!("expected an I/O error") };
+    assert!(path.ends_with(".ringlog/floor-merged.rckp"), "{}", path.display());
 }
 
 #[test]
@@ -179,10 +193,10 @@ fn fill(partition: &Partition) -> u64 {
     partition.size_bytes().wait().unwrap() / BATCHES
 }
 
-/// Leaves the directory as a crash before the first checkpoint would.
+/// Leaves the directory as a crash before the shards' first checkpoints would.
 fn forget_shutdown(dir: &Path) {
     for (parent, suffix) in [(dir.join(".ringlog"), ".rckp"), (dir.join("t-0"), ".ridx")] {
-        for name in names(&parent).iter().filter(|name| name.ends_with(suffix)) {
+        for name in names(&parent).iter().filter(|name| name.ends_with(suffix) && !name.contains("merged")) {
             fs::remove_file(parent.join(name)).unwrap();
         }
     }

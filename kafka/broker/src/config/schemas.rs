@@ -32,12 +32,12 @@ pub(crate) enum SubjectStrategy {
     TopicRecord,
 }
 
-/// What a topic's schema settings come to.
+/// A topic's parsed schema settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SchemaRules {
     /// For keys and for values; `None` where they are not validated.
     pub(crate) strategies: [Option<SubjectStrategy>; 2],
-    /// The topic accepts conditional appends.
+    /// It is the registry's own topic, and so accepts conditional appends.
     pub(crate) is_registry: bool,
 }
 

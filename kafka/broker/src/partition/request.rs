@@ -93,7 +93,8 @@ pub(crate) struct ProduceParams<C> {
     pub(crate) may_be_message_set: bool,
     /// Present if the request has a transactional id.
     pub(crate) txn_verification: Option<TxnVerification>,
-    /// Present in a request of `ringlog mirror`: the log end offset that the mirror expects.
+    /// The log end offset that the writer expects. Despite the name, `ringlog restore` and the schema registry's conditional appends
+    /// set it too, not only `ringlog mirror`.
     pub(crate) mirror_end_offset: Option<i64>,
 }
 

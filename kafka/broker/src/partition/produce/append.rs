@@ -58,9 +58,13 @@ impl<S: Storage> Partitions<S> {
             return Err(self.not_open_error().into());
         };
         if let Err(error) = partition.check_produce(&params.records, params.acks, now) {
+            // A partition that is being restored from a backup is read-only, except for the restore's own batches.
             let is_restoring = partition.region.is_restoring();
             return if is_restoring { self.try_append_restored(now, reply_to, key, params) } else { Err(error) };
         }
+
+        // On the schema registry's topic, an expected end offset makes an ordinary append conditional. On any other topic it marks
+        // mirrored batches, which keep their offsets.
         if params.mirror_end_offset.is_some() || partition.rules.is_mirrored {
             match params.mirror_end_offset.filter(|_| partition.schemas.is_registry && !partition.rules.is_mirrored) {
                 Some(expected_end) => partition.check_conditional_append(expected_end, &params.records, params.acks)?,
@@ -223,6 +227,7 @@ impl<C> Partition<C> {
                 if let Some(batch) = &batch {
                     self.producers.note_refusal(batch, now.wall_ms);
                 }
+                // `Shortage::Room` is a full disk.
                 return Err(storage_error(AppendError::Short(Shortage::Room)));
             }
         }

@@ -1,6 +1,7 @@
 //! The Produce path on a partition's leader.
 //!
-//! 1. [`Partitions::produce`] admits the request. It may wait here, for busy storage or for [transaction verification](txn_verification).
+//! 1. [`Partitions::produce`] admits the request. It may wait here, for busy storage, for [transaction verification](txn_verification),
+//!    or for the [schema registry](schemas).
 //! 2. [`append`] checks the partition, [validates](validate) the batch, assigns its offsets and hands it to storage.
 //! 3. The request then waits in the partition's purgatory. [`completion`] acknowledges it when the batch is durable
 //!    (`acks=1`), or when the high watermark has passed it (`acks=all`).

@@ -1,4 +1,5 @@
-//! What one shard and the node's schema registry exchange: the registry's table, the shard's requests to catch up, and its metadata.
+//! What one shard and the node's schema registry exchange: a snapshot of the registered schemas, the shard's requests for a
+//! [catch-up](super::schemas), and the shard's metadata image.
 //!
 //! Neither side waits for the other: each holds the lock only to copy a few words. A shard polls for the result while it retries
 //! its blocked appends.
@@ -29,11 +30,12 @@ pub struct SchemaFeed {
 struct State {
     table: Option<Arc<dyn SchemaTable>>,
     image: Option<Arc<MetadataImage>>,
+    /// The shard waits for a catch-up that has not begun yet.
     is_requested: bool,
-    /// Catch-ups are numbered from 1. These are the last that has begun, has ended, and has succeeded.
-    begun: u64,
-    ended: u64,
-    succeeded: u64,
+    /// Catch-ups are numbered from 1.
+    last_begun: u64,
+    last_ended: u64,
+    last_succeeded: u64,
     rejected_records: u64,
 }
 
@@ -57,7 +59,7 @@ impl SchemaFeed {
     /// Call it before the end of `_schemas` is looked up. Returns whether the shard had requested a catch-up.
     pub fn begin_catch_up(&self) -> bool {
         let mut state = self.lock();
-        state.begun += 1;
+        state.last_begun += 1;
         std::mem::take(&mut state.is_requested)
     }
 
@@ -71,9 +73,9 @@ impl SchemaFeed {
     /// Ends the catch-up that began last.
     pub fn end_catch_up(&self, result: &Result<(), String>) {
         let mut state = self.lock();
-        state.ended = state.begun;
+        state.last_ended = state.last_begun;
         if result.is_ok() {
-            state.succeeded = state.begun;
+            state.last_succeeded = state.last_begun;
         }
     }
 
@@ -100,7 +102,7 @@ impl SchemaFeed {
     pub(super) fn request_catch_up(&self) -> u64 {
         let (was_requested, number) = {
             let mut state = self.lock();
-            (std::mem::replace(&mut state.is_requested, true), state.begun + 1)
+            (std::mem::replace(&mut state.is_requested, true), state.last_begun + 1)
         };
         if let Some(wake) = self.waker.get().filter(|_| !was_requested) {
             wake();
@@ -110,9 +112,9 @@ impl SchemaFeed {
 
     pub(super) fn catch_up(&self, number: u64) -> CatchUp {
         let state = self.lock();
-        if state.succeeded >= number {
+        if state.last_succeeded >= number {
             CatchUp::Succeeded
-        } else if state.ended >= number {
+        } else if state.last_ended >= number {
             CatchUp::Failed
         } else {
             CatchUp::Pending

@@ -1,10 +1,14 @@
-//! The schema registry's two needs on the Produce path: conditional appends to its topic, and validation of schema ids.
+//! The schema registry's part of the Produce path: conditional appends to its topic, and validation of schema ids.
+//!
+//! A *conditional append* is a compare-and-set on the log end offset. It lets every node's registry write without an elected writer.
 //!
 //! Validation checks that each id is registered under the record's subject; it decodes no payload. A client may register a schema on
 //! another node and produce here at once. So a batch with an unknown id is blocked, ahead of the partition's later appends, until the
-//! [registry](super::schema_feed) has caught up. Only then is it rejected.
+//! [registry](super::schema_feed) has caught up. Only then is it rejected. In a *catch-up*, this node's registry reads `_schemas` to its
+//! current end, and publishes a new [`SchemaTable`].
 //!
-//! Null keys and values pass. Replicated and mirrored batches and transaction markers do not come this way. Dead letters do.
+//! Null keys and values pass. Replicated and mirrored batches and transaction markers are not validated. The records that a share group
+//! writes to its dead-letter topic are.
 
 use super::compressed;
 use super::schema_feed::{CatchUp, SchemaFeed, SchemaTable};
@@ -18,13 +22,14 @@ use crate::partition::request::{Acks, ProduceError, ReplyTo};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Depth, NamedSchema, RecordSchemas, SchemaRef, validate_produce_with_schemas};
 
-const PARTS: [&str; 2] = ["key", "value"];
+/// The fields of a record that may have a schema id, in the order of [`RecordSchemas`].
+const FIELDS: [&str; 2] = ["key", "value"];
 
 /// The catch-up that a partition's first blocked batch waits for.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::partition) struct SchemaWait {
     reply_to: ReplyTo,
-    catch_up: u64,
+    catch_up_number: u64,
     deadline_ms: u64,
 }
 
@@ -64,9 +69,9 @@ impl<C> Partition<C> {
         zstd_allowed: bool,
         now: Now,
     ) -> Result<Option<Validation<'a>>, ProduceError> {
-        // The state is read before the table, which the registry publishes before it ends a catch-up.
+        // Read the catch-up's result before the table. The registry publishes the table first, so a success implies a current table.
         let wait = self.schema_wait.take().filter(|wait| wait.reply_to == reply_to);
-        let catch_up = wait.as_ref().map(|wait| feed.catch_up(wait.catch_up));
+        let catch_up = wait.as_ref().map(|wait| feed.catch_up(wait.catch_up_number));
         if catch_up == Some(CatchUp::Pending) && wait.as_ref().is_some_and(|wait| now.mono_ms < wait.deadline_ms) {
             self.schema_wait = wait;
             return Ok(None);
@@ -77,13 +82,13 @@ impl<C> Partition<C> {
                 .map_err(|error| self.reject_invalid(records, error))?;
         }
         let table = feed.table();
-        let mut check = Check::new(&self.name, self.schemas.strategies, table.as_deref());
+        let mut check = SchemaIdCheck::new(&self.name, self.schemas.strategies, table.as_deref());
         let (rules, producers) = (&self.rules, &self.producers);
         let result =
             validate_with(records, Depth::Deep, zstd_allowed, rules, producers, now.wall_ms, |bytes, rules| {
-                validate_produce_with_schemas(bytes, rules, |index, schemas| check.record(index, schemas))
+                validate_produce_with_schemas(bytes, rules, |index, schemas| check.visit_record(index, schemas))
             });
-        let Check { failures, failed_records, has_missing_id, .. } = check;
+        let SchemaIdCheck { failures, failed_records, has_missing_id, .. } = check;
 
         // A duplicate is in the log already, whatever has become of its schema.
         let validation = result.map_err(|error| self.reject_invalid(records, error))?;
@@ -91,22 +96,26 @@ impl<C> Partition<C> {
             return Ok(Some(validation));
         }
 
-        // No catch-up helps a record that has no id.
+        // A record without an id is invalid at once. An unknown id is invalid only after a successful catch-up.
         if has_missing_id || catch_up == Some(CatchUp::Succeeded) {
             feed.count_rejected(failed_records);
-            let is_proven = |it: &&Failure| it.schema.is_none() || catch_up == Some(CatchUp::Succeeded);
+            let is_invalid = |it: &&Failure| it.schema.is_none() || catch_up == Some(CatchUp::Succeeded);
             let errors =
-                Vec::from_iter(failures.iter().filter(is_proven).map(|it| (it.index, it.describe(&self.name))));
+                Vec::from_iter(failures.iter().filter(is_invalid).map(|it| (it.index, it.describe(&self.name))));
             let message = errors.first().map(|(index, why)| format!("record {index}: {why}"));
             let error = ProduceError { code: ErrorCode::InvalidRecord, message, records: errors };
             return Err(self.reject_invalid(records, error));
         }
+
+        // The first attempt requests a catch-up, and blocks.
         if catch_up.is_none() {
             let deadline_ms = now.mono_ms + SCHEMA_CATCH_UP_MS;
-            self.schema_wait = Some(Box::new(SchemaWait { reply_to, catch_up: feed.request_catch_up(), deadline_ms }));
+            self.schema_wait =
+                Some(Box::new(SchemaWait { reply_to, catch_up_number: feed.request_catch_up(), deadline_ms }));
             return Ok(None);
         }
 
+        // The catch-up has failed or timed out. The error is NOT_ENOUGH_REPLICAS because producers retry it.
         if let Some(batch) = BatchSequence::peek(records) {
             self.producers.expect_retry(batch.producer_id);
         }
@@ -116,42 +125,42 @@ impl<C> Partition<C> {
     }
 }
 
-/// A key or value that has failed.
+/// A key or value whose schema id is missing, or not registered under its subject.
 struct Failure {
     index: i32,
-    part: &'static str,
+    field: &'static str,
     strategy: SubjectStrategy,
     schema: Option<SchemaRef>,
 }
 
 impl Failure {
     fn describe(&self, topic: &str) -> String {
-        let part = self.part;
+        let field = self.field;
         let subject = match self.strategy {
-            SubjectStrategy::Topic => format!("the subject {topic}-{part}"),
+            SubjectStrategy::Topic => format!("the subject {topic}-{field}"),
             SubjectStrategy::Record => "its record name as the subject".to_owned(),
             SubjectStrategy::TopicRecord => format!("the subject {topic}-<its record name>"),
         };
         match self.schema {
             None => {
-                format!("the {part} has no schema id; this topic needs a schema that is registered under {subject}")
+                format!("the {field} has no schema id; this topic needs a schema that is registered under {subject}")
             }
-            Some(SchemaRef::Id(id)) => format!("the {part}'s schema id {id} is not registered under {subject}"),
+            Some(SchemaRef::Id(id)) => format!("the {field}'s schema id {id} is not registered under {subject}"),
             Some(SchemaRef::Guid(guid)) => {
                 let hex = format!("{:032x}", u128::from_be_bytes(guid));
                 let guid = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
-                format!("the {part}'s schema {guid} is not registered under {subject}")
+                format!("the {field}'s schema {guid} is not registered under {subject}")
             }
         }
     }
 }
 
-/// Checks the records of one batch against one table.
-struct Check<'a> {
+/// Checks the schema ids of one batch against one snapshot of the registry.
+struct SchemaIdCheck<'a> {
     topic: &'a str,
     strategies: [Option<SubjectStrategy>; 2],
     table: Option<&'a dyn SchemaTable>,
-    /// The last accepted key and value, which most records repeat.
+    /// The schemas of the last accepted key and value. Most records repeat them, and need no lookup.
     accepted: RecordSchemas,
     /// At most one for each record, and at most [`RECORD_ERRORS_MAX`].
     failures: Vec<Failure>,
@@ -160,7 +169,7 @@ struct Check<'a> {
     has_missing_id: bool,
 }
 
-impl<'a> Check<'a> {
+impl<'a> SchemaIdCheck<'a> {
     fn new(
         topic: &'a str,
         strategies: [Option<SubjectStrategy>; 2],
@@ -168,11 +177,19 @@ impl<'a> Check<'a> {
     ) -> Self {
         let accepted = [NamedSchema::Null; 2];
         let table = table.map(|table| table as &dyn SchemaTable);
-        Check { topic, strategies, table, accepted, failures: Vec::new(), failed_records: 0, has_missing_id: false }
+        SchemaIdCheck {
+            topic,
+            strategies,
+            table,
+            accepted,
+            failures: Vec::new(),
+            failed_records: 0,
+            has_missing_id: false,
+        }
     }
 
     #[inline]
-    fn record(&mut self, index: i32, schemas: RecordSchemas) {
+    fn visit_record(&mut self, index: i32, schemas: RecordSchemas) {
         for (at, named) in schemas.into_iter().enumerate() {
             let Some(strategy) = self.strategies[at].filter(|_| named != self.accepted[at]) else { continue };
             let schema = match named {
@@ -180,7 +197,7 @@ impl<'a> Check<'a> {
                 NamedSchema::Missing => None,
                 NamedSchema::Schema(schema) => Some(schema),
             };
-            if schema.is_some_and(|schema| self.is_registered(schema, strategy, PARTS[at])) {
+            if schema.is_some_and(|schema| self.is_registered(schema, strategy, FIELDS[at])) {
                 self.accepted[at] = named;
                 continue;
             }
@@ -188,18 +205,19 @@ impl<'a> Check<'a> {
             self.failed_records += 1;
             if self.failures.len() < RECORD_ERRORS_MAX {
                 self.has_missing_id |= schema.is_none();
-                self.failures.push(Failure { index, part: PARTS[at], strategy, schema });
+                self.failures.push(Failure { index, field: FIELDS[at], strategy, schema });
             }
             return;
         }
     }
 
-    /// Only the default context counts: an id means another schema in each context, and a record does not name one.
-    fn is_registered(&self, schema: SchemaRef, strategy: SubjectStrategy, part: &str) -> bool {
+    /// Only the registry's default context (a namespace of subjects and ids) counts: an id means another schema in each
+    /// context, and a record does not name one.
+    fn is_registered(&self, schema: SchemaRef, strategy: SubjectStrategy, field: &str) -> bool {
         let accepts = |subject: &str, record_names: &[String]| {
             let suffix = subject.strip_prefix(self.topic).and_then(|rest| rest.strip_prefix('-'));
             match strategy {
-                SubjectStrategy::Topic => suffix == Some(part),
+                SubjectStrategy::Topic => suffix == Some(field),
                 SubjectStrategy::Record => record_names.iter().any(|name| name == subject),
                 SubjectStrategy::TopicRecord => record_names.iter().any(|name| Some(name.as_str()) == suffix),
             }

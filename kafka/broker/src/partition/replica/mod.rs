@@ -40,6 +40,7 @@ pub(crate) struct Partition<C> {
     pub(super) rules: AppendRules,
     pub(super) compressed: CompressedRules,
     pub(super) schemas: SchemaRules,
+    /// Present while the first blocked append waits for the schema registry.
     pub(super) schema_wait: Option<Box<SchemaWait>>,
     pub(super) metadata: PartitionMetadata,
     pub(super) status: ReplicaStatus,
@@ -52,6 +53,7 @@ pub(crate) struct Partition<C> {
     pub(super) handover_rate_limit: HandoverRateLimit,
     pub(super) repair: RepairState,
     pub(super) region: RegionState,
+    /// The state of tiered storage (KIP-405).
     pub(super) remote: Option<Box<RemoteLog>>,
     /// What producers have appended, for metrics.
     pub(super) appended: Appended,
@@ -173,7 +175,7 @@ impl<C> Partition<C> {
         }
     }
 
-    /// Forgets the aborted transactions below the local log. Each extent in the bucket lists its own.
+    /// Forgets the aborted transactions below the local log. Tiered storage lists those of its records in the bucket.
     pub(super) fn trim_aborted(&mut self, store: &impl Storage) {
         // A crash may bring deleted segments back, and in a tiered log consumers still read their records.
         let restorable_start = self.tiered().and_then(|_| store.checkpointed_log_start(self.log));

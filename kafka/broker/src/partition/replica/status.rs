@@ -21,8 +21,9 @@
 //! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Unwritable`.
 //! For a partition's only replica, `is_serving` ignores the health. If that is `LoadFailed`, requests still get KAFKA_STORAGE_ERROR.
 //!
-//! Transient disk conditions are in [`DiskState`](super::disk::DiskState). The progress of a repair, and an observer's
-//! state, are other fields of [`Partition`](super::Partition).
+//! Transient disk conditions are in [`DiskState`](super::disk::DiskState). Other fields of [`Partition`](super::Partition) hold the
+//! progress of a repair, the state of tiered storage, a wait for the schema registry, and the region's state: read-only, being restored
+//! from a backup, or an observer (a leader that replicates from another region).
 
 use super::metadata::PartitionMetadata;
 use crate::io::{LeaderEpoch, Offset};

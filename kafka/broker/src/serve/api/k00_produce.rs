@@ -11,19 +11,20 @@
 //!
 //! | error | when |
 //! |---|---|
-//! | INVALID_REQUIRED_ACKS | acks is not -1, 0 or 1 |
+//! | INVALID_REQUIRED_ACKS | acks is not -1, 0 or 1; or a conditional append without acks=all |
 //! | TRANSACTION_ABORTABLE; to version 10 INVALID_TXN_STATE | the partition is not in the batch's transaction; from version 12 on, the broker adds it |
 //! | TRANSACTIONAL_ID_AUTHORIZATION_FAILED, INVALID_PRODUCER_ID_MAPPING | a transactional batch without a transactional id, or with that of another producer |
 //! | UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID | no such partition, by name (to version 12) or by id (13) |
 //! | INVALID_TOPIC_EXCEPTION | an internal topic, unless the client id is `__admin_client` |
 //! | CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE, INVALID_TIMESTAMP | the records fail validation |
+//! | INVALID_RECORD | the topic validates schemas, and a record has no schema id, or one that is not registered under its subject |
 //! | UNKNOWN_SERVER_ERROR | the records do not decompress, or Kafka's consumers could not decompress them |
 //! | OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH | an idempotent producer's sequence number or epoch is wrong |
-//! | POLICY_VIOLATION | a producer's batch for a mirrored topic, or a batch of `ringlog mirror` for any other topic |
-//! | OFFSET_OUT_OF_RANGE, FENCED_LEADER_EPOCH, CLUSTER_AUTHORIZATION_FAILED | batches of `ringlog mirror`: see `partition::produce::mirror` |
+//! | POLICY_VIOLATION | a producer's batch for a mirrored topic, or an expected end offset for a topic that is neither mirrored nor the schema registry's |
+//! | OFFSET_OUT_OF_RANGE, FENCED_LEADER_EPOCH, CLUSTER_AUTHORIZATION_FAILED | batches with an expected end offset: see `mirror` and `schemas` in `partition::produce` |
 //! | KAFKA_STORAGE_ERROR | the disk is full, or the log is unwritable after an I/O error |
 //! | NOT_LEADER_OR_FOLLOWER | this broker is not the leader; or the batch would overtake a rejected one |
-//! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the partition is or falls under min ISR; or the transaction coordinator does not respond |
+//! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the partition is or falls under min ISR; or the transaction coordinator does not respond; or the schema registry cannot be read |
 //! | REQUEST_TIMED_OUT | the records are not durable within `timeout_ms`; they may become durable later |
 //!
 //! KIPs: 98 (idempotence, transactions), 467 (record errors), 516 (topic ids), 890 (verification), 951 (leader hints).
@@ -185,7 +186,8 @@ fn route<S: Storage>(
 
         for partition in &pending.body.partitions()[requested.partitions.clone()] {
             let mut owner = topic.and_then(|topic| Ok(broker.locate(topic, partition.index)?.0));
-            // An expected end offset, of `ringlog mirror` or of a conditional append, requires CLUSTER_ACTION.
+            // `mirror_at` is Ringlog's tagged field for the log end offset that a mirror, a restore or a conditional append expects.
+            // It requires CLUSTER_ACTION.
             if partition.mirror_at >= 0 {
                 owner = access.as_node().cluster().and(owner);
             }

@@ -26,8 +26,8 @@ pub(super) fn truncate_diverged<S: Storage>(
 ) -> Result<u64, FollowerError> {
     // The logs match up to the lower of the epoch's two end offsets. This offset only decides how to truncate: storage
     // derives the truncation point from the epoch itself.
-    let unknown_end = partition.known_epochs_start();
-    let own_end = Offset(partition.find_epoch_end(store, epoch.0).map_or(unknown_end.0, |(_, end)| end));
+    let fallback_end = partition.known_epochs_start();
+    let own_end = Offset(partition.find_epoch_end(store, epoch.0).map_or(fallback_end.0, |(_, end)| end));
     let offset = leader_end.min(own_end).max(partition.offsets.log_start());
     // Between regions, the divergence is only recorded until the operator agrees to the truncation.
     if partition.record_region_divergence(partition_index, offset).must_be_kept() {
@@ -51,8 +51,8 @@ pub(super) fn truncate_diverged<S: Storage>(
     if partition.offsets.is_remote(offset) {
         marks::reached!("tiering: a follower diverged below its local start");
         truncate_fully(store, partition, partition.offsets.log_start(), Offset(0))?;
-        let is_kept = truncation == Truncation::Preserve;
-        return Ok(if is_kept { preserve_tail(store, partition, partition_index, offset) } else { 0 });
+        let is_preserved = truncation == Truncation::Preserve;
+        return Ok(if is_preserved { preserve_tail(store, partition, partition_index, offset) } else { 0 });
     }
 
     marks::reached!("follower: a log was cut to its leader's");
@@ -183,7 +183,7 @@ fn describe_divergence<S: Storage>(
     offset: Offset,
 ) -> Divergence {
     let (offsets, metadata) = (&partition.offsets, &partition.metadata);
-    // In a compacted topic (`keys_required`), a pass that is still running may cover any committed record.
+    // In a compacted topic (`keys_required`), a compaction pass that is still running may cover any committed record.
     let compactable_end = if partition.rules.keys_required { offsets.high_watermark() } else { Offset(0) };
     Divergence {
         offset,

@@ -108,9 +108,11 @@ pub struct Producer {
 impl Producer {
     /// Looks for the topic. One that is missing is not made before there is something to write: see [`prepare`](Self::prepare).
     pub fn start(mut client: Client, mut settings: ProducerSettings) -> Result<Self, Failure> {
-        // No kernel goes on sending over QUIC once this process has ended: only an answer says that records have left.
+        // Unlike TCP, QUIC stops sending when this process exits, so only a response shows that the records have left.
+        let mut notices = Vec::new();
         if settings.acks == 0 && client.settings().quic.is_some() {
             settings.acks = 1;
+            notices.push("using acks=1, because over QUIC acks=0 would lose the last records at exit".to_owned());
         }
         let name = settings.topic.clone();
         let cluster = client.metadata(Topics::Named(&[&name]))?;
@@ -132,7 +134,7 @@ impl Producer {
             transactions: None,
             held: 0,
             tally: Tally::default(),
-            notices: Vec::new(),
+            notices,
             settings,
         };
         if !is_missing {

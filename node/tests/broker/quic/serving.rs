@@ -2,7 +2,7 @@
 
 use super::relay::Relay;
 use super::{QUIC, gateway, printed};
-use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, ringlog_at, succeeds, until};
+use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, output, program, refused, ringlog_at, until};
 use protocol::messages::MetadataRequest;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -114,7 +114,9 @@ fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
     std::fs::write(&lines, "record\n".repeat(1_000)).unwrap();
     for _ in 0..7 {
         let mut produce = program(&["produce", "t", "--acks", "0", "-b", &printed(&broker)[0]]);
-        succeeds(produce.stdin(std::fs::File::open(&lines).unwrap()));
+        let (code, _, stderr) = output(produce.stdin(std::fs::File::open(&lines).unwrap()));
+        assert_eq!(code, 0, "{stderr}");
+        assert_eq!(stderr.matches("using acks=1").count(), 1, "{stderr}");
     }
     // With acks=0 the command does not wait for the flush that makes its records visible.
     let mut client = broker.client();

@@ -355,7 +355,7 @@ impl<C> From<ProduceAsk<C>> for ProduceParams<C> {
             zstd_allowed,
             may_be_message_set,
             txn_verification,
-            mirror_end_offset: mirror_at,
+            expected_end_offset: mirror_at,
         }
     }
 }
@@ -369,7 +369,7 @@ impl<C> From<ProduceParams<C>> for ProduceAsk<C> {
             zstd_allowed: params.zstd_allowed,
             message_set: params.may_be_message_set,
             enlisting: params.txn_verification.map(Into::into),
-            mirror_at: params.mirror_end_offset,
+            mirror_at: params.expected_end_offset,
         }
     }
 }

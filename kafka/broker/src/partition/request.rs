@@ -93,9 +93,8 @@ pub(crate) struct ProduceParams<C> {
     pub(crate) may_be_message_set: bool,
     /// Present if the request has a transactional id.
     pub(crate) txn_verification: Option<TxnVerification>,
-    /// The log end offset that the writer expects. Despite the name, `ringlog restore` and the schema registry's conditional appends
-    /// set it too, not only `ringlog mirror`.
-    pub(crate) mirror_end_offset: Option<i64>,
+    /// The log end offset that the writer expects: set by `ringlog mirror`, `ringlog restore` and the schema registry.
+    pub(crate) expected_end_offset: Option<i64>,
 }
 
 /// The check that a partition belongs to its producer's transaction, made before the transaction's first batch is appended (KIP-890).

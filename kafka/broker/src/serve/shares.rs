@@ -138,7 +138,7 @@ impl<S: Storage> Broker<S> {
                     zstd_allowed: true,
                     may_be_message_set: false,
                     txn_verification: None,
-                    mirror_end_offset: None,
+                    expected_end_offset: None,
                 };
                 let owner = self.image.owner(target.topic, target.index, self.shard_count);
                 self.send_to_owners(

@@ -65,8 +65,8 @@ impl<S: Storage> Partitions<S> {
 
         // On the schema registry's topic, an expected end offset makes an ordinary append conditional. On any other topic it marks
         // mirrored batches, which keep their offsets.
-        if params.mirror_end_offset.is_some() || partition.rules.is_mirrored {
-            match params.mirror_end_offset.filter(|_| partition.schemas.is_registry && !partition.rules.is_mirrored) {
+        if params.expected_end_offset.is_some() || partition.rules.is_mirrored {
+            match params.expected_end_offset.filter(|_| partition.schemas.is_registry && !partition.rules.is_mirrored) {
                 Some(expected_end) => partition.check_conditional_append(expected_end, &params.records, params.acks)?,
                 None => return self.try_append_mirrored(now, reply_to, key, params),
             }

@@ -29,7 +29,7 @@ impl<S: Storage> Partitions<S> {
         if partition.metadata.is_replicated() {
             self.followers_to_wake.insert(key);
         }
-        check_end_offset(partition, params.mirror_end_offset)?;
+        check_end_offset(partition, params.expected_end_offset)?;
 
         let (base_offset, log_start) = (partition.offsets.log_end().0, partition.offsets.log_start().0);
         let attempt = append_batches(&mut self.store, partition, params, now)?;
@@ -51,7 +51,7 @@ impl<S: Storage> Partitions<S> {
         params: &mut ProduceParams<S::Chunk>,
     ) -> Result<Attempt, ProduceError> {
         // The error is retriable, because brokers do not learn of the restore's end at the same moment.
-        if params.mirror_end_offset.is_none() {
+        if params.expected_end_offset.is_none() {
             return reject(ErrorCode::LeaderNotAvailable, "this cluster is being restored from a backup");
         }
         let partition = self.partition(&key)?;
@@ -103,7 +103,7 @@ fn append_batches<S: Storage>(
             Err(FollowerAppendError::Refused(AppendError::Busy)) => {
                 let remaining = params.records.len() - rest.len()..params.records.len();
                 params.records = params.records.slice(remaining);
-                params.mirror_end_offset = Some(partition.offsets.log_end().0);
+                params.expected_end_offset = Some(partition.offsets.log_end().0);
                 return Ok(Attempt::Blocked);
             }
             Err(FollowerAppendError::Refused(refused)) => return Err(storage_error(refused)),

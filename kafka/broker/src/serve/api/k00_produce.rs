@@ -265,7 +265,7 @@ fn append_or_forward<S: Storage>(
                 zstd_allowed: pending.version >= ZSTD_SINCE,
                 may_be_message_set: pending.version < PRODUCE_BATCHES_SINCE,
                 txn_verification: txn_verification.cloned(),
-                mirror_end_offset: Some(partition.mirror_at).filter(|offset| *offset >= 0),
+                expected_end_offset: Some(partition.mirror_at).filter(|offset| *offset >= 0),
             };
             if broker.settings.core_connection_moves {
                 broker.note_traffic(request.origin, owner, params.records.len());

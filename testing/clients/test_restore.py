@@ -209,6 +209,13 @@ def test_a_tiered_topic_is_restored_without_its_history_being_copied(tmp_path, s
         delete_records(new.client, "history", 0, 15)
         await_backup(restore)
 
+        # Wiped disks with the same cluster id must not pass for an interrupted restore of the first backup.
+        new.kill()
+        for node in new.nodes:
+            shutil.rmtree(node.data)
+        new[1].format(cluster_id=new.id)
+        assert "has a newer backup" in restore("-b", new.start().address, code=1)
+
     with nodes(tmp_path, settings) as third:
         said = restore("-b", third.address)
         assert f"{old.id}/history-" in said and f"{new.id}/history-" in said, said

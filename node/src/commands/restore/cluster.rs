@@ -14,6 +14,7 @@ use super::{RestoreArgs, report};
 use broker::internal::{BACKUP_ENABLE, BackupCut, RestoreStep};
 use broker::metadata::INTERNAL_TOPICS;
 use bucket::BlockingService;
+use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::signs;
@@ -41,6 +42,9 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
     begin(&mut target, &backup, &contents, Mode::Validate)?;
     check_excluded(&mut target, &args.exclude)?;
+    if !args.force {
+        check_not_superseded(source, &bucket, &backup, new_id)?;
+    }
     if args.from.is_none() && Contents::user_topics(&backup).next().is_none() {
         return Err(Failure::usage(format!("the backup of cluster {old_id} has no topics; nothing was changed"))
             .hint(
@@ -111,6 +115,29 @@ fn choose_backup(
         id != new_id && head.point.is_some() && head.claim.as_ref().is_none_or(|claim| claim.cluster_id == new_id)
     };
     source.choose(bucket, args.from.as_deref(), &is_candidate)
+}
+
+/// A claim with the target's id usually belongs to an interrupted run. But a cluster backs up no topics before its restore has
+/// finished. If that id has such a backup, the target is a wiped cluster that has kept its id, and `backup` is outdated.
+fn check_not_superseded(source: &Source, bucket: &BlockingService, backup: &Backup, new_id: &str) -> Outcome {
+    let Some(claimed_ms) = backup.head.claim.as_ref().filter(|it| it.cluster_id == new_id).map(|it| it.claimed_ms)
+    else {
+        return Ok(());
+    };
+    let later = match source.read(bucket, new_id) {
+        Ok(later) => later,
+        // The new cluster may have no backup, or another password.
+        Err(failure) if matches!(failure.exit, Exit::NotFound | Exit::Denied) => return Ok(()),
+        Err(failure) => return Err(failure),
+    };
+    if later.taken_ms <= claimed_ms || Contents::user_topics(&later).next().is_none() {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "an earlier cluster with the target's id {new_id} has a newer backup; nothing was changed"
+    ))
+    .hint("to restore that one, format the target with a new cluster id, and run this command again")
+    .hint("--force restores the older backup once more"))
 }
 
 fn begin(target: &mut Target, backup: &Backup, contents: &Contents, mode: Mode) -> Outcome {

@@ -99,7 +99,7 @@ def test_a_large_value_is_downloaded_and_produced_again_byte_for_byte(console):
     assert downloaded(console.says("in all)").screenshot("record"), "Download the value") == LARGE
     console.press("Show all").says("18ff0")
     # The dump fits the table's width, and scrolls, so that the buttons stay near.
-    assert console.main.locator(".scroll").evaluate("it => it.scrollWidth <= it.clientWidth && it.clientHeight < innerHeight")
+    assert console.main.locator(".scroll").evaluate("it => it.scrollWidth <= it.clientWidth && it.querySelector('.dump').clientHeight < innerHeight")
 
     console.press("Produce again").press("Produce").says("partition 1, at offset 1")
     first, second = stored(console.broker, "large", 1, 2)

@@ -1,8 +1,8 @@
 //! The command line's syntax. [`config`](crate::config) and [`boot`](crate::boot) interpret the values.
 
+use crate::commands::added::AddedCommand;
 use crate::commands::cluster::ClusterCommand;
 use crate::commands::gateway::GatewayArgs;
-use crate::commands::rescue::RescueCommand;
 use crate::scripts::{self, Script};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::ffi::{OsStr, OsString};
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 /// Without arguments it serves 127.0.0.1:9092 from ./ringlog-data; there is no format step.
 #[derive(Debug, Parser)]
 #[command(name = "ringlog", version = crate::version::text(), args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
-#[command(subcommands = RescueCommand::definitions())]
+#[command(subcommands = AddedCommand::definitions())]
 pub struct Cli {
     /// The command; starts a broker if omitted.
     #[command(subcommand)]
@@ -72,7 +72,7 @@ pub enum Command {
     /// Run it on a stopped broker, for partitions reported by `verify` or at startup. The missing offsets are not
     /// reused, and consumers skip them; the remaining records are kept. The only replica of a partition also gives up
     /// its corrupt batches. Exits with 0 on success, 2 on failure.
-    #[command(arg = RescueCommand::dry_run_flag())]
+    #[command(arg = AddedCommand::dry_run_flag())]
     AcceptLoss {
         /// Partition directories, as in LOG-DIR/TOPIC-PARTITION; or a lost or corrupt journal, as in
         /// LOG-DIR/.ringlog/journal-0.rjnl.
@@ -254,7 +254,7 @@ impl Cli {
         cli::usage::command_for(word).or_else(|| cli::suggest::nearest(word, names)).map(str::to_owned)
     }
 
-    /// Parses a whole command line, including the program's name. A [`RescueCommand`] is an error here.
+    /// Parses a whole command line, including the program's name. An [`AddedCommand`] is an error here.
     pub fn command_of(line: Vec<OsString>) -> Result<Command, clap::Error> {
         if let Some(script) = scripts::called(&line) {
             return script.map(Command::Script);
@@ -265,8 +265,8 @@ impl Cli {
         let program = crate::help::grouped(Cli::command());
         let line = cli::applet::normal(&program, line);
         let matches = program.try_get_matches_from(line)?;
-        if matches.subcommand_name().is_some_and(RescueCommand::has_subcommand)
-            || RescueCommand::preview_of(&matches).is_some()
+        if matches.subcommand_name().is_some_and(AddedCommand::has_subcommand)
+            || AddedCommand::preview_of(&matches).is_some()
         {
             return Err(clap::Error::new(clap::error::ErrorKind::InvalidSubcommand));
         }

@@ -2,7 +2,7 @@
 //!
 //! They are unsupported: any release may change or remove them.
 
-pub use crate::commands::rescue::RescueCommand;
+pub use crate::commands::added::AddedCommand;
 pub use crate::counters::ShardCounters;
 pub use crate::credential_reload::CredentialReloader;
 pub use crate::disk_reads::{DiskReadQueue, MAX_WAIT_MS};

@@ -3,7 +3,7 @@
 use clap::CommandFactory;
 use node::args::{Cli, Command, StartArgs};
 use node::commands::gateway;
-use node::internal::{self, RescueCommand};
+use node::internal::{self, AddedCommand};
 use node::scripts::Todo;
 use node::{boot, dump, hand_back, logging, output, verify};
 use std::ffi::OsString;
@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     if let Some(exit_code) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {
         return exit_code;
     }
-    if let Some(parsed) = RescueCommand::of_line(&args) {
+    if let Some(parsed) = AddedCommand::of_line(&args) {
         let command = parsed.unwrap_or_else(|error| cli::usage::explain(error, &args).exit());
         logging::init();
         let exit_code = command.run();

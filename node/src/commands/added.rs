@@ -1,5 +1,4 @@
-//! The commands that rescue data, and those of the schema registry. They are defined apart from [`Command`](crate::args::Command), which is exhaustive
-//! and released.
+//! The top-level commands added since 0.3. They are defined apart from [`Command`](crate::args::Command), which is exhaustive and released.
 
 use crate::args::Cli;
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Subcommand};
@@ -13,7 +12,7 @@ const DRY_RUN: &str = "dry-run";
 /// A top-level command.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
-pub enum RescueCommand {
+pub enum AddedCommand {
     /// List, read and delete stray directories, in which brokers keep what they have set aside.
     Strays(cli::strays::StraysArgs),
     /// Give up a partition's corrupt batches that no replica has intact, while its brokers run.
@@ -40,10 +39,10 @@ pub enum RescueCommand {
     PreviewLoss(Vec<PathBuf>),
 }
 
-impl RescueCommand {
+impl AddedCommand {
     /// For the program's command line.
     pub(crate) fn definitions() -> Vec<clap::Command> {
-        RescueCommand::augment_subcommands(clap::Command::new("ringlog")).get_subcommands().cloned().collect()
+        AddedCommand::augment_subcommands(clap::Command::new("ringlog")).get_subcommands().cloned().collect()
     }
 
     /// The option of `accept-loss` that its public variant, fixed since version 0.3, has no field for.
@@ -53,35 +52,35 @@ impl RescueCommand {
     }
 
     /// `None` unless the program's arguments are `accept-loss --dry-run`.
-    pub(crate) fn preview_of(program: &ArgMatches) -> Option<RescueCommand> {
+    pub(crate) fn preview_of(program: &ArgMatches) -> Option<AddedCommand> {
         let args = program.subcommand_matches(ACCEPT_LOSS).filter(|args| args.get_flag(DRY_RUN))?;
-        Some(RescueCommand::PreviewLoss(args.get_many::<PathBuf>("folders").into_iter().flatten().cloned().collect()))
+        Some(AddedCommand::PreviewLoss(args.get_many::<PathBuf>("folders").into_iter().flatten().cloned().collect()))
     }
 
     /// Parses a whole command line, if it names one of these commands.
-    pub fn of_line(line: &[OsString]) -> Option<Result<RescueCommand, clap::Error>> {
+    pub fn of_line(line: &[OsString]) -> Option<Result<AddedCommand, clap::Error>> {
         if line.get(1)? == ACCEPT_LOSS {
-            return RescueCommand::preview_of(&Cli::command().try_get_matches_from(line).ok()?).map(Ok);
+            return AddedCommand::preview_of(&Cli::command().try_get_matches_from(line).ok()?).map(Ok);
         }
         let parse = || {
             let program = Cli::command();
             let line = cli::applet::normal(&program, line.to_vec());
-            RescueCommand::from_arg_matches(&program.try_get_matches_from(line)?)
+            AddedCommand::from_arg_matches(&program.try_get_matches_from(line)?)
         };
         let word = line.get(1)?;
         let name = cli::applet::bare(word).filter(|name| cli::applet::is_kafkas(name)).or(word.to_str())?;
-        RescueCommand::has_subcommand(name).then(parse)
+        AddedCommand::has_subcommand(name).then(parse)
     }
 
     /// Runs it on the process's outputs.
     pub fn run(&self) -> ExitCode {
         match self {
-            RescueCommand::Strays(args) => cli::io::on_process(|io| cli::strays::run(args, io)),
-            RescueCommand::SkipCorrupt(args) => cli::io::on_process(|io| cli::skip_corrupt::run(args, io)),
-            RescueCommand::RebuildMetadata(args) => cli::io::on_process(|io| args.run(io)),
-            RescueCommand::Restore(args) => cli::io::on_process(|io| args.run(io)),
-            RescueCommand::Registry(command) => cli::io::on_process(|io| command.run(io)),
-            RescueCommand::PreviewLoss(paths) => ExitCode::from(crate::verify::preview_all(paths).exit_code()),
+            AddedCommand::Strays(args) => cli::io::on_process(|io| cli::strays::run(args, io)),
+            AddedCommand::SkipCorrupt(args) => cli::io::on_process(|io| cli::skip_corrupt::run(args, io)),
+            AddedCommand::RebuildMetadata(args) => cli::io::on_process(|io| args.run(io)),
+            AddedCommand::Restore(args) => cli::io::on_process(|io| args.run(io)),
+            AddedCommand::Registry(command) => cli::io::on_process(|io| command.run(io)),
+            AddedCommand::PreviewLoss(paths) => ExitCode::from(crate::verify::preview_all(paths).exit_code()),
         }
     }
 }

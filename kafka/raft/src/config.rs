@@ -68,6 +68,12 @@ impl Timeouts {
         self.fetch_ms.div_ceil(2)
     }
 
+    /// The timeout of a fetch in search of the leader. The search tries one node at a time, so a silent one delays it by this much.
+    /// A leader that takes longer than `fetch_ms` to respond could not be followed anyway.
+    pub(crate) fn search_ms(&self) -> u64 {
+        self.fetch_ms.min(self.request_ms)
+    }
+
     /// Kafka always waits 500 ms. Here the wait shrinks with the timeouts, so that short ones can be used.
     pub(crate) fn fetch_wait_ms(&self) -> i32 {
         (self.fetch_ms.min(self.request_ms) / 4).clamp(1, 500) as i32

@@ -368,7 +368,9 @@ impl Quorum {
 
     fn send(&mut self, purpose: Purpose, to: Address, request: Request<'static>) {
         assert!(!self.disk.is_saving_state(), "a request would leave before the state is durable");
-        let deadline_ms = self.clock.after(self.config.timeouts.request_ms + self.slack_ms());
+        let timeouts = self.config.timeouts;
+        let timeout_ms = if self.state() == State::Unattached { timeouts.search_ms() } else { timeouts.request_ms };
+        let deadline_ms = self.clock.after(timeout_ms + self.slack_ms());
         let id = self.in_flight.start(purpose, to.clone(), deadline_ms);
         self.effects.push_back(Effect::Send { id, to, request });
     }

@@ -255,6 +255,21 @@ fn a_leader_whose_port_is_closed_is_not_waited_for() {
 }
 
 #[test]
+fn a_silent_node_delays_the_search_for_the_leader_by_at_most_the_fetch_timeout() {
+    let mut cluster = Cluster::formatted(1, 3, 1);
+    let timeouts = Timeouts { fetch_ms: 1_000, request_ms: 30_000, ..Timeouts::default() };
+    cluster.down.values_mut().for_each(|(config, _)| config.timeouts = timeouts);
+    let mut cluster = cluster.led_by_first();
+    cluster.isolate(4);
+    cluster.until(|it| it[4].quorum.state() == State::Unattached);
+
+    let seen = cluster.sent.len();
+    let has_tried = |it: &Cluster, voter: i32| it.sent[seen..].iter().any(|sent| (sent.from, sent.to) == (4, voter));
+    let ms = cluster.until(|it| (1..=3).all(|voter| has_tried(it, voter)));
+    assert!(ms <= 3 * (timeouts.fetch_ms + timeouts.retry_backoff_ms), "{ms}");
+}
+
+#[test]
 fn voters_that_formatted_themselves_begin_only_together() {
     let mut cluster = Cluster::formatted(0, 3, 0);
     cluster.down.values_mut().for_each(|(config, _)| config.founds_unanimously = true);

@@ -8,6 +8,12 @@ use super::fields::Fields;
 /// Returns the record and its encoded size, or `None` if the full parser is needed.
 #[inline(always)]
 pub(super) fn record(bytes: &[u8]) -> Option<(Fields<()>, usize)> {
+    record_with(bytes, |_| ())
+}
+
+/// The same, with what `read` makes of the key and the value.
+#[inline(always)]
+pub(super) fn record_with<T>(bytes: &[u8], read: impl Fn(&[u8]) -> T) -> Option<(Fields<T>, usize)> {
     let mut at = 0;
     let length = usize::try_from(varint(bytes, &mut at)?).ok()?;
     let end = at.checked_add(length).filter(|&end| end <= bytes.len())?;
@@ -16,22 +22,21 @@ pub(super) fn record(bytes: &[u8]) -> Option<(Fields<()>, usize)> {
     at += 1;
     let timestamp_delta = i64::from(varint(bytes, &mut at)?);
     let offset_delta = varint(bytes, &mut at)?;
-    let key = skip(bytes, &mut at)?;
-    let value = skip(bytes, &mut at)?;
+    let key = field(bytes, &mut at)?.map(&read);
+    let value = field(bytes, &mut at)?.map(&read);
     let closes = at + 1 == end && bytes[at] == 0;
     closes.then_some((Fields { timestamp_delta, offset_delta, key, value, header_count: 0 }, end))
 }
 
-/// Skips a length-prefixed field. The inner `None` means null.
+/// Consumes a length-prefixed field. The inner `None` means null.
 #[inline(always)]
-fn skip(bytes: &[u8], at: &mut usize) -> Option<Option<()>> {
+fn field<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Option<&'a [u8]>> {
     let len = varint(bytes, at)?;
     if len == -1 {
         return Some(None);
     }
     let end = at.checked_add(usize::try_from(len).ok()?)?;
-    *at = end;
-    (end <= bytes.len()).then_some(Some(()))
+    bytes.get(std::mem::replace(at, end)..end).map(Some)
 }
 
 /// A zigzag varint of at most four bytes.

@@ -10,11 +10,17 @@ use crate::compress::{Codec, Decoder};
 use super::check::{BUFFER_BYTES, OFFSET_REASON, TRAILING_REASON};
 use super::fields::{self, Fields, Flaw};
 use super::produce::check_record;
+use super::quick;
 use super::varint::{Cursor, Stop};
 use super::{BatchError, BatchView, Depth, NO_TIMESTAMP, ProduceRules, Validated, validate_produce};
 
 const KEY_HEADER: &[u8] = b"__key_schema_id";
 const VALUE_HEADER: &[u8] = b"__value_schema_id";
+
+/// The [`digest`]s that are not ids. A GUID does not fit in one.
+const NULL: u64 = 1 << 32;
+const MISSING: u64 = NULL + 1;
+const NO_DIGEST: u64 = NULL + 2;
 
 /// A schema's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,15 +46,17 @@ pub enum NamedSchema {
 pub type RecordSchemas = [NamedSchema; 2];
 
 /// Like a deep [`validate_produce`], whatever `rules.depth` says. Calls `visit` with the index and the schemas of each record.
+///
+/// `visit` returns whether it accepts them. It may then be skipped for the next records that name the same schemas.
 pub fn validate_produce_with_schemas<'a>(
     bytes: &'a [u8],
     rules: &ProduceRules,
-    visit: impl FnMut(i32, RecordSchemas),
+    visit: impl FnMut(i32, RecordSchemas) -> bool,
 ) -> Result<Validated<'a>, BatchError> {
     let of_header = ProduceRules { depth: Depth::Shallow, timestamp_window: None, ..*rules };
     let batch = validate_produce(bytes, &of_header)?.batch;
     let max_timestamp = match batch.codec() {
-        Codec::None => walk(&batch, batch.body(), rules, visit)?,
+        Codec::None => walk_plain(&batch, rules, visit)?,
         codec => {
             let decoder = Decoder::for_consumers(codec, batch.body(), rules.limits.decompressed_bytes_max)?;
             walk(&batch, BufReader::with_capacity(BUFFER_BYTES, decoder), rules, visit)?
@@ -62,19 +70,14 @@ fn walk(
     batch: &BatchView<'_>,
     source: impl BufRead,
     rules: &ProduceRules,
-    mut visit: impl FnMut(i32, RecordSchemas),
+    mut visit: impl FnMut(i32, RecordSchemas) -> bool,
 ) -> Result<i64, BatchError> {
     let (codec, count) = (batch.codec(), batch.record_count());
     let (mut cursor, mut max_timestamp) = (Cursor::new(source), NO_TIMESTAMP);
     for index in 0..count {
         let fields = record(&mut cursor).map_err(|flaw| flaw.at(index, codec))?;
-        if fields.offset_delta != index {
-            return Err(BatchError::Record { index, reason: OFFSET_REASON });
-        }
-        let timestamp = batch.base_timestamp().wrapping_add(fields.timestamp_delta);
-        max_timestamp = max_timestamp.max(timestamp);
-        check_record(index, &fields, timestamp, rules)?;
-        visit(index, [fields.key.unwrap_or(NamedSchema::Null), fields.value.unwrap_or(NamedSchema::Null)]);
+        max_timestamp = max_timestamp.max(checked_timestamp(batch.base_timestamp(), index, &fields, rules)?);
+        visit(index, schemas_of(&fields));
     }
 
     match cursor.at_end().map_err(Flaw::from) {
@@ -82,6 +85,65 @@ fn walk(
         Ok(false) => Err(BatchError::Record { index: count, reason: TRAILING_REASON }),
         Err(flaw) => Err(flaw.at(count, codec)),
     }
+}
+
+/// The same for uncompressed records. One without headers that repeats the last accepted ids needs only the fast parser.
+fn walk_plain(
+    batch: &BatchView<'_>,
+    rules: &ProduceRules,
+    mut visit: impl FnMut(i32, RecordSchemas) -> bool,
+) -> Result<i64, BatchError> {
+    let (base_timestamp, count) = (batch.base_timestamp(), batch.record_count());
+    let (mut rest, mut max_timestamp, mut accepted) = (batch.body(), NO_TIMESTAMP, [NO_DIGEST; 2]);
+    for index in 0..count {
+        let quick = quick::record_with(rest, digest);
+        let digests = quick.as_ref().map_or([NO_DIGEST; 2], |(it, _)| [it.key, it.value].map(|it| it.unwrap_or(NULL)));
+        let timestamp = match quick {
+            Some((fields, len))
+                if digests[0] == accepted[0] && digests[1] == accepted[1] && accepted[0] != NO_DIGEST =>
+            {
+                rest = &rest[len..];
+                checked_timestamp(base_timestamp, index, &fields, rules)?
+            }
+            _ => {
+                let mut cursor = Cursor::new(rest);
+                let fields = record(&mut cursor).map_err(|flaw| flaw.at(index, Codec::None))?;
+                let timestamp = checked_timestamp(base_timestamp, index, &fields, rules)?;
+                if visit(index, schemas_of(&fields)) && !digests.contains(&NO_DIGEST) {
+                    accepted = digests;
+                }
+                rest = cursor.rest();
+                timestamp
+            }
+        };
+        max_timestamp = max_timestamp.max(timestamp);
+    }
+    if rest.is_empty() { Ok(max_timestamp) } else { Err(BatchError::Record { index: count, reason: TRAILING_REASON }) }
+}
+
+/// What a key or value names, in one word: its numeric id, or one of the constants above.
+#[inline(always)]
+fn digest(field: &[u8]) -> u64 {
+    match *field {
+        [0, a, b, c, d, ..] => u64::from(u32::from_ne_bytes([a, b, c, d])),
+        [1, ..] => NO_DIGEST,
+        _ => MISSING,
+    }
+}
+
+/// Validates a parsed record, and returns its timestamp.
+#[inline(always)]
+fn checked_timestamp<T>(base: i64, index: i32, fields: &Fields<T>, rules: &ProduceRules) -> Result<i64, BatchError> {
+    if fields.offset_delta != index {
+        return Err(BatchError::Record { index, reason: OFFSET_REASON });
+    }
+    let timestamp = base.wrapping_add(fields.timestamp_delta);
+    check_record(index, fields, timestamp, rules)?;
+    Ok(timestamp)
+}
+
+fn schemas_of(fields: &Fields<NamedSchema>) -> RecordSchemas {
+    [fields.key.unwrap_or(NamedSchema::Null), fields.value.unwrap_or(NamedSchema::Null)]
 }
 
 /// Reads one record. As in Confluent's deserializers, the last header of a name counts, and a null one means the prefix.
@@ -143,4 +205,38 @@ fn fill<R: BufRead>(cursor: &mut Cursor<R>, buffer: &mut [u8]) -> Result<(), Sto
         *byte = cursor.byte()?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::{BatchBuilder, Header};
+
+    #[test]
+    fn only_a_record_that_repeats_accepted_ids_is_not_visited() {
+        let (good, bad, guid) = ([0, 0, 0, 0, 7, b'x'], [0, 0, 0, 0, 8], [1; 17]);
+        let overriding = [Header { key: VALUE_HEADER, value: Some(&bad) }];
+        let mut builder = BatchBuilder::new();
+        for (value, headers) in [
+            (&good[..], &[][..]),
+            (&good[..5], &[]),
+            (&bad, &[]),
+            (&bad, &[]),
+            (&good, &overriding),
+            (&good[..4], &[]),
+            (&guid, &[]),
+            (&guid, &[]),
+            (&good, &[]),
+        ] {
+            builder.append(0, Some(b"key"), Some(value), headers);
+        }
+
+        let mut visited = Vec::new();
+        let visit = |index: i32, [_, value]: RecordSchemas| {
+            visited.push(index);
+            matches!(value, NamedSchema::Schema(SchemaRef::Id(7) | SchemaRef::Guid(_)))
+        };
+        validate_produce_with_schemas(&builder.build(), &ProduceRules::new(1 << 20, Depth::Deep), visit).unwrap();
+        assert_eq!(visited, [0, 2, 3, 4, 5, 6, 7]);
+    }
 }

@@ -188,8 +188,9 @@ impl<'a> SchemaIdCheck<'a> {
         }
     }
 
+    /// Returns whether the record is valid.
     #[inline]
-    fn visit_record(&mut self, index: i32, schemas: RecordSchemas) {
+    fn visit_record(&mut self, index: i32, schemas: RecordSchemas) -> bool {
         for (at, named) in schemas.into_iter().enumerate() {
             let Some(strategy) = self.strategies[at].filter(|_| named != self.accepted[at]) else { continue };
             let schema = match named {
@@ -207,8 +208,9 @@ impl<'a> SchemaIdCheck<'a> {
                 self.has_missing_id |= schema.is_none();
                 self.failures.push(Failure { index, field: FIELDS[at], strategy, schema });
             }
-            return;
+            return false;
         }
+        true
     }
 
     /// Only the registry's default context (a namespace of subjects and ids) counts: an id means another schema in each

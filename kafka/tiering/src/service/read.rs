@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 /// How many following blocks a read names. With fewer in flight, latency would limit a single consumer.
-const HINTS_MAX: usize = 32;
+const HINTS_MAX: usize = 64;
 
 /// How many footers a read may fetch for its hints.
 const PREFETCHED_FOOTERS_MAX: usize = 4;

@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 /// The largest read-ahead window, in blocks.
-pub(super) const WINDOW_MAX: usize = 32;
+pub(super) const WINDOW_MAX: usize = 64;
 
 /// How many adjacent blocks share a request. A store spends about three times the CPU per byte on single blocks.
-pub(super) const RUN_BLOCKS: usize = 4;
+pub(super) const RUN_BLOCKS: usize = 8;
 
 /// The most downloads in flight.
 const DOWNLOADS_MAX: usize = 128;

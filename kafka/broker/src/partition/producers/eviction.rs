@@ -90,9 +90,12 @@ impl Producers {
     }
 
     /// Replaces the state with `other`, and stays charged to the same pool.
+    ///
+    /// The notes on rejected batches stay: no log has them, and the batches behind those may still be in flight.
     pub(in crate::partition) fn replace(&mut self, other: Producers) {
-        let charge = std::mem::take(&mut self.charge);
-        *self = Producers { charge, ..other };
+        let Producers { charge, mut first_batches, retrying, .. } = std::mem::take(self);
+        first_batches.retain(|id, _| !other.has_batches(*id));
+        *self = Producers { charge, first_batches, retrying, ..other };
         self.recharge();
     }
 

@@ -94,6 +94,20 @@ fn a_first_batch_outlasts_frequent_expiration_checks() {
 }
 
 #[test]
+fn a_rejected_batch_is_awaited_after_the_state_is_rebuilt_from_the_log() {
+    let mut producers = Producers::default();
+    producers.note_arrival(&seq(0, 0, 9));
+    producers.expect_retry(7);
+    producers.replace(Producers::default());
+    assert!(overtakes(&mut producers, 0, 10));
+
+    // Now the log has the first batch, so only a gap behind it is an obstacle, and a retriable one.
+    producers.replace(after(1));
+    assert!(!overtakes(&mut producers, 0, 10));
+    assert!(producers.tolerate_gap(&seq(0, 20, 29)));
+}
+
+#[test]
 fn an_old_epoch_is_fenced() {
     let mut producers = after(1);
     producers.record(&seq(2, 0, 4), 10, 5, 1000);

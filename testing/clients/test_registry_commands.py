@@ -90,6 +90,30 @@ def test_records_are_encoded_and_decoded_and_others_stay(node, avsc):
     assert raw.startswith(b"plain\ntext\n\0") and raw.endswith(b"\x02\n")
 
 
+def test_references_are_resolved_in_the_context_of_their_schema(node, avsc):
+    """The default context has another `size` with the same encoding, which would decode without an error."""
+    schemas(node, "register", "size", avsc(record({"name": "inches", "type": "int"}, name="Size")))
+    schemas(node, "register", ":.eu:size", avsc(record({"name": "cm", "type": "int"}, name="Size")))
+    schemas(node, "register", ":.eu:box", avsc(record({"name": "size", "type": "Size"}, name="Box")), "--reference", "Size=size:1")
+    parcel = avsc(record({"name": "box", "type": "Box"}))
+    schemas(node, "register", ":.eu:parcels-value", parcel, "--reference", "Box=box")
+
+    line, options = b'{"box":{"size":{"cm":3}}}\n', ["-b", node.address, "--registry-url"]
+    ours("produce", "parcels", "--encode", "--value-subject", ":.eu:parcels-value", *options, node.registry, stdin=line)
+    assert ours("consume", "parcels", "--exit", "--decode", *options, f"{node.registry}/contexts/.eu").out == line
+
+
+def test_a_record_is_decoded_in_the_only_context_that_has_its_id(avsc):
+    with started() as node:
+        schemas(node, "register", "size", avsc(record({"name": "inches", "type": "int"}, name="Size")))
+        schemas(node, "register", ":.eu:size", avsc(record({"name": "cm", "type": "int"}, name="Size")))
+        schemas(node, "register", ":.eu:boxes-value", avsc(record({"name": "size", "type": "Size"})), "--reference", "Size=size:1")
+
+        line, options = b'{"size":{"cm":3}}\n', ["-b", node.address, "--registry-url"]
+        ours("produce", "boxes", "--encode", *options, f"{node.registry}/contexts/.eu", stdin=line)
+        assert ours("consume", "boxes", "--exit", "--decode", *options, node.registry).out == line
+
+
 @pytest.mark.parametrize("kind", SCHEMAS)
 def test_confluents_tools_round_trip(node, kind, tmp_path):
     common = ["--bootstrap-server", node.address, "--topic", kind, "--property", f"schema.registry.url={node.registry}"]

@@ -2,6 +2,7 @@
 
 use crate::Error;
 use crate::http::Http;
+use crate::subject::referenced;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemas::limits::{DEPENDENCIES_MAX, REFERENCE_DEPTH_MAX, TOTAL_BYTES_MAX};
 use schemas::wire::{SchemaId, format_guid};
@@ -163,6 +164,8 @@ impl Client {
     }
 
     /// Fetches a schema's references, and parses it. Also returns the size of all texts.
+    ///
+    /// A schema of a named context must come from [`Definition::under`].
     pub fn parse(&self, definition: &Definition, strictness: Strictness) -> Result<(Schema, usize), Error> {
         let mut fetched = Vec::new();
         self.fetch_references(definition, 0, &mut fetched)?;
@@ -188,9 +191,9 @@ impl Client {
             if depth == REFERENCE_DEPTH_MAX || fetched.len() == DEPENDENCIES_MAX || bytes > TOTAL_BYTES_MAX {
                 return Err(Error::Schema(format!("the references are too many or too deep, at {name:?}")));
             }
-            let referenced = self.version(subject, VersionSelector::Number(*version))?.definition;
-            self.fetch_references(&referenced, depth + 1, fetched)?;
-            fetched.push((name.clone(), referenced.text));
+            let target = self.version(subject, VersionSelector::Number(*version))?.definition.under(subject);
+            self.fetch_references(&target, depth + 1, fetched)?;
+            fetched.push((name.clone(), target.text));
         }
         Ok(())
     }
@@ -224,6 +227,15 @@ impl Definition {
             text: json["schema"].as_str()?.to_owned(),
             references: json["references"].as_array().into_iter().flatten().map(reference).collect::<Option<_>>()?,
         })
+    }
+
+    /// The definition as a version of `subject`: each reference names the context that it is resolved in.
+    #[must_use]
+    pub fn under(mut self, subject: &str) -> Definition {
+        for reference in &mut self.references {
+            reference.subject = referenced(subject, &reference.subject);
+        }
+        self
     }
 
     /// The inverse of [`Definition::from_json`].

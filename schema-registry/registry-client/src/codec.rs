@@ -1,6 +1,6 @@
 //! Converts keys and values between the wire format and JSON, with the schemas of a registry.
 
-use crate::{Client, Definition, Error, VersionSelector};
+use crate::{Client, Definition, Error, VersionSelector, escape};
 use schemas::wire::{self, SchemaId};
 use schemas::{EncodeError, Format, Schema, Strictness, Style};
 use std::borrow::Cow;
@@ -130,11 +130,31 @@ impl Codec {
 
     fn fetch(&self, subject: &str, id: SchemaId) -> Result<(Schema, usize), Error> {
         // With a record name strategy, the schema is under another subject than the topic's.
-        let definition = match self.client.definition(id, Some(subject)) {
-            Err(error) if error.is_not_found() => self.client.definition(id, None),
-            result => result,
+        let (definition, subject) = match self.client.definition(id, Some(subject)) {
+            Err(error) if error.is_not_found() => (self.client.definition(id, None)?, ""),
+            result => (result?, subject),
         };
-        self.client.parse(&definition?, Strictness::Stored)
+        let holder = if definition.references.is_empty() { None } else { self.holder(id, subject)? };
+        self.client.parse(&definition.under(holder.as_deref().unwrap_or(subject)), Strictness::Stored)
+    }
+
+    /// A subject or context that has the schema, if the registry names one. A lookup can succeed in another context than that of
+    /// `subject`, and the references are then in that one too.
+    fn holder(&self, id: SchemaId, subject: &str) -> Result<Option<String>, Error> {
+        let path = match id {
+            SchemaId::Id(id) => format!("/schemas/ids/{id}/versions?deleted=true&subject={}", escape(subject)),
+            SchemaId::Guid(guid) => format!("/schemas/guids/{}/ids", wire::format_guid(guid)),
+        };
+        let holders = match self.client.call("GET", &path, None) {
+            Err(Error::Rejected { status: 400..=499, .. }) => return Ok(None),
+            result => result?,
+        };
+        Ok(match id {
+            SchemaId::Id(_) => holders[0]["subject"].as_str().map(str::to_owned),
+            // Several contexts can share a GUID. The reader's own then counts, as in Confluent's clients.
+            SchemaId::Guid(_) if !holders[1].is_null() => None,
+            SchemaId::Guid(_) => holders[0]["context"].as_str().map(|context| format!(":{context}:")),
+        })
     }
 }
 
@@ -147,7 +167,7 @@ impl Encoder {
         message: Option<&str>,
     ) -> Result<Encoder, Error> {
         let version = client.version(subject, version)?;
-        Encoder::new(client, version.id, &version.definition, message)
+        Encoder::new(client, version.id, &version.definition.under(&version.subject), message)
     }
 
     /// With the schema that has this id.

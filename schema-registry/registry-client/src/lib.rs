@@ -7,6 +7,7 @@ mod codec;
 mod error;
 mod http;
 mod restricted;
+pub mod subject;
 
 pub use client::{Client, Definition, Reference, Transport, Verdict, Version, VersionSelector, escape};
 pub use codec::{Codec, Decoded, Encoder, Undecoded};

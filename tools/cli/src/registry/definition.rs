@@ -3,6 +3,7 @@
 use super::Registry;
 use crate::failure::Failure;
 use clap::Args;
+use registry_client::subject::referenced;
 use registry_client::{Definition, Reference, VersionSelector};
 use schemas::Format;
 use std::path::{Path, PathBuf};
@@ -47,7 +48,10 @@ impl DefinitionArgs {
         for ReferenceArg { name, subject, version } in self.references.iter().cloned() {
             let version = match version {
                 Some(version) => version,
-                None => registry.run(|client| client.version(&subject, VersionSelector::Latest))?.version,
+                None => {
+                    let target = referenced(&self.subject, &subject);
+                    registry.run(|client| client.version(&target, VersionSelector::Latest))?.version
+                }
             };
             references.push(Reference { name, subject, version });
         }

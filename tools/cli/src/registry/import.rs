@@ -4,7 +4,7 @@
 
 use super::Registry;
 use super::connection::setting_path;
-use super::inventory::{self, Key, Stored, context, qualify};
+use super::inventory::{self, Key, Stored, qualify};
 use crate::client::read_file;
 use crate::console::interrupt::Interrupt;
 use crate::failure::{Failure, Outcome};
@@ -13,6 +13,7 @@ use crate::options::{Output, print_json, signs};
 use crate::progress::{Progress, counted};
 use clap::Args;
 use client::text::escaped;
+use registry_client::subject::context;
 use registry_client::{Definition, escape};
 use schemas::Strictness;
 use serde_json::{Value, json};

@@ -1,6 +1,7 @@
 //! Everything that a registry holds, as an import reads it.
 
 use super::connection::{found, setting_path};
+use registry_client::subject::context;
 use registry_client::{Client, Error, Version, escape};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,12 +64,6 @@ pub(super) fn config(client: &Client, scope: &str) -> Result<Map<String, Value>,
         fields.insert("compatibility".to_owned(), level);
     }
     Ok(fields)
-}
-
-/// The prefix `:.name:` of a subject. Empty in the default context.
-pub(super) fn context(subject: &str) -> &str {
-    let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
-    end.map_or("", |end| &subject[..end + ":.:".len()])
 }
 
 /// The full name of a subject that is mentioned within a context.

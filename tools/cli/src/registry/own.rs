@@ -214,7 +214,7 @@ fn check(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io
             Some(verdict) => Ok(verdict),
             // A new subject accepts any schema that is valid.
             None => client
-                .parse(&definition, Strictness::New)
+                .parse(&definition.clone().under(subject), Strictness::New)
                 .map(|_| Verdict { is_compatible: true, messages: Vec::new() }),
         })?;
 

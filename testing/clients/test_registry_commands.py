@@ -131,6 +131,13 @@ def test_confluents_tools_round_trip(node, kind, tmp_path):
     assert ours("kafka-console-consumer", *common, "--value-deserializer", deserializer).out == b'{"id":7}\n'
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_confluents_producer_reads_what_a_windows_editor_saved(node, encoding):
+    properties = [f"--property=schema.registry.url={node.registry}", f"--property=value.schema={record(ID)}"]
+    ours("kafka-avro-console-producer", "--bootstrap-server", node.address, "--topic", encoding, *properties, stdin='{"id":7}\r\n'.encode(encoding))
+    assert ours("consume", encoding, "--exit", "--decode", "-b", node.address, "--registry-url", node.registry).out == b'{"id":7}\n'
+
+
 def test_an_import_keeps_ids_resumes_and_refuses_a_conflict(avsc):
     with started() as source, started() as target:
         schemas(source, "register", "z-part", avsc(record(ID, name="Part")))

@@ -134,7 +134,9 @@ pub fn run(args: &ProducerArgs, io: &mut Io<'_>) -> Outcome {
     let serializers = schema_reader.map(|it| it.serializers(&settings.topic)).transpose()?;
     // As Kafka's tool: a person at a terminal gets a prompt, a pipe does not.
     let prompts = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    let input = Input::Lines { form: Form::Exact(reader), encoding: None, prompts };
+    // Documents to encode are text, in whatever encoding their editor chose.
+    let form = if serializers.is_some() { Form::Typed(reader) } else { Form::Exact(reader) };
+    let input = Input::Lines { form, encoding: None, prompts };
     typing::run(client, settings, &input, serializers, &interrupt, io).map(|_| ())
 }
 

@@ -58,9 +58,10 @@ def avsc(tmp_path):
 
 
 def test_a_schema_is_checked_registered_read_and_deleted(node, avsc):
-    schemas(node, "check", "life", avsc(record(ID)))
+    assert "nothing was compared" in schemas(node, "check", "life", avsc(record(ID))).err
     registered = document(node, "register", "life", avsc(record(ID), "utf-16"))
     assert registered["version"] == 1
+    assert schemas(node, "check", "life", avsc(record(ID))).err == ""
     assert json.loads(schemas(node, "get", "--id", registered["id"]).out) == json.loads(record(ID))
 
     incompatible = avsc(record(ID, {"name": "total", "type": "int"}))

@@ -217,6 +217,10 @@ fn check(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io
                 .parse(&definition.clone().under(subject), Strictness::New)
                 .map(|_| Verdict { is_compatible: true, messages: Vec::new() }),
         })?;
+    // A misspelled subject would otherwise pass in CI unnoticed.
+    if is_compatible && registry.client.versions(subject).is_err_and(|error| error.is_not_found()) {
+        io.notice(format!("the subject {} has no versions, so nothing was compared", escaped(subject)));
+    }
 
     if output == Output::Json {
         let document = json!({

@@ -6,6 +6,7 @@ use clap::Args;
 use registry_client::subject::referenced;
 use registry_client::{Definition, Reference, VersionSelector};
 use schemas::Format;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, Args)]
@@ -37,7 +38,7 @@ impl DefinitionArgs {
             (Some(format), _) => format,
             (None, Some("avsc")) => Format::Avro,
             (None, Some("proto")) => Format::Protobuf,
-            (None, Some("json")) => Format::Json,
+            (None, Some("json")) => format_of_json(&text).map_err(|failure| failure.within(&self.file))?,
             (None, _) => {
                 let failure = Failure::usage("the extension is not .avsc, .proto or .json").within(&self.file);
                 return Err(failure.hint("add --type avro, --type protobuf or --type json"));
@@ -64,6 +65,20 @@ pub(crate) fn read_schema(path: &Path) -> Result<String, Failure> {
     client::input::read(path).map_err(|error| Failure::usage(error.to_string()).within(path))
 }
 
+/// The format of a `.json` file. Avro schemas and bodies of the REST API are saved under that extension too.
+fn format_of_json(text: &str) -> Result<Format, Failure> {
+    let document = text.parse::<Value>().unwrap_or_default();
+    // JSON Schema ignores unknown keywords, so this would register as a schema that accepts everything.
+    if document["schema"].is_string() {
+        let failure = Failure::usage("this is a request or response of the REST API, not a schema");
+        return Err(
+            failure.hint("save the text of its field `schema` in a file, or add --type json if it is a JSON Schema")
+        );
+    }
+    let is_avro = matches!(document["type"].as_str(), Some("record" | "enum" | "fixed"));
+    Ok(if is_avro { Format::Avro } else { Format::Json })
+}
+
 fn parse_format(name: &str) -> Result<Format, &'static str> {
     Format::from_name(name).ok_or("expected avro, protobuf or json")
 }
@@ -84,6 +99,13 @@ fn parse_reference(text: &str) -> Result<ReferenceArg, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_json_file_is_not_always_a_json_schema() {
+        assert_eq!(format_of_json(r#"{"type":"object"}"#).unwrap(), Format::Json);
+        assert_eq!(format_of_json(r#"{"type":"record"}"#).unwrap(), Format::Avro);
+        assert!(format_of_json(r#"{"schema":"{}"}"#).unwrap_err().message.contains("REST API"));
+    }
 
     #[test]
     fn only_a_final_number_is_a_version() {

@@ -74,7 +74,12 @@ def test_a_schema_is_checked_registered_read_and_deleted(node, avsc):
 
     assert "--yes" in schemas(node, "delete", "life", "--permanent", code=2).err
     assert document(node, "delete", "life", "--permanent", "--yes")["versions"] == [1, 2]
-    schemas(node, "get", "life", code=5)
+    assert "TOPIC-value" in schemas(node, "get", "life", code=5).err
+
+
+def test_a_wrong_port_or_path_gets_a_hint(node):
+    for url in (node.address, f"{node.registry}/api"):
+        assert "check the URL" in ours("schemas", "list", "--registry-url", url, code=3).err
 
 
 def test_records_are_encoded_and_decoded_and_others_stay(node, avsc):

@@ -115,6 +115,14 @@ impl Registry {
             failure = failure.hint("`ringlog --registry` starts a broker with a registry");
             failure =
                 failure.hint("--registry-url URL names another registry, as does the property schema.registry.url");
+        } else if matches!(error, Error::Unreachable(_) | Error::Rejected { code: 404, .. }) {
+            failure = failure.hint(
+                "check the URL's scheme, port and path; a registry's port is not the broker's, and is usually 8081",
+            );
+        }
+        if matches!(error, Error::Rejected { code: 40401, .. }) {
+            failure =
+                failure.hint("`ringlog schemas list` shows the subjects; a topic's are TOPIC-value and TOPIC-key");
         }
         if matches!(error, Error::Rejected { status: 401, .. }) {
             if self.has_sasl {

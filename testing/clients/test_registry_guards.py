@@ -121,6 +121,10 @@ def test_a_bad_body_is_refused(node, body):
     assert node.api.call("POST", "/subjects/bad/versions", body)[0] in (400, 422)
 
 
+def test_a_body_can_start_with_a_byte_order_mark(node):
+    assert node.api.call("POST", "/subjects/marked/versions", '{"schema": "\\"int\\""}'.encode("utf-8-sig"))[0] == 200
+
+
 def test_a_huge_body_is_refused_before_its_end(node):
     with socket.create_connection(("127.0.0.1", int(node.api.url.rsplit(":", 1)[1])), 60) as connection:
         connection.sendall(b"POST /subjects/bad/versions HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 1000000000\r\n\r\n")

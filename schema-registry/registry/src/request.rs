@@ -180,6 +180,8 @@ fn parse_body(body: &[u8]) -> Result<Members> {
     if json::value_count(body) > BODY_VALUES_MAX {
         return Err(Code::TooLarge.with(format!("The body has more than {BODY_VALUES_MAX} JSON values.")));
     }
+    // A file that is posted with curl can start with a byte order mark.
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     json::parse_object(body).map_err(|error| Code::BadRequest.with(format!("Invalid body: {error}")))
 }
 

@@ -26,7 +26,9 @@ impl<'a> Candidate<'a> {
     /// Parses leniently, since the schema may be one that is already stored. See [`Candidate::validate`].
     pub(crate) fn new(view: &'a View<'a>, subject: &'a str, mut content: Content) -> Result<Self> {
         if content.text.is_empty() {
-            return Err(Error::invalid_schema("`schema` is missing or empty"));
+            return Err(Error::invalid_schema(
+                r#"`schema` is missing or empty; it holds the text, as in {"schema": "{…}"}"#,
+            ));
         }
         if content.references.len() > DEPENDENCIES_MAX {
             return Err(Error::invalid_schema(format!("it has more than {DEPENDENCIES_MAX} references")));

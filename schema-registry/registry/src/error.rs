@@ -62,7 +62,9 @@ impl Error {
     }
 
     pub(crate) fn store(reason: impl std::fmt::Display) -> Error {
-        Code::Store.with(format!("The topic `_schemas` is not available: {reason}. Try again."))
+        Code::Store.with(format!(
+            "The topic `_schemas` is not available: {reason}. Try again, or see `ringlog cluster status`."
+        ))
     }
 
     /// The HTTP status and the body.

@@ -161,7 +161,10 @@ impl Part {
 
 /// The reason, with any hints on reaching the registry.
 fn explain(registry: &Registry, reason: &Undecoded) -> String {
-    let hints = if let Undecoded::Lookup(_, error) = reason { registry.failure(error).hints } else { Vec::new() };
+    let hints = match reason {
+        Undecoded::Lookup(_, error) if !error.is_not_found() => registry.failure(error).hints,
+        _ => Vec::new(),
+    };
     hints.iter().fold(reason.to_string(), |text, hint| format!("{text}\nhint: {hint}"))
 }
 

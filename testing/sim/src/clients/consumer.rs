@@ -107,9 +107,17 @@ pub(crate) async fn read_after_restarts(mut me: Actor) -> Checked {
 pub(crate) async fn audit(me: &mut Actor) -> Checked {
     // A long run leaves more than one client reads in this time, so it counts from the last progress.
     let mut deadline = me.now().plus_millis(PATIENCE_MS);
+
+    // The ends are fixed first. If producers still run, each partition would otherwise have grown while the earlier ones were read,
+    // and from a bucket that takes longer than writing them.
+    let mut ends = Vec::new();
     for key in me.scene.partitions() {
         me.scene.inspect(key)?;
-        let end = me.scene.log(key).committed;
+        ends.push((key, me.scene.log(key).committed));
+    }
+
+    for (key, end) in ends {
+        let end = end.min(me.scene.log(key).committed);
         for id in me.scene.ids() {
             let mut offset = 0;
             while let Some(replica) = me.scene.replica(id, key) {

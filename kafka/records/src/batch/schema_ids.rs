@@ -87,38 +87,59 @@ fn walk(
     }
 }
 
-/// The same for uncompressed records. One without headers that repeats the last accepted ids needs only the fast parser.
+/// The same for uncompressed records. Those without headers that repeat the last accepted ids need only the fast parser.
 fn walk_plain(
     batch: &BatchView<'_>,
     rules: &ProduceRules,
     mut visit: impl FnMut(i32, RecordSchemas) -> bool,
 ) -> Result<i64, BatchError> {
-    let (base_timestamp, count) = (batch.base_timestamp(), batch.record_count());
-    let (mut rest, mut max_timestamp, mut accepted) = (batch.body(), NO_TIMESTAMP, [NO_DIGEST; 2]);
-    for index in 0..count {
-        let quick = quick::record_with(rest, digest);
-        let digests = quick.as_ref().map_or([NO_DIGEST; 2], |(it, _)| [it.key, it.value].map(|it| it.unwrap_or(NULL)));
-        let timestamp = match quick {
-            Some((fields, len))
-                if digests[0] == accepted[0] && digests[1] == accepted[1] && accepted[0] != NO_DIGEST =>
-            {
-                rest = &rest[len..];
-                checked_timestamp(base_timestamp, index, &fields, rules)?
-            }
-            _ => {
-                let mut cursor = Cursor::new(rest);
-                let fields = record(&mut cursor).map_err(|flaw| flaw.at(index, Codec::None))?;
-                let timestamp = checked_timestamp(base_timestamp, index, &fields, rules)?;
-                if visit(index, schemas_of(&fields)) && !digests.contains(&NO_DIGEST) {
-                    accepted = digests;
-                }
-                rest = cursor.rest();
-                timestamp
-            }
-        };
-        max_timestamp = max_timestamp.max(timestamp);
+    let mut at = Position { rest: batch.body(), index: 0, max_timestamp: NO_TIMESTAMP };
+    let mut accepted = None;
+    while at.index < batch.record_count() {
+        let mut cursor = Cursor::new(at.rest);
+        let fields = record(&mut cursor).map_err(|flaw| flaw.at(at.index, Codec::None))?;
+        let timestamp = checked_timestamp(batch.base_timestamp(), at.index, &fields, rules)?;
+        if visit(at.index, schemas_of(&fields)) {
+            let digests = quick::record_with(at.rest, digest).map(|(fields, _)| digests_of(&fields));
+            accepted = digests.filter(|digests| !digests.contains(&NO_DIGEST)).or(accepted);
+        }
+
+        at = Position { rest: cursor.rest(), index: at.index + 1, max_timestamp: at.max_timestamp.max(timestamp) };
+        if let Some(accepted) = accepted {
+            at = skip_repeats(batch, rules, accepted, at);
+        }
     }
-    if rest.is_empty() { Ok(max_timestamp) } else { Err(BatchError::Record { index: count, reason: TRAILING_REASON }) }
+
+    if !at.rest.is_empty() {
+        return Err(BatchError::Record { index: at.index, reason: TRAILING_REASON });
+    }
+    Ok(at.max_timestamp)
+}
+
+/// How far the records of an uncompressed batch have been validated.
+struct Position<'a> {
+    rest: &'a [u8],
+    index: i32,
+    max_timestamp: i64,
+}
+
+/// Advances over valid records with the `accepted` digests. It stops before any other record, whose error the caller reports.
+fn skip_repeats<'a>(batch: &BatchView<'_>, rules: &ProduceRules, accepted: [u64; 2], at: Position<'a>) -> Position<'a> {
+    let Position { mut rest, mut index, mut max_timestamp } = at;
+    let (base_timestamp, count, [key, value]) = (batch.base_timestamp(), batch.record_count(), accepted);
+    while index < count {
+        let Some((fields, len)) = quick::record_with(rest, digest) else { break };
+        if fields.key.unwrap_or(NULL) != key || fields.value.unwrap_or(NULL) != value {
+            break;
+        }
+        let Ok(timestamp) = checked_timestamp(base_timestamp, index, &fields, rules) else { break };
+        (rest, index, max_timestamp) = (&rest[len..], index + 1, max_timestamp.max(timestamp));
+    }
+    Position { rest, index, max_timestamp }
+}
+
+fn digests_of(fields: &Fields<u64>) -> [u64; 2] {
+    [fields.key.unwrap_or(NULL), fields.value.unwrap_or(NULL)]
 }
 
 /// What a key or value names, in one word: its numeric id, or one of the constants above.

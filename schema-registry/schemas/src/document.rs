@@ -28,10 +28,24 @@ pub enum Json {
 impl Json {
     /// Parses a document that nests at most [`DEPTH_MAX`] deep. The error has the line and column.
     pub fn parse(text: &str) -> Result<Json, String> {
-        if depth(text) > DEPTH_MAX {
+        // Counting brackets is much faster than following them, and most documents have few.
+        if text.matches('{').count() + text.matches('[').count() > DEPTH_MAX && depth(text) > DEPTH_MAX {
             return Err(format!("it nests deeper than {DEPTH_MAX} levels"));
         }
-        serde_json::from_str(text).and_then(Json::from_raw).map_err(|error| error.to_string())
+
+        // Reading an object's members also checks its syntax, which saves a pass.
+        let parsed = if text.starts_with('{') {
+            Json::from_object(text)
+        } else {
+            serde_json::from_str(text).and_then(Json::from_raw)
+        };
+        parsed.map_err(|error| error.to_string())
+    }
+
+    fn from_object(text: &str) -> serde_json::Result<Json> {
+        let Members(members) = serde_json::from_str(text)?;
+        let members = members.into_iter().map(|(name, raw)| Ok((name, Json::from_raw(raw)?)));
+        Ok(Json::Object(members.collect::<serde_json::Result<_>>()?))
     }
 
     fn from_raw(raw: &RawValue) -> serde_json::Result<Json> {
@@ -44,11 +58,7 @@ impl Json {
                 let items: Vec<&RawValue> = serde_json::from_str(text)?;
                 Json::Array(items.into_iter().map(Json::from_raw).collect::<Result<_, _>>()?)
             }
-            Some(b'{') => {
-                let Members(members) = serde_json::from_str(text)?;
-                let members = members.into_iter().map(|(name, raw)| Ok((name, Json::from_raw(raw)?)));
-                Json::Object(members.collect::<serde_json::Result<_>>()?)
-            }
+            Some(b'{') => Json::from_object(text)?,
             _ => Json::Number(text.to_owned()),
         })
     }

@@ -131,8 +131,9 @@ def test_a_hanging_store_delays_no_start_no_producer_and_no_local_partition(faul
 def test_bytes_that_were_corrupted_in_transit_are_not_served(faulty_bucket, key):
     with tiered.single_node(faulty_bucket) as node:
         tiered.fill(node, "t")
-        node.kill_and_restart()
+        # A node may read and cache the manifest as soon as it starts.
         faulty_bucket.corrupts = f"^GET .*{key}$"
+        node.kill_and_restart()
         with Consumer({**node.client, "group.id": "unused", "auto.offset.reset": "latest", "log_level": 0}) as consumer:
             consumer.assign([TopicPartition("t", 0, 0)])
             wait_for(lambda: "cannot read from tiered storage" in node.said())

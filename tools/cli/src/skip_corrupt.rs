@@ -85,14 +85,22 @@ fn describe(client: &mut Client, name: &TopicPartition) -> Result<Partition, Fai
 
 /// Has these brokers take a step together, and waits until all have finished.
 fn take_step(client: &mut Client, name: &TopicPartition, brokers: &[i32], step: &Step) -> Result<Vec<Damage>, Failure> {
-    let mut step = step.clone();
+    let (is_skip, mut step) = (matches!(step, Step::Skip(_)), step.clone());
     loop {
-        let replicas = brokers.iter().map(|id| damage::step(client, *id, name, step.clone()));
-        let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
-        if replicas.iter().all(|replica| !replica.is_busy) {
-            let errors = brokers.iter().zip(&replicas).filter_map(|(id, replica)| Some((id, replica.error.as_ref()?)));
+        let mut replicas = Vec::new();
+        for id in brokers {
+            match damage::step(client, *id, name, step.clone()) {
+                // A skip can unblock a reassignment, which then removes the replica before the next poll.
+                Err(_) if is_skip && matches!(step, Step::Poll) && !describe(client, name)?.replicas.contains(id) => {}
+                result => replicas.push((id, result?)),
+            }
+        }
+
+        if replicas.iter().all(|(_, replica)| !replica.is_busy) {
+            let errors = replicas.iter().filter_map(|(id, replica)| Some((id, replica.error.as_ref()?)));
             let failures = errors.map(|(id, error)| Failure::failed(format!("{name} on broker {id}: {error}")));
-            return crate::failure::all(failures.collect()).map(|()| replicas);
+            crate::failure::all(failures.collect())?;
+            return Ok(replicas.into_iter().map(|(_, replica)| replica).collect());
         }
         std::thread::sleep(POLL_INTERVAL);
         step = Step::Poll;

@@ -17,7 +17,7 @@ use std::io;
 use std::path::Path;
 
 impl QuorumLog {
-    /// Opens or makes the folder in the data folder `data`. Fails if the log lacks records that the node has acknowledged.
+    /// Opens or creates its directory in the log directory `data`. Fails if the log lacks records that the node has acknowledged.
     pub async fn open(io: &Io, data: &Path) -> io::Result<(QuorumLog, FoundMetadata)> {
         let inspected = Inspected::read(io, data).await?;
         if let Some(refusal) = inspected.refusal().filter(|_| inspected.is_only_voter()) {

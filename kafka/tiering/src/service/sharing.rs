@@ -51,7 +51,7 @@ impl Inner {
                      down, start or unregister it"
                 )));
             }
-            // A controller without brokers has nobody to compare with yet.
+            // A controller without brokers has no marker to compare with yet.
             if members.brokers.is_empty() {
                 return Ok(());
             }

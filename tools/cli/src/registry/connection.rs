@@ -51,7 +51,7 @@ pub(crate) struct RegistryArgs {
 #[derive(Clone, Debug)]
 pub(crate) struct Registry {
     pub(crate) client: Client,
-    /// Nobody chose the URL.
+    /// The URL is the default, not one that the user gave.
     pub(super) is_default: bool,
     /// The broker's client has SASL credentials, which the user may expect to apply here too.
     pub(super) has_sasl: bool,

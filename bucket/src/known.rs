@@ -65,6 +65,16 @@ impl KnownBucket {
         }
     }
 
+    /// An object counts as missing only in a bucket that is verified.
+    async fn read<T>(&self, call: impl FnOnce() -> Call<T>) -> Result<T, BucketError> {
+        // In the other order, a volume could be mounted between the two requests.
+        let verified = self.verify().await;
+        match (call().await, verified) {
+            (Err(BucketError::Missing), Err(error)) => Err(error),
+            (result, _) => result,
+        }
+    }
+
     /// The bucket has the object `key`. Any manifest confirms it, so the loss of the expected one stops no other
     /// partition for long.
     async fn handle_found(&self, key: String) {
@@ -95,15 +105,15 @@ impl Bucket for KnownBucket {
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Call<Object> {
         let (known, key) = (self.clone(), key.to_owned());
         Box::pin(async move {
-            // In the other order, a volume could be mounted between the two requests.
-            let verified = known.verify().await;
-            let object = match (known.bucket.get(&key, range).await, verified) {
-                (Err(BucketError::Missing), Err(error)) => return Err(error),
-                (result, _) => result?,
-            };
+            let object = known.read(|| known.bucket.get(&key, range)).await?;
             known.handle_found(key).await;
             Ok(object)
         })
+    }
+
+    fn get_parts(&self, key: &str, position: u64, sizes_bytes: Vec<u64>) -> Call<Vec<Vec<u8>>> {
+        let (known, key) = (self.clone(), key.to_owned());
+        Box::pin(async move { known.read(|| known.bucket.get_parts(&key, position, sizes_bytes)).await })
     }
 
     fn list(&self, directory: &str) -> Call<Vec<Listed>> {

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use error::CallError;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, PutMode, UpdateVersion};
+use object_store::{GetOptions, GetResult, ObjectStore, PutMode, UpdateVersion};
 use std::ops::Range;
 use std::sync::Arc;
-use tiering::bucket::{Bucket, BucketError, Call, Condition, Listed, Object, Version};
+use tiering::bucket::{Bucket, BucketError, Call, Condition, Listed, Object, Parts, Version};
 use tokio::task::JoinHandle;
 
 pub(crate) struct CloudBucket {
@@ -59,22 +59,25 @@ impl Bucket for CloudBucket {
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Call<Object> {
         let (store, path) = (Arc::clone(&self.store), self.path(key));
         on_worker(async move {
-            let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
-            let response = match store.get_opts(&path?, options).await.map_err(CallError::from) {
-                Ok(response) => response,
-                Err(CallError::NoSuchKey) => return Err(BucketError::Missing),
-                Err(CallError::RangePastEnd) => return Ok(Object { bytes: Vec::new(), version: Version::default() }),
-                Err(error) => return Err(error.into()),
+            let Some(response) = start_download(&*store, &path?, range).await? else {
+                return Ok(Object { bytes: Vec::new(), version: Version::default() });
             };
 
             let version = Version { etag: response.meta.e_tag.clone(), generation: response.meta.version.clone() };
             let size_bytes = response.range.end.saturating_sub(response.range.start).min(http::BODY_BYTES_MAX);
             let mut bytes = Vec::with_capacity(size_bytes as usize);
-            let mut chunks = response.into_stream();
-            while let Some(chunk) = chunks.try_next().await.map_err(CallError::from)? {
-                bytes.extend_from_slice(&chunk);
-            }
+            receive(response, |chunk| bytes.extend_from_slice(chunk)).await?;
             Ok(Object { bytes, version })
+        })
+    }
+
+    fn get_parts(&self, key: &str, position: u64, sizes_bytes: Vec<u64>) -> Call<Vec<Vec<u8>>> {
+        let (store, path, mut parts) = (Arc::clone(&self.store), self.path(key), Parts::new(sizes_bytes));
+        on_worker(async move {
+            if let Some(response) = start_download(&*store, &path?, Some(parts.range(position))).await? {
+                receive(response, |chunk| parts.extend(chunk)).await?;
+            }
+            Ok(parts.finish())
         })
     }
 
@@ -106,6 +109,30 @@ impl Bucket for CloudBucket {
             Ok(())
         })
     }
+}
+
+/// Returns `None` if the range begins beyond the object's end.
+async fn start_download(
+    store: &dyn ObjectStore,
+    path: &Path,
+    range: Option<Range<u64>>,
+) -> Result<Option<GetResult>, BucketError> {
+    let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+    match store.get_opts(path, options).await.map_err(CallError::from) {
+        Ok(response) => Ok(Some(response)),
+        Err(CallError::RangePastEnd) => Ok(None),
+        Err(CallError::NoSuchKey) => Err(BucketError::Missing),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Passes a response's body to `sink` as it arrives.
+async fn receive(response: GetResult, mut sink: impl FnMut(&[u8])) -> Result<(), BucketError> {
+    let mut chunks = response.into_stream();
+    while let Some(chunk) = chunks.try_next().await.map_err(CallError::from)? {
+        sink(&chunk);
+    }
+    Ok(())
 }
 
 /// Runs a call on the runtime's workers, so that signing, TLS and copying do not delay the service's thread.

@@ -57,6 +57,10 @@ async fn check_conformance(bucket: &dyn Bucket) {
 
     // Ranges.
     put("c/t/0/a", "0123456789", Condition::None).await.unwrap();
+    let parts = bucket.get_parts("c/t/0/a", 1, vec![2, 3, 6, 1]).await.unwrap();
+    assert_eq!(parts, [&b"12"[..], b"345", b"6789", b""]);
+    assert_eq!(bucket.get_parts("c/t/0/a", 10, vec![2]).await.unwrap(), [b""]);
+    assert_eq!(bucket.get_parts("c/t/0/none", 0, vec![2]).await, Err(BucketError::Missing));
     for (range, bytes) in [(0..1, "0"), (3..6, "345"), (8..20, "89"), (10..12, "")] {
         assert_eq!(bucket.get("c/t/0/a", Some(range)).await.unwrap().bytes, bytes.as_bytes());
     }

@@ -15,6 +15,19 @@ pub trait Bucket {
     /// Reads an object, or a non-empty range of its bytes.
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Call<Object>;
 
+    /// Reads consecutive parts of an object with one request, each into its own buffer. They begin at `position`, and
+    /// are not empty. Like the result of [`Bucket::get`], they may be short.
+    ///
+    /// A store that receives its response in pieces overrides this, to copy each byte only once.
+    fn get_parts(&self, key: &str, position: u64, sizes_bytes: Vec<u64>) -> Call<Vec<Vec<u8>>> {
+        let mut parts = Parts::new(sizes_bytes);
+        let call = self.get(key, Some(parts.range(position)));
+        Box::pin(async move {
+            parts.extend(&call.await?.bytes);
+            Ok(parts.finish())
+        })
+    }
+
     /// Lists all objects below `directory`, which ends with `/`, in any order.
     fn list(&self, directory: &str) -> Call<Vec<Listed>>;
 
@@ -49,6 +62,53 @@ pub struct Object {
     pub bytes: Vec<u8>,
     /// The version of the whole object.
     pub version: Version,
+}
+
+/// Distributes a response among the buffers of [`Bucket::get_parts`].
+#[derive(Debug)]
+pub struct Parts {
+    sizes_bytes: Vec<u64>,
+    /// The parts that have begun. All but the last are complete.
+    buffers: Vec<Vec<u8>>,
+}
+
+impl Parts {
+    /// A size comes from the bucket too, so a larger buffer grows only as its bytes arrive.
+    const RESERVED_BYTES_MAX: u64 = 4 << 20;
+
+    /// Expects parts of these sizes.
+    pub fn new(sizes_bytes: Vec<u64>) -> Parts {
+        assert!(!sizes_bytes.is_empty() && !sizes_bytes.contains(&0), "a range is not empty");
+        Parts { buffers: Vec::with_capacity(sizes_bytes.len()), sizes_bytes }
+    }
+
+    /// The range of all parts, if the first is at `position`.
+    pub fn range(&self, position: u64) -> Range<u64> {
+        position..self.sizes_bytes.iter().fold(position, |end, size_bytes| end.saturating_add(*size_bytes))
+    }
+
+    /// Adds the next bytes of the response. Those beyond the last part are dropped.
+    pub fn extend(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let open = self.buffers.iter_mut().zip(&self.sizes_bytes).next_back();
+            if let Some((buffer, size_bytes)) = open.filter(|(buffer, size_bytes)| (buffer.len() as u64) < **size_bytes)
+            {
+                let (head, rest) = bytes.split_at((size_bytes - buffer.len() as u64).min(bytes.len() as u64) as usize);
+                buffer.extend_from_slice(head);
+                bytes = rest;
+            } else if let Some(size_bytes) = self.sizes_bytes.get(self.buffers.len()) {
+                self.buffers.push(Vec::with_capacity(Self::RESERVED_BYTES_MAX.min(*size_bytes) as usize));
+            } else {
+                break;
+            }
+        }
+    }
+
+    /// One buffer for each part.
+    pub fn finish(mut self) -> Vec<Vec<u8>> {
+        self.buffers.resize(self.sizes_bytes.len(), Vec::new());
+        self.buffers
+    }
 }
 
 /// An entry of [`Bucket::list`].

@@ -63,6 +63,19 @@ impl Calls {
         Ok(object)
     }
 
+    pub(super) async fn get_parts(
+        &self,
+        key: &str,
+        position: u64,
+        sizes_bytes: &[u64],
+    ) -> Result<Vec<Vec<u8>>, BucketError> {
+        let timeout_ms = transfer_timeout_ms(sizes_bytes.iter().copied().fold(0, u64::saturating_add));
+        let call = || self.bucket.get_parts(key, position, sizes_bytes.to_vec());
+        let parts = self.retry(|| self.attempt(call(), &self.counters.get, timeout_ms)).await?;
+        self.counters.downloaded_bytes.fetch_add(parts.iter().map(|part| part.len() as u64).sum(), Relaxed);
+        Ok(parts)
+    }
+
     pub(super) async fn list(&self, directory: &str) -> Result<Vec<Listed>, BucketError> {
         self.retry(|| self.attempt(self.bucket.list(directory), &self.counters.list, LIST_TIMEOUT_MS)).await
     }

@@ -40,6 +40,15 @@ pub(super) enum ReadError {
     Failed(Failure),
 }
 
+impl ReadError {
+    pub(super) fn of_get(key: &str, error: BucketError) -> ReadError {
+        match error {
+            BucketError::Missing => ReadError::Missing(key.to_owned()),
+            error => ReadError::Failed(error.into()),
+        }
+    }
+}
+
 impl From<Failure> for ReadError {
     fn from(failure: Failure) -> ReadError {
         ReadError::Failed(failure)
@@ -219,8 +228,7 @@ impl Inner {
     ) -> Result<(T, Version), ReadError> {
         let get = async || match self.calls.get(key, range.clone()).await {
             Ok(object) => Ok(check(object.bytes).map(|value| (value, object.version))),
-            Err(BucketError::Missing) => Err(ReadError::Missing(key.to_owned())),
-            Err(error) => Err(ReadError::Failed(error.into())),
+            Err(error) => Err(ReadError::of_get(key, error)),
         };
         if let Ok(checked) = get().await? {
             return Ok(checked);

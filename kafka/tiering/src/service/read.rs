@@ -23,21 +23,8 @@ const PREFETCH_WAIT_MS: u64 = 100;
 
 const NO_BLOCK: FormatError = FormatError::Invalid("its footer does not cover the offsets that the manifest lists");
 
-/// Adjacent blocks of one object, not yet verified.
-struct Run {
-    key: String,
-    position: u64,
-    bytes: Vec<u8>,
-}
-
-impl Run {
-    /// The block's batches, if this run has them intact.
-    fn batches(&self, extent: &Extent, block: &BlockEntry) -> Option<Vec<u8>> {
-        let start = block.span.position.checked_sub(self.position).filter(|_| self.key == extent.key)?;
-        let bytes = self.bytes.get(start as usize..)?.get(..block.span.size_bytes as usize)?;
-        block.span.verify(bytes).is_ok().then(|| bytes.to_vec())
-    }
-}
+/// An object's key, and the positions of a block in it.
+type Location = (String, Range<u64>);
 
 impl Inner {
     pub(super) async fn read(
@@ -47,7 +34,7 @@ impl Inner {
         min_sequence: u64,
     ) -> Result<Block, Failure> {
         self.with_manifest(partition, min_sequence, async |manifest| {
-            self.read_from(partition, manifest, offset, &[]).await
+            self.read_from(partition, manifest, offset, None).await
         })
         .await
     }
@@ -59,8 +46,8 @@ impl Inner {
         min_sequence: u64,
     ) -> Result<Vec<Block>, Failure> {
         let read = async |manifest: &Manifest| {
-            let runs = self.download_runs(partition, manifest, offsets).await?;
-            try_join_all(offsets.iter().map(|offset| self.read_from(partition, manifest, *offset, &runs))).await
+            let blocks = offsets.iter().zip(self.download_blocks(partition, manifest, offsets).await?);
+            try_join_all(blocks.map(|(offset, bytes)| self.read_from(partition, manifest, *offset, Some(bytes)))).await
         };
         self.with_manifest(partition, min_sequence, read).await
     }
@@ -89,12 +76,17 @@ impl Inner {
 
     /// The verified batches of a block, without those that are set aside.
     pub(super) async fn batches(&self, extent: &Extent, block: &BlockEntry) -> Result<Vec<u8>, ReadError> {
-        self.batches_from(&[], extent, block).await
+        self.batches_from(None, extent, block).await
     }
 
-    /// A block that `runs` lack, or have damaged, is downloaded by itself.
-    async fn batches_from(&self, runs: &[Run], extent: &Extent, block: &BlockEntry) -> Result<Vec<u8>, ReadError> {
-        let mut batches = if let Some(batches) = runs.iter().find_map(|run| run.batches(extent, block)) {
+    /// Unless `downloaded` has the block intact, it is downloaded by itself.
+    async fn batches_from(
+        &self,
+        downloaded: Option<Vec<u8>>,
+        extent: &Extent,
+        block: &BlockEntry,
+    ) -> Result<Vec<u8>, ReadError> {
+        let mut batches = if let Some(batches) = downloaded.filter(|bytes| block.span.verify(bytes).is_ok()) {
             batches
         } else if marks::planted!("tiering: serve a block unverified") && block.span.size_bytes > 0 {
             self.get_checked(&extent.key, Some(block.span.range()), Ok).await?.0
@@ -107,37 +99,36 @@ impl Inner {
         Ok(batches)
     }
 
-    /// Downloads the blocks at `offsets`, with one request for all that are adjacent in an object.
-    async fn download_runs(
+    /// The unverified block at each of `offsets`. All that are adjacent in an object share a request.
+    async fn download_blocks(
         self: &Rc<Self>,
         partition: &RemotePartition,
         manifest: &Manifest,
         offsets: &[i64],
-    ) -> Result<Vec<Run>, ReadError> {
-        let located = try_join_all(offsets.iter().map(|offset| self.locate(partition, manifest, *offset))).await?;
-        let mut ranges: Vec<(String, Range<u64>)> = Vec::new();
-        for (key, range) in located.into_iter().filter(|(_, range)| !range.is_empty()) {
-            match ranges.last_mut() {
-                Some((last_key, last)) if *last_key == key && last.end == range.start => last.end = range.end,
-                _ => ranges.push((key, range)),
-            }
+    ) -> Result<Vec<Vec<u8>>, ReadError> {
+        let locations = try_join_all(offsets.iter().map(|offset| self.locate(partition, manifest, *offset))).await?;
+        let runs = locations.chunk_by(|(key, range), (next_key, next)| {
+            key == next_key && range.end == next.start && !range.is_empty() && !next.is_empty()
+        });
+        Ok(try_join_all(runs.map(|run| self.download_run(run))).await?.into_iter().flatten().collect())
+    }
+
+    /// `run` is adjacent blocks, or a single empty one.
+    async fn download_run(&self, run: &[Location]) -> Result<Vec<Vec<u8>>, ReadError> {
+        let (key, first) = &run[0];
+        if first.is_empty() {
+            return Ok(vec![Vec::new()]);
         }
-        try_join_all(ranges.into_iter().map(|(key, range)| self.download_run(key, range))).await
+        let sizes_bytes = Vec::from_iter(run.iter().map(|(_, range)| range.end - range.start));
+        self.calls.get_parts(key, first.start, &sizes_bytes).await.map_err(|error| ReadError::of_get(key, error))
     }
 
-    async fn download_run(&self, key: String, range: Range<u64>) -> Result<Run, ReadError> {
-        let position = range.start;
-        let (bytes, _) = self.get_checked(&key, Some(range), Ok).await?;
-        Ok(Run { key, position, bytes })
-    }
-
-    /// The object and the positions of the block at `offset`.
     async fn locate(
         self: &Rc<Self>,
         partition: &RemotePartition,
         manifest: &Manifest,
         offset: i64,
-    ) -> Result<(String, Range<u64>), ReadError> {
+    ) -> Result<Location, ReadError> {
         let extent = self.extent_from(manifest, offset).await?;
         let section = self.section(partition, &extent).await?;
         let range = section.blocks_in(offset..extent.offsets.end).first().map_or(0..0, |block| block.span.range());
@@ -149,7 +140,7 @@ impl Inner {
         partition: &RemotePartition,
         manifest: &Manifest,
         offset: i64,
-        runs: &[Run],
+        downloaded: Option<Vec<u8>>,
     ) -> Result<Block, ReadError> {
         if !manifest.offsets.contains(&offset) {
             return Err(Failure::NotCovered(manifest.offsets.clone()).into());
@@ -163,7 +154,7 @@ impl Inner {
         let mut following: Vec<BlockHint> = later.iter().take(HINTS_MAX).map(|block| hint(&extent, block)).collect();
 
         // The next footers are fetched beside the block. Hints are optional, so a slow footer is given up.
-        let download = pin!(self.batches_from(runs, &extent, block));
+        let download = pin!(self.batches_from(downloaded, &extent, block));
         let look_ahead = pin!(self.hints_from(partition, manifest, extent.offsets.end, HINTS_MAX - following.len()));
         let mut batches = match select(download, look_ahead).await {
             Either::Left((batches, look_ahead)) => {

@@ -194,3 +194,12 @@ fn a_follower_starts_at_the_end_of_an_extent() {
     }
     assert_eq!(start(Some(301)), Err(Failure::NotCovered(0..300)));
 }
+
+#[test]
+fn parts_do_not_depend_on_how_the_response_is_split() {
+    for piece_bytes in 1..12 {
+        let mut parts = crate::bucket::Parts::new(vec![1, 4, 3]);
+        b"0123456789".chunks(piece_bytes).for_each(|piece| parts.extend(piece));
+        assert_eq!(parts.finish(), [&b"0"[..], b"1234", b"567"]);
+    }
+}

@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 /// How many following blocks a read names. With fewer in flight, latency would limit a single consumer.
-const HINTS_MAX: usize = 64;
+const HINTS_MAX: usize = 128;
 
 /// How many footers a read may fetch for its hints.
 const PREFETCHED_FOOTERS_MAX: usize = 4;
@@ -46,7 +46,17 @@ impl Inner {
         min_sequence: u64,
     ) -> Result<Vec<Block>, Failure> {
         let read = async |manifest: &Manifest| {
-            let blocks = offsets.iter().zip(self.download_blocks(partition, manifest, offsets).await?);
+            // The footers for the last block's hints are cached meanwhile, so that the blocks need not wait for them.
+            let download = pin!(self.download_blocks(partition, manifest, offsets));
+            let look_ahead = async {
+                let last = self.extent_from(manifest, *offsets.last()?).await.ok()?;
+                Some(self.hints_from(partition, manifest, last.offsets.end, HINTS_MAX).await)
+            };
+            let downloaded = match select(download, Box::pin(look_ahead)).await {
+                Either::Left((downloaded, _)) => downloaded?,
+                Either::Right((_, download)) => download.await?,
+            };
+            let blocks = offsets.iter().zip(downloaded);
             try_join_all(blocks.map(|(offset, bytes)| self.read_from(partition, manifest, *offset, Some(bytes)))).await
         };
         self.with_manifest(partition, min_sequence, read).await

@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 /// The largest read-ahead window, in blocks.
-pub(super) const WINDOW_MAX: usize = 64;
+pub(super) const WINDOW_MAX: usize = 128;
 
 /// How many adjacent blocks share a request. A store spends about three times the CPU per byte on single blocks.
-pub(super) const RUN_BLOCKS: usize = 8;
+pub(super) const RUN_BLOCKS: usize = 16;
 
 /// The most downloads in flight.
 const DOWNLOADS_MAX: usize = 128;
@@ -282,9 +282,9 @@ impl<C: Chunk> BlockCache<C> {
             held_bytes <= share_bytes
         });
 
-        // A reader that is far enough ahead waits for a whole run. Otherwise each consumed block would cause a request.
+        // The window is refilled a run at a time, or a quarter of it. Otherwise each consumed block would cause a request.
         let ahead_count = hints.iter().take_while(|hint| self.find(key, hint.offsets.start).is_some()).count();
-        if ahead_count >= 3 * RUN_BLOCKS && hints.len() < ahead_count + RUN_BLOCKS {
+        if hints.len() - ahead_count < RUN_BLOCKS.min(hints.len() / 4) {
             hints.truncate(ahead_count);
         }
         for hint in hints {

@@ -243,6 +243,8 @@ const SCRIPTS: &[(Script, &[&str])] = &[
         &["partition: keep a transaction ended whose marker was cut"],
     ),
     (tiering::new_replica_knows_uploaded_producers, &["tiering: restart a log without its producers"]),
+    (tiering::producer_state_spans_both_tiers, &["tiering: store the producer state of the log end"]),
+    (tiering::trim_waits_for_in_sync_followers, &["tiering: trim before the log start offset is replicated"]),
     (tiering::deposed_leader_leaves_the_manifest_alone, &["tiering: ignore a higher epoch"]),
     (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
     (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),

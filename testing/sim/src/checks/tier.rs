@@ -4,12 +4,14 @@ use super::{Checked, Log, ensure};
 use crate::bucket::{Call, Event, Method};
 use crate::node::Node;
 use broker::PartitionKey;
+use broker::partition::producers::{BatchSequence, snapshot};
 use engine::time::Mono;
 use protocol::Uuid;
-use std::collections::{BTreeSet, VecDeque};
+use protocol::batch::iter_batches;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use tiering::keys::writer_epoch;
-use tiering::manifest::{Entry, Manifest, Page};
+use tiering::manifest::{Entry, Extent, Manifest, Page};
 use tiering::memory::MemoryBucket;
 use tiering::request::{RemotePartition, RemoteTopic};
 
@@ -197,9 +199,17 @@ impl Tier {
             );
             // `check_deletion` covers the entries that were listed before.
             let known = BTreeSet::from_iter(old.iter().flat_map(live_entries).map(Entry::key));
-            let added = live_entries(&new).filter(|entry| !known.contains(entry.key()));
-            let missing = keys_of(added, around.objects).into_iter().find(|key| around.objects.object(key).is_none());
+            let added = Vec::from_iter(live_entries(&new).filter(|entry| !known.contains(entry.key())));
+            let missing = keys_of(added.iter().copied(), around.objects)
+                .into_iter()
+                .find(|key| around.objects.object(key).is_none());
             ensure!(missing.is_none(), "dangling: the manifest lists {missing:?}, which does not exist");
+
+            for entry in added {
+                if let Entry::Extent(extent) = entry {
+                    check_producer_state(extent, around.objects)?;
+                }
+            }
         }
 
         if old.is_none_or(|old| old.leader_epoch < new.leader_epoch) {
@@ -238,6 +248,32 @@ fn check_succession(old: Option<&Manifest>, new: &Manifest, log: &Log) -> Checke
         (new.offsets.end >= end && new.set_aside.is_empty()) || !log.keeps_its_tier(),
         "set aside: the previous manifest ended at {end}"
     );
+    Ok(())
+}
+
+/// An extent's producer state ends with each producer's last batch in that extent.
+///
+/// Clients seldom see a later state, because a follower truncates it and then fetches the rest. A leader that has only the bucket
+/// cannot fetch anything.
+fn check_producer_state(extent: &Extent, objects: &MemoryBucket) -> Checked {
+    let object = objects.object(&extent.key).unwrap_or_default();
+    let part = |start: u64, end: u64| object.get(start as usize..end as usize).ok_or("an extent's object is too short");
+
+    let mut last_sequences = BTreeMap::new();
+    for batch in iter_batches(part(extent.bytes.start, extent.bytes.end)?) {
+        last_sequences.extend(BatchSequence::of(batch?.header()).map(|it| (it.producer_id, (it.epoch, it.last))));
+    }
+
+    // The state lies between the batches and the footer. A marker with a new epoch leaves its producer without a sequence.
+    let producers = snapshot::decode(part(extent.bytes.end, extent.footer.position)?)?;
+    for stored in producers.active().filter(|it| it.last_sequence >= 0) {
+        let last = last_sequences.get(&stored.producer_id);
+        ensure!(
+            last.is_none_or(|last| *last == (stored.epoch, stored.last_sequence)),
+            "wrong producer state: the extent {:?} has {stored:?}, whose batches in it end at epoch and sequence {last:?}",
+            extent.offsets
+        );
+    }
     Ok(())
 }
 

@@ -1,17 +1,16 @@
 //! Transactional producers that cost their core little. Each sends what Kafka's Java producer sends in the second protocol (KIP-890):
 //! one Produce for all its partitions, then EndTxn.
 
-use crate::frames::frame;
 use crate::load::cpu_time;
 use crate::stats::Latency;
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
-use protocol::client::{Answer, Api, InFlight, Incoming};
+use protocol::client::Api;
 use protocol::messages::{FindCoordinatorRequest, ProduceRequest};
 use requests::Transactional;
+use rigs::wire::Connection;
 use serde_json::{Value, json};
-use std::io::Write;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -71,19 +70,15 @@ pub fn run(plan: &Plan, begun: impl FnOnce()) -> Result<Value, Failure> {
 struct Producer<'a> {
     topic: &'a str,
     id: String,
-    stream: TcpStream,
-    incoming: Incoming,
+    connection: Connection,
     producer_id: i64,
     epoch: i16,
 }
 
 impl Producer<'_> {
     fn connect(plan: &Plan, number: usize) -> Result<Producer<'_>, Failure> {
-        let (stream, id) = (TcpStream::connect(plan.address)?, format!("bench-{number}"));
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        let incoming = Incoming::default();
-        let mut it = Producer { topic: &plan.topic, id: id.clone(), stream, incoming, producer_id: -1, epoch: -1 };
+        let (connection, id) = (Connection::open_with_timeout(plan.address, PATIENCE)?, format!("bench-{number}"));
+        let mut it = Producer { topic: &plan.topic, id: id.clone(), connection, producer_id: -1, epoch: -1 };
         // It makes the coordinator's topic.
         let find = FindCoordinatorRequest { key: id.as_str().into(), key_type: 1, ..Default::default() };
         it.call(3, &find, |answer| (answer.error_code, ()))?;
@@ -131,11 +126,9 @@ impl Producer<'_> {
         request: &Q,
         read: impl Fn(Q::Response<'_>) -> (i16, T),
     ) -> Result<T, Failure> {
-        let (bytes, end) = (frame(version, request)?, Instant::now() + PATIENCE);
+        let end = Instant::now() + PATIENCE;
         loop {
-            self.stream.write_all(&bytes)?;
-            let asked = InFlight { key: Q::KEY, version, correlation_id: 1 };
-            let (code, wanted) = read(Answer::<Q>::new(&asked, self.incoming.read(&mut self.stream)?)?.read());
+            let (code, wanted) = read(self.connection.ask(version, request)?.read());
             match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => return Ok(wanted),
                 code if code.is_retriable() && Instant::now() < end => std::thread::sleep(RETRY),

@@ -53,9 +53,14 @@ pub struct Connection {
 impl Connection {
     /// A new connection to the broker at `address`.
     pub fn open(address: SocketAddr) -> Result<Connection, WireError> {
+        Connection::open_with_timeout(address, PATIENCE)
+    }
+
+    /// As [`Connection::open`], with this timeout for each read and write.
+    pub fn open_with_timeout(address: SocketAddr, timeout: Duration) -> Result<Connection, WireError> {
         let stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         Ok(Connection { stream, incoming: Incoming::default(), next: 0 })
     }

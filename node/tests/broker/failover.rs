@@ -1,7 +1,6 @@
 //! Three nodes as processes: acknowledged records survive `kill -9` of their leader, and of the whole cluster.
 
-use crate::common::{Broker, Client, folder, program, retry, succeeds};
-use crate::growing::reserve;
+use crate::common::{Broker, Client, folder, program, reserve, retry, succeeds};
 use protocol::build::VERSION;
 use std::fs;
 use std::path::PathBuf;

@@ -1,19 +1,9 @@
 //! A single node grows with options. After a mistake, the message names the cause, and advice that works.
 
-use crate::common::{Broker, assert_contains, folder, program, refused, ringlog, ringlog_at, succeeds};
-use socket2::{Domain, Socket, Type};
+use crate::common::{Broker, assert_contains, folder, program, refused, reserve, ringlog, ringlog_at, succeeds};
+use rigs::process::Process;
 use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
 use std::process::Stdio;
-
-/// An address that is bound and not listening: it refuses connections, a node can listen on it, and no other test gets it.
-pub(crate) fn reserve() -> (Socket, String) {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
-    socket.set_reuse_address(true).expect("an option");
-    socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
-    let address = socket.local_addr().expect("bound").as_socket().expect("IPv4");
-    (socket, address.to_string())
-}
 
 #[test]
 fn recover_takes_the_options_of_a_node_without_a_file() {
@@ -34,11 +24,9 @@ fn a_waiting_joiner_names_each_address_and_its_cause() {
     let (_reserved, closed) = reserve();
     let both = format!("{closed},{}", broker.address);
     let mut command = ringlog(data.path(), &["--node-id", "2", "--join", &both]);
-    let mut joiner = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the binary starts");
-    let log = BufReader::new(joiner.stderr.take().expect("piped"));
+    let mut joiner = Process(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the binary starts"));
+    let log = BufReader::new(joiner.0.stderr.take().expect("piped"));
     let warning = log.lines().map_while(Result::ok).find(|line| line.contains("this node waits"));
-    joiner.kill().expect("it is our child");
-    joiner.wait().expect("it is our child");
 
     let warning = warning.expect("a warning");
     let (refusal, mismatch) =

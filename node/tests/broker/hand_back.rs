@@ -3,9 +3,9 @@
 //! Kafka nor Ringlog opens.
 
 use crate::common::{
-    Broker, assert_contains, contents, files_with_extension, folder, output, program, read_back, refused, ringlog,
+    Broker, assert_contains, contents, files_with_extension, folder, output, program, read_back, refused, reserve,
+    ringlog,
 };
-use crate::growing::reserve;
 use crate::metadata_log::{DATA, disk_with};
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;

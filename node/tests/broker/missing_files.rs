@@ -3,9 +3,8 @@
 
 use crate::common::{
     Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, assert_contains, files_with_extension, folder, output, program,
-    refused, ringlog, ringlog_at, succeeds, until, written_by,
+    refused, reserve, ringlog, ringlog_at, succeeds, until, written_by,
 };
-use crate::growing::reserve;
 use std::fs;
 use std::path::Path;
 use std::process::Command;

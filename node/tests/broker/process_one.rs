@@ -1,8 +1,7 @@
 //! SIGTERM ends Ringlog as a container's process 1, for which the kernel drops signals that nothing handles. Without this,
 //! stopping a container that waits for its cluster would take the whole grace period.
 
-use crate::common::{Broker, folder, program, retry, ringlog, until, wait};
-use crate::growing::reserve;
+use crate::common::{Broker, folder, program, reserve, retry, ringlog, until, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};

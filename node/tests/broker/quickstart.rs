@@ -1,8 +1,7 @@
 //! After Kafka's quickstart, a single node has a controller listener and a shared metadata log, but still no other copy of anything.
 //! If this breaks, it fails where a node without that listener recovers.
 
-use crate::common::{self, Broker, contents, files_with_extension, folder, program, succeeds};
-use crate::growing::reserve;
+use crate::common::{self, Broker, contents, files_with_extension, folder, program, reserve, succeeds};
 use crate::hand_back::run;
 use crate::metadata_log::{DATA, disk_with};
 use engine::io::sim::End;

@@ -1,13 +1,11 @@
 //! Signals and output: every way in which operators, terminals and wrappers end a broker is a clean stop, and nobody has to read
 //! what it says.
 
-use crate::common::{Broker, Client, assert_contains, folder, retry, ringlog, ringlog_at, wait};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::common::{Broker, Client, assert_contains, folder, reserve, retry, ringlog, ringlog_at, wait};
+use rigs::process::Process;
 use std::io::{PipeWriter, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::Child;
 
 #[test]
 fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
@@ -41,21 +39,19 @@ fn a_broker_that_is_to_outlive_its_terminal_does() {
 const PIPE: usize = 65_536;
 
 /// Starts a broker that says everything into `output`, and waits until it serves.
-fn into(output: &PipeWriter, data: &Path) -> (Child, Client) {
-    // Held on one loopback address, the port stays free on another: no other test can be given it meanwhile.
-    let reserved = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = SocketAddr::from(([127, 0, 0, 2], reserved.local_addr().expect("bound").port()));
-    let mut command = ringlog_at(&address.to_string(), data, &["--shards", "1"]);
+fn into(output: &PipeWriter, data: &Path) -> (Process, Client) {
+    let (_reserved, address) = reserve();
+    let mut command = ringlog_at(&address, data, &["--shards", "1"]);
     let [out, err] = [output, output].map(|output| output.try_clone().expect("a descriptor"));
-    let child = command.stdout(out).stderr(err).spawn();
-    retry(&format!("a listener at {address}"), || TcpStream::connect(address));
-    (child.expect("the binary starts"), Client::connect(address))
+    let child = Process(command.stdout(out).stderr(err).spawn().expect("the binary starts"));
+    retry(&format!("a listener at {address}"), || TcpStream::connect(&address));
+    (child, Client::connect(address.parse().expect("an address")))
 }
 
 /// Ends it, which must be a clean stop.
-fn end(mut child: Child) {
-    kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).expect("it is our child");
-    let status = wait(&mut child);
+fn end(mut child: Process) {
+    rigs::sys::terminate(child.0.id());
+    let status = wait(&mut child.0);
     assert!(status.success(), "{status}");
 }
 

@@ -1,8 +1,7 @@
 //! A start on Kafka's log directories is refused, and changes nothing, if a topic uses tiered storage. Without this, the remote
 //! records would vanish, and Kafka would delete them after a rollback. `testing/clients/test_tiered_topics.py` has a real Kafka.
 
-use crate::common::{Broker, assert_contains, contents, folder, program, refused, ringlog};
-use crate::growing::reserve;
+use crate::common::{Broker, assert_contains, contents, folder, program, refused, reserve, ringlog};
 use broker::config::resource::ResourceType;
 use broker::metadata::snapshot::{self, SnapshotId};
 use broker::metadata::{MetadataImage, record};

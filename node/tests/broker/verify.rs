@@ -2,10 +2,9 @@
 //! operator with a doubtful disk could only wait for a consumer to complain.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, assert_contains, contents, files, flip, folder, output, program, refused, ringlog,
-    ringlog_at, succeeds, verify, written_by,
+    Broker, CORRUPT_MESSAGE, assert_contains, contents, files, flip, folder, output, program, refused, reserve,
+    ringlog, ringlog_at, succeeds, verify, written_by,
 };
-use crate::growing::reserve;
 use std::fs;
 use std::path::PathBuf;
 

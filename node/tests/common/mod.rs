@@ -17,6 +17,7 @@ pub use groups::Join;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rigs::node::Node;
+use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Debug;
@@ -160,6 +161,15 @@ pub fn ringlog_at(address: &str, data: &Path, args: &[&str]) -> Command {
     let mut command = isolated(if compares { env!("CARGO_BIN_EXE_ringlog").into() } else { binary() });
     command.args(["--listen", address, "--data-dir"]).arg(data).args(args);
     command
+}
+
+/// An address that is bound and not listening: it refuses connections, a node can listen on it, and no other test gets it.
+pub fn reserve() -> (Socket, String) {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    socket.set_reuse_address(true).expect("an option");
+    socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
+    let address = socket.local_addr().expect("bound").as_socket().expect("IPv4");
+    (socket, address.to_string())
 }
 
 /// A log directory whose broker served `work` and was stopped cleanly.

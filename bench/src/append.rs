@@ -5,10 +5,11 @@
 pub mod library;
 
 use crate::stats::Stats;
+use engine::internal::AppendError;
 use engine::io::posix::PosixDriver;
 use engine::io::uring::UringDriver;
 use engine::io::{Driver, Owner};
-use engine::log::{Append, AppendError, Durability, LogConfig, LogId, LogLimits, LogName, LogSet, ShardDir};
+use engine::log::{Append, Durability, LogConfig, LogId, LogLimits, LogName, LogSet, ShardDir};
 use engine::shard::Io;
 use protocol::batch::{BatchBuilder, HEADER_LEN};
 use std::collections::VecDeque;
@@ -153,7 +154,7 @@ impl Log {
             max_timestamp: self.io.wall().0,
             offset_of_max_timestamp: base,
         };
-        match self.set.append(self.id, append) {
+        match self.set.append_as_leader(self.id, append) {
             Ok(_) => Ok(true),
             Err(AppendError::Busy) => Ok(false),
             Err(error) => Err(error),

@@ -8,10 +8,11 @@ mod cpu_time;
 
 use cpu_time::CpuTime;
 use criterion::{BenchmarkGroup, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use engine::internal::AppendError;
 use engine::io::{Caps, Driver, FileId, ListenerId, Op, OpCompletion, Owner, ShardId, Token, Waker};
 use engine::log::testing::positions;
 use engine::log::{
-    Append, AppendError, Durability, IndexEntry, LogConfig, LogId, LogLimits, LogName, LogSet, SegmentIndex, ShardDir,
+    Append, Durability, IndexEntry, LogConfig, LogId, LogLimits, LogName, LogSet, SegmentIndex, ShardDir,
 };
 use engine::mailbox::{mesh, ring};
 use engine::shard::Io;
@@ -149,7 +150,7 @@ impl Log {
             max_timestamp: 1_700_000_000_000,
             offset_of_max_timestamp: base,
         };
-        match self.set.append(self.id, append) {
+        match self.set.append_as_leader(self.id, append) {
             Ok(_) => true,
             Err(AppendError::Busy) => false,
             Err(error) => panic!("{error}"),

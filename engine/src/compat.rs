@@ -4,6 +4,7 @@
 
 use crate::io::uring::{Kernel, Ring, UringDriver, UringRefused};
 
+mod append_error;
 mod log_event;
 mod log_set;
 
@@ -30,10 +31,9 @@ pub(crate) mod in_io {
 }
 
 pub(crate) mod in_log {
+    pub use super::append_error::*;
     pub use super::log_event::*;
-    pub use crate::log::{
-        CheckpointEntry as FloorEntry, CheckpointFile as FloorFile, FollowerAppendError as VerbatimError,
-    };
+    pub use crate::log::{CheckpointEntry as FloorEntry, CheckpointFile as FloorFile};
 
     use crate::log;
     use crate::shard::Io;

@@ -35,7 +35,9 @@ impl LogSet {
 fn released_event(event: StorageEvent) -> Option<LogEvent> {
     Some(match event {
         StorageEvent::Durable { id, upto } => LogEvent::Durable { id, upto },
-        StorageEvent::NonDurableDropped { id, from, shortage } => LogEvent::Rejected { id, from, shortage },
+        StorageEvent::NonDurableDropped { id, from, shortage } => {
+            LogEvent::Rejected { id, from, shortage: shortage.into() }
+        }
         StorageEvent::AppendsResumed { id } => LogEvent::Healed { id },
         StorageEvent::Unwritable { id, error } => LogEvent::Fenced { id, error },
         StorageEvent::LogStartAdvanced { id, start } => LogEvent::StartMoved { id, start },

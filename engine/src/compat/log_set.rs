@@ -1,7 +1,8 @@
 //! The released names of methods of [`LogSet`] and [`Shutdown`].
+#![allow(deprecated, reason = "the released forms use each other")]
 
 use crate::internal::RetentionHold;
-use crate::log::{AppendError, AppendInfo, FollowerAppendError, FutureLog, LogId, LogSet, Shutdown};
+use crate::log::{Append, AppendError, AppendInfo, FutureLog, LeasedAppend, LogId, LogSet, Shutdown, VerbatimError};
 use records::batch::BatchView;
 
 impl LogSet {
@@ -14,15 +15,33 @@ impl LogSet {
     }
 
     #[doc(hidden)]
+    #[deprecated(note = "use `append_as_leader`")]
+    pub fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<AppendInfo, AppendError> {
+        Ok(self.append_as_leader(id, batch)?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `append_in_place`")]
+    pub fn append_leased(&mut self, id: LogId, batch: LeasedAppend) -> Result<AppendInfo, (AppendError, LeasedAppend)> {
+        self.append_in_place(id, batch).map_err(|(error, batch)| (error.into(), batch))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `truncate_to_epoch_end`")]
+    pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
+        Ok(self.truncate_to_epoch_end(id, epoch, leader_end)?)
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `append_as_follower`")]
-    pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, FollowerAppendError> {
-        self.append_as_follower(id, batch)
+    pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {
+        Ok(self.append_as_follower(id, batch)?)
     }
 
     #[doc(hidden)]
     #[deprecated(note = "use `truncate_fully_and_start_at`")]
     pub fn empty_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
-        self.truncate_fully_and_start_at(id, offset)
+        Ok(self.truncate_fully_and_start_at(id, offset)?)
     }
 
     #[doc(hidden)]

@@ -1,7 +1,8 @@
 //! The one error type of the library API.
 
 use super::limits::TOPIC_NAME_BYTES_MAX;
-use crate::log::{DataDirError, ReadError, Shortage};
+use crate::internal::Shortage;
+use crate::log::{DataDirError, ReadError};
 use std::fmt::Display;
 use std::io;
 use std::ops::{Range, RangeInclusive};
@@ -123,8 +124,10 @@ impl Error {
     pub(super) fn shortage(path: &Path, shortage: Shortage) -> Error {
         let path = path.to_owned();
         match shortage {
-            Shortage::Room => Error::DiskFull { path },
-            Shortage::Files | Shortage::Memory => Error::ResourceExhausted { path, reason: shortage.to_string() },
+            Shortage::DiskSpace => Error::DiskFull { path },
+            Shortage::FileDescriptors | Shortage::Memory => {
+                Error::ResourceExhausted { path, reason: shortage.to_string() }
+            }
         }
     }
 
@@ -143,7 +146,7 @@ impl Error {
         let (file, position) = match error {
             ReadError::Io { file, message } => return Error::io(&file, io::Error::other(message)),
             ReadError::Corrupt { file, position, .. } => (Some(file), Some(position)),
-            ReadError::Gone => (None, None),
+            ReadError::STALE_PLAN => (None, None),
         };
         Error::Corrupt { reason, file, position, offset }
     }

@@ -2,7 +2,8 @@
 
 use super::catalog::TopicEntry;
 use super::{Error, Finding, FindingKind, Result, Retention};
-use crate::log::{self, Action, DataDir, FoundLog, LogName, RecoverError, RecoverHints, RecoveredLog, Shortage};
+use crate::internal::Shortage;
+use crate::log::{self, Action, DataDir, FoundLog, LogName, RecoverError, RecoverHints, RecoveredLog};
 use crate::shard::Io;
 use std::collections::HashMap;
 use std::ops::Range;

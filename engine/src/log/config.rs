@@ -79,7 +79,7 @@ pub struct LogLimits {
     /// quarter more.
     pub tail_cache_bytes: usize,
     /// With this many bytes appended but not yet written, appends fail with
-    /// [`AppendError::Busy`](super::AppendError::Busy).
+    /// [`AppendError::Busy`](crate::internal::AppendError::Busy).
     pub unwritten_bytes_max: usize,
     /// The maximum size of one write.
     pub write_bytes_max: usize,

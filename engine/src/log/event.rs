@@ -112,3 +112,8 @@ pub enum ReadError {
     #[error("the segment is gone")]
     Gone,
 }
+
+impl ReadError {
+    /// The segment changed after the read was planned. Plan the read again: its records may still exist.
+    pub const STALE_PLAN: ReadError = ReadError::Gone;
+}

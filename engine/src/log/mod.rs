@@ -23,8 +23,8 @@
 //!
 //! Three paths cross these layers:
 //!
-//! * **Produce.** [`LogSet::append`] puts the batch into the tail cache. The flush policy sends it to the journal or
-//!   to the segment file, and [`StorageEvent::Durable`] follows once it is durable.
+//! * **Produce.** [`LogSet::append_as_leader`] puts the batch into the tail cache. The flush policy sends it to the
+//!   journal or to the segment file, and [`StorageEvent::Durable`] follows once it is durable.
 //! * **Fetch.** [`LogSet::read`] serves recent batches from the tail cache. For older ones it returns a [`ReadPlan`],
 //!   which [`LogSet::read_disk`] executes.
 //! * **Follower truncation.** [`LogSet::truncate_suffix`] waits for the writes in flight, invalidates the log's journal
@@ -89,9 +89,7 @@ pub use disk::file_ops::{read_through, read_whole, replace, unlink};
 #[cfg(feature = "embedded")]
 pub(crate) use disk::names;
 pub use disk::names::{CATALOG, COPY, is_partition_dir, parse_partition_dir, stray_dir};
-pub use event::{
-    Append, AppendError, AppendInfo, FollowerAppendError, LeasedAppend, LogOffsets, ReadError, StorageEvent,
-};
+pub use event::{Append, AppendInfo, LeasedAppend, LogOffsets, ReadError, StorageEvent};
 pub use format::checkpoint::{CheckpointEntry, CheckpointFile};
 pub use format::envelope::{EnvelopeError, first_difference};
 pub use format::epochs::Epochs;
@@ -115,7 +113,6 @@ pub use recovery::{
     scan_data_dir, settle_moves,
 };
 pub use set::{DiskWork, LogSet, ShardDir, Shutdown, ShutdownError};
-pub use shortage::Shortage;
 
 #[doc(hidden)]
 pub use crate::compat::in_log::*;

@@ -13,10 +13,10 @@ mod tests {
     #[test]
     fn a_failed_flush_is_never_transient() {
         for (code, shortage) in [
-            (libc::ENOSPC, Some(Shortage::Room)),
-            (libc::EDQUOT, Some(Shortage::Room)),
-            (libc::EMFILE, Some(Shortage::Files)),
-            (libc::ENFILE, Some(Shortage::Files)),
+            (libc::ENOSPC, Some(Shortage::DiskSpace)),
+            (libc::EDQUOT, Some(Shortage::DiskSpace)),
+            (libc::EMFILE, Some(Shortage::FileDescriptors)),
+            (libc::ENFILE, Some(Shortage::FileDescriptors)),
             (libc::ENOMEM, Some(Shortage::Memory)),
             (libc::EIO, None),
             (libc::EROFS, None),

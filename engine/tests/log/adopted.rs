@@ -37,7 +37,7 @@ fn markers(rig: &mut Rig, id: LogId, upto: i64) -> Vec<i64> {
     while at < upto {
         let slices = match rig.fetch(id, at, 1 << 20) {
             // A compaction pass may be running during the read.
-            Err(ReadError::Gone) => continue,
+            Err(ReadError::STALE_PLAN) => continue,
             read => read.unwrap(),
         };
         for batch in slices.iter().flat_map(|slice| iter_batches(slice)).map(Result::unwrap) {

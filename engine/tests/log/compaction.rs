@@ -67,7 +67,7 @@ pub(crate) fn read_all(rig: &mut Rig, id: LogId) -> Seen {
         while at < offsets.end {
             match rig.fetch(id, at, 8 << 10) {
                 // A compaction pass may be running during the read.
-                Err(ReadError::Gone) => continue,
+                Err(ReadError::STALE_PLAN) => continue,
                 Err(error) => panic!("reading {at} of {offsets:?}: {error}: {:?}", rig.reports),
                 Ok(slices) => match seen.take(&slices) {
                     Some(next) => at = next,

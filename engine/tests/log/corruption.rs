@@ -2,8 +2,9 @@
 //! position, and is never served or truncated. Kafka's files in a partition directory are tolerated.
 
 use crate::rig::{DATA, Rig, UID, limits, new_log, small, stored_batch, verify, write_topic_id};
+use engine::internal::AppendError;
 use engine::io::sim::SimWorld;
-use engine::log::{AppendError, LogConfig, ReadError};
+use engine::log::{LogConfig, ReadError};
 use std::path::Path;
 
 fn boot(world: &SimWorld) -> Rig {
@@ -47,7 +48,7 @@ fn a_flipped_bit_below_the_recovery_point_is_reported_and_never_served() {
     check_rot(&world, 75);
     let (mut rig, id) = boot(&world).with_log("t-0");
     assert_eq!(rig.reports, ["ReadOnly byte 10000, offset 75: the checksum does not match"]);
-    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
+    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable));
 }
 
 #[test]
@@ -119,7 +120,7 @@ fn no_flipped_header_bit_below_the_recovery_point_truncates_later_batches() {
                 let is_kept = world.read_file(path).unwrap().get(..len) == bytes.get(..len);
                 assert!(is_kept, "{label}: the file was changed");
                 assert_eq!(rig.set().offsets(id).end, end, "{label}");
-                assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced), "{label}");
+                assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable), "{label}");
                 for at in begins..end {
                     match rig.fetch(id, at, 500) {
                         Ok(slices) => assert!(at != bad && verify(&slices) == [(at, at)], "{label}: {at}"),
@@ -146,7 +147,7 @@ fn a_flipped_last_batch_is_found_at_a_clean_start() {
         let [report] = &rig.reports[..] else { panic!("{:?}", rig.reports) };
         assert!(report.starts_with("ReadOnly byte 34000, offset 99: ") && report.contains(said), "{report}");
         assert_eq!(rig.set().offsets(id).end, 100);
-        assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
+        assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable));
         assert!(matches!(rig.fetch(id, 99, 500), Err(ReadError::Corrupt { .. })));
     }
 }
@@ -229,7 +230,7 @@ fn a_bad_header_below_the_recovery_point_keeps_the_end() {
     assert_eq!(rig.set().offsets(id).end, 100, "{:?}", rig.reports);
     assert!(matches!(rig.fetch(id, 75, 500), Err(ReadError::Corrupt { .. })));
     assert_eq!(verify(&rig.fetch(id, 74, 500).unwrap()), [(74, 74)]);
-    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
+    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable));
 }
 
 #[test]
@@ -307,7 +308,7 @@ fn a_log_that_kafka_closed_cleanly_is_never_truncated() {
         let is_kept = world.read_file(path).unwrap() == bytes;
         assert_eq!(is_kept, is_closed, "bit {bit}: {:?}", rig.reports);
         if is_closed {
-            assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced), "bit {bit}: {:?}", rig.reports);
+            assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable), "bit {bit}: {:?}", rig.reports);
             assert_eq!(verify(&rig.fetch(id, 4, 500).unwrap()), [(4, 4)]);
         }
         if is_closed && bit == 8 * 500 {
@@ -327,7 +328,7 @@ fn a_legacy_message_that_cannot_be_converted_is_reported() {
     let [report] = &rig.reports[..] else { panic!("{:?}", rig.reports) };
     assert!(report.starts_with("ReadOnly byte 0: message 0: CRC-32 "), "{report}");
     assert!(report.ends_with("; messages of format 0 or 1 stay as they are, and are not served"), "{report}");
-    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
+    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable));
 }
 
 /// An adopted log has preallocated space after its end, too.

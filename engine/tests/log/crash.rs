@@ -60,7 +60,7 @@ impl Model {
         while at < offsets.end {
             let slices = match rig.fetch(id, at, 64 << 10) {
                 // Retention may delete segments during the read.
-                Err(ReadError::Gone) => {
+                Err(ReadError::STALE_PLAN) => {
                     seen.clear();
                     at = rig.set().offsets(id).start;
                     continue;

@@ -2,8 +2,9 @@
 //! acknowledged record, affect no other log, and be transient.
 
 use crate::rig::{Rig, limits, new_log, small, unscrubbed, world};
+use engine::internal::{AppendError, Shortage};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
-use engine::log::{AppendError, Durability, LogConfig, LogId, LogLimits, Shortage, StorageEvent};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, StorageEvent};
 use libc::{EIO, ENOSPC};
 
 fn boot(world: &SimWorld) -> Rig {
@@ -34,7 +35,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             let promised = rig.set().offsets(bad).durable;
             let unwritable = rig.events.iter().any(|event| matches!(event, StorageEvent::Unwritable { .. }));
             if unwritable {
-                assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "{kind:?} {nth}");
+                assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Unwritable), "{kind:?} {nth}");
             }
             // A fault that has not been injected by now must not hit the other log.
             world.faults(|faults| *faults = SimFaults::default());
@@ -63,7 +64,7 @@ fn after_a_failed_flush_reads_stop_at_the_durable_offset() {
         rig.pass(100);
         assert_eq!(rig.set().offsets(id).durable, durable);
         assert_eq!(rig.read_all(id).last(), Some(&(durable - 1, durable - 1)));
-        assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
+        assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable));
     }
 }
 
@@ -76,20 +77,20 @@ fn a_log_resumes_after_a_full_disk_without_a_restart() {
         rig.write(b, 1, 100);
         world.faults(|faults| faults.capacity = (300 << 10) + seed * 4096);
         let refused = fill(&mut rig, a, 2000);
-        assert_eq!(refused, Some(AppendError::Short(Shortage::Room)));
+        assert_eq!(refused, Some(AppendError::Exhausted(Shortage::DiskSpace)));
         rig.until_event("rejection", |event| matches!(event, StorageEvent::NonDurableDropped { .. }));
         rig.until_durable(a);
         let offsets = rig.set().offsets(a);
         assert!(rig.events.contains(&StorageEvent::NonDurableDropped {
             id: a,
             from: offsets.end,
-            shortage: Shortage::Room
+            shortage: Shortage::DiskSpace
         }));
         rig.check_whole(a);
         // The other log can still use the space that it has preallocated.
         rig.write(b, 1, 100);
         rig.pass(3000);
-        assert_eq!(rig.append(a, 1, 100), Err(AppendError::Short(Shortage::Room)), "still full");
+        assert_eq!(rig.append(a, 1, 100), Err(AppendError::Exhausted(Shortage::DiskSpace)), "still full");
         world.faults(|faults| faults.capacity = 64 << 20);
         rig.until_event("healing", |event| *event == StorageEvent::AppendsResumed { id: a });
         assert_eq!(fill(&mut rig, a, 100), None);
@@ -107,7 +108,7 @@ fn a_log_that_filled_the_disk_can_be_emptied() {
     for seed in 0..16 {
         let (world, mut rig, id) = new_log(seed, small(), unscrubbed());
         world.faults(|faults| faults.capacity = (2 << 20) + seed * 4096);
-        assert_eq!(fill(&mut rig, id, 4000), Some(AppendError::Short(Shortage::Room)));
+        assert_eq!(fill(&mut rig, id, 4000), Some(AppendError::Exhausted(Shortage::DiskSpace)));
         rig.until_event("rejection", |event| matches!(event, StorageEvent::NonDurableDropped { .. }));
 
         rig.set().truncate_fully_and_start_at(id, 9000).unwrap();

@@ -3,8 +3,9 @@
 //! restore truncated ones.
 
 use crate::rig::{Rig, UID, limits, on_a_new_log, small, world, write_topic_id};
+use engine::internal::{AppendError, FollowerAppendError};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{AppendError, FollowerAppendError, LogConfig, LogId, LogLimits, ReadError};
+use engine::log::{LogConfig, LogId, LogLimits, ReadError};
 use records::batch::{BatchBuilder, BatchView};
 
 /// Offset and leader epoch of a batch of one record.
@@ -156,7 +157,7 @@ fn invalid_batches_are_rejected_without_effect() {
     assert_eq!(held(&mut rig, id), PLACES[..4]);
     rig.set().truncate_fully_and_start_at(id, 0).unwrap();
     assert_eq!(offer(&mut rig, id, &batch((30, 3), 200)), Err(AppendError::Busy.into()));
-    assert_eq!(rig.set().truncate_by_epoch(id, 1, 5), Err(AppendError::Busy));
+    assert_eq!(rig.set().truncate_to_epoch_end(id, 1, 5), Err(AppendError::Busy));
 }
 
 #[test]
@@ -235,7 +236,7 @@ fn an_epoch_ends_where_either_log_says() {
     ] {
         let (world, mut rig, id) = log_of(1, &PLACES[..6]);
         rig.set().advance_start(id, start);
-        rig.set().truncate_by_epoch(id, epoch, told_end).unwrap();
+        rig.set().truncate_to_epoch_end(id, epoch, told_end).unwrap();
         rig.until_truncated();
         let (mut rig, id) = after_power_cut(&world, rig);
         let (offsets, last) =

@@ -48,7 +48,7 @@ fn arrive(rig: &mut Rig, id: LogId, mut room: Buf) -> AppendInfo {
         max_timestamp: 1000,
         offset_of_max_timestamp: base_offset + 1,
     };
-    rig.set().append_leased(id, batch).unwrap()
+    rig.set().append_in_place(id, batch).unwrap()
 }
 
 #[test]

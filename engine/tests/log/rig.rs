@@ -1,15 +1,15 @@
 //! The harness of the log tests: a shard's event loop on any driver, batches whose contents follow from their offset
 //! and timestamp, and helpers that read everything back from memory or disk.
 
-use engine::internal::Devices;
+use engine::internal::{AppendError, Devices};
 use engine::io::glommio::GlommioDriver;
 use engine::io::sim::SimWorld;
 use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::UringDriver;
 use engine::io::{Driver, OpCompletion, Owner};
 use engine::log::{
-    Append, AppendError, AppendInfo, CompactionTerms, LogConfig, LogId, LogLimits, LogName, LogSet, Read, ReadError,
-    RecoveredLog, ShardDir, StorageEvent, recover, scan_data_dir,
+    Append, AppendInfo, CompactionTerms, LogConfig, LogId, LogLimits, LogName, LogSet, Read, ReadError, RecoveredLog,
+    ShardDir, StorageEvent, recover, scan_data_dir,
 };
 use engine::mem::Slice;
 use engine::shard::Io;
@@ -322,7 +322,7 @@ impl Rig {
         let last_offset = base_offset + (view.last_offset() - view.base_offset());
         let (max_timestamp, offset_of_max_timestamp) = (view.max_timestamp(), last_offset);
         let append = Append { bytes, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp };
-        self.set().append(id, append)
+        self.set().append_as_leader(id, append)
     }
 
     /// Appends `batches` batches within one turn.

@@ -3,8 +3,9 @@
 //! code.
 
 use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, verify, world};
+use engine::internal::{AppendError, Shortage};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
-use engine::log::{AppendError, Durability, LogConfig, LogId, LogLimits, Read, Shortage, StorageEvent};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, Read, StorageEvent};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
@@ -26,7 +27,7 @@ fn try_all(rig: &mut Rig, ids: &[LogId], rounds: usize) {
     for round in 0..rounds {
         for &id in ids {
             match rig.append(id, 1, 900 + round * 37 % 3000) {
-                Ok(_) | Err(AppendError::Short(_) | AppendError::Busy) => {}
+                Ok(_) | Err(AppendError::Exhausted(_) | AppendError::Busy) => {}
                 Err(refused) => panic!("{id:?} refuses for good: {refused}; {:?}", rig.events),
             }
         }
@@ -81,7 +82,7 @@ fn a_log_resumes_after_any_shortage_without_a_restart() {
             let all = [old, new].concat();
             try_all(&mut rig, &all, 100);
             rig.pass(3_000);
-            assert!(matches!(rig.append(new[0], 1, 100), Err(AppendError::Short(_))), "{case}");
+            assert!(matches!(rig.append(new[0], 1, 100), Err(AppendError::Exhausted(_))), "{case}");
             world.faults(|faults| faults.short_of = 0);
             everything_works(&mut rig, &all, &case);
             survives_a_crash(&world, rig, &["a-1", "b-2", "c-3", "d-4"], &case);
@@ -143,7 +144,7 @@ fn a_failed_flush_is_not_transient() {
         rig.append(bad, 1, 5000).unwrap();
         rig.until_event("the log is unwritable", |event| matches!(event, StorageEvent::Unwritable { .. }));
         rig.pass(60_000);
-        assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "errno {code}: until a restart");
+        assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Unwritable), "errno {code}: until a restart");
         assert_eq!(rig.set().offsets(bad).durable, durable);
         rig.write(good, 1, 100);
         world.kill();
@@ -237,7 +238,7 @@ fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
     rig.write_many(id, 10, 1, 1000);
     world.faults(|faults| faults.short_of = ENOSPC);
     try_all(&mut rig, &[id], 100);
-    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Short(Shortage::Room)));
+    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Exhausted(Shortage::DiskSpace)));
 
     let end = rig.set().offsets(id).durable;
     rig.set().advance_start(id, end - 1);
@@ -264,7 +265,7 @@ fn retention_makes_room_on_a_full_disk() {
     world.faults(|faults| faults.capacity = used);
     try_all(&mut rig, &[new], 5);
     rig.pass(2_000);
-    assert_eq!(rig.append(new, 1, 100), Err(AppendError::Short(Shortage::Room)));
+    assert_eq!(rig.append(new, 1, 100), Err(AppendError::Exhausted(Shortage::DiskSpace)));
     rig.set().set_config(old, LogConfig { retention_bytes: 64 << 10, ..small() });
     rig.until_event("healing", |event| *event == StorageEvent::AppendsResumed { id: new });
     everything_works(&mut rig, &[new], "after retention");

@@ -26,7 +26,7 @@ fn segment(base: i64, suffix: &str) -> String {
     format!("/data/t-0/{base:020}.log{suffix}")
 }
 
-fn append_one(rig: &mut Rig, id: LogId) -> Result<(), engine::log::AppendError> {
+fn append_one(rig: &mut Rig, id: LogId) -> Result<(), engine::internal::AppendError> {
     let base_offset = rig.set().offsets(id).end;
     let mut builder = BatchBuilder::new().position(base_offset, 7);
     builder.append(1000, Some(b"new"), Some(b"value"), &[]);

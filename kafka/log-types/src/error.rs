@@ -6,12 +6,12 @@ use crate::Shortage;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// The log is unwritable after a failed write or fsync, or because recovery found corruption. It stays so until
-    /// recovery runs again, at a restart or in a repair. This has nothing to do with fencing by epoch.
+    /// recovery runs again, at a restart or in a repair.
     #[error("the log was fenced after an I/O error")]
-    Fenced,
+    Unwritable,
     /// A system resource is exhausted. Appends resume once it is available.
     #[error("{0}")]
-    Short(Shortage),
+    Exhausted(Shortage),
     /// The shard's limit on unwritten bytes is reached, the log is being truncated, or it is switching to its copy in
     /// another log directory. Retry in a later iteration of the event loop.
     #[error("the log is busy")]

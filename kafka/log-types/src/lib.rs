@@ -1,10 +1,9 @@
 //! The types that the storage engine and the broker share. Neither of those crates depends on the other.
 //!
-//! This crate is internal and unsupported. Use the paths that `engine::log` and `broker::store` re-export.
+//! This crate is internal and unsupported. Use the paths that `engine` and `broker` re-export.
 
 mod batches;
 mod compaction;
-mod compat;
 mod config;
 mod damage;
 mod error;

@@ -7,10 +7,10 @@ use std::io;
 pub enum Shortage {
     /// Disk space, inodes or quota.
     #[error("the disk is full")]
-    Room,
+    DiskSpace,
     /// File descriptors, of this process or of the whole system.
     #[error("too many files are open")]
-    Files,
+    FileDescriptors,
     /// Memory, or another resource that the kernel needs for a system call.
     #[error("the system is short of memory")]
     Memory,
@@ -20,10 +20,10 @@ impl Shortage {
     /// The shortage that caused `error`, or `None` if the error is not transient.
     pub fn of(error: &io::Error) -> Option<Shortage> {
         if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
-            return Some(Shortage::Room);
+            return Some(Shortage::DiskSpace);
         }
         match error.raw_os_error()? {
-            libc::EMFILE | libc::ENFILE => Some(Shortage::Files),
+            libc::EMFILE | libc::ENFILE => Some(Shortage::FileDescriptors),
             libc::ENOMEM | libc::EAGAIN | libc::EINTR => Some(Shortage::Memory),
             _ => None,
         }

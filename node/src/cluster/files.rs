@@ -7,6 +7,7 @@ use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
 use broker::{Broker, Input, ShardId};
+use engine::internal::Shortage;
 use engine::log::{self, LogLimits};
 use engine::shard::{Io, join_bounded};
 use engine::time::Mono;
@@ -195,7 +196,7 @@ impl ClusterFiles {
                         let stored = ClusterInput::SnapshotStored(id, bytes.len() as u64);
                         match log.store_snapshot(id, bytes).await {
                             // The log has the same records, or the next check of its files asks for another snapshot.
-                            Err(error) if log::Shortage::of(&error).is_some() => continue,
+                            Err(error) if Shortage::of(&error).is_some() => continue,
                             Err(error) if log.is_only_voter() => {
                                 tracing::warn!(
                                     "{}: {error}; without this snapshot startup replays more of the log",

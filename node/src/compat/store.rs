@@ -10,7 +10,7 @@ use broker::store::{
     Append, AppendRefused, BatchFacts, CompactionTerms, KnownTransactions, LogId, LogOffsets, LogPlace, LogSettings,
     LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
-use engine::log::{AppendError, CheckpointedLog, LogConfig, LogEvent, Read, ReadError};
+use engine::log::{CheckpointedLog, LogConfig, LogEvent, Read, ReadError, Shortage};
 use engine::mem::Slice;
 use protocol::batch::BatchView;
 use std::collections::BTreeMap;
@@ -54,7 +54,12 @@ pub fn store_event(event: &LogEvent) -> Option<StoreEvent> {
     Some(match *event {
         LogEvent::Durable { id, upto } => StoreEvent::Durable { log: id, upto },
         LogEvent::Rejected { id, from, shortage } => {
-            StoreEvent::Rejected { log: id, from, why: AppendError::Short(shortage).into() }
+            let why = match shortage {
+                Shortage::Room => AppendRefused::Full,
+                Shortage::Files => AppendRefused::NoFiles,
+                Shortage::Memory => AppendRefused::NoMemory,
+            };
+            StoreEvent::Rejected { log: id, from, why }
         }
         LogEvent::Fenced { id, .. } => StoreEvent::Fenced { log: id },
         LogEvent::StartMoved { id, start } => StoreEvent::StartMoved { log: id, start },

@@ -71,9 +71,9 @@ impl Shard {
                     let result = read.await;
                     disk_reads.borrow_mut().complete(cost_bytes);
 
-                    // The engine's `Gone` only means a stale plan: the segment was replaced, truncated or deleted
-                    // during the read, for example by compaction. The records may still exist.
-                    if let Err(ReadError::Gone) = result {
+                    // The segment was replaced, truncated or deleted during the read, for example by compaction. The
+                    // records may still exist.
+                    if let Err(ReadError::STALE_PLAN) = result {
                         marks::reached!("node: a read met a segment that was replaced");
                         return disk_reads.borrow_mut().retry(request);
                     }
@@ -95,7 +95,7 @@ impl Shard {
         self.io.spawn(async move {
             let result = search.await;
             // A segment changed during the search, so it is planned again.
-            if let Err(ReadError::Gone) = result {
+            if let Err(ReadError::STALE_PLAN) = result {
                 return timestamp_retries.borrow_mut().push((ticket, log, timestamp));
             }
             let result = result.map(|hit| hit.map(|hit| EngineChunk::Slice(hit.bytes))).map_err(store::read_fault);

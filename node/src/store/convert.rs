@@ -5,7 +5,7 @@ use engine::log::ReadError;
 
 pub(crate) fn read_fault(error: ReadError) -> ReadFault {
     match error {
-        ReadError::Gone => ReadFault::Gone,
+        ReadError::STALE_PLAN => ReadFault::Gone,
         corrupt @ ReadError::Corrupt { .. } => {
             marks::reached!("node: damaged records were refused");
             ReadFault::Corrupt(corrupt.to_string())

@@ -4,8 +4,8 @@ use super::{EngineChunk, EngineStore, into_chunks};
 use broker::config::CleanerSettings;
 use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog, SegmentInfo};
 use broker::store::{ReadRange, StoreRead};
-use engine::internal::RetentionHold;
-use engine::log::{Append, AppendError, CompactionTerms, FollowerAppendError, LeasedAppend, LogConfig, LogId, Read};
+use engine::internal::{AppendError, FollowerAppendError, RetentionHold};
+use engine::log::{Append, CompactionTerms, LeasedAppend, LogConfig, LogId, Read};
 use engine::mem::{Buf, Slice};
 use protocol::batch::BatchView;
 
@@ -46,7 +46,7 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendError> {
-        self.logs.append(log, batch).map(drop)
+        self.logs.append_as_leader(log, batch).map(drop)
     }
 
     #[inline(always)]
@@ -112,7 +112,7 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendError> {
-        self.logs.truncate_by_epoch(log, epoch, end)
+        self.logs.truncate_to_epoch_end(log, epoch, end)
     }
 
     fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendError> {
@@ -199,7 +199,7 @@ impl EngineStore {
         let offset_of_max_timestamp = last_offset;
         let append =
             LeasedAppend { lease, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp };
-        match self.logs.append_leased(log, append) {
+        match self.logs.append_in_place(log, append) {
             Ok(_) => Ok(()),
             Err((error, append)) => {
                 // The broker may retry, so it gets the batch back.

@@ -28,8 +28,8 @@ const REEXPORTED: &[(&str, &str)] = &[
     ),
     (
         "engine",
-        "Append AppendError CompactionTerms Damage Durability KnownTransactions LogConfig LogId LogOffsets RepairError \
-         RepairEvent RepairPolicy Shortage VerbatimError",
+        "Append CompactionTerms Damage Durability KnownTransactions LogConfig LogId LogOffsets RepairError RepairEvent \
+         RepairPolicy",
     ),
 ];
 

@@ -10,8 +10,9 @@ use crate::embedded::limits::{CLOSE_TIMEOUT, RECOVERIES_AT_ONCE};
 use crate::embedded::recovery::{LogSpec, OpenedLog};
 use crate::embedded::reply::Reply;
 use crate::embedded::{Error, Finding, FindingKind, Result};
+use crate::internal::AppendError;
 use crate::io::OpCompletion;
-use crate::log::{Append, AppendError, LogId, LogSet, RecoveredLog, ShutdownError, StorageEvent};
+use crate::log::{Append, LogId, LogSet, RecoveredLog, ShutdownError, StorageEvent};
 use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
 use std::cell::RefCell;
@@ -107,11 +108,11 @@ impl Partitions {
             match event {
                 StorageEvent::Durable { id, upto } => self.acknowledge(id, upto as u64),
                 StorageEvent::NonDurableDropped { id, from, shortage } => {
-                    self.state(id).fail_appends(from as u64, AppendError::Short(shortage));
+                    self.state(id).fail_appends(from as u64, AppendError::Exhausted(shortage));
                 }
                 StorageEvent::Unwritable { id, error } if self.state(id).check_readable().is_ok() => {
                     self.state(id).status = Status::ReadOnly { reason: error };
-                    self.state(id).fail_appends(0, AppendError::Fenced);
+                    self.state(id).fail_appends(0, AppendError::Unwritable);
                 }
                 StorageEvent::SegmentSealed { .. } => has_sealed = true,
                 StorageEvent::LogStartAdvanced { .. } => has_start_moved = true,
@@ -151,7 +152,7 @@ impl Partitions {
         let read_only = self.states.iter().find(|state| matches!(state.status, Status::ReadOnly { .. }));
         match (self.logs.shutdown(self.io.now() + CLOSE_TIMEOUT, drop), read_only) {
             (Err(ShutdownError::Fenced), Some(state)) => {
-                Err(ShutdownError::Io(std::io::Error::other(state.append_error(AppendError::Fenced))))
+                Err(ShutdownError::Io(std::io::Error::other(state.append_error(AppendError::Unwritable))))
             }
             (closed, _) => closed,
         }
@@ -228,7 +229,7 @@ impl Partitions {
             max_timestamp: batch.timestamp_ms,
             offset_of_max_timestamp: base_offset,
         };
-        if let Err(error) = self.logs.append(log, append) {
+        if let Err(error) = self.logs.append_as_leader(log, append) {
             return reply.send(Err(state.append_error(error)));
         }
 

@@ -42,7 +42,7 @@ impl Partitions {
                         Ok(slices) if slices.is_empty() => Err(missing()),
                         Ok(slices) => Ok(copy_out(&slices)),
                         // The segment was deleted. The next fetch reports the new start.
-                        Err(ReadError::Gone) => Ok(Vec::new()),
+                        Err(ReadError::STALE_PLAN) => Ok(Vec::new()),
                         Err(error) => Err(Error::read(error, Some(offset))),
                     });
                 });
@@ -60,7 +60,7 @@ impl Partitions {
             reply.send(match lookup.await {
                 // The records of a batch share their timestamp. The batch may be truncated in part, or not durable yet.
                 Ok(batch) => Ok(Some(batch.map_or(end, |batch| (batch.base_offset as u64).clamp(start, end)))),
-                Err(ReadError::Gone) => Ok(None),
+                Err(ReadError::STALE_PLAN) => Ok(None),
                 Err(error) => Err(Error::read(error, None)),
             });
         });

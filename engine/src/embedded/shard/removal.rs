@@ -5,7 +5,8 @@ use super::state::Status;
 use crate::embedded::limits::{RETENTION_CHECK_MS, SEGMENT_BYTES, TRUNCATION_RETRY_MS};
 use crate::embedded::reply::Reply;
 use crate::embedded::{Error, Result};
-use crate::log::{AppendError, LogId};
+use crate::internal::AppendError;
+use crate::log::LogId;
 use crate::time::Mono;
 
 /// A truncation that readers see already, and that waits for a checkpoint to make it durable.

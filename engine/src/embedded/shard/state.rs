@@ -4,7 +4,7 @@ use crate::embedded::budget::Permit;
 use crate::embedded::recovery::LogSpec;
 use crate::embedded::reply::Reply;
 use crate::embedded::{Error, Result};
-use crate::log::AppendError;
+use crate::internal::AppendError;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -56,7 +56,7 @@ impl PartitionState {
 
     pub(super) fn check_writable(&self) -> Result<()> {
         match &self.status {
-            Status::ReadOnly { .. } => Err(self.append_error(AppendError::Fenced)),
+            Status::ReadOnly { .. } => Err(self.append_error(AppendError::Unwritable)),
             _ => self.check_readable(),
         }
     }
@@ -70,10 +70,12 @@ impl PartitionState {
     pub(super) fn append_error(&self, cause: AppendError) -> Error {
         let partition = self.name.clone();
         match (cause, &self.status) {
-            (AppendError::Short(shortage), _) => Error::shortage(&self.dir, shortage),
+            (AppendError::Exhausted(shortage), _) => Error::shortage(&self.dir, shortage),
             (AppendError::Deleted, _) => Error::TopicDeleted { topic: self.topic.clone() },
-            (AppendError::Fenced, Status::ReadOnly { reason }) => Error::ReadOnly { partition, reason: reason.clone() },
-            (AppendError::Fenced, _) => Error::ReadOnly { partition, reason: cause.to_string() },
+            (AppendError::Unwritable, Status::ReadOnly { reason }) => {
+                Error::ReadOnly { partition, reason: reason.clone() }
+            }
+            (AppendError::Unwritable, _) => Error::ReadOnly { partition, reason: cause.to_string() },
             (AppendError::Busy, _) => unreachable!("the budget bounds memory, and no log is moved or loses its end"),
         }
     }

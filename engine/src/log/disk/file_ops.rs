@@ -67,7 +67,7 @@ pub(crate) async fn for_each_file<I, T, E>(
     step: impl AsyncFn(&I) -> Result<T, E>,
     cause: impl Fn(&E) -> Option<&io::Error>,
 ) -> Vec<Result<T, E>> {
-    let lacks_descriptor = |error: &E| cause(error).and_then(Shortage::of) == Some(Shortage::Files);
+    let lacks_descriptor = |error: &E| cause(error).and_then(Shortage::of) == Some(Shortage::FileDescriptors);
     let mut results = join_bounded(concurrency, items.iter().map(|item| step(item))).await;
 
     let mut pauses_left = DESCRIPTOR_TIMEOUT_MS / OPEN_RETRY_MS;

@@ -63,7 +63,7 @@ impl SegmentRemoval {
         let checkpointed = self.checkpoint.run(io).await;
 
         // The disk may be too full even for a checkpoint. Removals that become durable oldest first need none.
-        let syncs_each = checkpointed.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::Room));
+        let syncs_each = checkpointed.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::DiskSpace));
         if let Err(error) = checkpointed
             && !syncs_each
         {

@@ -185,7 +185,7 @@ impl DiskReader {
         read: Result<T, ReadError>,
     ) -> Result<T, ReadError> {
         if !segment.is_live.get() {
-            return Err(ReadError::Gone);
+            return Err(ReadError::STALE_PLAN);
         }
         if let Err(ReadError::Corrupt { .. }) = read {
             self.suspects.add(id, segment.base);
@@ -354,7 +354,7 @@ impl DiskReader {
                 }
                 Ok(file)
             }
-            Err(_) if !segment.is_live.get() => Err(ReadError::Gone),
+            Err(_) if !segment.is_live.get() => Err(ReadError::STALE_PLAN),
             Err(error) => Err(self.io_error(id, segment, &error)),
         }
     }
@@ -386,7 +386,7 @@ impl DiskReader {
         loop {
             let opened = open().await;
             let may_retry = std::mem::take(&mut is_first) || self.io.now() < self.descriptor_deadline;
-            if !may_retry || opened.as_ref().err().and_then(Shortage::of) != Some(Shortage::Files) {
+            if !may_retry || opened.as_ref().err().and_then(Shortage::of) != Some(Shortage::FileDescriptors) {
                 return opened;
             }
             self.descriptors.request();

@@ -339,7 +339,7 @@ impl SegmentRecovery<'_> {
                 Ok(index) => format!("index of the segment at {}: rebuilt", index.base_offset),
                 Err(error) => format!("index, {error}: rebuilt"),
             },
-            Err(error) if Shortage::of(&error) == Some(Shortage::Files) => return Err(error),
+            Err(error) if Shortage::of(&error) == Some(Shortage::FileDescriptors) => return Err(error),
             Err(error) => format!("index, {error}: rebuilt"),
         };
         opened.report.push(Repair::rebuild(path, reason));

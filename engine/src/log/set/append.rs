@@ -14,15 +14,19 @@ impl LogSet {
     ///
     /// It returns at once. [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) follows, or `NonDurableDropped`
     /// after a resource shortage, or `Unwritable` after an I/O error, unless the log is truncated or deleted first.
-    pub fn append(&mut self, id: LogId, batch: Append<'_>) -> Result<AppendInfo, AppendError> {
+    pub fn append_as_leader(&mut self, id: LogId, batch: Append<'_>) -> Result<AppendInfo, AppendError> {
         let summary = BatchSummary::from(&batch);
         self.check_append(id, &summary)?;
         Ok(self.append_checked(id, &summary, BatchBytes::Borrowed(batch.bytes)))
     }
 
-    /// Like [`LogSet::append`], for a batch that was received into a [lease](LogSet::lease). Nothing is copied unless
+    /// Like [`LogSet::append_as_leader`], for a batch that was received into a [lease](LogSet::lease). Nothing is copied unless
     /// the lease has been revoked. An error returns the batch.
-    pub fn append_leased(&mut self, id: LogId, batch: LeasedAppend) -> Result<AppendInfo, (AppendError, LeasedAppend)> {
+    pub fn append_in_place(
+        &mut self,
+        id: LogId,
+        batch: LeasedAppend,
+    ) -> Result<AppendInfo, (AppendError, LeasedAppend)> {
         let summary = BatchSummary::from(&batch);
         match self.check_append(id, &summary) {
             Ok(()) => Ok(self.append_checked(id, &summary, BatchBytes::Leased(batch.lease))),
@@ -32,7 +36,7 @@ impl LogSet {
 
     /// Lends the next `len` bytes of the log's tail cache, so that a batch can be received from the socket in place.
     ///
-    /// Any other append revokes the lease, and [`LogSet::append_leased`] then copies the batch. Returns `None` if the
+    /// Any other append revokes the lease, and [`LogSet::append_in_place`] then copies the batch. Returns `None` if the
     /// log would refuse such a batch now, or would roll for it.
     pub fn lease(&mut self, id: LogId, len: usize) -> Option<Lease> {
         self.memory.check_capacity(len, &self.limits).ok()?;

@@ -119,7 +119,7 @@ impl LogSet {
             let written = job.run(&io).await;
             match &written {
                 Ok(()) => starts.report_durable(),
-                Err(error) if Shortage::of(error) == Some(Shortage::Files) => descriptors.request(),
+                Err(error) if Shortage::of(error) == Some(Shortage::FileDescriptors) => descriptors.request(),
                 Err(_) => {}
             }
             for marker in markers.iter().filter(|_| written.is_ok()) {

@@ -255,7 +255,7 @@ impl LogSet {
             Err(error) => {
                 log.new_segment = Some(segment);
                 // A shutdown does not wait for space. The journal then stays for the next startup.
-                if self.is_closing.get() && Shortage::of(&error) == Some(Shortage::Room) {
+                if self.is_closing.get() && Shortage::of(&error) == Some(Shortage::DiskSpace) {
                     return self.mark_unwritable(id, &IoFailure::new("name", base, error));
                 }
                 self.wait_for_descriptor(id, IoFailure::new("name", base, error));

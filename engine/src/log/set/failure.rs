@@ -72,8 +72,8 @@ impl Shortages {
         }
 
         let (what, until) = match shortage {
-            Shortage::Room => ("disk full", "space and inodes are available"),
-            Shortage::Files => (
+            Shortage::DiskSpace => ("disk full", "space and inodes are available"),
+            Shortage::FileDescriptors => (
                 "no file can be opened",
                 "files can be opened again; raise the open file limit (ulimit -n, LimitNOFILE)",
             ),
@@ -94,7 +94,7 @@ impl LogSet {
     /// Starts to drain the log after a shortage, and marks it unwritable after any other error.
     pub(super) fn handle_io_failure(&mut self, id: LogId, failure: IoFailure) {
         let Some(shortage) = failure.shortage() else { return self.mark_unwritable(id, &failure) };
-        if shortage == Shortage::Files {
+        if shortage == Shortage::FileDescriptors {
             self.devices.descriptors().request();
             self.close_idle_files();
         }
@@ -112,13 +112,13 @@ impl LogSet {
         };
 
         let bytes = match (shortage, log.writer(failure.base)) {
-            (Shortage::Room, Some(writer)) => writer.appended.saturating_sub(writer.written()),
+            (Shortage::DiskSpace, Some(writer)) => writer.appended.saturating_sub(writer.written()),
             _ => 0,
         };
         log.status = LogStatus::Draining(ResourceNeed { shortage, bytes });
         self.jobs.relocator.restart(id);
         self.shortages.begin(log, shortage, &failure.error);
-        if shortage == Shortage::Room {
+        if shortage == Shortage::DiskSpace {
             self.dirs[log.dir.log_dir].request_space_release();
         }
     }
@@ -126,7 +126,7 @@ impl LogSet {
     /// Handles a failure to open a file. While other files can be closed to free a descriptor, the log stays online for
     /// a limited time. Returns whether it does.
     pub(super) fn wait_for_descriptor(&mut self, id: LogId, failure: IoFailure) -> bool {
-        let may_help = Shortage::of(&failure.error) == Some(Shortage::Files) && self.close_idle_files();
+        let may_help = Shortage::of(&failure.error) == Some(Shortage::FileDescriptors) && self.close_idle_files();
         let Some(log) = self.logs.get_any_mut(id) else { return false };
         let since = *log.dir.open_failing_since.get_or_insert(self.now);
 
@@ -215,7 +215,7 @@ impl LogSet {
 
         (log.status, log.dir.open_failing_since) = (LogStatus::Online, None);
         // On a disk that was just full, the next write asks only for the space that it needs.
-        log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = need.shortage == Shortage::Room);
+        log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = need.shortage == Shortage::DiskSpace);
         self.shortages.end(id);
         self.events.push_back(StorageEvent::AppendsResumed { id });
     }
@@ -224,7 +224,7 @@ impl LogSet {
 /// Whether `need` can be met. Free space says nothing about inodes and descriptors, so this also creates `file`.
 async fn probe(io: &Io, file_system: &Path, log_dir: &Path, file: &Path, need: ResourceNeed) -> io::Result<bool> {
     let free_bytes = file_ops::free_bytes(io, file_system).await?;
-    if need.shortage == Shortage::Room && free_bytes < need.bytes + FULL_RESERVE_BYTES {
+    if need.shortage == Shortage::DiskSpace && free_bytes < need.bytes + FULL_RESERVE_BYTES {
         return Ok(false);
     }
 

@@ -129,7 +129,7 @@ impl LogSet {
     /// If `error` is the writer's first to report a full disk, has it try again after all shards have released their
     /// space. Returns whether it does.
     pub(super) fn wait_for_space_release(&mut self, id: LogId, base: i64, error: &io::Error) -> bool {
-        let is_disk_full = Shortage::of(error) == Some(Shortage::Room);
+        let is_disk_full = Shortage::of(error) == Some(Shortage::DiskSpace);
         let Some(log) = self.logs.get_mut(id).filter(|_| is_disk_full) else { return false };
         let dir = &mut self.dirs[log.dir.log_dir];
         let Some(writer) = log.writer_mut(base).filter(|writer| !writer.has_awaited_release) else { return false };

@@ -102,7 +102,7 @@ impl LogSet {
             // retries.
             if is_truncating {
                 reader.io.sleep_until(reader.io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
-                return Err(ReadError::Gone);
+                return Err(ReadError::STALE_PLAN);
             }
             for segment in &on_disk {
                 let hit = reader.find_time(id, segment, start, timestamp).await?;

@@ -51,7 +51,7 @@ impl LogSet {
             let _permit = semaphore.acquire().await;
             let result = write(&io, &dir, identity, &bytes).await;
             // Segments can be deleted only after this write, so a full disk would otherwise stay full.
-            if result.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::Room)) {
+            if result.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::DiskSpace)) {
                 let _ = file_ops::unlink(&io, &names::reserve(names::parent(&dir))).await;
             }
             LogOutcome::RemoteStateWritten { bytes, result }

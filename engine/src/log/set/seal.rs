@@ -101,7 +101,7 @@ impl LogSet {
 
         // A segment below the log start offset must not wait for space for its index, because only its deletion may
         // free any.
-        let may_delete = shortage == Shortage::Room && log.status.is_stable() && !self.is_closing.get();
+        let may_delete = shortage == Shortage::DiskSpace && log.status.is_stable() && !self.is_closing.get();
         let start = log.offsets.local_start();
         if let Some(segment) = log.segment_mut(base).filter(|segment| may_delete && segment.end <= start) {
             segment.is_sealed = true;

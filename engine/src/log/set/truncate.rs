@@ -75,7 +75,7 @@ impl LogSet {
     /// [`StorageEvent::Truncated`] follows, even if nothing is removed.
     ///
     /// A log that refuses appends returns that error, and is not changed.
-    pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
+    pub fn truncate_to_epoch_end(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
         assert!(epoch >= 0 && leader_end >= 0, "epoch {epoch} cannot end at {leader_end}");
         let log = self.logs.get(id).ok_or(AppendError::Deleted)?;
         log.status.check_appendable()?;

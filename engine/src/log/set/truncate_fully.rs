@@ -46,7 +46,7 @@ impl LogSet {
     pub fn truncate_fully_and_start_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
         assert!(offset >= 0, "a log cannot start at {offset}");
         let log = self.logs.get_mut(id).ok_or(AppendError::Deleted)?;
-        if !matches!(log.status, LogStatus::Suspended { need, .. } if need.shortage == Shortage::Room) {
+        if !matches!(log.status, LogStatus::Suspended { need, .. } if need.shortage == Shortage::DiskSpace) {
             log.status.check_appendable()?;
         }
 
@@ -121,7 +121,7 @@ impl LogSet {
             let run = async {
                 if let Some(checkpoint) = checkpoint {
                     let written = checkpoint.run(&io).await;
-                    let is_full = written.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::Room));
+                    let is_full = written.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::DiskSpace));
                     if is_full && deletes_files && has_dir && stray_dir.is_none() {
                         delete_all_but_newest(&io, &dir).await?;
                     }

@@ -108,9 +108,9 @@ impl LogStatus {
             LogStatus::Draining(need)
             | LogStatus::Suspended { need, .. }
             | LogStatus::Truncating { cause: TruncationCause::Shortage(need), .. } => {
-                Err(AppendError::Short(need.shortage))
+                Err(AppendError::Exhausted(need.shortage))
             }
-            LogStatus::Unwritable => Err(AppendError::Fenced),
+            LogStatus::Unwritable => Err(AppendError::Unwritable),
             LogStatus::Switching { .. } if marks::planted!("engine: append while a log changes its folder") => Ok(()),
             LogStatus::Truncating { cause: TruncationCause::Requested, .. } | LogStatus::Switching { .. } => {
                 Err(AppendError::Busy)

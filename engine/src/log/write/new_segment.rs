@@ -112,7 +112,7 @@ impl NewSegment {
         matches!(self.source, Source::NewLog { .. })
     }
 
-    /// Makes the file durable under its final name. It may be called again after a [shortage](crate::log::Shortage).
+    /// Makes the file durable under its final name. It may be called again after a [shortage](crate::log::shortage::Shortage).
     ///
     /// A new log takes two rounds of concurrent flushes, which the file system can merge with those of other logs.
     pub(crate) async fn make_durable(&mut self, io: &Io) -> io::Result<()> {

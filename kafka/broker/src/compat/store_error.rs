@@ -5,7 +5,7 @@ use log_types::{AppendError, FollowerAppendError, LogId, Shortage};
 use protocol::batch::BatchView;
 
 #[doc(hidden)]
-#[deprecated(note = "use `engine::log::AppendError`")]
+#[deprecated(note = "use `engine::internal::AppendError`")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefused {
     #[error("the replica is offline; the broker's log has the cause")]
@@ -23,10 +23,10 @@ pub enum AppendRefused {
 impl From<AppendError> for AppendRefused {
     fn from(error: AppendError) -> AppendRefused {
         match error {
-            AppendError::Fenced | AppendError::Deleted => AppendRefused::Fenced,
-            AppendError::Short(Shortage::Room) => AppendRefused::Full,
-            AppendError::Short(Shortage::Files) => AppendRefused::NoFiles,
-            AppendError::Short(Shortage::Memory) => AppendRefused::NoMemory,
+            AppendError::Unwritable | AppendError::Deleted => AppendRefused::Fenced,
+            AppendError::Exhausted(Shortage::DiskSpace) => AppendRefused::Full,
+            AppendError::Exhausted(Shortage::FileDescriptors) => AppendRefused::NoFiles,
+            AppendError::Exhausted(Shortage::Memory) => AppendRefused::NoMemory,
             AppendError::Busy => AppendRefused::Busy,
         }
     }
@@ -35,17 +35,17 @@ impl From<AppendError> for AppendRefused {
 impl From<AppendRefused> for AppendError {
     fn from(refused: AppendRefused) -> AppendError {
         match refused {
-            AppendRefused::Fenced => AppendError::Fenced,
-            AppendRefused::Full => AppendError::Short(Shortage::Room),
-            AppendRefused::NoFiles => AppendError::Short(Shortage::Files),
-            AppendRefused::NoMemory => AppendError::Short(Shortage::Memory),
+            AppendRefused::Fenced => AppendError::Unwritable,
+            AppendRefused::Full => AppendError::Exhausted(Shortage::DiskSpace),
+            AppendRefused::NoFiles => AppendError::Exhausted(Shortage::FileDescriptors),
+            AppendRefused::NoMemory => AppendError::Exhausted(Shortage::Memory),
             AppendRefused::Busy => AppendError::Busy,
         }
     }
 }
 
 #[doc(hidden)]
-#[deprecated(note = "use `engine::log::FollowerAppendError`")]
+#[deprecated(note = "use `engine::internal::FollowerAppendError`")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerbatimRefused {
     #[error(transparent)]

@@ -48,8 +48,8 @@ impl<S: Storage> Broker<S> {
             StoreEvent::Fenced { .. } => StorageEvent::Unwritable { id, error: String::new() },
             StoreEvent::Rejected { from, why, .. } => {
                 let shortage = match why {
-                    AppendRefused::Full => Shortage::Room,
-                    AppendRefused::NoFiles => Shortage::Files,
+                    AppendRefused::Full => Shortage::DiskSpace,
+                    AppendRefused::NoFiles => Shortage::FileDescriptors,
                     AppendRefused::NoMemory => Shortage::Memory,
                     AppendRefused::Fenced | AppendRefused::Busy => return self.drop_non_durable(id, Offset(from), why),
                 };

@@ -183,10 +183,10 @@ pub enum StoreRead<C> {
 /// The message for producers and operators. The error's own is worded for a program that embeds the engine.
 pub(crate) fn append_error_message(error: AppendError) -> &'static str {
     match error {
-        AppendError::Fenced | AppendError::Deleted => "the replica is offline; the broker's log has the cause",
-        AppendError::Short(Shortage::Room) => "the disk is full",
-        AppendError::Short(Shortage::Files) => "the broker has too many open files",
-        AppendError::Short(Shortage::Memory) => "the broker's system is short of memory",
+        AppendError::Unwritable | AppendError::Deleted => "the replica is offline; the broker's log has the cause",
+        AppendError::Exhausted(Shortage::DiskSpace) => "the disk is full",
+        AppendError::Exhausted(Shortage::FileDescriptors) => "the broker has too many open files",
+        AppendError::Exhausted(Shortage::Memory) => "the broker's system is short of memory",
         AppendError::Busy => "the memory budget is exhausted",
     }
 }

@@ -35,6 +35,7 @@ pub use scrub::scrub;
 use crate::metadata_log::{self, FILE_BYTES_MAX};
 use acknowledged::Acknowledged;
 use broker::metadata::snapshot::SnapshotId;
+use engine::internal::Shortage;
 use engine::io::{FileId, Op, OpenMode};
 use engine::log;
 use engine::shard::{Io, join_bounded};
@@ -389,9 +390,9 @@ impl QuorumLog {
 
     /// Whether `error` is a shortage, and another attempt may succeed: some of the reserve was released, or time has passed.
     async fn make_room(&self, error: &io::Error) -> bool {
-        let Some(shortage) = log::Shortage::of(error) else { return false };
+        let Some(shortage) = Shortage::of(error) else { return false };
         let may_wait = self.on_shortage.as_ref().is_some_and(|notify| notify()) && self.is_only_voter();
-        if let Some(reserve) = self.reserve.as_ref().filter(|_| shortage == log::Shortage::Room)
+        if let Some(reserve) = self.reserve.as_ref().filter(|_| shortage == Shortage::DiskSpace)
             && reserve.release().await
         {
             return true;

@@ -6,6 +6,7 @@ use super::segment::{Segment, position_of};
 use super::{FLUSHED, STATE, id_of};
 use crate::metadata_log::{self, FILE_BYTES_MAX};
 use broker::metadata::snapshot::{self, Reader, SnapshotId};
+use engine::internal::Shortage;
 use engine::io::DirEntry;
 use engine::log;
 use engine::shard::Io;
@@ -70,7 +71,7 @@ impl Inspected {
             // The snapshot at offset 0 comes from formatting, and no log stands for it.
             let is_dispensable = is_superseded || (self.is_only_voter() && id.end_offset > 0);
             let bytes = match self.read_file(io, &path, FILE_BYTES_MAX).await {
-                Err(error) if is_dispensable && log::Shortage::of(&error).is_none() => Err(error.to_string()),
+                Err(error) if is_dispensable && Shortage::of(&error).is_none() => Err(error.to_string()),
                 read => read?.ok_or_else(|| unreadable(&path)),
             };
             match bytes.and_then(|bytes| Ok((check_snapshot(id_of(&id), &bytes)?, bytes))) {

@@ -266,7 +266,7 @@ impl Run {
         let (last_offset, offset_of_max_timestamp) = (base_offset, base_offset);
         let append =
             Append { bytes: &bytes, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp };
-        let appended = shard.set().append(id, append);
+        let appended = shard.set().append_as_leader(id, append);
         appended.map_err(|error| Violation::OutOfService { log: NAME.to_owned(), reason: error.to_string() })?;
         self.committed.insert(base_offset, record);
         for _ in 0..TURNS_MAX {
@@ -286,7 +286,7 @@ impl Run {
         while at < shard.set().offsets(id).end {
             let most = self.rng.below(3000) as usize;
             let slices = match fetch(shard, &mut self.producers.transactions, id, at, most)? {
-                Err(ReadError::Gone) => continue,
+                Err(ReadError::STALE_PLAN) => continue,
                 Err(error) => {
                     return Err(Violation::Read { log: NAME.to_owned(), offset: at, error: error.to_string() });
                 }

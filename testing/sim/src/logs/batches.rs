@@ -1,7 +1,8 @@
 //! Batches to append: real ones, different from each other in every record.
 
+use engine::internal::AppendError;
 use engine::io::sim::Rng;
-use engine::log::{Append, AppendError, LogId, LogSet};
+use engine::log::{Append, LogId, LogSet};
 use protocol::batch::{BatchBuilder, BatchView, patch};
 use protocol::compress::Codec;
 
@@ -31,7 +32,7 @@ impl Batch {
             max_timestamp: self.max_timestamp,
             offset_of_max_timestamp: self.last,
         };
-        set.append(id, append).map(drop)
+        set.append_as_leader(id, append).map(drop)
     }
 }
 

@@ -11,9 +11,9 @@ use super::shard::{Found, Shard, end_process};
 use super::step::{Step, log_config, log_limits};
 use super::violation::Violation;
 use crate::cluster::process::{DATA, Slot};
-use engine::internal::FlushPolicy;
+use engine::internal::{AppendError, FlushPolicy};
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{AppendError, LogConfig, LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
+use engine::log::{LogConfig, LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -345,7 +345,7 @@ impl Run {
     fn read(&mut self, name: &str, id: LogId, from: i64, max_bytes: usize) -> Result<Option<i64>, Violation> {
         let slot = self.shard().read(id, from, max_bytes);
         let slices = match self.until("a read", &slot)? {
-            Err(ReadError::Gone) => return Ok(None),
+            Err(ReadError::STALE_PLAN) => return Ok(None),
             answer => answer.map_err(|error| self.model(name).read_error(from, &error))?,
         };
         if slices.is_empty() && self.shard().set().offsets(id).start > from {
@@ -374,7 +374,7 @@ impl Run {
         let task = self.shard().set().lookup_time(id, timestamp);
         let slot = self.shard().io.spawn_for_result(task);
         let hit = match self.until("a search", &slot)? {
-            Err(ReadError::Gone) => return Ok(()),
+            Err(ReadError::STALE_PLAN) => return Ok(()),
             hit => hit.map_err(|error| self.model(&name).read_error(start, &error))?,
         };
         if self.shard().set().offsets(id).start != start {

@@ -10,9 +10,9 @@ use super::step::{log_config, log_limits};
 use super::violation::Violation;
 use crate::cluster::process::DATA;
 use crate::plan::pick;
-use engine::internal::FlushPolicy;
+use engine::internal::{AppendError, FlushPolicy};
 use engine::io::sim::{OpKind, Rng, SimWorld};
-use engine::log::{AppendError, LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
+use engine::log::{LogId, LogLimits, LogName, LogOffsets, ReadError, StorageEvent};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -132,7 +132,7 @@ impl World {
         let Some(model) = self.logs.get_mut(&id) else { return Ok(Ok(())) };
         match taken {
             Ok(()) => model.appended(batch),
-            Err(AppendError::Fenced) if !self.unflushed.contains_key(&id) => {
+            Err(AppendError::Unwritable) if !self.unflushed.contains_key(&id) => {
                 let (log, reason) = (model.to_string(), "fenced, and no flush had failed".to_owned());
                 return Err(Violation::OutOfService { log, reason });
             }
@@ -205,7 +205,7 @@ impl World {
         let until = self.shard.io.now().plus_millis(HEALED_MS);
         for id in self.logs.keys().copied().collect::<Vec<_>>() {
             while let Err(refused) = self.append(id)? {
-                let is_given_up = refused == AppendError::Fenced && self.unflushed.contains_key(&id);
+                let is_given_up = refused == AppendError::Unwritable && self.unflushed.contains_key(&id);
                 if is_given_up {
                     break;
                 }
@@ -238,7 +238,7 @@ impl World {
         self.pass(HEALED_MS / 2)?;
         let records = self.unflushed.iter().filter(|(_, flush)| **flush == Flush::Records).map(|(id, _)| *id);
         for id in records.collect::<Vec<_>>() {
-            if self.append(id)? != Err(AppendError::Fenced) {
+            if self.append(id)? != Err(AppendError::Unwritable) {
                 let reason = "not given up although a flush of its records has failed".to_owned();
                 return Err(Violation::OutOfService { log: self.logs[&id].to_string(), reason });
             }
@@ -285,9 +285,9 @@ impl World {
             while slot.borrow().is_none() {
                 self.turn()?;
             }
-            let read = slot.take().unwrap_or(Err(ReadError::Gone));
+            let read = slot.take().unwrap_or(Err(ReadError::STALE_PLAN));
             // Retention took it meanwhile.
-            if matches!(read, Err(ReadError::Gone)) {
+            if matches!(read, Err(ReadError::STALE_PLAN)) {
                 at = at.max(self.shard.set().offsets(id).start);
                 continue;
             }

@@ -262,7 +262,7 @@ impl Cleaner {
         backoff.retry_at = cx.now.plus_millis(wait_ms);
         let log = log.name.dir.display();
         match error {
-            CleanError::Io { error, .. } if Shortage::of(error) == Some(Shortage::Room) => {
+            CleanError::Io { error, .. } if Shortage::of(error) == Some(Shortage::DiskSpace) => {
                 tracing::warn!(%log, wait_ms, "not compacted: the disk has no space for the compacted segments; will retry");
             }
             error => {

@@ -420,7 +420,7 @@ impl Relocation {
 
 /// Whether a step is retried after this error. A full destination fails the move instead.
 fn is_transient(error: &io::Error) -> bool {
-    matches!(Shortage::of(error), Some(Shortage::Files | Shortage::Memory))
+    matches!(Shortage::of(error), Some(Shortage::FileDescriptors | Shortage::Memory))
 }
 
 /// The path that the log has in the log directory `log_dir`.

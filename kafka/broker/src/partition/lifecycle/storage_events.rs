@@ -14,7 +14,7 @@ impl<S: Storage> Partitions<S> {
                 self.handle_log_unwritable(now, key);
             }
             StorageEvent::NonDurableDropped { from, shortage, .. } => {
-                self.handle_records_dropped(key, Offset(from), AppendError::Short(shortage))
+                self.handle_records_dropped(key, Offset(from), AppendError::Exhausted(shortage))
             }
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StorageEvent::SegmentSealed { .. } => {

@@ -227,8 +227,7 @@ impl<C> Partition<C> {
                 if let Some(batch) = &batch {
                     self.producers.note_refusal(batch, now.wall_ms);
                 }
-                // `Shortage::Room` is a full disk.
-                return Err(storage_error(AppendError::Short(Shortage::Room)));
+                return Err(storage_error(AppendError::Exhausted(Shortage::DiskSpace)));
             }
         }
         Ok(())

@@ -88,7 +88,7 @@ impl<S: Storage> Partitions<S> {
         match self.store.append(partition.log, metadata.with_bytes(bytes)) {
             Ok(()) => partition.offsets.advance_log_end(Offset(last_offset + 1)),
             Err(AppendError::Busy) => return Ok(Attempt::Blocked),
-            Err(AppendError::Fenced | AppendError::Deleted | AppendError::Short(_)) => {
+            Err(AppendError::Unwritable | AppendError::Deleted | AppendError::Exhausted(_)) => {
                 return Err(ErrorCode::KafkaStorageError);
             }
         }

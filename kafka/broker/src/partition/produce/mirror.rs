@@ -57,7 +57,7 @@ impl<S: Storage> Partitions<S> {
         let partition = self.partition(&key)?;
         partition.check_can_append(params.acks)?;
         if partition.disk.is_full() {
-            return Err(storage_error(AppendError::Short(Shortage::Room)));
+            return Err(storage_error(AppendError::Exhausted(Shortage::DiskSpace)));
         }
         self.try_append_mirrored(now, reply_to, key, params)
     }

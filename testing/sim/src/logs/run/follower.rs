@@ -6,8 +6,9 @@ use crate::logs::leader::{Next, gap};
 use crate::logs::limits::READ_BYTES_MAX;
 use crate::logs::step::FollowerStep;
 use crate::logs::violation::Violation;
+use engine::internal::{AppendError, FollowerAppendError};
 use engine::io::sim::Rng;
-use engine::log::{AppendError, FollowerAppendError, LogId};
+use engine::log::LogId;
 use protocol::batch::BatchView;
 
 impl Run {
@@ -85,7 +86,7 @@ impl Run {
 
     fn cut_by_epoch(&mut self, name: &str, id: LogId, told_end: i64) -> Result<(), Violation> {
         let Some((_, epoch)) = self.logs[name].somewhere(&mut self.rng) else { return Ok(()) };
-        if is_taken(name, self.shard().set().truncate_by_epoch(id, epoch, told_end))? {
+        if is_taken(name, self.shard().set().truncate_to_epoch_end(id, epoch, told_end))? {
             let model = self.model(name);
             match told_end.min(model.end_of_epoch(epoch)) {
                 to if to < model.start => model.begin_emptying(to),

@@ -44,7 +44,7 @@ pub enum WaitLimit {
 /// One read of a partition's log from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskRead {
-    /// Identifies the [`broker::Effect::ReadDisk`] that this read completes.
+    /// Identifies the [`broker::internal::Effect::ReadDisk`] that this read completes.
     pub ticket: u64,
     /// The log to read.
     pub log: LogId,

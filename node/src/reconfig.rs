@@ -31,7 +31,7 @@ pub enum MainThreadTask {
     Users,
     /// Set these log levels.
     Loggers(Loggers),
-    /// Validate the keystores and truststores of a config change, for [`broker::Effect::TryStores`].
+    /// Validate the keystores and truststores of a config change, for [`broker::internal::Effect::ValidateKeystores`].
     #[expect(missing_docs, reason = "see there")]
     TryStores { values: Values, named: Vec<String>, answer: Sender<Result<(), String>> },
 }

@@ -34,7 +34,7 @@ mod stray_dirs;
 
 pub use crate::transports::ControllerQuic;
 
-use crate::cluster::Inbox;
+use crate::cluster::ClusterSink;
 use crate::cluster::addresses::NodeAddresses;
 use crate::cluster::dial::Dialer;
 use crate::disk_reads::{DiskReadQueue, MEMORY_POLL_MS};
@@ -43,11 +43,12 @@ use crate::log_throttle::LogThrottle;
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
 use crate::metrics::{Probe, SupplementSlot};
 use crate::reconfig::MainThreadTask;
-use crate::store::EngineStore;
+use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
 use broker::api::telemetry::Pushed;
+use broker::internal::Input;
 use broker::store::LogId;
-use broker::{Broker, Input, Now};
+use broker::{Broker, Now};
 use engine::internal::LatencyHistogram;
 use engine::io::{OpCompletion, Owner};
 use engine::log::ShutdownError;
@@ -103,7 +104,9 @@ pub struct Shard {
     phase: Phase,
     /// The inputs that tasks and outgoing connections have produced for the broker: disk reads, and responses from
     /// other nodes.
-    inbox: Inbox,
+    inbox: Rc<RefCell<VecDeque<Input<EngineChunk>>>>,
+    /// Adds the results of cluster I/O to the inbox.
+    cluster_sink: ClusterSink,
     to_main_thread: Box<dyn FnMut(MainThreadTask)>,
     /// The first log write that failed before clients could connect.
     startup_failure: Option<String>,
@@ -155,8 +158,10 @@ impl Shard {
         lifecycle: Arc<Lifecycle>,
         disk_reads: DiskReadQueue,
     ) -> Shard {
-        let inbox = Inbox::default();
-        let dialer = Dialer::new(io.clone(), Rc::clone(&inbox));
+        let inbox = Rc::new(RefCell::new(VecDeque::new()));
+        let queue = Rc::clone(&inbox);
+        let cluster_sink: ClusterSink = Rc::new(move |input| queue.borrow_mut().push_back(Input::Cluster(input)));
+        let dialer = Dialer::with_sink(io.clone(), Rc::clone(&cluster_sink));
         let mut shard = Shard {
             io,
             broker,
@@ -164,6 +169,7 @@ impl Shard {
             lifecycle,
             phase: Phase::Serving,
             inbox,
+            cluster_sink,
             to_main_thread: Box::new(drop),
             startup_failure: None,
             transports,
@@ -350,14 +356,14 @@ impl Shard {
         // Completed disk reads, and responses from other nodes, such as a leader's Fetch responses.
         loop {
             let Some(input) = self.inbox.borrow_mut().pop_front() else { break };
-            self.broker.handle(input, now);
+            self.broker.handle_input(input, now);
         }
         self.receive_remote_results(now);
 
         // Timers come last, so that a delayed fetch or produce that these inputs complete does not time out.
         if self.broker.next_deadline().is_some_and(|at| at <= now.mono_ms) {
             self.report_disk_progress();
-            self.broker.handle(Input::Tick, now);
+            self.broker.handle_input(Input::Tick, now);
         }
     }
 

@@ -6,7 +6,7 @@
 //! small one.
 
 use crate::store::{EngineChunk, EngineStore};
-use broker::{Broker, ConnId, Input};
+use broker::{Broker, ConnId};
 use engine::mem::{Buf, Lease, Slice};
 use protocol::large_produce::LargeProduce;
 use transport::server::ServerTransport;
@@ -42,14 +42,13 @@ pub(crate) fn lease_buffer(
     Some((produce.records.start, lease.into_buf()))
 }
 
-/// Turns a frame that was received as `head` and a leased `rest` into the broker's input: the request without its
-/// records, and the records.
-pub fn split_frame(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<EngineChunk> {
+/// Splits a frame that was received as `head` and a leased `rest` into the request without its records, and the records.
+pub(crate) fn split_frame(head: &Slice, rest: Buf) -> (EngineChunk, EngineChunk) {
     let produce = LargeProduce::peek(head, head.len() + rest.len());
     let (Some(produce), Ok(mut lease)) = (produce, Lease::from_buf(rest)) else {
         unreachable!("lease_buffers peeked into the same head, and gave a lease")
     };
     let frame = produce.without_records(head, &lease.as_slice()[produce.records.len()..]);
     lease.truncate(produce.records.len());
-    Input::SplitFrame { conn, seq, frame: EngineChunk::Slice(Slice::from(frame)), records: EngineChunk::leased(lease) }
+    (EngineChunk::Slice(Slice::from(frame)), EngineChunk::leased(lease))
 }

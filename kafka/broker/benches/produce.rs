@@ -1,8 +1,9 @@
 //! A whole Produce request through the broker: decoded, checked, appended, made durable, answered. Storage is memory, so that what
 //! is measured is the broker.
 
+use broker::Chunk;
+use broker::internal::{Effect, Input};
 use broker::testing::{MemoryChunk, World, produce_frame, records};
-use broker::{Chunk, Effect, Input};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use protocol::Uuid;
 
@@ -31,9 +32,9 @@ fn produce(criterion: &mut Criterion) {
                 |(mut world, conn, frame)| {
                     let now = world.now;
                     let broker = &mut world.brokers[0];
-                    broker.handle(Input::Frame { conn, seq: 0, frame }, now);
+                    broker.handle_input(Input::Frame { conn, seq: 0, frame }, now);
                     for event in broker.store_mut().take_events() {
-                        broker.handle(Input::Store(event), now);
+                        broker.handle_deprecated_store_event(event, now);
                     }
                     assert!(matches!(broker.poll_shard_effect(), Some(Effect::Reply { .. })));
                     world

@@ -4,10 +4,11 @@
 //! the owner of a key, loads and unloads partitions, appends records and keeps time, in the same way for every
 //! [kind](crate::metadata::Coordinated). Requests and responses are each coordinator's own.
 
-use crate::io::{Now, ReadFault};
+use crate::io::Now;
 use crate::metadata::MetadataImage;
 use crate::partition::produce::internal::AppendCallback;
 use crate::partition::request::TxnVerification;
+use crate::store::ReadFault;
 use protocol::ErrorCode;
 use protocol::batch::BatchView;
 use std::sync::Arc;

@@ -14,11 +14,12 @@ pub use crate::partition::produce::schema_feed::{SchemaFeed, SchemaTable};
 pub use crate::partition::remote::{BucketFailure, RemoteStats};
 pub use crate::region::cut::backup::{BackupCut, CutFinder};
 pub use crate::serve::bundle::ProduceBundle;
-pub use crate::serve::shard_message::{ShardEffect, ShardMessage};
+pub use crate::serve::host::{Effect, Input};
+pub use crate::serve::shard_message::ShardMessage;
 pub use crate::serve::strays::StrayTask;
 pub use crate::store::dirs::{DirChoice, DirStorage, FutureReplica, LogLocation};
 pub use crate::store::interface::{Native, Storage};
-pub use crate::store::log::{LogStorage, NewLog};
+pub use crate::store::log::{LogStorage, NewLog, ReadFault};
 pub use crate::store::repair::RepairStorage;
 pub use log_types::{BatchMetadata, LogBounds, SegmentInfo};
 

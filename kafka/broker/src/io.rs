@@ -75,21 +75,6 @@ pub struct Origin {
     pub seq: u64,
 }
 
-/// Why reading from disk failed.
-///
-/// This is not the engine's `ReadError`, which describes one attempt on one file: the host plans a stale read again, and reports
-/// only the final result here. The broker also uses it for batches that it finds invalid itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReadFault {
-    /// The bytes do not match their checksum. The text names the file, position and offsets.
-    Corrupt(String),
-    /// The device or file system returned an error.
-    Io(String),
-    /// The offset is out of range now: retention, a truncation or the deletion of the log has removed its records. A client gets
-    /// OFFSET_OUT_OF_RANGE.
-    Gone,
-}
-
 /// A piece of a response frame. The pieces are sent in order.
 #[derive(Clone, Debug)]
 pub enum ReplyPart<C> {

@@ -1,4 +1,4 @@
-//! Kafka's semantics as a state machine: one [`Broker`] per shard, which takes [`Input`]s and returns [`Effect`]s.
+//! Kafka's semantics as a state machine: one [`Broker`] per shard, which takes inputs and returns effects.
 //!
 //! A shard is one thread, which owns some of the node's connections and partitions. [`serve`] describes the path of a
 //! request, and [`Broker`] the order of calls.
@@ -52,7 +52,7 @@ pub use partition::produce::internal::AppendCallback;
 pub use request::{Disconnect, Header, Request};
 pub use serve::api;
 pub use serve::broker::Broker;
-pub use serve::effects::{Control, Effect, Input};
+pub use serve::host::Control;
 pub use serve::response_buffer::Responses;
 pub use settings::BrokerSettings;
 pub(crate) use store::Storage;

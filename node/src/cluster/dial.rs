@@ -5,9 +5,8 @@ pub use crate::transports::QuicLinks;
 pub use transport::limits::RESPONSE_BYTES_MAX as FRAME_BYTES_MAX;
 pub use transport::resolver::{Lookup, Resolver};
 
-use super::Inbox;
+use super::ClusterSink;
 use crate::store::EngineChunk;
-use broker::Input;
 use broker::cluster::{ClusterInput, Destination, LinkId};
 use broker::metadata::MetadataImage;
 use engine::shard::Io;
@@ -16,10 +15,10 @@ use security::tls::config::Connector;
 use std::rc::Rc;
 use transport::Dial;
 
-/// The links of one shard. Their responses and failures go to the inbox.
+/// The links of one shard. Their responses and failures go to the sink.
 pub struct Dialer {
     io: Io,
-    inbox: Inbox,
+    sink: ClusterSink,
     /// The TLS configurations for brokers and for controllers.
     tls: [Option<Connector>; 2],
     pub(crate) resolver: Resolver,
@@ -33,9 +32,9 @@ pub struct Dialer {
 impl Dialer {
     /// A dialer that uses TCP.
     #[expect(deprecated)]
-    pub fn new(io: Io, inbox: Inbox) -> Dialer {
+    pub(crate) fn with_sink(io: Io, sink: ClusterSink) -> Dialer {
         let transport = crate::transports::default_dialer(&io);
-        Dialer { io, inbox, tls: [None, None], resolver: Resolver::default(), transport, quic: None }
+        Dialer { io, sink, tls: [None, None], resolver: Resolver::default(), transport, quic: None }
     }
 
     /// Sets the TLS configuration for brokers, and for controllers.
@@ -55,14 +54,14 @@ impl Dialer {
             .for_each(|at| prefetch(&at.host));
     }
 
-    /// Opens a link. Each response frame, and a failure, becomes an input in the inbox.
+    /// Opens a link. Each response frame, and a failure, goes to the sink.
     pub fn connect(&mut self, id: LinkId, Destination { address, is_controller }: Destination) {
-        let inbox = Rc::clone(&self.inbox);
+        let report = Rc::clone(&self.sink);
         let sink = Rc::new(move |received| {
-            inbox.borrow_mut().push_back(Input::Cluster(match received {
+            report(match received {
                 Ok(frame) => ClusterInput::Frame(id, EngineChunk::Slice(frame)),
                 Err(error) => ClusterInput::Closed(id, error),
-            }));
+            });
         });
 
         let to = transport::Destination { host: address.host, port: address.port, is_controller };

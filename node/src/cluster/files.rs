@@ -2,11 +2,11 @@
 //! the files.
 
 use super::quorum_log::{Membership, QuorumLog, scrub};
-use super::{Inbox, checkpoints, disk_probe};
+use super::{ClusterSink, checkpoints, disk_probe};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
-use broker::{Broker, Input, ShardId};
+use broker::{Broker, ShardId};
 use engine::internal::Shortage;
 use engine::log::{self, LogLimits};
 use engine::shard::{Io, join_bounded};
@@ -124,10 +124,10 @@ impl ClusterFiles {
         Ok(())
     }
 
-    /// Queues `work` behind earlier operations. Its result goes to `inbox`.
-    pub fn begin(self: Rc<Self>, work: Work, inbox: Inbox) {
+    /// Queues `work` behind earlier operations. Its result goes to `sink`.
+    pub(crate) fn submit(self: Rc<Self>, work: Work, sink: ClusterSink) {
         self.work.borrow_mut().push_back(work);
-        self.resume(inbox);
+        self.resume(sink);
     }
 
     pub(crate) fn schedule_scrub(&self, limits: &LogLimits) {
@@ -138,7 +138,7 @@ impl ClusterFiles {
 
     /// Looks for deleted files of the metadata log and, when due, for corrupt ones, unless the log is busy. No vote
     /// waits for that.
-    pub(crate) async fn check_files(self: Rc<Self>, inbox: Inbox) {
+    pub(crate) async fn check_files(self: Rc<Self>, sink: ClusterSink) {
         let Some(log) = self.log.take() else { return };
         let (expected, dir) = (log.expected_files(), log.dir.clone());
         self.log.set(Some(log));
@@ -155,21 +155,20 @@ impl ClusterFiles {
             self.suspect_files.set(suspects);
         }
         self.is_suspect.set(true);
-        self.resume(inbox);
+        self.resume(sink);
     }
 
-    fn resume(self: Rc<Self>, inbox: Inbox) {
+    fn resume(self: Rc<Self>, sink: ClusterSink) {
         let Some(mut log) = self.log.take() else { return };
-        let (notified, is_serving) = (Rc::clone(&inbox), Rc::clone(&self.is_serving));
+        let (notify, is_serving) = (Rc::clone(&sink), Rc::clone(&self.is_serving));
         log.on_shortage = Some(Box::new(move || {
-            notified.borrow_mut().push_back(Input::Cluster(ClusterInput::MetadataDiskFull));
+            notify(ClusterInput::MetadataDiskFull);
             is_serving.get()
         }));
 
         self.is_log_busy.set(true);
         self.io.clone().spawn(async move {
-            let (next, report) =
-                (|| self.work.borrow_mut().pop_front(), |input| inbox.borrow_mut().push_back(Input::Cluster(input)));
+            let next = || self.work.borrow_mut().pop_front();
             loop {
                 for name in self.suspect_files.take() {
                     log.confirm_corruption(name).await;
@@ -177,10 +176,10 @@ impl ClusterFiles {
                 if self.is_suspect.take()
                     && let Err(error) = log.leave_lost_files().await
                 {
-                    return report(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
+                    return sink(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
                 }
                 if log.take_loss() {
-                    report(ClusterInput::MetadataFilesLost);
+                    sink(ClusterInput::MetadataFilesLost);
                 }
 
                 let Some(work) = next() else { break };
@@ -209,10 +208,10 @@ impl ClusterFiles {
                     }
                 };
                 match done {
-                    Ok(input) => report(input),
+                    Ok(input) => sink(input),
                     Err(error) => {
                         self.is_log_busy.set(false);
-                        return report(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
+                        return sink(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
                     }
                 }
             }
@@ -222,13 +221,9 @@ impl ClusterFiles {
     }
 
     /// Writes the high watermark checkpoint. Of several that arrive during one write, only the last is written.
-    pub fn store_high_watermarks(self: Rc<Self>, bytes: Vec<u8>) {
-        self.store_high_watermarks_for(bytes, Inbox::default());
-    }
-
-    /// As [`ClusterFiles::store_high_watermarks`], and reports each write's result to `inbox`. Salvaging a damaged log
-    /// waits for that.
-    pub fn store_high_watermarks_for(self: Rc<Self>, bytes: Vec<u8>, inbox: Inbox) {
+    ///
+    /// Each write's result goes to `sink`. Salvaging a damaged log waits for that.
+    pub(crate) fn write_high_watermarks(self: Rc<Self>, bytes: Vec<u8>, sink: ClusterSink) {
         self.unwritten.set(Some(bytes));
         if self.is_writing.replace(true) {
             return;
@@ -244,8 +239,7 @@ impl ClusterFiles {
                         self.high_watermarks.display()
                     );
                 }
-                let stored = ClusterInput::HighWatermarksStored(written.is_ok().then_some(bytes));
-                inbox.borrow_mut().push_back(Input::Cluster(stored));
+                sink(ClusterInput::HighWatermarksStored(written.is_ok().then_some(bytes)));
             }
             self.is_writing.set(false);
         });

@@ -15,13 +15,14 @@ pub(crate) mod standalone;
 
 pub use crate::transports::refusals;
 
+#[doc(hidden)]
+pub use crate::compat::in_cluster::*;
+
 use crate::store::EngineChunk;
-use broker::Input;
+use broker::cluster::ClusterInput;
 use node_storage::checkpoints;
 pub use node_storage::{lost_quorum, quorum_log};
-use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// The queue in which a shard's tasks leave inputs for its broker.
-pub type Inbox = Rc<RefCell<VecDeque<Input<EngineChunk>>>>;
+/// Takes the results of cluster I/O, and queues them for the shard's broker.
+pub(crate) type ClusterSink = Rc<dyn Fn(ClusterInput<EngineChunk>)>;

@@ -3,6 +3,7 @@
 //! Each `in_*` module is re-exported by the module that had its items. Enums are re-exported, because variants cannot
 //! be imported through an alias.
 
+mod inbox;
 mod mail;
 mod methods;
 pub(crate) mod store;
@@ -52,12 +53,18 @@ pub(crate) mod in_root {
 
     #[deprecated(note = "only the broker itself needs it")]
     pub mod place {
-        #![expect(deprecated, reason = "the released function takes the released trait")]
+        #![expect(deprecated, reason = "the released functions use the released types")]
 
-        use crate::store::EngineStore;
-        use crate::zero_copy::lease_buffer;
-        pub use crate::zero_copy::split_frame as input;
-        use broker::{Broker, ConnId};
+        use crate::store::{EngineChunk, EngineStore};
+        use crate::zero_copy::{lease_buffer, split_frame};
+        use broker::{Broker, ConnId, Input};
+        use engine::mem::{Buf, Slice};
+
+        /// The broker's input for a frame that was received as `head` and a leased `rest`.
+        pub fn input(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<EngineChunk> {
+            let (frame, records) = split_frame(head, rest);
+            Input::SplitFrame { conn, seq, frame, records }
+        }
 
         /// Leases log buffer space for the large frames that started to arrive in this turn.
         pub fn large_frames(transport: &mut dyn transport::Transport, broker: &mut Broker<EngineStore>) {
@@ -99,6 +106,10 @@ pub(crate) mod in_root {
 pub(crate) mod in_boot {
     #[deprecated(note = "use `node::internal`")]
     pub use crate::request_kinds::{is_produce as is_brief, is_serialized as is_large_ask, may_overtake};
+}
+
+pub(crate) mod in_cluster {
+    pub use super::inbox::*;
 }
 
 pub(crate) mod in_config {

@@ -39,7 +39,7 @@ pub fn chunks(slices: Vec<Slice>) -> Vec<Mem> {
 #[doc(hidden)]
 #[deprecated(note = "only the node itself needs it")]
 pub fn fault(error: ReadError) -> ReadFault {
-    read_fault(error)
+    read_fault(error).into()
 }
 
 #[doc(hidden)]

@@ -9,7 +9,8 @@ use crate::cluster::dial::Resolver;
 use crate::cluster::files::Work;
 use crate::cluster::quorum_log::Membership;
 use broker::cluster::ClusterEffect;
-use broker::{Client, Input, Now};
+use broker::internal::Input;
+use broker::{Client, Now};
 use engine::io::{Op, OpCompletion, Owner, Token};
 use engine::time::Mono;
 use security::tls::config::Connector;
@@ -72,7 +73,7 @@ impl Shard {
     pub(super) fn apply_cluster_effect(&mut self, effect: ClusterEffect) {
         let files = self.broker.store().cluster.clone();
         let files = || files.unwrap_or_else(|| unreachable!("recovery has opened the files"));
-        let inbox = Rc::clone(&self.inbox);
+        let sink = Rc::clone(&self.cluster_sink);
         match effect {
             ClusterEffect::Connect(link, to) => self.dialer.connect(link, to),
             ClusterEffect::Send(link, frame) => self.dialer.send(link, frame),
@@ -86,10 +87,10 @@ impl Shard {
                 files.is_serving.set(self.lifecycle.is_open());
                 files.membership.set(self.broker.quorum().map(membership));
                 files.committed.set(self.broker.committed_metadata());
-                files.begin(Work::Op(op), inbox);
+                files.submit(Work::Op(op), sink);
             }
-            ClusterEffect::StoreSnapshot(id, bytes) => files().begin(Work::Snapshot(id, bytes), inbox),
-            ClusterEffect::StoreHighWatermarks(bytes) => files().store_high_watermarks_for(bytes, inbox),
+            ClusterEffect::StoreSnapshot(id, bytes) => files().submit(Work::Snapshot(id, bytes), sink),
+            ClusterEffect::StoreHighWatermarks(bytes) => files().write_high_watermarks(bytes, sink),
             ClusterEffect::ProbeDir(dir) => self.probe_dir(dir),
         }
     }
@@ -105,7 +106,7 @@ impl Shard {
             match event {
                 Event::Opened { conn, peer, local, subject } => {
                     let client = Client::at_controller(peer, local).with_subject(subject);
-                    self.broker.handle(Input::Opened { conn: broker::ConnId(conn.0), client }, now);
+                    self.broker.handle_input(Input::Opened { conn: broker::ConnId(conn.0), client }, now);
                 }
                 event => self.handle_transport_event(event, now),
             }

@@ -5,7 +5,8 @@ use super::Shard;
 use crate::mailboxes::MigratedConnection;
 use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
-use broker::{Broker, Client, Input, Now, ShardId};
+use broker::internal::Input;
+use broker::{Broker, Client, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
@@ -54,8 +55,9 @@ impl Shard {
                     self.identify(conn, &[]);
                 }
                 let conn = broker::ConnId(conn.0);
-                let input = zero_copy::split_frame(conn, seq, &head, rest);
-                return self.serve_timed(conn, 1, |broker| broker.handle(input, now));
+                let (frame, records) = zero_copy::split_frame(&head, rest);
+                let input = Input::SplitFrame { conn, seq, frame, records };
+                return self.serve_timed(conn, 1, |broker| broker.handle_input(input, now));
             }
             Event::Closed { conn, peer, reason } => {
                 self.log_disconnect("disconnected", peer, &reason);
@@ -69,7 +71,7 @@ impl Shard {
             Event::Refused { peer, reason } => return self.log_disconnect("connection refused", peer, &reason),
             Event::AcceptFailed(error) => return self.log_accept_error(&error),
         };
-        self.broker.handle(input, now);
+        self.broker.handle_input(input, now);
     }
 
     /// Serves a request, and charges `weight` times its duration to the connection's `request_percentage` quota, if it
@@ -147,10 +149,10 @@ impl Shard {
             let conn = broker::ConnId(conn.0);
             let input = match state {
                 // The connection has migrated from another shard, with its broker state.
-                Some(state) => Input::Arrived { conn, state },
+                Some(state) => Input::Migrated { conn, state },
                 None => Input::Opened { conn, client: Client::new(peer, local) },
             };
-            self.broker.handle(input, now);
+            self.broker.handle_input(input, now);
         }
     }
 

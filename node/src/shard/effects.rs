@@ -8,9 +8,9 @@ use super::Shard;
 use super::cluster::transport_of;
 use crate::reconfig::{self, MainThreadTask};
 use crate::store::EngineChunk;
-use broker::internal::ShardEffect;
+use broker::internal::{Effect, Input};
 use broker::io::ReplyPart;
-use broker::{Effect, Input, Now, Responses};
+use broker::{Now, Responses};
 use engine::log::StorageEvent;
 use engine::mem::Slice;
 use engine::time::{Mono, Wall};
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// Carries out one effect of the broker.
-    fn apply_effect(&mut self, effect: ShardEffect<EngineChunk>) {
+    fn apply_effect(&mut self, effect: Effect<EngineChunk>) {
         match effect {
             Effect::Reply { conn, seq, parts } => {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
@@ -90,12 +90,12 @@ impl Shard {
             Effect::Send { to, msg } => self.mailboxes.send_bundled(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => self.queue_read(ticket, log, range, may_be_empty),
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
-            // TLS keystores and truststores, not log storage.
-            Effect::TryStores { ticket, values, named } => self.validate_keystores(ticket, values, named),
-            Effect::FindTime { ticket, log, timestamp } => self.look_up_timestamp(ticket, log, timestamp),
+            Effect::ValidateKeystores { ticket, values, changed_keys } => {
+                self.validate_keystores(ticket, values, changed_keys)
+            }
+            Effect::FindTimestamp { ticket, log, timestamp } => self.look_up_timestamp(ticket, log, timestamp),
             Effect::Reconfigured => (self.to_main_thread)(MainThreadTask::Configs(Arc::clone(self.broker.image()))),
-            // A new metadata image was published.
-            Effect::Published => self.apply_metadata(),
+            Effect::MetadataPublished => self.apply_metadata(),
             Effect::Telemetry(pushed) => drop(self.pushes.as_ref().map(|pushes| pushes.try_send(pushed))),
             Effect::Cluster(effect) => self.apply_cluster_effect(effect),
             Effect::Loggers(loggers) => (self.to_main_thread)(MainThreadTask::Loggers(loggers)),
@@ -156,7 +156,7 @@ impl Shard {
         self.io.spawn(async move {
             // The task is dropped if there is no main thread, as in the simulator. The change is then accepted.
             let result = reconfig::recv_from_thread(&io, receiver).await.unwrap_or(Ok(()));
-            inbox.borrow_mut().push_back(Input::StoresTried { ticket, result });
+            inbox.borrow_mut().push_back(Input::KeystoresValidated { ticket, result });
         });
     }
 }

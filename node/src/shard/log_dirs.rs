@@ -4,9 +4,9 @@
 use super::Shard;
 use crate::cluster::disk_probe;
 use crate::journal_dirs;
-use broker::Input;
 use broker::cluster::ClusterInput;
 use broker::cluster::health::Probed;
+use broker::internal::Input;
 use broker::log_dirs::{DirId, Volume};
 use engine::io::Op;
 use std::cell::RefCell;
@@ -32,7 +32,7 @@ pub(super) struct ExternalJournals {
 impl Shard {
     /// Writes and flushes a small file in `dir`, and reports the result to the broker's watchdog.
     pub(super) fn probe_dir(&self, dir: DirId) {
-        let (io, inbox) = (self.io.clone(), Rc::clone(&self.inbox));
+        let (io, sink) = (self.io.clone(), Rc::clone(&self.cluster_sink));
         let path = self.broker.store().dirs()[usize::from(dir.0)].path.clone();
         let has_metadata_log = self.broker.image().settings().cluster().metadata_directory == usize::from(dir.0);
         let files = self.broker.store().cluster.clone().filter(|_| has_metadata_log);
@@ -62,9 +62,9 @@ impl Shard {
                 result = disk_probe::probe(&io, &path, &contents).await;
             }
 
-            inbox.borrow_mut().push_back(Input::Cluster(ClusterInput::DirProbed(dir, result)));
+            sink(ClusterInput::DirProbed(dir, result));
             if let Some(files) = files {
-                files.check_files(inbox).await;
+                files.check_files(sink).await;
             }
         });
     }

@@ -4,8 +4,7 @@
 use super::Shard;
 use crate::disk_reads::{DiskRead, MAX_WAIT_MS, WaitLimit};
 use crate::store::{self, EngineChunk};
-use broker::Input;
-use broker::io::ReadFault;
+use broker::internal::{Input, ReadFault};
 use broker::store::{LogId, ReadRange};
 use engine::log::{Read, ReadError};
 use std::rc::Rc;
@@ -62,8 +61,8 @@ impl Shard {
         let result = match store.plan_read(log, range) {
             Read::Bytes(slices) => Ok(store::into_chunks(slices)),
             Read::End => Ok(Vec::new()),
-            // The records were deleted while the read waited. The fetch fails with OFFSET_OUT_OF_RANGE.
-            Read::OutOfRange => Err(ReadFault::Gone),
+            // The records were deleted while the read waited.
+            Read::OutOfRange => Err(ReadFault::OffsetOutOfRange),
             Read::Disk(plan) => {
                 let read = store.logs.read_disk(plan);
                 let (inbox, disk_reads) = (Rc::clone(&self.inbox), Rc::clone(&self.disk_reads));
@@ -99,7 +98,7 @@ impl Shard {
                 return timestamp_retries.borrow_mut().push((ticket, log, timestamp));
             }
             let result = result.map(|hit| hit.map(|hit| EngineChunk::Slice(hit.bytes))).map_err(store::read_fault);
-            inbox.borrow_mut().push_back(Input::TimeFound { ticket, result });
+            inbox.borrow_mut().push_back(Input::TimestampFound { ticket, result });
         });
     }
 }

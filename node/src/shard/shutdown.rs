@@ -3,8 +3,8 @@
 use super::{Shard, Turn};
 use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
 use crate::mailboxes::MailboxItem;
-use broker::Input;
 use broker::cluster::ClusterInput;
+use broker::internal::Input;
 use engine::log::{Shutdown, ShutdownError};
 use engine::time::Mono;
 use transport::server::ServerTransport;
@@ -111,14 +111,14 @@ impl Shard {
     /// Moves through as many shutdown phases as are due.
     pub(super) fn advance_shutdown(&mut self, now: Mono) {
         if matches!(self.phase, Phase::Serving) && self.lifecycle.is_stop_requested() {
-            self.broker.handle(Input::Cluster(ClusterInput::Leave), self.clock(now));
+            self.broker.handle_input(Input::Cluster(ClusterInput::Leave), self.clock(now));
             self.phase = Phase::ControlledShutdown;
         }
 
         // The broker may stop once the controller has moved its leaderships. It then completes its delayed requests.
         if matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop() {
             self.transports.values_mut().for_each(ServerTransport::stop);
-            self.broker.handle(Input::Stopping, self.clock(now));
+            self.broker.handle_input(Input::Stopping, self.clock(now));
             self.process_effects(now);
             self.phase = Phase::Draining { until: Some(now.plus_millis(DRAIN_TIMEOUT_MS)) };
         }

@@ -5,9 +5,8 @@
 
 /// Files that define or construct a released type whose deprecated part cannot move to `compat`.
 const RELEASED_TYPES_IN: &[&str] = &[
-    // `Input` and `Effect` name `Message`.
-    "kafka/broker/src/serve/effects.rs",
     // The test double implements the released `Store`, and its events are passed on.
+    "kafka/broker/src/testing/replicas.rs",
     "kafka/broker/src/testing/store.rs",
     "kafka/broker/src/testing/world.rs",
     // The snapshot writer shares private functions with the current code.

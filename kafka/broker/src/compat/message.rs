@@ -1,5 +1,6 @@
 //! The messages between shards as release 0.3 had them, and their conversions to and from [`ShardMessage`].
 
+use crate::PartitionKey;
 use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
 use crate::group::query::{GroupQuery, GroupResult};
@@ -11,7 +12,6 @@ use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::shard_message::ShardMessage;
 use crate::store::Chunk;
 use crate::txn::query::{TxnQuery, TxnResult};
-use crate::{Broker, Effect, PartitionKey, ShardId, Storage};
 use std::sync::Arc;
 
 #[doc(hidden)]
@@ -160,38 +160,4 @@ fn convert_requests<A: Into<B>, B>(parts: Vec<(u32, PartitionKey, A)>) -> Vec<(u
 
 fn convert_responses<T: Into<U>, U, A: Into<B>, B>(parts: Vec<(T, A)>) -> Vec<(U, B)> {
     parts.into_iter().map(|(reply_to, response)| (reply_to.into(), response.into())).collect()
-}
-
-impl<S: Storage> Broker<S> {
-    /// Handles [`Input::Peer`](crate::Input::Peer).
-    pub(crate) fn handle_deprecated_message(&mut self, from: ShardId, message: Message<S::Chunk>) {
-        if let Some(message) = message.into_shard_message() {
-            self.dispatch_message(from, message);
-        }
-    }
-
-    /// The next effect, with its message in the released form.
-    #[doc(hidden)]
-    #[deprecated(note = "use `Broker::poll_shard_effect`")]
-    pub fn poll_effect(&mut self) -> Option<Effect<S::Chunk>> {
-        Some(match self.poll_shard_effect()? {
-            Effect::Send { to, msg } => Effect::Send { to, msg: msg.into() },
-            Effect::Reply { conn, seq, parts } => Effect::Reply { conn, seq, parts },
-            Effect::NoReply { conn, seq } => Effect::NoReply { conn, seq },
-            Effect::Close { conn, seq, reason } => Effect::Close { conn, seq, reason },
-            Effect::Control { conn, control } => Effect::Control { conn, control },
-            Effect::Move { conn, to } => Effect::Move { conn, to },
-            Effect::Reconfigured => Effect::Reconfigured,
-            Effect::Cluster(effect) => Effect::Cluster(effect),
-            Effect::Published => Effect::Published,
-            Effect::Loggers(loggers) => Effect::Loggers(loggers),
-            Effect::Telemetry(pushed) => Effect::Telemetry(pushed),
-            Effect::ReadDisk { ticket, log, range, may_be_empty } => {
-                Effect::ReadDisk { ticket, log, range, may_be_empty }
-            }
-            Effect::MeasureDirs { ticket } => Effect::MeasureDirs { ticket },
-            Effect::TryStores { ticket, values, named } => Effect::TryStores { ticket, values, named },
-            Effect::FindTime { ticket, log, timestamp } => Effect::FindTime { ticket, log, timestamp },
-        })
-    }
 }

@@ -4,6 +4,7 @@
 //! tuple struct or import variants.
 #![allow(deprecated, reason = "the wrappers use each other")]
 
+mod host;
 mod message;
 mod metadata;
 pub(crate) mod partition;
@@ -25,6 +26,7 @@ impl<S: Storage> crate::Broker<S> {
 }
 
 pub(crate) mod in_root {
+    pub use super::host::{Effect, Input};
     pub use super::message::Message;
     pub use super::store::Store;
     pub use crate::connections::MovedState as Baggage;
@@ -145,7 +147,7 @@ pub(crate) mod in_group {
 }
 
 pub(crate) mod in_io {
-    pub use crate::serve::effects::{Effect, Input};
+    pub use super::host::{Effect, Input, ReadFault};
 }
 
 pub(crate) mod in_limits {
@@ -203,6 +205,12 @@ pub(crate) mod in_request {
 }
 
 pub(crate) mod in_serve {
+    #[deprecated(note = "use `broker::internal`")]
+    pub mod effects {
+        pub use crate::compat::host::{Effect, Input};
+        pub use crate::serve::host::Control;
+    }
+
     #[deprecated(note = "the messages between shards are internal")]
     pub mod message {
         pub use crate::compat::message::Message;

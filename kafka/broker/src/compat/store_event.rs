@@ -2,7 +2,7 @@
 
 use super::store_error::AppendRefused;
 use crate::Broker;
-use crate::io::Offset;
+use crate::io::{Now, Offset};
 use crate::store::{Storage, StorageEvent};
 use log_types::{Damage, LogId, Shortage};
 use std::path::PathBuf;
@@ -39,9 +39,17 @@ impl StoreEvent {
 }
 
 impl<S: Storage> Broker<S> {
+    /// Handles an event of a released `Store`, such as the test double.
+    #[doc(hidden)]
+    pub fn handle_deprecated_store_event(&mut self, event: StoreEvent, now: Now) {
+        self.begin_input(now);
+        self.dispatch_store_event(event);
+        self.finish_input();
+    }
+
     /// Converts and dispatches the event. The fields that the released form lacks stay empty: the broker reads none of
     /// them.
-    pub(crate) fn handle_deprecated_store_event(&mut self, event: StoreEvent) {
+    fn dispatch_store_event(&mut self, event: StoreEvent) {
         let id = event.log();
         let event = match event {
             StoreEvent::Durable { upto, .. } => StorageEvent::Durable { id, upto },

@@ -7,10 +7,10 @@ use super::replica::Partition;
 use super::replica::purgatory::Waiter;
 use super::request::{ListOffsetsParams, PartitionResponse, ReplyTo, TimestampAndOffset};
 use super::{PartitionKey, Partitions};
-use crate::io::{Offset, ReadFault};
+use crate::io::Offset;
 use crate::limits::LOOKUP_BYTES;
 use crate::metadata::shadow::is_shadow_name;
-use crate::store::{Chunk, ReadRange, Storage, StoreRead};
+use crate::store::{Chunk, ReadFault, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
 use std::ops::Range;
@@ -177,7 +177,7 @@ impl<S: Storage> Partitions<S> {
 
         let is_tiered = self.table.get(&key).is_some_and(|partition| partition.tiered().is_some());
         let chunks = read.map_err(|fault| match fault {
-            ReadFault::Gone if is_tiered => ErrorCode::OffsetNotAvailable,
+            ReadFault::OffsetOutOfRange if is_tiered => ErrorCode::OffsetNotAvailable,
             fault => error_code(&fault),
         });
         match self.partition(&key).and_then(|partition| search_batch(partition, params, &chunks?)) {

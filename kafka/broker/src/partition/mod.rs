@@ -60,12 +60,12 @@ pub(crate) use produce::overtaking_error;
 pub use producers::{kafka_snapshot, snapshot, transactions};
 pub use stats::ReplicaState;
 
-use crate::io::{Now, ReadFault, ShardId};
+use crate::io::{Now, ShardId};
 use crate::limits::BLOCKED_APPEND_RETRY_MS;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
-use crate::store::{LogId, ReadRange, Storage};
+use crate::store::{LogId, ReadFault, ReadRange, Storage};
 use fetch::delayed::DelayedFetches;
 use fetch::disk::DiskReads;
 use fetch::idle::IdleSessions;
@@ -100,11 +100,11 @@ pub(crate) enum PartitionOutput<C> {
     /// Deliver this response. A delayed fetch may get several, of which the last one counts.
     Response(ReplyTo, PartitionResponse<C>),
     /// Read batches that are not in memory, then call [`Partitions::handle_disk_read`]. See
-    /// [`Effect::ReadDisk`](crate::Effect::ReadDisk).
+    /// [`Effect::ReadDisk`](crate::internal::Effect::ReadDisk).
     ReadDisk { ticket: u64, log: LogId, range: ReadRange, may_be_empty: bool },
     /// Find a batch by timestamp, then call [`Partitions::handle_timestamp_lookup`]. See
-    /// [`Effect::FindTime`](crate::Effect::FindTime).
-    FindTime { ticket: u64, log: LogId, timestamp: i64 },
+    /// [`Effect::FindTimestamp`](crate::internal::Effect::FindTimestamp).
+    FindTimestamp { ticket: u64, log: LogId, timestamp: i64 },
     /// Send this to the transaction coordinator, then call [`Partitions::handle_verification`].
     VerifyTransaction(VerificationRequest),
     /// The next whole batches of an internal log, for its coordinator.

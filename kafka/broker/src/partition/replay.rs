@@ -5,10 +5,10 @@ use super::fetch::disk::DiskRead;
 use super::replica::purgatory::Waiter;
 use super::replica::status::Health;
 use super::{PartitionKey, PartitionOutput, Partitions};
-use crate::io::{Now, Offset, ReadFault};
+use crate::io::{Now, Offset};
 use crate::limits::{REPLAY_RETRIES_MAX, REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
 use crate::metadata::Coordinated;
-use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
+use crate::store::{Chunk, LogId, ReadFault, ReadRange, Storage, StoreRead};
 use protocol::batch::iter_batches;
 use std::collections::BTreeMap;
 
@@ -119,7 +119,7 @@ impl<S: Storage> Partitions<S> {
                 StoreRead::Bytes(chunks) => self.deliver_replayed(log, &chunks),
                 StoreRead::Disk => return self.start_disk_read(log, range, DiskRead::Replay(log)),
                 StoreRead::End => return self.finish_replay(log, Ok(())),
-                StoreRead::OutOfRange => return self.finish_replay(log, Err(ReadFault::Gone)),
+                StoreRead::OutOfRange => return self.finish_replay(log, Err(ReadFault::OffsetOutOfRange)),
             }
         }
     }

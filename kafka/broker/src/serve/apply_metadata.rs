@@ -18,7 +18,7 @@ use crate::partition::lifecycle::configs::{Retention, log_config};
 use crate::partition::produce::compressed::CompressedRules;
 use crate::partition::produce::schema_feed::SchemaFeed;
 use crate::partition::produce::validate::AppendRules;
-use crate::serve::effects::Effect;
+use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
 use crate::store::{DirChoice, NewLog, Storage};
 use protocol::Uuid;
@@ -158,7 +158,7 @@ impl<S: Storage> Broker<S> {
     pub fn publish_image(&mut self, image: &Arc<MetadataImage>) {
         let image = self.with_owners(image);
         self.apply_image(Arc::clone(&image));
-        self.effects.push_back(Effect::Published);
+        self.effects.push_back(Effect::MetadataPublished);
         self.broadcast(|| ShardMessage::Image(Arc::clone(&image)));
     }
 
@@ -175,7 +175,7 @@ impl<S: Storage> Broker<S> {
     #[cold]
     pub(super) fn apply_first_image(&mut self, image: Arc<MetadataImage>) {
         self.apply_image(image);
-        self.effects.push_back(Effect::Published);
+        self.effects.push_back(Effect::MetadataPublished);
         self.cluster.shard_applied(self.shard, self.image.version());
     }
 

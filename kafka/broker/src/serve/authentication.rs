@@ -9,7 +9,7 @@
 //! connection without a response, so that the client retries.
 
 use super::connections::{Context, connection_context};
-use super::effects::{Control, Effect};
+use super::host::{Control, Effect};
 use super::scram_users::KnownUsers;
 use crate::connections::auth::{Authentication, SaslState};
 use crate::connections::client::Identity;

@@ -21,16 +21,16 @@ use crate::serve::cluster::Cluster;
 use crate::serve::connections::connection_context;
 use crate::serve::controller_host::ControllerHost;
 use crate::serve::coordinators::Coordinators;
-use crate::serve::effects::{Effect, Input};
 use crate::serve::group_queries::PendingGroupRequest;
 use crate::serve::hanging_transactions::HangingTransactions;
+use crate::serve::host::{Effect, Input};
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::pending_produces::PendingProduces;
 use crate::serve::pending_requests::PendingRequests;
 use crate::serve::producer_ids::ProducerIds;
 use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
-use crate::serve::shard_message::{ShardEffect, ShardMessage};
+use crate::serve::shard_message::ShardMessage;
 use crate::serve::strays::StrayRequests;
 use crate::serve::transactions::TxnCaller;
 use crate::serve::{response_memory, scram_users};
@@ -51,7 +51,7 @@ use std::sync::Arc;
 /// Calling order:
 ///
 /// 1. [`Broker::new`], [`Broker::adopt`] for each recovered log, then [`Broker::start`].
-/// 2. In each iteration of the event loop, [`Broker::handle`] for each input, then [`Broker::poll_shard_effect`] until
+/// 2. In each iteration of the event loop, [`Broker::handle_input`] for each input, then [`Broker::poll_shard_effect`] until
 ///    it returns `None`.
 /// 3. An [`Input::Tick`] no later than [`Broker::next_deadline`].
 ///
@@ -108,7 +108,7 @@ pub struct Broker<S: Storage> {
     pub(super) request_clock_us: u64,
     pub(crate) telemetry_patterns: api::telemetry::Patterns,
 
-    pub(crate) effects: VecDeque<ShardEffect<S::Chunk>>,
+    pub(crate) effects: VecDeque<Effect<S::Chunk>>,
     pub(super) responses: ResponseBuffer,
     pub(crate) response_memory: response_memory::ResponseMemory,
 }
@@ -182,27 +182,24 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Handles one input at the time `now`.
-    pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
+    pub fn handle_input(&mut self, input: Input<S::Chunk>, now: Now) {
         let now = self.begin_input(now);
         match input {
             Input::Opened { conn, client } => {
                 let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);
                 self.connections.open(connection_context!(self), conn, client, quorum_epoch);
             }
-            // A connection has migrated here from another shard.
-            Input::Arrived { conn, state } => {
+            Input::Migrated { conn, state } => {
                 self.connections.attach(connection_context!(self), &mut self.fetch_sessions, conn, state)
             }
             Input::Closed { conn } => self.handle_closed(conn),
             Input::Frame { conn, seq, frame } => self.receive_frame(conn, seq, frame),
             Input::SplitFrame { conn, seq, frame, records } => self.receive_split_frame(conn, seq, frame, records),
-            Input::Peer { from, msg } => self.handle_deprecated_message(from, msg),
-            Input::Store(event) => self.handle_deprecated_store_event(event),
             Input::ReadDone { ticket, result } => {
                 self.partitions.handle_disk_read(ticket, result);
                 self.drain_partitions();
             }
-            Input::TimeFound { ticket, result } => {
+            Input::TimestampFound { ticket, result } => {
                 self.partitions.handle_timestamp_lookup(ticket, result);
                 self.drain_partitions();
             }
@@ -211,7 +208,7 @@ impl<S: Storage> Broker<S> {
                     api::k35_describe_log_dirs::finish(self, complete);
                 }
             }
-            Input::StoresTried { ticket, result } => self.handle_keystores_validated(ticket, result),
+            Input::KeystoresValidated { ticket, result } => self.handle_keystores_validated(ticket, result),
             Input::Cluster(input) => self.handle_cluster_input(input),
             Input::Stopping => {
                 self.connections.unmute_all(connection_context!(self));
@@ -226,7 +223,7 @@ impl<S: Storage> Broker<S> {
 
     /// Sets the time of an input, and returns it. It differs from the system's time while this node's clock is being
     /// corrected.
-    pub(super) fn begin_input(&mut self, system: Now) -> Now {
+    pub(crate) fn begin_input(&mut self, system: Now) -> Now {
         (self.now, self.partitions.now_ms) = (self.image.time(system), system.mono_ms);
         self.cluster.system_wall_ms = system.wall_ms;
         if let Some(image) = self.cluster.first_image.take() {
@@ -298,7 +295,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Returns the next effect, or `None` when all have been taken.
-    pub fn poll_shard_effect(&mut self) -> Option<ShardEffect<S::Chunk>> {
+    pub fn poll_shard_effect(&mut self) -> Option<Effect<S::Chunk>> {
         let effect = self.responses.pop(&mut self.effects);
         if let Some(Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect {
             self.record_latencies(conn, seq..seq + 1);
@@ -379,7 +376,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Completes the work that an input has made possible. Doing it once, at the end, batches appends and messages.
-    pub(super) fn finish_input(&mut self) {
+    pub(crate) fn finish_input(&mut self) {
         self.deliver_append_results();
         self.resume_admin_requests();
 

@@ -78,7 +78,7 @@ impl<C: Chunk> ProduceBundle<C> {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Equivalent to [`Broker::handle`] with each of the bundle's messages.
+    /// Equivalent to [`Broker::handle_message`] with each of the bundle's messages.
     #[doc(hidden)]
     pub fn handle_bundle(&mut self, from: ShardId, bundle: ProduceBundle<S::Chunk>, now: Now) {
         let now = self.begin_input(now);

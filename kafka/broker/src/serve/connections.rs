@@ -1,7 +1,7 @@
 //! Moves connections between shards, rejects them, and runs their timers. `authentication` accepts them, and `throttle`
 //! applies their quotas.
 
-use super::effects::{Control, Effect};
+use super::host::{Control, Effect};
 use super::scram_users::ScramState;
 use crate::connections::auth::{Authentication, SaslState};
 use crate::connections::sessions::Sessions;
@@ -9,7 +9,6 @@ use crate::connections::{Conn, ConnTimer, Connections, MovedState};
 use crate::counters::Counters;
 use crate::io::{ConnId, Now, ReplyPart};
 use crate::metadata::MetadataImage;
-use crate::serve::shard_message::ShardEffect;
 use crate::{BrokerSettings, Chunk};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ pub(super) struct Context<'a, C: Chunk> {
     pub(super) settings: &'a BrokerSettings,
     pub(super) scram: &'a mut ScramState,
     pub(super) counters: &'a mut Counters,
-    pub(super) effects: &'a mut VecDeque<ShardEffect<C>>,
+    pub(super) effects: &'a mut VecDeque<Effect<C>>,
 }
 
 /// Builds the [`Context`] of the connections. It is a macro because a method would borrow the whole broker.

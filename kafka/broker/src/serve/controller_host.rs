@@ -13,8 +13,8 @@ use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::loggers::Loggers;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::request::{Disconnect, Header, Request};
-use crate::serve::effects::Effect;
-use crate::serve::shard_message::{ShardEffect, ShardMessage};
+use crate::serve::host::Effect;
+use crate::serve::shard_message::ShardMessage;
 use crate::{Broker, Chunk, Origin, Storage};
 use protocol::{ApiKey, ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
@@ -99,7 +99,7 @@ impl<C: Chunk> ControllerHost<C> {
         self.deferred.push(request.clone());
     }
 
-    fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<ShardEffect<C>>) {
+    fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<Effect<C>>) {
         if loggers != self.loggers {
             self.loggers = loggers.clone();
             effects.push_back(Effect::Loggers(loggers));
@@ -204,12 +204,12 @@ impl<S: Storage> Broker<S> {
         }
 
         if is_at_broker
-            && let Some((values, named)) =
+            && let Some((values, changed_keys)) =
                 keystores::to_validate(request, self.access(request), &self.settings, &self.image)
         {
             let ticket = self.pending_requests.next_id();
             self.controller_host.awaiting_keystores.insert(ticket, (request.clone(), planner));
-            self.effects.push_back(Effect::TryStores { ticket, values, named });
+            self.effects.push_back(Effect::ValidateKeystores { ticket, values, changed_keys });
             return Ok(());
         }
         self.plan_change(request, planner)

@@ -7,7 +7,7 @@
 //! its transaction goes on. Kafka does not do this.
 
 use super::connections::Context;
-use super::effects::Control;
+use super::host::Control;
 use crate::Chunk;
 use crate::connections::Connections;
 use crate::io::ConnId;

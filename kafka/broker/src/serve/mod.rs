@@ -6,7 +6,7 @@
 //! 2. The handler sends each partition's part to its owner, in a `shard_message` if that is another shard.
 //! 3. The request waits for the results in `pending_produces` or `pending_requests`, like a delayed operation in Kafka.
 //! 4. `partitions` collects the results from the replicas, and the handler encodes the response.
-//! 5. The response leaves as an [`Effect`](crate::Effect), through `respond` or `response_buffer`.
+//! 5. The response leaves as an [`Effect`](crate::internal::Effect), through `respond` or `response_buffer`.
 //!
 //! | Concern | Modules |
 //! |---|---|
@@ -28,11 +28,11 @@ mod coordinators;
 mod corrupt_batches;
 mod deadlines;
 mod dispatch;
-pub mod effects;
 pub(crate) mod group_queries;
 pub(crate) mod group_responses;
 pub(crate) mod groups;
 mod hanging_transactions;
+pub(crate) mod host;
 pub mod idle_fetches;
 mod keystores;
 mod local_configs;

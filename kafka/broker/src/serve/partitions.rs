@@ -8,7 +8,7 @@ use crate::partition::lifecycle::RecoveredLog;
 use crate::partition::produce::internal::AppendCallback;
 use crate::partition::replay::ReplayOf;
 use crate::partition::request::PartitionResponse;
-use crate::serve::effects::Effect;
+use crate::serve::host::Effect;
 use crate::serve::pending_produces::ProduceStatus;
 use crate::store::{LogId, Storage, StorageEvent};
 use crate::{Broker, PartitionKey};
@@ -85,8 +85,8 @@ impl<S: Storage> Broker<S> {
                 PartitionOutput::ReadDisk { ticket, log, range, may_be_empty } => {
                     self.effects.push_back(Effect::ReadDisk { ticket, log, range, may_be_empty });
                 }
-                PartitionOutput::FindTime { ticket, log, timestamp } => {
-                    self.effects.push_back(Effect::FindTime { ticket, log, timestamp });
+                PartitionOutput::FindTimestamp { ticket, log, timestamp } => {
+                    self.effects.push_back(Effect::FindTimestamp { ticket, log, timestamp });
                 }
                 PartitionOutput::VerifyTransaction(request) => {
                     self.coordinators.transactions.verifications.push(request)

@@ -18,7 +18,7 @@ use crate::partition::request::{
     FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest,
 };
 use crate::request::Header;
-use crate::serve::effects::Effect;
+use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::Endpoint;
 use crate::share::{dead_letters, leader};

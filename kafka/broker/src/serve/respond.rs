@@ -3,7 +3,7 @@
 
 use super::cluster::IN_PROCESS_CONN;
 use super::connections::connection_context;
-use super::effects::Effect;
+use super::host::Effect;
 use crate::Broker;
 use crate::api::k58_envelope;
 use crate::io::{Origin, ReplyPart, ShardId};

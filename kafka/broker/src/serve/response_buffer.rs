@@ -1,10 +1,9 @@
 //! A reused buffer for small responses, such as those to Produce. They are encoded back to back, and handed to the event loop in runs of
 //! consecutive responses to one connection. Responses that own their memory are in `respond`.
 
-use super::effects::Effect;
+use super::host::Effect;
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::limits::SPARE_RESPONSE_BYTES_MAX;
-use crate::serve::shard_message::ShardEffect;
 use crate::{Broker, Chunk, Storage};
 use protocol::Writer;
 use protocol::writer::FRAME_LENGTH_BYTES;
@@ -16,7 +15,7 @@ use std::ops::Range;
 pub struct Responses<'a> {
     /// The connection.
     pub conn: ConnId,
-    /// The sequence numbers of the requests, as in [`Input::Frame`](crate::Input::Frame).
+    /// The sequence numbers of the requests, as in [`Input::Frame`](crate::internal::Input::Frame).
     pub seqs: Range<u64>,
     /// One length-prefixed frame for each request.
     pub frames: &'a [u8],
@@ -42,7 +41,7 @@ struct Run {
 
 impl ResponseBuffer {
     /// The next effect in order, from the effect queue or from the buffer. A buffered response is copied into its own effect.
-    pub(super) fn pop<C: Chunk>(&mut self, effects: &mut VecDeque<ShardEffect<C>>) -> Option<ShardEffect<C>> {
+    pub(super) fn pop<C: Chunk>(&mut self, effects: &mut VecDeque<Effect<C>>) -> Option<Effect<C>> {
         let Some(run) = self.runs.front_mut().filter(|run| run.effects_before == self.effects_polled) else {
             self.effects_polled += u64::from(!effects.is_empty());
             return effects.pop_front();

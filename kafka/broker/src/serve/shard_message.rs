@@ -5,8 +5,8 @@
 
 use super::cluster::streams_topics::StreamsTopics;
 use super::connections::connection_context;
-use super::effects::Effect;
 use super::group_responses;
+use super::host::Effect;
 use super::idle_fetches::IdleMessage;
 use super::share_state::StateMessage;
 use super::shares::SharePayload;
@@ -22,9 +22,6 @@ use crate::store::Chunk;
 use crate::txn::query::{TxnQuery, TxnResult};
 use crate::{Broker, ShardId, Storage, api};
 use std::sync::Arc;
-
-/// An effect as [`Broker::poll_shard_effect`] returns it.
-pub type ShardEffect<C> = Effect<C, ShardMessage<C>>;
 
 /// A message from one shard's broker to another's. The host delivers it to [`Broker::handle_message`].
 #[doc(hidden)]

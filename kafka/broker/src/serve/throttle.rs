@@ -2,7 +2,7 @@
 //! the throttle time. The connection is then muted for that long.
 
 use super::connections::{Context, connection_context};
-use super::effects::Control;
+use super::host::Control;
 use crate::connections::auth::SaslState;
 use crate::connections::throttle::Throttle;
 use crate::connections::{ConnTimer, Connections};

@@ -172,12 +172,26 @@ pub struct NewLog {
 pub enum StoreRead<C> {
     /// Whole batches. The first contains the fetch offset.
     Bytes(Vec<C>),
-    /// The batches are not in memory. Read them with [`Effect::ReadDisk`](crate::Effect::ReadDisk).
+    /// The batches are not in memory. Read them with [`Effect::ReadDisk`](crate::internal::Effect::ReadDisk).
     Disk,
     /// There is no batch between the fetch offset and the range's upper bound.
     End,
     /// The fetch offset is below the log start offset or above the log end offset.
     OutOfRange,
+}
+
+/// Why reading from disk failed.
+///
+/// This is not the engine's `ReadError`, which describes one attempt on one file: the host plans a stale read again, and reports
+/// only the final result here. The broker also uses it for batches that it finds invalid itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadFault {
+    /// The bytes do not match their checksum. The text names the file, position and offsets.
+    Corrupt(String),
+    /// The device or file system returned an error.
+    Io(String),
+    /// Retention, a truncation or the deletion of the log has removed the records since the read was requested.
+    OffsetOutOfRange,
 }
 
 /// The message for producers and operators. The error's own is worded for a program that embeds the engine.

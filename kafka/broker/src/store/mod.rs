@@ -15,7 +15,7 @@ pub(crate) use dirs::{DirChoice, LogLocation};
 pub use interface::Chunk;
 pub(crate) use interface::Storage;
 pub use log::StoreRead;
-pub(crate) use log::{LogStorage, NewLog, append_error_message};
+pub(crate) use log::{LogStorage, NewLog, ReadFault, append_error_message};
 pub(crate) use log_types::{AppendError, BatchMetadata, FollowerAppendError, LogConfig, SegmentInfo, Shortage};
 pub use log_types::{
     CompactionTerms, Durability, KnownTransactions, LogId, LogOffsets, ReadRange, RepairError, RepairEvent,

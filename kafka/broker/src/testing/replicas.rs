@@ -1,14 +1,17 @@
 //! Brokers that replicate from each other in virtual time, for counting work at sizes that the simulator cannot reach. There is no
 //! controller and no fault: the test publishes the metadata, and every append is durable at once.
+#![expect(deprecated, reason = "the test double reports the released `StoreEvent`")]
 
 use super::store::{Memory, MemoryChunk};
 use super::world::{Outcome, joined};
 use crate::cluster::{ClusterEffect, ClusterInput, LinkId};
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, features};
+use crate::serve::host::{Effect, Input};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, BrokerSettings, Chunk, Client, ConnId, Effect, Input, Now, ShardId};
+use crate::store::StoreEvent;
+use crate::{Broker, BrokerSettings, Chunk, Client, ConnId, Now, ShardId};
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
 use protocol::writer::FRAME_LENGTH_BYTES;
@@ -39,6 +42,7 @@ pub struct Replicas {
 enum Delivery {
     Input(Input<MemoryChunk>),
     Message(ShardId, ShardMessage<MemoryChunk>),
+    Store(StoreEvent),
 }
 
 /// Like a transport, it hands out one fetch at a time, and delivers responses in order.
@@ -96,7 +100,7 @@ impl Replicas {
     /// Applies metadata records everywhere.
     pub fn change(&mut self, records: &[Record]) {
         for index in (0..self.brokers.len()).step_by(self.shards) {
-            self.brokers[index].handle(Input::Tick, self.now);
+            self.brokers[index].handle_input(Input::Tick, self.now);
             let old: &MetadataImage = self.brokers[index].image();
             let new = old.with(records, old.version() + records.len() as i64).expect("the records fit the image");
             self.brokers[index].publish_image(&Arc::new(new.under(Some((0, Address::default())), Default::default())));
@@ -126,8 +130,9 @@ impl Replicas {
         loop {
             while let Some((index, input)) = self.inputs.pop_front() {
                 match input {
-                    Delivery::Input(input) => self.brokers[index].handle(input, self.now),
+                    Delivery::Input(input) => self.brokers[index].handle_input(input, self.now),
                     Delivery::Message(from, message) => self.brokers[index].handle_message(from, message, self.now),
+                    Delivery::Store(event) => self.brokers[index].handle_deprecated_store_event(event, self.now),
                 }
                 self.drain(index);
             }
@@ -167,12 +172,14 @@ impl Replicas {
                     self.inputs
                         .push_back((self.conns[conn.0 as usize].broker, Delivery::Input(Input::Closed { conn })));
                 }
-                Effect::Cluster(ClusterEffect::StoreHighWatermarks(_)) | Effect::Published | Effect::Reconfigured => {}
+                Effect::Cluster(ClusterEffect::StoreHighWatermarks(_))
+                | Effect::MetadataPublished
+                | Effect::Reconfigured => {}
                 effect => unreachable!("{effect:?} is not modelled"),
             }
         }
         let events = self.brokers[index].store_mut().take_events();
-        self.inputs.extend(events.into_iter().map(|event| (index, Delivery::Input(Input::Store(event)))));
+        self.inputs.extend(events.into_iter().map(|event| (index, Delivery::Store(event))));
     }
 
     fn send(&mut self, conn: ConnId, frame: Vec<u8>) {

@@ -6,12 +6,11 @@
 #![expect(deprecated, reason = "implements the released trait")]
 
 use crate::config::CleanerSettings;
-use crate::io::ReadFault;
 use crate::log_dirs::DirId;
 use crate::store::dirs::FutureReplica;
 use crate::store::{
     Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, DirChoice, LogConfig, LogId, LogLocation, LogOffsets,
-    LogSettings, LogSpec, MoveRefused, NewLog, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
+    LogSettings, LogSpec, MoveRefused, NewLog, ReadFault, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
 use protocol::batch::{BatchView, ProducerBatch, patch};
 use std::collections::BTreeMap;
@@ -268,12 +267,12 @@ impl Memory {
                 self.disk_bytes.fetch_add(chunks.iter().map(|chunk| chunk.len()).sum(), Ordering::Relaxed);
                 Ok(chunks)
             }
-            _ => Err(ReadFault::Gone),
+            _ => Err(ReadFault::OffsetOutOfRange),
         }
     }
 
     pub(super) fn find_time(&self, log: LogId, timestamp: i64) -> Result<Option<MemoryChunk>, ReadFault> {
-        let found = self.logs.get(&log).filter(|log| !log.deleted).ok_or(ReadFault::Gone)?;
+        let found = self.logs.get(&log).filter(|log| !log.deleted).ok_or(ReadFault::OffsetOutOfRange)?;
         let live = found.batches.iter().filter(|batch| batch.last >= found.offsets.start);
         Ok(live.into_iter().find(|batch| batch.max_timestamp >= timestamp).map(|batch| batch.bytes.clone()))
     }

@@ -14,7 +14,7 @@ use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::lifecycle::RecoveredLog;
 use crate::random::Random;
-use crate::serve::effects::{Effect, Input};
+use crate::serve::host::{Effect, Input};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::BrokerSettings;
 use crate::store::{Chunk, LogId, LogStorage, ReadRange, StoreEvent};
@@ -174,14 +174,14 @@ impl World {
         self.conns.insert(conn, (shard, 0));
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
         let client = Client::new(address, address).with_subject(subject.map(str::to_owned));
-        self.brokers[shard].handle(Input::Opened { conn, client }, self.now);
+        self.brokers[shard].handle_input(Input::Opened { conn, client }, self.now);
         conn
     }
 
     /// Closes a connection.
     pub fn disconnect(&mut self, conn: ConnId) {
         let (shard, _) = self.conns[&conn];
-        self.brokers[shard].handle(Input::Closed { conn }, self.now);
+        self.brokers[shard].handle_input(Input::Closed { conn }, self.now);
     }
 
     /// Sends a request frame and returns its place on the connection. Nothing else happens yet.
@@ -190,7 +190,7 @@ impl World {
         let shard = *shard;
         let seq = *next;
         *next += 1;
-        self.brokers[shard].handle(Input::Frame { conn, seq, frame: MemoryChunk::from_vec(frame) }, self.now);
+        self.brokers[shard].handle_input(Input::Frame { conn, seq, frame: MemoryChunk::from_vec(frame) }, self.now);
         self.drain(shard);
         seq
     }
@@ -212,7 +212,7 @@ impl World {
         self.now.mono_ms += ms;
         self.now.wall_ms += ms as i64;
         for broker in &mut self.brokers {
-            broker.handle(Input::Tick, self.now);
+            broker.handle_input(Input::Tick, self.now);
         }
         self.run();
     }
@@ -220,7 +220,7 @@ impl World {
     /// Tells every shard that the process stops.
     pub fn stop(&mut self) {
         for broker in &mut self.brokers {
-            broker.handle(Input::Stopping, self.now);
+            broker.handle_input(Input::Stopping, self.now);
         }
         self.run();
     }
@@ -366,7 +366,11 @@ impl World {
                 return usize::from(to.0);
             }
             Choice::Tick(shard) => (shard, Input::Tick),
-            Choice::Event(shard) => (shard, Input::Store(self.events[shard].pop_front().expect("there is an event"))),
+            Choice::Event(shard) => {
+                let event = self.events[shard].pop_front().expect("there is an event");
+                self.brokers[shard].handle_deprecated_store_event(event, self.now);
+                return shard;
+            }
             Choice::Disk(shard) => {
                 let at = self.draw() as usize % self.disk[shard].len();
                 let underway = self.disk[shard].remove(at).expect("a read is under way");
@@ -382,13 +386,13 @@ impl World {
                         Input::DirsMeasured { ticket, volumes: volumes.map(|nth| Some(volume(nth << 30))).collect() }
                     }
                     Underway::Find { ticket, log, timestamp } => {
-                        Input::TimeFound { ticket, result: store.find_time(log, timestamp) }
+                        Input::TimestampFound { ticket, result: store.find_time(log, timestamp) }
                     }
                 };
                 (shard, input)
             }
         };
-        self.brokers[shard].handle(input, self.now);
+        self.brokers[shard].handle_input(input, self.now);
         shard
     }
 
@@ -400,7 +404,7 @@ impl World {
                 Effect::NoReply { conn, seq } => self.end(conn, seq, Outcome::NoReply),
                 Effect::Close { conn, seq, reason } => self.end(conn, seq, Outcome::Close(reason)),
                 Effect::Control { conn, control } => self.controls.push((conn, control)),
-                Effect::Move { .. } | Effect::Published | Effect::Telemetry(_) => {}
+                Effect::Move { .. } | Effect::MetadataPublished | Effect::Telemetry(_) => {}
                 Effect::Cluster(effect) => self.act_on_files(effect),
                 Effect::Reconfigured => self.reconfigured += 1,
                 Effect::Loggers(loggers) => self.loggers = loggers,
@@ -412,9 +416,11 @@ impl World {
                 Effect::ReadDisk { ticket, log, range, .. } => {
                     self.disk[shard].push_back(Underway::Read { ticket, log, range });
                 }
-                Effect::TryStores { .. } => unreachable!("stores are files, which only tests of a whole node have"),
+                Effect::ValidateKeystores { .. } => {
+                    unreachable!("stores are files, which only tests of a whole node have")
+                }
                 Effect::MeasureDirs { ticket } => self.disk[shard].push_back(Underway::Measure { ticket }),
-                Effect::FindTime { ticket, log, timestamp } => {
+                Effect::FindTimestamp { ticket, log, timestamp } => {
                     self.disk[shard].push_back(Underway::Find { ticket, log, timestamp });
                 }
             }

@@ -2,9 +2,10 @@
 
 use crate::calls::{Calls, NOW_MS, encoded, with_topic, worlds, worlds_with_topic};
 use broker::config::LegacyClients;
+use broker::internal::Effect;
 use broker::io::ReplyPart;
 use broker::testing::{Call, Outcome, Produced, World, fetch, produce, produce_frame, produced, records};
-use broker::{BrokerSettings, Chunk, Effect, Input};
+use broker::{BrokerSettings, Chunk};
 use protocol::messages::keys::ApiKey;
 use protocol::messages::produce::ProduceRequest;
 use protocol::{ErrorCode, Uuid};
@@ -201,7 +202,7 @@ fn responses_leave_in_runs_or_singly_and_in_order_with_other_effects() {
         broker.set_request_clock(if seq < 3 { 0 } else { 100 });
         broker.handle_frame(conn, seq, Chunk::from_vec(produce_frame(9, acks, &[("t", Uuid::ZERO, 0, &set)])), now);
         for event in broker.store_mut().take_events() {
-            broker.handle(Input::Store(event), now);
+            broker.handle_deprecated_store_event(event, now);
         }
     }
     broker.set_request_clock(1000);

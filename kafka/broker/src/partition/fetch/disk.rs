@@ -1,11 +1,11 @@
 //! Tracks the disk reads in flight, and routes each completion to the fetch, ListOffsets request, replay, upload or backup that needs it.
 
 use super::error_log::ErrorLog;
-use crate::io::{Offset, ReadFault};
+use crate::io::Offset;
 use crate::partition::remote::leader::SessionId;
 use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
-use crate::store::{LogId, ReadRange, Storage};
+use crate::store::{LogId, ReadFault, ReadRange, Storage};
 use protocol::ErrorCode;
 use rustc_hash::FxHashMap;
 
@@ -69,7 +69,7 @@ impl<C> DiskReads<C> {
 
     fn log_error(&mut self, fault: &ReadFault, now_ms: u64) {
         let message = match fault {
-            ReadFault::Gone => return,
+            ReadFault::OffsetOutOfRange => return,
             ReadFault::Corrupt(error) => format!("stored records are damaged: {error}"),
             ReadFault::Io(error) => format!("cannot read: {error}"),
         };
@@ -95,7 +95,7 @@ impl<S: Storage> Partitions<S> {
         read: DiskRead<S::Chunk>,
     ) {
         let ticket = self.disk_reads.insert(read);
-        self.outputs.push_back(PartitionOutput::FindTime { ticket, log, timestamp });
+        self.outputs.push_back(PartitionOutput::FindTimestamp { ticket, log, timestamp });
     }
 
     /// See [`Broker::must_not_wait_for_memory`](crate::Broker::must_not_wait_for_memory).
@@ -120,7 +120,7 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Handles the completion of [`PartitionOutput::FindTime`].
+    /// Handles the completion of [`PartitionOutput::FindTimestamp`].
     pub(crate) fn handle_timestamp_lookup(&mut self, ticket: u64, batch: Result<Option<S::Chunk>, ReadFault>) {
         let batch = batch.inspect_err(|fault| self.disk_reads.log_error(fault, self.now_ms));
         if let Some(DiskRead::ListOffsets { reply_to, key, params, from }) = self.disk_reads.in_flight.remove(&ticket) {
@@ -135,6 +135,6 @@ pub(in crate::partition) fn error_code(fault: &ReadFault) -> ErrorCode {
     match fault {
         ReadFault::Corrupt(_) => ErrorCode::CorruptMessage,
         ReadFault::Io(_) => ErrorCode::KafkaStorageError,
-        ReadFault::Gone => ErrorCode::OffsetOutOfRange,
+        ReadFault::OffsetOutOfRange => ErrorCode::OffsetOutOfRange,
     }
 }

@@ -21,8 +21,8 @@ use super::producers::transactions::Transactions;
 use super::remote::read::RemoteRead;
 use super::request::{FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo};
 use super::{PartitionKey, Partitions};
-use crate::io::{Offset, ReadFault};
-use crate::store::{ReadRange, Storage};
+use crate::io::Offset;
+use crate::store::{ReadFault, ReadRange, Storage};
 use disk::DiskRead;
 use for_repair::read_for_repair;
 use protocol::ErrorCode;
@@ -207,7 +207,7 @@ impl<S: Storage> Partitions<S> {
         let is_in_tiered_log =
             partition.tiered().is_some() && partition.offsets.is_in_range(from) && !params.is_for_repair();
         match read {
-            Err(ReadFault::Gone) if is_in_tiered_log => {
+            Err(ReadFault::OffsetOutOfRange) if is_in_tiered_log => {
                 result.defer_to_bucket(params);
                 result.is_urgent |= partition.offsets.is_remote(from);
             }

@@ -47,7 +47,7 @@ use crate::partition::overtaking_error;
 use crate::partition::producers::BatchSequence;
 use crate::partition::request::{Acks, PartitionRequest, ProduceParams, ReplyTo, RoutedRequest, TxnVerification};
 use crate::request::{Disconnect, Request};
-use crate::serve::effects::Effect;
+use crate::serve::host::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
 use crate::serve::shard_message::ShardMessage;
 use crate::store::{Chunk, LogId};

@@ -11,9 +11,10 @@
 use crate::config::cordon;
 use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
 use crate::request::{Disconnect, Request};
+use crate::serve::host::Effect;
 use crate::serve::log_dirs::PendingDescribe;
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, Effect, Storage};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,

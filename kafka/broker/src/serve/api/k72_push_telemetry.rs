@@ -10,7 +10,8 @@
 
 use super::telemetry::{self, Pushed, Subscription};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Effect, Storage};
+use crate::serve::host::Effect;
+use crate::{Broker, Storage};
 use protocol::compress::{Codec, CompressError, decompress_capped};
 use protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use protocol::{ErrorCode, Uuid};

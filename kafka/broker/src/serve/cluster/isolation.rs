@@ -11,7 +11,8 @@ use crate::connections::Connections;
 use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
 use crate::serve::connections::Context;
-use crate::{Broker, BrokerSettings, Chunk, Control, Effect, Now, Origin, Storage};
+use crate::serve::host::Effect;
+use crate::{Broker, BrokerSettings, Chunk, Control, Now, Origin, Storage};
 
 /// A connection is closed this long after its first Produce, Fetch or group request.
 const CONNECTION_AGE_US: u64 = 2_000_000;

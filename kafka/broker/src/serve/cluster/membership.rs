@@ -10,9 +10,10 @@ use crate::log_dirs::DirId;
 use crate::membership::{MemberEvent, Membership, Screened};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
+use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Effect, ShardId, Storage};
+use crate::{Broker, ShardId, Storage};
 use protocol::ErrorCode;
 
 impl<C> Cluster<C> {

@@ -30,6 +30,7 @@ use crate::metadata::replay::Replay;
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
+use crate::serve::host::Effect;
 use crate::serve::producer_ids::granted_block;
 use crate::serve::shard_message::ShardMessage;
 use crate::serve::shares::produce_result;
@@ -37,7 +38,7 @@ use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
-use crate::{Broker, Chunk, Effect, Storage};
+use crate::{Broker, Chunk, Storage};
 use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 

@@ -7,9 +7,10 @@ use crate::io::Timer;
 use crate::partition::remote::RemoteCall;
 use crate::region::context::Context;
 use crate::region::{Region, RegionEvent};
+use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Effect, PartitionKey, Storage};
+use crate::{Broker, PartitionKey, Storage};
 use tiering::request::{Failure, Response};
 
 impl<S: Storage> Broker<S> {

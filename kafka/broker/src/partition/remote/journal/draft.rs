@@ -1,6 +1,6 @@
 //! Collects the sections of one journal object.
 
-use crate::io::ReadFault;
+use crate::store::ReadFault;
 use protocol::batch::iter_batches;
 use std::ops::Range;
 use tiering::journal::NewSection;

@@ -1,7 +1,7 @@
 //! Carries out the journal's actions: reads the logs, sends the requests, and passes the results back.
 
 use super::{Action, Limits, Read};
-use crate::io::{Now, Offset, ReadFault};
+use crate::io::{Now, Offset};
 use crate::memory::Charge;
 use crate::partition::fetch::disk::DiskRead;
 use crate::partition::remote::RemoteCall;
@@ -9,7 +9,7 @@ use crate::partition::remote::leader::extent_age_ms;
 use crate::partition::replay::concat_chunks;
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{ReadRange, Storage, StoreRead};
+use crate::store::{ReadFault, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use std::sync::Arc;
 use tiering::journal::JournalRequest;
@@ -90,7 +90,8 @@ impl<S: Storage> Partitions<S> {
         let Some(pending) = self.remote.journal.pending_read() else { unreachable!("each read completes once") };
 
         // A former leader may have been truncated during the read.
-        let read = read.and_then(|chunks| self.journaled_partition(pending).map(|_| chunks).ok_or(ReadFault::Gone));
+        let read = read
+            .and_then(|chunks| self.journaled_partition(pending).map(|_| chunks).ok_or(ReadFault::OffsetOutOfRange));
         let bytes = read.map(|chunks| concat_chunks(&chunks));
         if let Err(fault) = self.remote.journal.handle_read(bytes.as_deref().map_err(ReadFault::clone)) {
             tracing::debug!("a partition is left out of the next backup journal object: {fault:?}");
@@ -118,7 +119,7 @@ impl<S: Storage> Partitions<S> {
 
     fn read_for_journal(&mut self, read: &Read) {
         let Some(partition) = self.journaled_partition(read) else {
-            return self.handle_backup_read(Err(ReadFault::Gone));
+            return self.handle_backup_read(Err(ReadFault::OffsetOutOfRange));
         };
         let (log, Offset(from)) = (partition.log, partition.skip_lost(Offset(read.offsets.start)));
         let range = ReadRange { from, upto: read.offsets.end, max_bytes: read.size_bytes_max, at_least_one: true };
@@ -127,7 +128,7 @@ impl<S: Storage> Partitions<S> {
         match found {
             StoreRead::Bytes(chunks) => self.handle_backup_read(Ok(chunks)),
             StoreRead::End => self.handle_backup_read(Ok(Vec::new())),
-            StoreRead::OutOfRange => self.handle_backup_read(Err(ReadFault::Gone)),
+            StoreRead::OutOfRange => self.handle_backup_read(Err(ReadFault::OffsetOutOfRange)),
             StoreRead::Disk => self.start_disk_read(log, range, DiskRead::Backup),
         }
     }

@@ -19,8 +19,9 @@ mod track;
 pub(crate) use drive::JournalCall;
 pub(super) use track::LogState;
 
-use crate::io::{Now, ReadFault};
+use crate::io::Now;
 use crate::partition::PartitionKey;
+use crate::store::ReadFault;
 use draft::Draft;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;

@@ -79,7 +79,8 @@ impl Rig {
         let mut batch = BatchBuilder::new().position(read.offsets.start, read.leader_epoch);
         batch.append(0, None, Some(&vec![0; BATCH_BYTES][..]), &[]);
         let (batch, is_readable) = (batch.build(), self.unreadable != Some(read.key.index));
-        let result = self.journal.handle_read(if is_readable { Ok(&batch[..]) } else { Err(ReadFault::Gone) });
+        let result =
+            self.journal.handle_read(if is_readable { Ok(&batch[..]) } else { Err(ReadFault::OffsetOutOfRange) });
         assert_eq!(result.is_ok(), is_readable);
     }
 

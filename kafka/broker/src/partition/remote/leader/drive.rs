@@ -9,7 +9,7 @@ use super::session::{Progress, Session, SessionId};
 use super::upload::{self, ExtentPlan, Upload};
 use super::view::LogView;
 use super::{Led, RECHECK_MS, Term, TierSizes};
-use crate::io::{Now, Offset, ReadFault, Timer};
+use crate::io::{Now, Offset, Timer};
 use crate::partition::fetch::disk::DiskRead;
 use crate::partition::remote::RemoteCall;
 use crate::partition::remote::journal::LogState;
@@ -18,7 +18,7 @@ use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{Storage, StoreRead};
+use crate::store::{ReadFault, Storage, StoreRead};
 use tiering::request::{NewExtent, Operation, Request};
 use tiering::summary::Summary;
 
@@ -181,7 +181,7 @@ impl<S: Storage> Partitions<S> {
                 let read = match self.store.read(log, range) {
                     StoreRead::Bytes(chunks) => Ok(chunks),
                     StoreRead::End => Ok(Vec::new()),
-                    StoreRead::OutOfRange => Err(ReadFault::Gone),
+                    StoreRead::OutOfRange => Err(ReadFault::OffsetOutOfRange),
                     StoreRead::Disk => return self.start_disk_read(log, range, DiskRead::Upload(key, session.id())),
                 };
                 self.add_to_extent(key, session, read);

@@ -5,9 +5,8 @@
 
 use super::scheduler::Permit;
 use super::upload::ExtentPlan;
-use crate::io::ReadFault;
 use crate::partition::producers::{Producers, snapshot};
-use crate::store::ReadRange;
+use crate::store::{ReadFault, ReadRange};
 use protocol::batch::{ProducerBatch, iter_batches};
 use tiering::request::{EXTENT_SPARE_BYTES, NewExtent};
 

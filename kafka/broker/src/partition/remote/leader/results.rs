@@ -4,12 +4,11 @@ use super::machine::RemoteLeader;
 use super::scheduler::Permit;
 use super::session::{Session, SessionId};
 use super::{Led, backup};
-use crate::io::ReadFault;
 use crate::partition::producers::{Producers, snapshot};
 use crate::partition::remote::state::RemoteLog;
 use crate::partition::replay::concat_chunks;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Storage;
+use crate::store::{ReadFault, Storage};
 use tiering::request::{Failure, Response, Resumed};
 
 /// A leader's request in flight.
@@ -89,7 +88,7 @@ impl<S: Storage> Partitions<S> {
                 tracing::warn!("{name}-{}: uploads wait, because its log cannot be read: {cause}", key.index);
             }
             ReadFault::Corrupt(_) | ReadFault::Io(_) => {}
-            ReadFault::Gone => marks::reached!("tiering: records were deleted during their upload"),
+            ReadFault::OffsetOutOfRange => marks::reached!("tiering: records were deleted during their upload"),
         }
     }
 

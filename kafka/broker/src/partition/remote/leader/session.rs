@@ -6,9 +6,9 @@ use super::scheduler::{Backoff, Permit};
 use super::upload::{self, ExtentPlan, Upload};
 use super::view::LogView;
 use super::{RECHECK_MS, backup, retention};
-use crate::io::{ReadFault, Timer};
+use crate::io::Timer;
 use crate::partition::producers::Producers;
-use crate::store::ReadRange;
+use crate::store::{ReadFault, ReadRange};
 use tiering::summary::Summary;
 
 /// The extents of one partition that may be in flight. The service adds them to the manifest one after another, so more

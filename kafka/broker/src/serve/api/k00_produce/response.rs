@@ -3,7 +3,7 @@
 use crate::cluster::NO_CONTROLLER;
 use crate::partition::request::{ProduceError, ReplyTo};
 use crate::request::{Disconnect, Header};
-use crate::serve::effects::Effect;
+use crate::serve::host::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
 use crate::share::dead_letters;
 use crate::{Broker, ConnId, Storage};

@@ -6,8 +6,9 @@ use super::super::scheduler::{Scheduler, Turn};
 use super::super::session::{Progress, Session, SessionId};
 use super::super::upload::Upload;
 use super::super::view::{LogView, example_summary};
-use crate::io::{ReadFault, Timer};
+use crate::io::Timer;
 use crate::partition::producers::Producers;
+use crate::store::ReadFault;
 use std::ops::Range;
 use tiering::request::Failure;
 use tiering::summary::Summary;
@@ -162,7 +163,7 @@ fn a_log_start_that_overtakes_a_read_restarts_the_extent_there() {
     let mut script = Script::resumed(0..0);
     script.begin_extent();
     script.view.raise_log_start(150);
-    assert_eq!(script.session().handle_read(Err(ReadFault::Gone)), Err(ReadFault::Gone));
+    assert_eq!(script.session().handle_read(Err(ReadFault::OffsetOutOfRange)), Err(ReadFault::OffsetOutOfRange));
     assert_eq!((script.work().upload, script.wake_ms()), (Upload::AwaitLogStart, Some(RECHECK_MS)));
 
     script.view.replicated_start = 150;

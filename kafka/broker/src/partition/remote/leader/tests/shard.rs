@@ -6,7 +6,7 @@ use super::store::SegmentedStore;
 use crate::config::remote::{ENABLE, EVER_TIERED, URL};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::single_node::registration;
-use crate::io::{Now, Offset, ReadFault, ShardId};
+use crate::io::{Now, Offset, ShardId};
 use crate::metadata::record::{self, Record};
 use crate::metadata::shadow::ROUND;
 use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
@@ -16,7 +16,7 @@ use crate::partition::produce::validate::AppendRules;
 use crate::partition::request::{PartitionResponse, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::settings::BrokerSettings;
-use crate::store::{DirChoice, NewLog};
+use crate::store::{DirChoice, NewLog, ReadFault};
 use crate::testing::{records, settings_with};
 use protocol::Uuid;
 use protocol::batch::{AbortedTransaction, BatchBuilder, Marker, iter_batches};
@@ -277,7 +277,7 @@ fn a_committed_transaction_waits_until_no_region_failover_can_revoke_it() {
 
 #[test]
 fn a_read_that_storage_cannot_vouch_for_is_repeated_and_never_uploaded() {
-    for fault in [ReadFault::Corrupt("checksum".into()), ReadFault::Io("EIO".into()), ReadFault::Gone] {
+    for fault in [ReadFault::Corrupt("checksum".into()), ReadFault::Io("EIO".into()), ReadFault::OffsetOutOfRange] {
         let mut shard = Shard::new(MemoryBucket::new(), 0);
         shard.read_fault = Some(fault);
         shard.write_segments(2);

@@ -1,21 +1,18 @@
 //! The broker's interface to its host: the events that it handles, and the actions that it asks for.
 //!
 //! An effect that has a result carries a `ticket`: an id that the host passes back in the input with that result.
-#![allow(
-    deprecated,
-    reason = "`Input` and `Effect` must keep version 0.3's variants, which name `Message` and `StoreEvent`"
-)]
 
-use crate::Message;
+use super::shard_message::ShardMessage;
 use crate::cluster::{ClusterEffect, ClusterInput};
 use crate::connections::Client;
 use crate::connections::MovedState;
-use crate::io::{ConnId, ReadFault, ReplyPart, ShardId};
+use crate::io::{ConnId, ReplyPart, ShardId};
 use crate::log_dirs::Volume;
 use crate::loggers::Loggers;
-use crate::store::{Chunk, LogId, ReadRange, StoreEvent};
+use crate::store::{Chunk, LogId, ReadFault, ReadRange};
 
-/// An event for [`Broker::handle`](crate::Broker::handle).
+/// An event for [`Broker::handle_input`](crate::Broker::handle_input). Messages from other shards and storage events have
+/// their own methods.
 #[derive(Debug)]
 pub enum Input<C: Chunk> {
     /// A connection was accepted.
@@ -26,7 +23,7 @@ pub enum Input<C: Chunk> {
         client: Client,
     },
     /// A connection has moved here from another shard.
-    Arrived {
+    Migrated {
         /// Its id on this shard.
         conn: ConnId,
         /// What [`Broker::detach_connection`](crate::Broker::detach_connection) returned on the other shard.
@@ -57,15 +54,6 @@ pub enum Input<C: Chunk> {
         /// The record set. Storage may take over its memory instead of copying it.
         records: C,
     },
-    /// A message from another shard's broker. Kept for API compatibility: the node uses `Broker::handle_message` instead.
-    Peer {
-        /// The sending shard.
-        from: ShardId,
-        /// The message.
-        msg: Message<C>,
-    },
-    /// An event from storage. Kept for API compatibility: the node uses `Broker::handle_storage_event` instead.
-    Store(StoreEvent),
     /// The result of [`Effect::ReadDisk`].
     ReadDone {
         /// The effect's ticket.
@@ -74,8 +62,8 @@ pub enum Input<C: Chunk> {
         /// first one exceeds its limit, or if a read that `may_be_empty` got no memory in time.
         result: Result<Vec<C>, ReadFault>,
     },
-    /// The result of [`Effect::FindTime`].
-    TimeFound {
+    /// The result of [`Effect::FindTimestamp`].
+    TimestampFound {
         /// The effect's ticket.
         ticket: u64,
         /// The first batch whose largest timestamp is at least the requested one.
@@ -88,8 +76,8 @@ pub enum Input<C: Chunk> {
         /// The size and free space of each directory of `log.dirs`, in order; `None` where they are unavailable.
         volumes: Vec<Option<Volume>>,
     },
-    /// The result of [`Effect::TryStores`].
-    StoresTried {
+    /// The result of [`Effect::ValidateKeystores`].
+    KeystoresValidated {
         /// The effect's ticket.
         ticket: u64,
         /// An error is returned to the client that requested the change.
@@ -114,9 +102,9 @@ pub enum Control {
     End(String),
 }
 
-/// An action for the host to perform. `M` is the type of the messages between shards.
+/// An action for the host to perform.
 #[derive(Debug)]
-pub enum Effect<C: Chunk, M = Message<C>> {
+pub enum Effect<C: Chunk> {
     /// Send the response to a request.
     Reply {
         /// The connection.
@@ -161,7 +149,7 @@ pub enum Effect<C: Chunk, M = Message<C>> {
     /// Concerns the metadata log, disk probes or connections to other nodes.
     Cluster(ClusterEffect),
     /// A newer metadata image has been applied. On shard 0.
-    Published,
+    MetadataPublished,
     /// Set the loggers to these levels. On shard 0.
     Loggers(Loggers),
     /// Export the metrics that a client has pushed (KIP-714).
@@ -171,7 +159,7 @@ pub enum Effect<C: Chunk, M = Message<C>> {
         /// The receiving shard.
         to: ShardId,
         /// The message.
-        msg: M,
+        msg: ShardMessage<C>,
     },
     /// Read batches that are not in memory.
     ReadDisk {
@@ -191,17 +179,17 @@ pub enum Effect<C: Chunk, M = Message<C>> {
         ticket: u64,
     },
     /// Validate new TLS key stores and trust stores for the listeners, without applying them. On shard 0.
-    TryStores {
-        /// Passed back in [`Input::StoresTried`].
+    ValidateKeystores {
+        /// Passed back in [`Input::KeystoresValidated`].
         ticket: u64,
         /// This broker's dynamic configuration as it would be after the change.
         values: crate::config::Values,
         /// The configuration keys that the request changes.
-        named: Vec<String>,
+        changed_keys: Vec<String>,
     },
     /// Find the first batch whose largest timestamp is at or past `timestamp`.
-    FindTime {
-        /// Passed back in [`Input::TimeFound`].
+    FindTimestamp {
+        /// Passed back in [`Input::TimestampFound`].
         ticket: u64,
         /// The log to read.
         log: LogId,

@@ -13,7 +13,7 @@ use transport::inbound::{Inbound, ReceivedFrame};
 use transport::limits::SMALL_RECEIVE_BYTES_MAX;
 use transport::pace::FrameTimeout;
 use transport::replies::RequestOutcome;
-use transport::{CloseReason, ConnId, Event};
+use transport::{CloseReason, ConnId};
 
 /// A channel's lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,8 +169,7 @@ impl Stream {
         }
 
         self.dispatch_requests(shared);
-        // `kept_bytes` counts the bytes that are copied out of the receive buffer.
-        shared.counters.kept_bytes += self.channel.detach_queued(count) as u64;
+        shared.counters.record_detached(self.channel.detach_queued(count));
         self.account(shared);
         outcome
     }
@@ -185,15 +184,11 @@ impl Stream {
         while let Some((seq, complete)) = self.channel.next_frame(&shared.limits) {
             marks::reached!("quic: a request came");
             shared.budget.on_dispatched();
-            shared.events.push_back(match complete {
-                ReceivedFrame::Frame(frame) => Event::Frame { conn, seq, frame },
-                // A zero-copy receive: `rest` is the caller's buffer.
-                ReceivedFrame::Placed { head, rest } => {
-                    marks::reached!("quic: a large batch was received in place");
-                    shared.zero_copy_count -= 1;
-                    Event::Placed { conn, seq, head, rest }
-                }
-            });
+            if complete.is_zero_copy() {
+                marks::reached!("quic: a large batch was received in place");
+                shared.zero_copy_count -= 1;
+            }
+            shared.events.push_back(complete.into_event(conn, seq));
         }
     }
 

@@ -92,7 +92,7 @@ impl Channel {
     pub fn is_within(&self, limits: &Limits) -> bool {
         !self.is_muted
             && self.replies.len() < limits.requests_in_flight_max
-            && self.replies.waiting_bytes() < limits.unanswered_bytes_max
+            && self.replies.waiting_bytes() < limits.pending_bytes_max()
             && self.out_of_order_bytes + self.unsent_bytes < limits.unsent_bytes_max
     }
 
@@ -121,9 +121,8 @@ impl Channel {
         counters.frames += count as u64;
         for mut frame in frames.drain(..) {
             if is_small_receive {
-                // Unless its request completes quickly (`is_brief`), the frame is copied, so that it does not pin the
-                // receive buffer. `kept_bytes` counts such copies.
-                counters.kept_bytes += frame.detach(limits.is_brief) as u64;
+                // A long-lived frame is copied, so that it does not pin the receive buffer.
+                counters.record_detached(frame.detach(limits.short_lived_filter()));
             }
             self.enqueue(frame);
         }
@@ -144,8 +143,7 @@ impl Channel {
     #[inline]
     pub fn next_frame(&mut self, limits: &Limits) -> Option<(u64, ReceivedFrame)> {
         let (seq, frame) = self.queued.front().filter(|_| !self.is_muted)?;
-        // `is_large_ask` recognizes a request that may have a large response, such as a Fetch.
-        if matches!(frame, ReceivedFrame::Frame(frame) if (limits.is_large_ask)(frame)) {
+        if matches!(frame, ReceivedFrame::Frame(frame) if limits.may_have_large_response(frame)) {
             if self.large != LargeRequest::Idle {
                 // This request waits for the previous large response. Only the newest request may overtake it.
                 let may_overtake =
@@ -190,7 +188,7 @@ impl Channel {
 
     /// The number of zero-copy frames that it holds, partial or queued.
     pub fn zero_copy_count(&self) -> usize {
-        let waiting = self.queued.iter().filter(|(_, frame)| matches!(frame, ReceivedFrame::Placed { .. })).count();
+        let waiting = self.queued.iter().filter(|(_, frame)| frame.is_zero_copy()).count();
         waiting + usize::from(self.inbound.is_zero_copy())
     }
 

@@ -23,6 +23,14 @@ pub struct TransportCounters {
     pub sent_bytes: u64,
 }
 
+impl TransportCounters {
+    /// Counts bytes of frames that were copied out of a receive buffer, which they would have pinned.
+    #[inline]
+    pub fn record_detached(&mut self, bytes: usize) {
+        self.kept_bytes += bytes as u64;
+    }
+}
+
 impl std::iter::Sum for TransportCounters {
     fn sum<I: Iterator<Item = TransportCounters>>(all: I) -> TransportCounters {
         all.fold(TransportCounters::default(), |sum, one| TransportCounters {

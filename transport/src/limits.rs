@@ -93,6 +93,26 @@ pub struct Limits {
     pub idle_ms: Option<u64>,
 }
 
+impl Limits {
+    /// Whether the request in `frame` may have a large response, as a Fetch does.
+    #[inline]
+    pub(crate) fn may_have_large_response(&self, frame: &[u8]) -> bool {
+        (self.is_large_ask)(frame)
+    }
+
+    /// The test for requests whose bytes are released in the turn that dispatches them, as those of a Produce are.
+    #[inline]
+    pub(crate) fn short_lived_filter(&self) -> fn(&[u8]) -> bool {
+        self.is_brief
+    }
+
+    /// The most bytes of pending requests per channel.
+    #[inline]
+    pub(crate) fn pending_bytes_max(&self) -> usize {
+        self.unanswered_bytes_max
+    }
+}
+
 impl Default for Limits {
     fn default() -> Limits {
         Limits {

@@ -50,6 +50,15 @@ pub struct FlatPartition {
     pub mirror_at: i64,
 }
 
+impl FlatPartition {
+    /// The log end offset that a mirror, a restore or a conditional append expects, from Ringlog's tagged field
+    /// `MirrorAt`. `None` for an ordinary producer.
+    #[inline]
+    pub fn expected_end_offset(&self) -> Option<i64> {
+        (self.mirror_at >= 0).then_some(self.mirror_at)
+    }
+}
+
 /// The fields of a request that apply to all its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceOptions<'a> {

@@ -104,9 +104,9 @@ impl TcpTransport {
         }
         self.dispatch_requests(slot);
 
-        // Requests that cannot be dispatched yet must not pin the receive buffer. `kept_bytes` counts the copies.
+        // Requests that cannot be dispatched yet must not pin the receive buffer.
         if let Some(conn) = self.conns[slot].as_mut() {
-            self.counters.kept_bytes += conn.channel.detach_queued(count) as u64;
+            self.counters.record_detached(conn.channel.detach_queued(count));
         }
         outcome
     }
@@ -116,14 +116,10 @@ impl TcpTransport {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
         while let Some((seq, received)) = conn.channel.next_frame(&self.limits) {
             self.budget.on_dispatched();
-            self.events.push_back(match received {
-                ReceivedFrame::Frame(frame) => Event::Frame { conn: conn.id, seq, frame },
-                // A zero-copy receive: `rest` is the caller's buffer.
-                ReceivedFrame::Placed { head, rest } => {
-                    self.zero_copy_count -= 1;
-                    Event::Placed { conn: conn.id, seq, head, rest }
-                }
-            });
+            if received.is_zero_copy() {
+                self.zero_copy_count -= 1;
+            }
+            self.events.push_back(received.into_event(conn.id, seq));
         }
     }
 

@@ -1,5 +1,6 @@
 //! A completely received frame.
 
+use crate::event::{ConnId, Event};
 use engine::mem::{Buf, Slice};
 
 /// A completely received frame.
@@ -27,11 +28,26 @@ impl ReceivedFrame {
         }
     }
 
-    /// Copies the frame out of its receive buffer unless it `is_brief`, so that a small frame does not pin a large
-    /// buffer. Returns the bytes copied.
-    pub fn detach(&mut self, is_brief: fn(&[u8]) -> bool) -> usize {
+    /// Whether its remainder was received directly into the caller's buffer.
+    #[inline]
+    pub fn is_zero_copy(&self) -> bool {
+        matches!(self, ReceivedFrame::Placed { .. })
+    }
+
+    /// The event that reports it as request `seq` of `conn`.
+    #[inline]
+    pub fn into_event(self, conn: ConnId, seq: u64) -> Event {
         match self {
-            ReceivedFrame::Frame(frame) if !is_brief(frame) => {
+            ReceivedFrame::Frame(frame) => Event::Frame { conn, seq, frame },
+            ReceivedFrame::Placed { head, rest } => Event::Placed { conn, seq, head, rest },
+        }
+    }
+
+    /// Copies the frame out of its receive buffer unless it `is_short_lived`, so that a small frame does not pin a
+    /// large buffer. Returns the bytes copied.
+    pub fn detach(&mut self, is_short_lived: fn(&[u8]) -> bool) -> usize {
+        match self {
+            ReceivedFrame::Frame(frame) if !is_short_lived(frame) => {
                 *frame = Slice::from(frame.to_vec());
                 frame.len()
             }

@@ -53,7 +53,7 @@ impl CompressedRules {
 fn is_stored_as_is(batch: &BatchView<'_>, rules: &AppendRules) -> bool {
     batch.codec() != Codec::None
         && rules.codec.is_none_or(|(codec, _)| codec == batch.codec())
-        && !rules.keys_required
+        && !rules.is_compacted()
         && batch.max_timestamp() >= batch.base_timestamp()
         && usize::try_from(batch.record_count()).is_ok_and(|records| records <= batch.size_bytes())
 }

@@ -65,6 +65,12 @@ impl AppendRules {
             is_mirrored: settings.is_mirrored,
         }
     }
+
+    /// Whether the topic's `cleanup.policy` includes `compact`.
+    #[inline]
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.keys_required
+    }
 }
 
 impl Default for AppendRules {
@@ -135,7 +141,7 @@ pub(super) fn validate_with<'a>(
     let window = TimestampWindow::around(now_ms, rules.before_max_ms, rules.after_max_ms);
     let checks = ProduceRules {
         timestamp_window: (!rules.log_append_time).then_some(window),
-        keys_required: rules.keys_required,
+        keys_required: rules.is_compacted(),
         zstd_allowed,
         ..ProduceRules::new(rules.batch_bytes_max, depth)
     };

@@ -38,7 +38,7 @@ impl<C> Partition<C> {
         batch: &ProducerBatch,
     ) -> bool {
         let first = batch.marker.and_then(|marker| revoked_from(marker, batch.header.base_offset));
-        let may_be_compacted = |first: &i64| self.rules.keys_required || *first < store.first_dirty_offset(self.log);
+        let may_be_compacted = |first: &i64| self.rules.is_compacted() || *first < store.first_dirty_offset(self.log);
         let Some(first) = first.filter(may_be_compacted) else { return false };
 
         let open = self.producers.transactions.open_of(batch.header.producer_id);

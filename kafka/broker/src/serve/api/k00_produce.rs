@@ -186,9 +186,8 @@ fn route<S: Storage>(
 
         for partition in &pending.body.partitions()[requested.partitions.clone()] {
             let mut owner = topic.and_then(|topic| Ok(broker.locate(topic, partition.index)?.0));
-            // `mirror_at` is Ringlog's tagged field for the log end offset that a mirror, a restore or a conditional append expects.
-            // It requires CLUSTER_ACTION.
-            if partition.mirror_at >= 0 {
+            // An append at an expected offset is Ringlog's extension, and requires CLUSTER_ACTION.
+            if partition.expected_end_offset().is_some() {
                 owner = access.as_node().cluster().and(owner);
             }
             match request_error.map_or(owner, Err) {
@@ -265,7 +264,7 @@ fn append_or_forward<S: Storage>(
                 zstd_allowed: pending.version >= ZSTD_SINCE,
                 may_be_message_set: pending.version < PRODUCE_BATCHES_SINCE,
                 txn_verification: txn_verification.cloned(),
-                expected_end_offset: Some(partition.mirror_at).filter(|offset| *offset >= 0),
+                expected_end_offset: partition.expected_end_offset(),
             };
             if broker.settings.core_connection_moves {
                 broker.note_traffic(request.origin, owner, params.records.len());

@@ -229,7 +229,7 @@ impl<S: Storage> Partitions<S> {
         let partition = &self.table[&key];
         let journaled_end = self.remote.journal.journaled_end(key, partition.metadata.leader_epoch().0);
         let may_rewrite = config.is_backup_only()
-            && partition.rules.keys_required
+            && partition.rules.is_compacted()
             && journaled_end >= Some(self.store.first_dirty_offset(partition.log));
         Some(BackupView { may_rewrite, ..view })
     }

@@ -216,7 +216,7 @@ impl<S: Storage> Partitions<S> {
         let (mut session, partition) = (Session::new(id, summary, producers), &self.table[&key]);
         let first_dirty = self.store.first_dirty_offset(partition.log);
         let expired_before_ms = wall_ms.saturating_sub(partition.rules.delete_retention_ms);
-        if partition.rules.keys_required
+        if partition.rules.is_compacted()
             && backup::may_lack_tombstones(session.summary(), first_dirty, expired_before_ms)
         {
             session.require_rewrite();

@@ -186,8 +186,8 @@ fn describe_divergence<S: Storage>(
     offset: Offset,
 ) -> Divergence {
     let (offsets, metadata) = (&partition.offsets, &partition.metadata);
-    // In a compacted topic (`keys_required`), a compaction pass that is still running may cover any committed record.
-    let compactable_end = if partition.rules.keys_required { offsets.high_watermark() } else { Offset(0) };
+    // A compaction pass that is still running may cover any committed record.
+    let compactable_end = if partition.rules.is_compacted() { offsets.high_watermark() } else { Offset(0) };
     Divergence {
         offset,
         common_epoch,

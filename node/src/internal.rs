@@ -13,9 +13,14 @@ pub use crate::request_kinds::{is_produce, is_serialized, may_overtake};
 pub use crate::version::init as init_version;
 
 use crate::budget::RemoteBudget;
-use crate::recover::ScanResult;
+use crate::recover::{self, RecoverError, ScanResult};
 use crate::shard::Shard;
+use crate::shards::ShardSettings;
+use crate::store::EngineStore;
+use broker::internal::Direct;
+use broker::{Broker, ShardId};
 use engine::internal::FlushPolicy;
+use engine::shard::Io;
 use tiering::request::Port;
 
 /// Lets stop signals end the process if it is a container's process 1.
@@ -23,8 +28,18 @@ pub fn exit_on_stop_signals_as_init() {
     crate::sys::exit_on_stop_signals_as_init();
 }
 
+/// Opens a shard's logs, and returns a broker that has them.
+pub async fn open_broker(
+    io: &Io,
+    me: ShardId,
+    settings: &ShardSettings,
+    found: ScanResult,
+) -> Result<Broker<EngineStore<Direct>>, RecoverError> {
+    Box::pin(recover::open_broker(io, me, settings, found)).await
+}
+
 /// Connects a shard to a tiering service before its first turn, with the memory for uploads and for the block cache.
-pub fn attach_bucket(shard: &mut Shard, port: Box<dyn Port>, upload_bytes: usize, cache_bytes: usize) {
+pub fn attach_bucket(shard: &mut Shard<Direct>, port: Box<dyn Port>, upload_bytes: usize, cache_bytes: usize) {
     shard.attach_bucket(port, RemoteBudget { upload_bytes, cache_bytes });
 }
 

@@ -10,8 +10,9 @@ use crate::cluster::{shard_map, standalone};
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
-use crate::store::{EngineStore, StoreDir};
+use crate::store::{EngineChunk, EngineStore, StoreDir};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
+use broker::internal::Storage;
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
@@ -388,17 +389,20 @@ fn report_unidentified(log: &FoundLog) {
 }
 
 /// Opens this shard's logs, and returns a broker that has them.
-pub async fn open(
+pub(crate) async fn open_broker<R>(
     io: &Io,
     me: ShardId,
     settings: &ShardSettings,
     found: ScanResult,
-) -> Result<Broker<EngineStore>, RecoverError> {
+) -> Result<Broker<EngineStore<R>>, RecoverError>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     let limits = settings.log_limits.clone();
     let Some(devices) = &found.devices else { unreachable!("a scan ends with the devices") };
     let logs = LogSet::sharing(devices, io.clone(), limits, me.0, found.dirs);
     let share = CleanerShare::whole(settings.shards, settings.log_limits.tail_cache_bytes);
-    let mut store = EngineStore::new(logs, me.0, store_dirs(settings), share);
+    let mut store = EngineStore::<R>::with_logs(logs, me.0, store_dirs(settings), share);
     store.set_missing_logs(found.promised, found.unidentified);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
@@ -411,7 +415,7 @@ pub async fn open(
     }
 
     // Unreadable metadata fails the start. An unreadable log only takes its partition offline.
-    ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
+    ClusterFiles::load(io, me, &settings.data_dirs[0], &mut broker).await?;
     if let Some((log, restored)) = found.metadata.as_ref().and_then(|log| Some((log, log.restored()?))) {
         broker.reuse_snapshot(&log.found, restored);
     }
@@ -450,7 +454,10 @@ async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
     logs.into_iter().zip(recovered).collect()
 }
 
-fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &dyn std::fmt::Display) {
+fn adopt_unreadable<R>(broker: &mut Broker<EngineStore<R>>, found: &FoundLog, error: &dyn std::fmt::Display)
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     tracing::error!("a partition is offline until a restart can read it; its files are unchanged: {error}");
     let store = broker.store_mut();
     store.count_log(found.name.data_dir());
@@ -459,12 +466,14 @@ fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &
 }
 
 /// Passes a recovered log to the store and the broker, and resumes its move if that is among `moves`.
-fn adopt(
-    broker: &mut Broker<EngineStore>,
+fn adopt<R>(
+    broker: &mut Broker<EngineStore<R>>,
     name: String,
     mut recovered: log::RecoveredLog,
     moves: &[([u8; 16], i32, PathBuf)],
-) {
+) where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     for (file, damage) in &recovered.damage {
         tracing::error!(
             "{}: byte {}: {}; the partition is served up to there only",

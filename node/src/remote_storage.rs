@@ -5,6 +5,7 @@ use crate::budget::RemoteBudget;
 use crate::config::Config;
 use crate::shard::Shard;
 use crate::sys;
+use broker::internal::Direct;
 use bucket::{Host, Settings, SettingsError, Store};
 use engine::io::Waker;
 use std::io;
@@ -59,7 +60,7 @@ impl RemoteStorage {
     }
 
     /// Connects a shard to the service.
-    pub(crate) fn attach(&self, shard: &mut Shard, waker: Arc<dyn Waker>) {
+    pub(crate) fn attach(&self, shard: &mut Shard<Direct>, waker: Arc<dyn Waker>) {
         shard.attach_bucket(self.host.port(move || waker.wake()), self.budget);
     }
 }

@@ -43,9 +43,10 @@ use crate::log_throttle::LogThrottle;
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
 use crate::metrics::{Probe, SupplementSlot};
 use crate::reconfig::MainThreadTask;
-use crate::store::EngineStore;
+use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
 use broker::api::telemetry::Pushed;
+use broker::internal::{Storage, ViaStore};
 use broker::store::LogId;
 use broker::{Broker, Input, Now};
 use engine::internal::LatencyHistogram;
@@ -78,7 +79,13 @@ pub enum Turn {
 /// One core's event loop, and the state machines that it drives.
 ///
 /// Call [`Shard::turn`] until it returns [`Turn::Finished`], and park as it says in between. [`Shard::run`] does that.
-pub struct Shard {
+///
+/// The node runs `Shard<Direct>`; [`EngineStore`] explains `R`. The methods that reach most of the broker are never
+/// inlined, so that other crates link to this crate's instance of them and do not compile the broker again.
+pub struct Shard<R = ViaStore>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     io: Io,
 
     /// The transports of the broker's listeners, for clients and followers.
@@ -97,7 +104,7 @@ pub struct Shard {
     addresses: Option<NodeAddresses>,
 
     /// This shard's part of the broker. It owns the store, which has the logs of the shard's partitions.
-    broker: Broker<EngineStore>,
+    broker: Broker<EngineStore<R>>,
     mailboxes: Mailboxes,
     lifecycle: Arc<Lifecycle>,
     phase: Phase,
@@ -145,16 +152,20 @@ struct FetchCounters {
     copied_bytes: u64,
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Creates a shard around a broker whose logs have been recovered, and starts that broker.
+    #[inline(never)]
     pub fn with_transports(
         io: Io,
         transports: TransportSet,
-        broker: Broker<EngineStore>,
+        broker: Broker<EngineStore<R>>,
         mailboxes: Mailboxes,
         lifecycle: Arc<Lifecycle>,
         disk_reads: DiskReadQueue,
-    ) -> Shard {
+    ) -> Self {
         let inbox = Inbox::default();
         let dialer = Dialer::new(io.clone(), Rc::clone(&inbox));
         let mut shard = Shard {
@@ -202,7 +213,7 @@ impl Shard {
     }
 
     /// This shard's part of the broker.
-    pub fn broker(&self) -> &Broker<EngineStore> {
+    pub fn broker(&self) -> &Broker<EngineStore<R>> {
         &self.broker
     }
 
@@ -212,7 +223,7 @@ impl Shard {
     }
 
     /// Runs the event loop until `is_done` holds, and returns true. Returns false if the shard stops first.
-    pub fn run_until(&mut self, is_done: impl Fn(&Shard) -> bool) -> bool {
+    pub fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) -> bool {
         loop {
             match self.turn() {
                 Turn::Finished => return false,
@@ -248,6 +259,7 @@ impl Shard {
     }
 
     /// Runs one iteration of the event loop. It never blocks.
+    #[inline(never)]
     pub fn turn(&mut self) -> Turn {
         let began = self.io.now();
         let now = self.reap_completions();

@@ -6,6 +6,7 @@
 //! small one.
 
 use crate::store::{EngineChunk, EngineStore};
+use broker::internal::Storage;
 use broker::{Broker, ConnId, Input};
 use engine::mem::{Buf, Lease, Slice};
 use protocol::large_produce::LargeProduce;
@@ -16,7 +17,10 @@ const RECORDS_BYTES_MIN: usize = 32 << 10;
 
 /// Leases log buffer space for the large frames that started to arrive in this turn. Call it after the turn's appends,
 /// because an append revokes its log's lease.
-pub(crate) fn lease_buffers(transport: &mut dyn ServerTransport, broker: &mut Broker<EngineStore>) {
+pub(crate) fn lease_buffers<R>(transport: &mut dyn ServerTransport, broker: &mut Broker<EngineStore<R>>)
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     while let Some(conn) = transport.poll_large_frame() {
         let Some((head, frame_bytes)) = transport.peek_large_frame(conn) else { continue };
         if let Some((records_start, buffer)) = lease_buffer(broker, ConnId(conn.0), head, frame_bytes) {
@@ -26,12 +30,15 @@ pub(crate) fn lease_buffers(transport: &mut dyn ServerTransport, broker: &mut Br
 }
 
 /// Leases the space for one frame that begins with `head`. Returns the position of its records, and the buffer for them.
-pub(crate) fn lease_buffer(
-    broker: &mut Broker<EngineStore>,
+pub(crate) fn lease_buffer<R>(
+    broker: &mut Broker<EngineStore<R>>,
     conn: ConnId,
     head: &[u8],
     frame_bytes: usize,
-) -> Option<(usize, Buf)> {
+) -> Option<(usize, Buf)>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     let produce = LargeProduce::peek(head, frame_bytes).filter(|it| it.records.len() >= RECORDS_BYTES_MIN)?;
     let log = broker.log_for_in_place_receive(conn, &produce.topic, produce.partition, produce.records.len())?;
 

@@ -4,6 +4,7 @@
 //! The same holds for the methods of public types that are hidden from the documentation.
 
 pub use crate::cluster::tiered::{refuse as refuse_tiered_topics, topics as tiered_topics};
+pub use crate::compat::store_adapter::ViaStore;
 pub use crate::config::snapshot_cipher::SnapshotCipher;
 pub use crate::controller::plan::rebuild::rebuilt_image;
 pub use crate::controller::restore_steps::{RestoreStep, RestoredSetting, RestoredTopic};
@@ -17,7 +18,7 @@ pub use crate::serve::bundle::ProduceBundle;
 pub use crate::serve::shard_message::{ShardEffect, ShardMessage};
 pub use crate::serve::strays::StrayTask;
 pub use crate::store::dirs::{DirChoice, DirStorage, FutureReplica, LogLocation};
-pub use crate::store::interface::{Native, Storage};
+pub use crate::store::interface::{Direct, Storage};
 pub use crate::store::log::{LogStorage, NewLog};
 pub use crate::store::repair::RepairStorage;
 pub use log_types::{BatchMetadata, LogBounds, SegmentInfo};

@@ -4,8 +4,9 @@
 use super::quorum_log::{Membership, QuorumLog, scrub};
 use super::{Inbox, checkpoints, disk_probe};
 use crate::recover::RecoverError;
-use crate::store::EngineStore;
+use crate::store::{EngineChunk, EngineStore};
 use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
+use broker::internal::Storage;
 use broker::{Broker, Input, ShardId};
 use engine::log::{self, LogLimits};
 use engine::shard::{Io, join_bounded};
@@ -70,7 +71,15 @@ pub struct ClusterFiles {
 
 impl ClusterFiles {
     /// Opens the metadata log on shard 0, reads the checkpoints, and passes both to `broker`.
-    pub async fn open(io: &Io, me: ShardId, data: &Path, broker: &mut Broker<EngineStore>) -> Result<(), RecoverError> {
+    pub(crate) async fn load<R>(
+        io: &Io,
+        me: ShardId,
+        data: &Path,
+        broker: &mut Broker<EngineStore<R>>,
+    ) -> Result<(), RecoverError>
+    where
+        EngineStore<R>: Storage<Chunk = EngineChunk>,
+    {
         let private = data.join(PRIVATE);
         let (mut log, mut metadata) = (None, FoundMetadata::default());
         if me == ShardId(0) {

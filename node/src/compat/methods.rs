@@ -2,6 +2,7 @@
 
 use crate::banner::Banner;
 use crate::cluster::dial::{Dialer, QuicLinks, Resolver};
+use crate::cluster::files::ClusterFiles;
 use crate::config::Level;
 use crate::counters::ShardCounters;
 use crate::credential_reload::CredentialReloader;
@@ -13,18 +14,22 @@ use crate::metrics::Probe;
 use crate::output::Output;
 use crate::quic::Renewable;
 use crate::reconfig::MainThreadTask;
-use crate::recover::ScanResult;
+use crate::recover::{RecoverError, ScanResult};
 use crate::shard::Shard;
 use crate::shards::MetadataCounts;
-use broker::ShardId;
+use crate::store::{EngineChunk, EngineStore};
 use broker::api::telemetry::Pushed;
 use broker::config::{Layers, Values};
+use broker::internal::Storage;
+use broker::{Broker, ShardId};
 use engine::log::ShutdownError;
 use engine::mailbox::Parking;
+use engine::shard::Io;
 use engine::time::Mono;
 use protocol::Uuid;
 use security::tls::config::Connector;
 use std::net::TcpListener;
+use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender};
 use transport::ForwardedDatagrams;
 
@@ -46,7 +51,10 @@ impl BoundListener {
     }
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     #[doc(hidden)]
     #[deprecated(note = "use `enable_connection_migration`")]
     pub fn share_connections(&mut self) {
@@ -129,6 +137,14 @@ impl Shard {
     #[deprecated(note = "use `set_probes`")]
     pub fn observe(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
         self.set_probes(probes, pushes);
+    }
+}
+
+impl ClusterFiles {
+    #[doc(hidden)]
+    #[deprecated(note = "only the node itself needs it")]
+    pub async fn open(io: &Io, me: ShardId, data: &Path, broker: &mut Broker<EngineStore>) -> Result<(), RecoverError> {
+        Box::pin(ClusterFiles::load(io, me, data, broker)).await
     }
 }
 

@@ -60,6 +60,8 @@ pub(crate) mod in_root {
         use broker::{Broker, ConnId};
 
         /// Leases log buffer space for the large frames that started to arrive in this turn.
+        // Only a caller compiles an inline function, and with it this form of the broker.
+        #[inline]
         pub fn large_frames(transport: &mut dyn transport::Transport, broker: &mut Broker<EngineStore>) {
             while let Some(conn) = transport.poll_large() {
                 let Some((head, frame_bytes)) = transport.large_front(conn) else { continue };
@@ -144,8 +146,25 @@ pub(crate) mod in_notice {
 }
 
 pub(crate) mod in_recover {
+    use crate::recover::{RecoverError, ScanResult, open_broker};
+    use crate::shards::ShardSettings;
+    use crate::store::EngineStore;
+    use broker::{Broker, ShardId};
+    use engine::shard::Io;
+
+    /// Opens this shard's logs, and returns a broker that has them.
+    #[deprecated(note = "use `node::internal`")]
+    pub async fn open(
+        io: &Io,
+        me: ShardId,
+        settings: &ShardSettings,
+        found: ScanResult,
+    ) -> Result<Broker<EngineStore>, RecoverError> {
+        Box::pin(open_broker(io, me, settings, found)).await
+    }
+
     #[deprecated(note = "use `ScanResult`")]
-    pub type Found = crate::recover::ScanResult;
+    pub type Found = ScanResult;
 
     #[deprecated(note = "use `finish_take_over`")]
     pub use crate::recover::finish_take_over as taken_over;

@@ -1,16 +1,17 @@
 //! The released names in `node::store`, and the methods of release 0.3's `Store` for [`EngineStore`].
 #![allow(deprecated, reason = "the released forms use each other")]
 
+use crate::budget::CleanerShare;
 use crate::store::{EngineStore, into_chunks, read_fault};
 use broker::config::CleanerSettings;
-use broker::internal::{DirStorage, LogStorage, Native, RepairStorage, Storage};
+use broker::internal::{DirStorage, LogStorage, RepairStorage, Storage, ViaStore};
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
     Append, AppendRefused, BatchFacts, CompactionTerms, KnownTransactions, LogId, LogOffsets, LogPlace, LogSettings,
     LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
-use engine::log::{AppendError, CheckpointedLog, LogConfig, LogEvent, Read, ReadError};
+use engine::log::{AppendError, CheckpointedLog, LogConfig, LogEvent, LogSet, Read, ReadError};
 use engine::mem::Slice;
 use protocol::batch::BatchView;
 use std::collections::BTreeMap;
@@ -77,6 +78,12 @@ pub fn store_event(event: &LogEvent) -> Option<StoreEvent> {
 impl EngineStore {
     #[doc(hidden)]
     #[deprecated(note = "only the node itself needs it")]
+    pub fn new(logs: LogSet, shard: u16, dirs: Vec<Folder>, share: CleanerShare) -> EngineStore {
+        EngineStore::with_logs(logs, shard, dirs, share)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "only the node itself needs it")]
     pub fn miss(&mut self, promised: Vec<CheckpointedLog>, nameless: BTreeMap<PathBuf, bool>) {
         self.set_missing_logs(promised, nameless)
     }
@@ -100,66 +107,66 @@ impl EngineStore {
     }
 }
 
-// The broker uses only the first two methods. The others are for programs that call them.
+// The adapter uses only the first two methods. The others are for programs that call them.
 impl Store for EngineStore {
     type Chunk = Mem;
 
     #[inline(always)]
-    fn native_storage(&self) -> Option<&(impl Storage<Native, Chunk = Mem> + ?Sized)> {
+    fn native_storage(&self) -> Option<&(impl Storage<ViaStore, Chunk = Mem> + ?Sized)> {
         Some(self)
     }
 
     #[inline(always)]
-    fn native_storage_mut(&mut self) -> Option<&mut (impl Storage<Native, Chunk = Mem> + ?Sized)> {
+    fn native_storage_mut(&mut self) -> Option<&mut (impl Storage<ViaStore, Chunk = Mem> + ?Sized)> {
         Some(self)
     }
 
     fn create(&mut self, spec: &LogSpec) -> LogId {
-        LogStorage::<Native>::create(self, &spec.into())
+        LogStorage::<ViaStore>::create(self, &spec.into())
     }
 
     fn write_off(&mut self, spec: &LogSpec) {
-        LogStorage::<Native>::forget_lost_log(self, &spec.into())
+        LogStorage::<ViaStore>::forget_lost_log(self, &spec.into())
     }
 
     fn forget_absent_logs(&mut self) {
-        LogStorage::<Native>::forget_absent_logs(self)
+        LogStorage::<ViaStore>::forget_absent_logs(self)
     }
 
     fn is_blocked(&self, topic: &str, partition: i32) -> bool {
-        DirStorage::<Native>::has_unreadable_dir(self, topic, partition)
+        DirStorage::<ViaStore>::has_unreadable_dir(self, topic, partition)
     }
 
     fn configure(&mut self, log: LogId, settings: &LogSettings) {
-        LogStorage::<Native>::set_config(self, log, &settings.into())
+        LogStorage::<ViaStore>::set_config(self, log, &settings.into())
     }
 
     fn delete(&mut self, log: LogId) {
-        LogStorage::<Native>::delete(self, log)
+        LogStorage::<ViaStore>::delete(self, log)
     }
 
     fn put_aside(&mut self, log: LogId) {
-        DirStorage::<Native>::rename_to_stray(self, log)
+        DirStorage::<ViaStore>::rename_to_stray(self, log)
     }
 
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::append(self, log, batch.into()).map_err(Into::into)
+        LogStorage::<ViaStore>::append(self, log, batch.into()).map_err(Into::into)
     }
 
     fn append_chunk(&mut self, log: LogId, records: &mut Mem, facts: BatchFacts) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::append_chunk(self, log, records, facts.into()).map_err(Into::into)
+        LogStorage::<ViaStore>::append_chunk(self, log, records, facts.into()).map_err(Into::into)
     }
 
     fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
-        LogStorage::<Native>::append_as_follower(self, log, batch).map_err(Into::into)
+        LogStorage::<ViaStore>::append_as_follower(self, log, batch).map_err(Into::into)
     }
 
     fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::truncate_by_epoch(self, log, epoch, end).map_err(Into::into)
+        LogStorage::<ViaStore>::truncate_by_epoch(self, log, epoch, end).map_err(Into::into)
     }
 
     fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
-        LogStorage::<Native>::truncate_fully_and_start_at(self, log, offset).map_err(Into::into)
+        LogStorage::<ViaStore>::truncate_fully_and_start_at(self, log, offset).map_err(Into::into)
     }
 
     fn retain_from(&mut self, log: LogId, offset: i64) {
@@ -167,150 +174,152 @@ impl Store for EngineStore {
     }
 
     fn keep_tombstones(&mut self, log: LogId, on: bool) {
-        LogStorage::<Native>::set_keep_tombstones(self, log, on)
+        LogStorage::<ViaStore>::set_keep_tombstones(self, log, on)
     }
 
     fn set_peers_first_dirty(&mut self, log: LogId, offset: i64) {
-        LogStorage::<Native>::set_peers_first_dirty_offset(self, log, offset)
+        LogStorage::<ViaStore>::set_peers_first_dirty_offset(self, log, offset)
     }
 
     fn is_fenced(&self, log: LogId) -> bool {
-        LogStorage::<Native>::is_unwritable(self, log)
+        LogStorage::<ViaStore>::is_unwritable(self, log)
     }
 
     fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<Mem> {
-        LogStorage::<Native>::read(self, log, range)
+        LogStorage::<ViaStore>::read(self, log, range)
     }
 
     fn offsets(&self, log: LogId) -> LogOffsets {
-        LogStorage::<Native>::offsets(self, log).to_offsets()
+        LogStorage::<ViaStore>::offsets(self, log).to_offsets()
     }
 
     fn advance_start(&mut self, log: LogId, to: i64) {
-        LogStorage::<Native>::advance_log_start(self, log, to)
+        LogStorage::<ViaStore>::advance_log_start(self, log, to)
     }
 
     fn end_of_epoch(&self, log: LogId, epoch: i32) -> Option<(i32, i64)> {
-        LogStorage::<Native>::end_offset_for_epoch(self, log, epoch)
+        LogStorage::<ViaStore>::end_offset_for_epoch(self, log, epoch)
     }
 
     fn max_timestamp(&self, log: LogId) -> Option<(i64, i64)> {
-        LogStorage::<Native>::max_timestamp(self, log)
+        LogStorage::<ViaStore>::max_timestamp(self, log)
     }
 
     fn first_dirty(&self, log: LogId) -> i64 {
-        LogStorage::<Native>::first_dirty_offset(self, log)
+        LogStorage::<ViaStore>::first_dirty_offset(self, log)
     }
 
     fn size_bytes(&self, log: LogId) -> u64 {
-        LogStorage::<Native>::size_bytes(self, log)
+        LogStorage::<ViaStore>::size_bytes(self, log)
     }
 
     fn segments(&self, log: LogId) -> Vec<(i64, i64)> {
-        LogStorage::<Native>::segment_timestamps(self, log)
+        LogStorage::<ViaStore>::segment_timestamps(self, log)
     }
 
     fn hold_rebuilt(&mut self, bytes: Vec<u8>) -> Mem {
-        LogStorage::<Native>::track_converted(self, bytes)
+        LogStorage::<ViaStore>::track_converted(self, bytes)
     }
 
     fn rebuilt_bytes(&self) -> usize {
-        LogStorage::<Native>::converted_bytes(self)
+        LogStorage::<ViaStore>::converted_bytes(self)
     }
 
     fn place(&self, log: LogId) -> LogPlace {
-        DirStorage::<Native>::location(self, log)
+        DirStorage::<ViaStore>::location(self, log)
     }
 
     fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused> {
-        DirStorage::<Native>::move_log(self, log, to)
+        DirStorage::<ViaStore>::move_log(self, log, to)
     }
 
     fn compact(&mut self, log: LogId, terms: CompactionTerms) {
-        LogStorage::<Native>::compact(self, log, terms)
+        LogStorage::<ViaStore>::compact(self, log, terms)
     }
 
     fn set_cleaner(&mut self, settings: &CleanerSettings) {
-        LogStorage::<Native>::set_cleaner_settings(self, settings)
+        LogStorage::<ViaStore>::set_cleaner_settings(self, settings)
     }
 
     fn set_cordoned(&mut self, dirs: &[DirId]) {
-        DirStorage::<Native>::set_cordoned_dirs(self, dirs)
+        DirStorage::<ViaStore>::set_cordoned_dirs(self, dirs)
     }
 
     fn take_offline(&mut self, dir: DirId) {
-        DirStorage::<Native>::mark_dir_offline(self, dir)
+        DirStorage::<ViaStore>::mark_dir_offline(self, dir)
     }
 
     fn missing_start(&self, log: LogId) -> Option<i64> {
-        RepairStorage::<Native>::missing_start(self, log)
+        RepairStorage::<ViaStore>::missing_start(self, log)
     }
 
     fn set_missing_start(&mut self, log: LogId, start: Option<i64>) {
-        RepairStorage::<Native>::set_missing_start(self, log, start)
+        RepairStorage::<ViaStore>::set_missing_start(self, log, start)
     }
 
     fn keep_truncated(&mut self, log: LogId) -> Option<String> {
-        DirStorage::<Native>::preserve_truncated(self, log)
+        DirStorage::<ViaStore>::preserve_truncated(self, log)
     }
 
     fn read_back(&mut self, log: LogId) {
-        RepairStorage::<Native>::start_verification(self, log)
+        RepairStorage::<ViaStore>::start_verification(self, log)
     }
 
     fn is_read_back(&self, log: LogId) -> Option<bool> {
-        RepairStorage::<Native>::is_verification_done(self, log)
+        RepairStorage::<ViaStore>::is_verification_done(self, log)
     }
 
     fn suspect_logs(&self) -> Vec<LogId> {
-        RepairStorage::<Native>::logs_with_read_errors(self)
+        RepairStorage::<ViaStore>::logs_with_read_errors(self)
     }
 
     fn needs_repair(&self, log: LogId) -> bool {
-        RepairStorage::<Native>::needs_repair(self, log)
+        RepairStorage::<ViaStore>::needs_repair(self, log)
     }
 
     fn repair(&mut self, log: LogId, policy: RepairPolicy) {
-        RepairStorage::<Native>::start_repair(self, log, policy)
+        RepairStorage::<ViaStore>::start_repair(self, log, policy)
     }
 
     fn supply(&mut self, log: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String> {
-        RepairStorage::<Native>::supply_batches(self, log, records, peer_epoch)
+        RepairStorage::<ViaStore>::supply_batches(self, log, records, peer_epoch)
     }
 
     fn supply_nothing(&mut self, log: LogId) {
-        RepairStorage::<Native>::report_batches_unavailable(self, log)
+        RepairStorage::<ViaStore>::report_batches_unavailable(self, log)
     }
 
     fn unreadable_offsets(&self, log: LogId) -> Option<i64> {
-        RepairStorage::<Native>::unreadable_offsets(self, log)
+        RepairStorage::<ViaStore>::unreadable_offsets(self, log)
     }
 
     fn salvage(&mut self, log: LogId, known: KnownTransactions) {
-        RepairStorage::<Native>::start_salvage(self, log, known)
+        RepairStorage::<ViaStore>::start_salvage(self, log, known)
     }
 
     fn has_repair_event(&self) -> bool {
-        RepairStorage::<Native>::has_repair_event(self)
+        RepairStorage::<ViaStore>::has_repair_event(self)
     }
 
     fn poll_repair(&mut self) -> Option<(LogId, RepairEvent)> {
-        RepairStorage::<Native>::poll_repair(self)
+        RepairStorage::<ViaStore>::poll_repair(self)
     }
 
     fn set_move_rate(&mut self, bytes_per_s: Option<u64>) {
-        DirStorage::<Native>::set_move_rate(self, bytes_per_s)
+        DirStorage::<ViaStore>::set_move_rate(self, bytes_per_s)
     }
 
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
-        LogStorage::<Native>::write_snapshot(self, log, upto, state)
+        LogStorage::<ViaStore>::write_snapshot(self, log, upto, state)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::budget::CleanerShare;
+    use crate::shard::Shard;
     use crate::store::{EngineStore, Folder, Mem, broker_id, engine_id};
+    use broker::internal::Direct;
     use broker::log_dirs::DirId;
     use broker::store::*;
     use engine::io::sim::SimWorld;
@@ -345,7 +354,7 @@ mod tests {
         assert_eq!(end_offset::<dyn Store<Chunk = Mem>>(&store, log), 1);
 
         // The broker's calls reach the operations that `Store` lacks.
-        assert_eq!(broker::internal::RepairStorage::<()>::damaged_offsets(&store, log), Some(Vec::new()));
+        assert_eq!(broker::internal::RepairStorage::<Direct>::damaged_offsets(&store, log), Some(Vec::new()));
     }
 
     #[expect(dead_code, reason = "it only has to compile")]
@@ -354,6 +363,11 @@ mod tests {
             broker.poll_effect()
         }
         let _: Option<broker::Effect<Mem>> = poll(broker);
+    }
+
+    #[expect(dead_code, reason = "it only has to compile")]
+    fn the_released_shard_has_the_released_store(shard: &Shard) -> &impl Store<Chunk = Mem> {
+        shard.broker().store()
     }
 
     /// cargo-semver-checks does not see the types that moved to `log_types`. This stops compiling if one loses a path,

@@ -8,6 +8,8 @@
 use super::Shard;
 use crate::cluster::addresses::NodeAddresses;
 use crate::shards::ShardSettings;
+use crate::store::{EngineChunk, EngineStore};
+use broker::internal::Storage;
 use engine::time::Mono;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
@@ -76,7 +78,10 @@ impl Unidentified {
     }
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Enables the reserve. Shard 0 also tracks the other nodes' addresses. Call it before the first turn.
     pub(crate) fn reserve_for_brokers(&mut self, settings: &ShardSettings) -> io::Result<()> {
         let Some(listener) = settings.broker.inter_broker_listener() else { return Ok(()) };

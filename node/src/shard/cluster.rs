@@ -8,7 +8,9 @@ use super::Shard;
 use crate::cluster::dial::Resolver;
 use crate::cluster::files::Work;
 use crate::cluster::quorum_log::Membership;
+use crate::store::{EngineChunk, EngineStore};
 use broker::cluster::ClusterEffect;
+use broker::internal::Storage;
 use broker::{Client, Input, Now};
 use engine::io::{Op, OpCompletion, Owner, Token};
 use engine::time::Mono;
@@ -29,7 +31,10 @@ const CONNECTIONS_MAX: usize = 4_096;
 /// The idle timeout of those connections, in milliseconds. Nodes reconnect when they need to.
 const IDLE_MS: u64 = 60_000;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Opens the controller listeners. Call it on shard 0, before the first turn.
     pub(crate) fn open_controller(&mut self, bindings: &mut [Box<dyn Binding>]) -> io::Result<()> {
         let context = self.controller_context();

@@ -5,6 +5,7 @@ use super::Shard;
 use crate::mailboxes::MigratedConnection;
 use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
+use broker::internal::Storage;
 use broker::{Broker, Client, Input, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
@@ -20,7 +21,10 @@ const LOGGER: &str = "node::shard::peers";
 const SAMPLED_BYTES_MAX: usize = 2 << 10;
 const SAMPLE_INTERVAL: u64 = 31;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Passes a request, or the opening or closing of a connection, from a transport to the broker.
     #[inline(always)]
     pub(super) fn handle_transport_event(&mut self, event: Event, now: Now) {
@@ -74,7 +78,7 @@ impl Shard {
 
     /// Serves a request, and charges `weight` times its duration to the connection's `request_percentage` quota, if it
     /// has one.
-    fn serve_timed(&mut self, conn: broker::ConnId, weight: u64, serve: impl FnOnce(&mut Broker<EngineStore>)) {
+    fn serve_timed(&mut self, conn: broker::ConnId, weight: u64, serve: impl FnOnce(&mut Broker<EngineStore<R>>)) {
         let started = (weight > 0 && self.broker.may_have_request_quota(conn)).then(|| self.io.now());
         serve(&mut self.broker);
         if let Some(started) = started {

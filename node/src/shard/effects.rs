@@ -7,8 +7,8 @@
 use super::Shard;
 use super::cluster::transport_of;
 use crate::reconfig::{self, MainThreadTask};
-use crate::store::EngineChunk;
-use broker::internal::ShardEffect;
+use crate::store::{EngineChunk, EngineStore};
+use broker::internal::{ShardEffect, Storage};
 use broker::io::ReplyPart;
 use broker::{Effect, Input, Now, Responses};
 use engine::log::StorageEvent;
@@ -20,7 +20,10 @@ use std::sync::mpsc::channel;
 use transport::Control;
 use transport::replies::RequestOutcome;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Carries out the broker's effects and drives the logs, until neither has anything left to do.
     pub(super) fn process_effects(&mut self, mono: Mono) {
         let now = self.clock(mono);

@@ -4,9 +4,11 @@
 use super::Shard;
 use crate::cluster::disk_probe;
 use crate::journal_dirs;
+use crate::store::{EngineChunk, EngineStore};
 use broker::Input;
 use broker::cluster::ClusterInput;
 use broker::cluster::health::Probed;
+use broker::internal::Storage;
 use broker::log_dirs::{DirId, Volume};
 use engine::io::Op;
 use std::cell::RefCell;
@@ -29,7 +31,10 @@ pub(super) struct ExternalJournals {
     written_bytes: u64,
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Writes and flushes a small file in `dir`, and reports the result to the broker's watchdog.
     pub(super) fn probe_dir(&self, dir: DirId) {
         let (io, inbox) = (self.io.clone(), Rc::clone(&self.inbox));

@@ -3,7 +3,9 @@
 use super::Shard;
 use crate::counters::ShardCounters;
 use crate::metrics::{Probe, ShardReading, Supplement};
+use crate::store::{EngineChunk, EngineStore};
 use broker::api::telemetry::Pushed;
+use broker::internal::Storage;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
@@ -12,7 +14,10 @@ use transport::server::ServerTransport;
 /// How many replicas one probe reads, which takes some tens of microseconds.
 const REPLICAS_PER_PROBE: usize = 200;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Serves `probes` from now on, and sends the metrics that clients push to `pushes`.
     pub fn set_probes(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
         (self.probes, self.pushes) = (Some(probes), pushes);

@@ -3,14 +3,18 @@
 
 use super::Shard;
 use crate::disk_reads::{DiskRead, MAX_WAIT_MS, WaitLimit};
-use crate::store::{self, EngineChunk};
+use crate::store::{self, EngineChunk, EngineStore};
 use broker::Input;
+use broker::internal::Storage;
 use broker::io::ReadFault;
 use broker::store::{LogId, ReadRange};
 use engine::log::{Read, ReadError};
 use std::rc::Rc;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Queues a read until there is memory for it. If it `may_be_empty`, it returns no records after a limited wait.
     /// `ticket` identifies it to the broker.
     pub(super) fn queue_read(&mut self, ticket: u64, log: LogId, range: ReadRange, may_be_empty: bool) {

@@ -2,12 +2,17 @@
 
 use super::Shard;
 use crate::budget::RemoteBudget;
+use crate::store::{EngineChunk, EngineStore};
 use broker::Now;
+use broker::internal::Storage;
 use engine::time::Mono;
 use std::collections::VecDeque;
 use tiering::request::{Failure, Port, Request, Response};
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Connects this shard to the tiering service. Call it before the first turn.
     pub(crate) fn attach_bucket(&mut self, port: Box<dyn Port>, budget: RemoteBudget) {
         self.broker.set_remote_limits(budget.upload_bytes, budget.cache_bytes);

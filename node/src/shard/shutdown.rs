@@ -3,8 +3,10 @@
 use super::{Shard, Turn};
 use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
 use crate::mailboxes::MailboxItem;
+use crate::store::{EngineChunk, EngineStore};
 use broker::Input;
 use broker::cluster::ClusterInput;
+use broker::internal::Storage;
 use engine::log::{Shutdown, ShutdownError};
 use engine::time::Mono;
 use transport::server::ServerTransport;
@@ -62,7 +64,10 @@ impl Closing {
     }
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Snapshots the producer state, and starts to flush and close the logs.
     pub(super) fn begin_close(&mut self, now: Mono) {
         self.broker.snapshot_producer_state();

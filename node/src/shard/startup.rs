@@ -4,12 +4,17 @@ use super::Shard;
 use super::shutdown::Phase;
 use crate::reconfig::MainThreadTask;
 use crate::shards::MetadataCounts;
+use crate::store::{EngineChunk, EngineStore};
 use broker::controller::plan::TakeOver;
+use broker::internal::Storage;
 use protocol::Uuid;
 use std::io;
 use transport::{Binding, ListenContext};
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Includes this shard in the distribution of new connections, and lets connections migrate, if the driver supports
     /// it.
     pub fn enable_connection_migration(&mut self) {
@@ -60,6 +65,7 @@ impl Shard {
 
     /// Imports the topics whose logs the metadata does not know, and returns their ids for [`Shard::has_topics`]. Call
     /// it on shard 0. `producer_id` is the highest in any shard's logs.
+    #[inline(never)]
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
         self.broker.take_over(found, producer_id)
     }

@@ -1,7 +1,8 @@
 //! Lists and deletes stray directories for the broker.
 
 use super::Shard;
-use broker::internal::StrayTask;
+use crate::store::{EngineChunk, EngineStore};
+use broker::internal::{Storage, StrayTask};
 use engine::internal::{list_strays, remove_stray};
 use engine::shard::Io;
 use protocol::strays::Stray;
@@ -11,7 +12,10 @@ use std::rc::Rc;
 /// Where the running task leaves its result.
 pub(super) type StrayResult = Rc<Cell<Option<Result<Vec<Stray>, String>>>>;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Passes on the result of a task that has ended, and starts the next one.
     pub(super) fn drive_stray_task(&mut self) {
         if let Some(result) = self.stray_result.take() {

@@ -12,6 +12,7 @@ use crate::transports::{self, Bindings};
 use crate::{driver, recover, security_checks, sys};
 use broker::ShardId;
 use broker::controller::plan::TakeOver;
+use broker::internal::Direct;
 use engine::io::Driver;
 use engine::shard::Io;
 use std::io;
@@ -70,8 +71,10 @@ impl ShardThread {
         let id = ShardId(u16::try_from(index).unwrap_or_else(|_| unreachable!("the command line allows 1024")));
         let (take_over, kafka) = (logs.take_over(), logs.kafka.clone());
         let (task_io, task_settings) = (io.clone(), settings.clone());
-        let broker =
-            io.block_on(async move { Box::pin(recover::open(&task_io, id, &task_settings, *logs)).await }, |_| {})?;
+        let broker = io.block_on(
+            async move { Box::pin(recover::open_broker::<Direct>(&task_io, id, &task_settings, *logs)).await },
+            |_| {},
+        )?;
         report(Report::Recovered { highest_producer_id: broker.highest_producer_id() })?;
 
         let Ok(Command::Serve { highest_producer_id }) = commands.recv() else { return Err(ShardsError::Gone) };
@@ -141,7 +144,12 @@ fn open_driver(shard: usize, settings: &ShardSettings) -> Result<Box<dyn Driver>
 }
 
 /// Opens the controller listener on shard 0, and sets up the connections to other nodes.
-fn connect_to_cluster(shard: &mut Shard, io: &Io, settings: &ShardSettings, bindings: &mut Bindings) -> io::Result<()> {
+fn connect_to_cluster(
+    shard: &mut Shard<Direct>,
+    io: &Io,
+    settings: &ShardSettings,
+    bindings: &mut Bindings,
+) -> io::Result<()> {
     if shard.index() == 0 && settings.broker.cluster().controller.is_some() {
         shard.open_controller(bindings)?;
     }
@@ -154,7 +162,7 @@ fn connect_to_cluster(shard: &mut Shard, io: &Io, settings: &ShardSettings, bind
 }
 
 /// Fails if the shard cannot serve.
-fn check(shard: &Shard, settings: &ShardSettings) -> Result<(), ShardsError> {
+fn check(shard: &Shard<Direct>, settings: &ShardSettings) -> Result<(), ShardsError> {
     match shard.failure().map(str::to_owned) {
         None => Ok(()),
         Some(reason) if settings.broker.cluster().has_quorum_address() => Err(ShardsError::Cluster(reason)),
@@ -163,7 +171,11 @@ fn check(shard: &Shard, settings: &ShardSettings) -> Result<(), ShardsError> {
 }
 
 /// Adds the topics that another broker has left to the metadata. Returns false if the shard stops first.
-fn import_topics(shard: &mut Shard, topics: &TakeOver, highest_producer_id: Option<i64>) -> Result<bool, ShardsError> {
+fn import_topics(
+    shard: &mut Shard<Direct>,
+    topics: &TakeOver,
+    highest_producer_id: Option<i64>,
+) -> Result<bool, ShardsError> {
     let ids = shard.take_over(topics, highest_producer_id);
     let is_done = shard.run_until(|shard| shard.has_topics(&ids) || shard.startup_failure().is_some());
     match shard.startup_failure().filter(|_| !shard.has_topics(&ids)) {
@@ -174,7 +186,7 @@ fn import_topics(shard: &mut Shard, topics: &TakeOver, highest_producer_id: Opti
 
 /// Runs the startup steps that need the complete metadata, and then lets every shard open its listeners.
 fn admit_clients(
-    shard: &Shard,
+    shard: &Shard<Direct>,
     io: &Io,
     settings: &ShardSettings,
     lifecycle: &Lifecycle,

@@ -9,7 +9,7 @@ use engine::log::{CheckpointedLog, LogId, LogName, RecoveredLog, base64_url};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-impl EngineStore {
+impl<R> EngineStore<R> {
     /// Records the checkpoint entries of logs that recovery did not find, and the partition directories without a valid
     /// topic id, with whether each is unreadable. Such a log counts as lost only if the broker then creates it.
     pub(crate) fn set_missing_logs(

@@ -2,7 +2,7 @@
 //! [`DirStorage`].
 
 use super::EngineStore;
-use broker::internal::{DirChoice, DirStorage, FutureReplica, LogLocation, Native};
+use broker::internal::{DirChoice, DirStorage, FutureReplica, LogLocation};
 use broker::log_dirs::DirId;
 use broker::store::{LogId, MoveRefused};
 use protocol::strays::StrayReason;
@@ -21,7 +21,7 @@ pub struct StoreDir {
     pub logs: usize,
 }
 
-impl EngineStore {
+impl<R> EngineStore<R> {
     /// The directories of `log.dirs`, in order.
     pub fn dirs(&self) -> &[StoreDir] {
         &self.dirs
@@ -64,7 +64,7 @@ impl EngineStore {
 
     /// Stops counting a log that is about to be deleted or renamed, and remembers its log directory.
     pub(super) fn record_removal(&mut self, log: LogId) {
-        let dir_id = DirStorage::<Native>::location(self, log).dir;
+        let dir_id = DirStorage::<R>::location(self, log).dir;
         if let Some(id) = dir_id {
             let dir = &mut self.dirs[usize::from(id.0)];
             dir.logs = dir.logs.saturating_sub(1);
@@ -81,7 +81,7 @@ impl EngineStore {
     }
 }
 
-impl DirStorage<Native> for EngineStore {
+impl<R> DirStorage<R> for EngineStore<R> {
     fn location(&self, log: LogId) -> LogLocation {
         let dir = match self.dirs.len() {
             1 => self.logs.identity(log).map(|_| DirId(0)),

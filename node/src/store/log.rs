@@ -2,14 +2,14 @@
 
 use super::{EngineChunk, EngineStore, into_chunks};
 use broker::config::CleanerSettings;
-use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog, SegmentInfo};
+use broker::internal::{BatchMetadata, LogBounds, LogStorage, NewLog, SegmentInfo};
 use broker::store::{ReadRange, StoreRead};
 use engine::internal::RetentionHold;
 use engine::log::{Append, AppendError, CompactionTerms, FollowerAppendError, LeasedAppend, LogConfig, LogId, Read};
 use engine::mem::{Buf, Slice};
 use protocol::batch::BatchView;
 
-impl LogStorage<Native> for EngineStore {
+impl<R> LogStorage<R> for EngineStore<R> {
     type Chunk = EngineChunk;
 
     fn create(&mut self, log: &NewLog) -> LogId {
@@ -53,7 +53,7 @@ impl LogStorage<Native> for EngineStore {
     fn append_chunk(&mut self, log: LogId, records: &mut EngineChunk, batch: BatchMetadata) -> Result<(), AppendError> {
         let bytes = records.len() as u64;
         let result = match records {
-            EngineChunk::Slice(slice) => LogStorage::<Native>::append(self, log, batch.with_bytes(slice)),
+            EngineChunk::Slice(slice) => LogStorage::<R>::append(self, log, batch.with_bytes(slice)),
             EngineChunk::Leased(..) => self.append_in_place(log, records, batch),
         };
         self.produced_bytes += if result.is_ok() { bytes } else { 0 };
@@ -172,7 +172,7 @@ impl LogStorage<Native> for EngineStore {
     }
 }
 
-impl EngineStore {
+impl<R> EngineStore<R> {
     /// Returns the batches if they are in memory, and otherwise a plan for reading them from disk.
     pub(crate) fn plan_read(&self, log: LogId, range: ReadRange) -> Read {
         let ReadRange { from, upto, max_bytes, at_least_one } = range;
@@ -191,7 +191,7 @@ impl EngineStore {
             Ok(lease) => lease,
             Err(shared) => {
                 *records = shared;
-                return LogStorage::<Native>::append(self, log, batch.with_bytes(records));
+                return LogStorage::<R>::append(self, log, batch.with_bytes(records));
             }
         };
 

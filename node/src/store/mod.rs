@@ -4,8 +4,7 @@
 //! Its own job is to choose the log directory of a new log (`dirs`), and to notice a log that has vanished since the
 //! last run (`create`).
 //!
-//! A call such as `store.append(..)` in the broker arrives at the method of that name in those three modules. The
-//! `Native` marker on their `impl`s is explained at [`broker::internal::Storage`].
+//! A call such as `store.append(..)` in the broker arrives at the method of that name in those three modules.
 
 mod chunk;
 mod convert;
@@ -24,16 +23,22 @@ pub use crate::compat::store::*;
 
 use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
+use broker::internal::ViaStore;
 use broker::log_dirs::DirId;
 use engine::log::{CheckpointedLog, LogId, LogLimits, LogSet};
 use engine::mem::Gauge;
 use engine::shard::Io;
 use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::rc::Rc;
 
 /// The storage of one shard.
-pub struct EngineStore {
+///
+/// `R` is the route of the broker's calls. The node runs on `EngineStore<Direct>`, which the broker calls without an
+/// adapter. The default is the type of release 0.3, which implements that release's `Store` trait. One type cannot be
+/// both, because every `Store` gets its `Storage<Direct>` from the adapter.
+pub struct EngineStore<R = ViaStore> {
     /// The shard's logs. The event loop drives their I/O.
     pub logs: LogSet,
     /// The directories of `log.dirs`, in order. Never empty.
@@ -61,11 +66,12 @@ pub struct EngineStore {
     converted: Gauge,
     /// This shard's part of the node's limits for compaction and moves.
     cleaner_share: CleanerShare,
+    route: PhantomData<R>,
 }
 
-impl EngineStore {
+impl<R> EngineStore<R> {
     /// A store that creates logs in those of `dirs` that are online.
-    pub fn new(logs: LogSet, shard: u16, dirs: Vec<StoreDir>, share: CleanerShare) -> EngineStore {
+    pub(crate) fn with_logs(logs: LogSet, shard: u16, dirs: Vec<StoreDir>, share: CleanerShare) -> Self {
         assert!(!dirs.is_empty(), "a broker has at least one log directory");
         EngineStore {
             logs,
@@ -81,6 +87,7 @@ impl EngineStore {
             produced_bytes: 0,
             converted: Gauge::default(),
             cleaner_share: share,
+            route: PhantomData,
         }
     }
 

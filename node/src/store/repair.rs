@@ -1,11 +1,11 @@
 //! Implements [`RepairStorage`]. The engine runs the verification and the repair passes.
 
 use super::EngineStore;
-use broker::internal::{Native, RepairStorage};
+use broker::internal::RepairStorage;
 use engine::log::{KnownTransactions, LogId, RepairEvent, RepairPolicy};
 use std::ops::Range;
 
-impl RepairStorage<Native> for EngineStore {
+impl<R> RepairStorage<R> for EngineStore<R> {
     fn start_verification(&mut self, log: LogId) {
         self.logs.read_back(log);
     }

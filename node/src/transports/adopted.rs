@@ -4,8 +4,9 @@ use crate::disk_reads::DiskReadQueue;
 use crate::lifecycle::Lifecycle;
 use crate::mailboxes::Mailboxes;
 use crate::shard::Shard;
-use crate::store::EngineStore;
+use crate::store::{EngineChunk, EngineStore};
 use broker::Broker;
+use broker::internal::Storage;
 use engine::io::{ListenerId, UdpId};
 use engine::shard::Io;
 use security::tls::config::Acceptor;
@@ -28,16 +29,19 @@ pub struct ControllerQuic {
     pub seed: Option<[u8; 32]>,
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// [`Shard::with_transports`] with TCP alone.
     pub fn new(
         io: Io,
         tcp: TcpTransport,
-        broker: Broker<EngineStore>,
+        broker: Broker<EngineStore<R>>,
         mailboxes: Mailboxes,
         lifecycle: Arc<Lifecycle>,
         disk_reads: DiskReadQueue,
-    ) -> Shard {
+    ) -> Self {
         let mut transports = TransportSet::default();
         transports.add(tcp);
         Shard::with_transports(io, transports, broker, mailboxes, lifecycle, disk_reads)

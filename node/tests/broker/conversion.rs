@@ -9,7 +9,7 @@ use broker::{BrokerSettings, ShardId};
 use engine::io::Op;
 use engine::io::sim::{End, SimWorld};
 use engine::log;
-use node::internal::Reconfigurer;
+use node::internal::{Reconfigurer, open_broker};
 use node::metadata_log::{self, FOLDER, released, share};
 use node::shards::ShardSettings;
 use node::{driver, kafka_folder, recover};
@@ -52,7 +52,7 @@ fn start(world: &SimWorld, broker: &BrokerSettings) -> bool {
     let settings = shard_settings(broker);
     let opened = run(world, |io| async move {
         let found = recover::scan(&io, &settings).await?;
-        Box::pin(recover::open(&io, ShardId(0), &settings, found)).await.map(drop)
+        Box::pin(open_broker(&io, ShardId(0), &settings, found)).await.map(drop)
     });
     opened.map(|opened| opened.expect("the log directory opens")).is_some()
 }

@@ -9,7 +9,7 @@ mod metadata;
 pub(crate) mod partition;
 mod serve;
 pub(crate) mod store;
-mod store_adapter;
+pub(crate) mod store_adapter;
 mod store_error;
 mod store_event;
 

@@ -1,9 +1,10 @@
 //! The storage trait of release 0.3, and the types that only it uses. `store_adapter` runs the broker on an
 //! implementation of it.
 
+use super::store_adapter::ViaStore;
 use crate::config::{CleanerSettings, TopicSettings};
 use crate::log_dirs::DirId;
-use crate::store::interface::{Native, Storage};
+use crate::store::interface::Storage;
 use crate::store::{
     BatchMetadata, Chunk, CompactionTerms, Durability, KnownTransactions, LogConfig, LogId, LogOffsets, MoveRefused,
     NewLog, ReadRange, RepairEvent, RepairPolicy, StoreRead,
@@ -91,7 +92,7 @@ pub trait Store {
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>);
 
     /// Unsupported. If this returns a storage, the broker calls that instead of the methods above.
-    fn native_storage(&self) -> Option<&(impl Storage<Native, Chunk = Self::Chunk> + ?Sized)>
+    fn native_storage(&self) -> Option<&(impl Storage<ViaStore, Chunk = Self::Chunk> + ?Sized)>
     where
         Self: Sized,
     {
@@ -99,7 +100,7 @@ pub trait Store {
     }
 
     /// Unsupported. The same storage as that of `native_storage`.
-    fn native_storage_mut(&mut self) -> Option<&mut (impl Storage<Native, Chunk = Self::Chunk> + ?Sized)>
+    fn native_storage_mut(&mut self) -> Option<&mut (impl Storage<ViaStore, Chunk = Self::Chunk> + ?Sized)>
     where
         Self: Sized,
     {
@@ -108,7 +109,7 @@ pub trait Store {
 }
 
 /// Gives the defaults' `None` a type. No such object is ever created.
-type NoStorage<C> = dyn Storage<Native, Chunk = C>;
+type NoStorage<C> = dyn Storage<ViaStore, Chunk = C>;
 
 #[doc(hidden)]
 #[deprecated(note = "use `engine::log::LogConfig`")]

@@ -1,14 +1,14 @@
 //! Implements the storage interface for every implementation of release 0.3's [`Store`].
 //!
-//! A store that has a native storage, as the node's does, gets each call unchanged. For any other, the call is
-//! translated, and the operations that were added since 0.3 do nothing, like the methods that it leaves at their defaults.
+//! A store that has a native storage, as the released form of the node's store does, gets each call unchanged. For any
+//! other, the call is translated, and the operations that were added since 0.3 do nothing, like the methods that it leaves
+//! at their defaults. The binary's store is not a `Store`, so none of its calls come here.
 
 use super::store::{Store, VerbatimRefused};
 use super::store_error::invalid_batch_cause;
 use crate::config::CleanerSettings;
 use crate::log_dirs::DirId;
 use crate::store::dirs::DirStorage;
-use crate::store::interface::Native;
 use crate::store::repair::RepairStorage;
 use crate::store::{AppendError, FollowerAppendError, LogLocation, LogStorage, MoveRefused, NewLog, StoreRead};
 use log_types::{
@@ -19,12 +19,17 @@ use protocol::batch::BatchView;
 use protocol::strays::StrayReason;
 use std::ops::Range;
 
+/// Marks a `Store`'s own implementation of the storage interface. Without a marker, it would overlap the one below,
+/// which forwards to it.
+#[derive(Debug)]
+pub enum ViaStore {}
+
 /// Returns the result of this call on the native storage, if the store has one. The store's type decides that, so the
 /// test is compiled away.
 macro_rules! forward {
     ($native:expr, $part:ident::$method:ident($($argument:ident),*)) => {
         if let Some(native) = $native {
-            return $part::<Native>::$method(native, $($argument),*);
+            return $part::<ViaStore>::$method(native, $($argument),*);
         }
     };
 }

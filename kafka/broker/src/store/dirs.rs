@@ -1,12 +1,13 @@
 //! The storage operations on log directories (`log.dirs`): placing logs, moving them between directories (KIP-113), and
 //! keeping removed records in stray directories.
 
+use super::interface::Direct;
 use crate::log_dirs::DirId;
 use log_types::LogId;
 use protocol::strays::StrayReason;
 
 /// The log directories, as one shard uses them.
-pub trait DirStorage<Impl = ()> {
+pub trait DirStorage<Route = Direct> {
     // Placement
 
     /// The log directory that holds the log, and its future replica if it is being moved.

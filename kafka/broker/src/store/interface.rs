@@ -8,20 +8,15 @@ use std::ops::{Deref, Range};
 
 /// The storage of one shard. No method has a default, so an implementation cannot omit one by accident.
 ///
-/// The node's store implements `Storage<Native>`. The broker calls `Storage<()>`, which `compat` provides for every
-/// implementation of release 0.3's `Store`. For the node's store it forwards each call unchanged, at compile time.
-///
-/// This one step through `compat` cannot be removed while 0.3 is supported. That release's `Shard::broker` returns a
-/// reference to the running `Broker<EngineStore>`, and code that is generic over `S: Store` must accept it. So the
-/// running broker is one that works for any `Store`, and without specialization only `Store` can lead it to a native
-/// storage. A wrapper type under the released name would not help, because `Shard::broker` would have none to return.
-pub trait Storage<Impl = ()>: LogStorage<Impl> + RepairStorage<Impl> + DirStorage<Impl> {}
+/// The broker calls `Storage<Direct>`, which the node's store implements itself. `Route` has one other value, which
+/// serves only programs written for release 0.3's `Store` trait.
+pub trait Storage<Route = Direct>: LogStorage<Route> + RepairStorage<Route> + DirStorage<Route> {}
 
-impl<Impl, T: LogStorage<Impl> + RepairStorage<Impl> + DirStorage<Impl>> Storage<Impl> for T {}
+impl<Route, T: LogStorage<Route> + RepairStorage<Route> + DirStorage<Route>> Storage<Route> for T {}
 
-/// Marks a store's own implementation of [`Storage`], which would otherwise overlap the one that every `Store` has.
+/// Marks the implementation of [`Storage`] that the broker calls.
 #[derive(Debug)]
-pub enum Native {}
+pub enum Direct {}
 
 /// An immutable, reference-counted byte buffer: a received request, or batches of a log. Cloning copies no bytes.
 pub trait Chunk: Clone + Deref<Target = [u8]> + Send + std::fmt::Debug + 'static {

@@ -1,7 +1,7 @@
 //! The storage operations on a partition's log: roughly those of Kafka's `UnifiedLog` and `LogCleaner`.
 
 use super::dirs::DirChoice;
-use super::interface::Chunk;
+use super::interface::{Chunk, Direct};
 use crate::config::CleanerSettings;
 use log_types::{
     Append, AppendError, BatchMetadata, CompactionTerms, FollowerAppendError, LogBounds, LogConfig, LogId, ReadRange,
@@ -10,7 +10,7 @@ use log_types::{
 use protocol::batch::BatchView;
 
 /// The logs of one shard.
-pub trait LogStorage<Impl = ()> {
+pub trait LogStorage<Route = Direct> {
     /// The buffers that reads return.
     type Chunk: Chunk;
 

@@ -4,11 +4,12 @@
 //! requests each with [`RepairEvent::Wanted`]; the broker fetches the batches and supplies them. A *salvage* is a pass
 //! that discards the ranges which no replica has, and keeps the records after them.
 
+use super::interface::Direct;
 use log_types::{KnownTransactions, LogId, RepairEvent, RepairPolicy};
 use std::ops::Range;
 
 /// Verification and repair of one shard's logs.
-pub trait RepairStorage<Impl = ()> {
+pub trait RepairStorage<Route = Direct> {
     // Finding damage
 
     /// Reads and verifies all of the log's files in the background. Damage makes [`needs_repair`](Self::needs_repair)

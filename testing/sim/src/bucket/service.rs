@@ -5,6 +5,7 @@ use super::fault::Fault;
 use super::{Effect, Method, SimBucket};
 use crate::cluster::process::NEVER;
 use crate::plan::pick;
+use broker::internal::Direct;
 use bytes::Bytes;
 use engine::io::sim::{Rng, SimWorld};
 use engine::time::Mono;
@@ -65,7 +66,7 @@ impl ServiceHost {
     }
 
     /// Gives a shard its port. `waker` is that of the shard's driver.
-    pub(crate) fn attach(&self, shard: &mut Shard, waker: Arc<dyn engine::io::Waker>) {
+    pub(crate) fn attach(&self, shard: &mut Shard<Direct>, waker: Arc<dyn engine::io::Waker>) {
         let port =
             SimPort { service: self.service.clone(), tasks: Rc::clone(&self.tasks), results: Rc::default(), waker };
         node::internal::attach_bucket(shard, Box::new(port), self.upload_bytes, self.cache_bytes);

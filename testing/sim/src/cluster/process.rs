@@ -9,6 +9,7 @@
 use crate::bucket::service::ServiceHost;
 use crate::quic::plain::Plain;
 use crate::quic::random_bytes;
+use broker::internal::Direct;
 use broker::log_dirs::LogDir;
 use broker::{Broker, BrokerSettings, ShardId};
 use engine::internal::FlushPolicy;
@@ -83,7 +84,7 @@ pub enum Phase {
 
 /// Where the value of a task will be.
 pub(crate) type Slot<T> = Rc<RefCell<Option<T>>>;
-type Opened = Result<Broker<EngineStore>, recover::RecoverError>;
+type Opened = Result<Broker<EngineStore<Direct>>, recover::RecoverError>;
 
 /// One shard of the process.
 struct Member {
@@ -94,7 +95,7 @@ struct Member {
     /// For links over QUIC. No machine says here that a port is closed, as behind some firewalls.
     dialer: Option<QuicDialer>,
     opening: Slot<Opened>,
-    shard: Option<Shard>,
+    shard: Option<Shard<Direct>>,
     asleep: Option<Parking>,
     has_ended: bool,
 }
@@ -267,8 +268,9 @@ impl Process {
         for (at, (member, share)) in self.members.iter_mut().zip(found.split_by_shard(self.settings.shards)).enumerate()
         {
             let (io, settings, me) = (member.io.clone(), self.settings.clone(), ShardId(at as u16));
-            member.opening =
-                member.io.spawn_for_result(async move { Box::pin(recover::open(&io, me, &settings, share)).await });
+            member.opening = member
+                .io
+                .spawn_for_result(async move { Box::pin(internal::open_broker(&io, me, &settings, share)).await });
         }
         self.found = Some(found);
         self.wake_all();
@@ -353,11 +355,11 @@ impl Process {
     }
 
     /// Of all shards that run, shard 0 first.
-    pub(crate) fn brokers(&self) -> impl Iterator<Item = &Broker<EngineStore>> {
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = &Broker<EngineStore<Direct>>> {
         self.shards().map(Shard::broker)
     }
 
-    fn shards(&self) -> impl Iterator<Item = &Shard> {
+    fn shards(&self) -> impl Iterator<Item = &Shard<Direct>> {
         self.members.iter().filter_map(|member| member.shard.as_ref())
     }
 

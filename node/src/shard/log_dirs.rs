@@ -4,9 +4,10 @@
 use super::Shard;
 use crate::cluster::disk_probe;
 use crate::journal_dirs;
+use crate::store::{EngineChunk, EngineStore};
 use broker::cluster::ClusterInput;
 use broker::cluster::health::Probed;
-use broker::internal::Input;
+use broker::internal::{Input, Storage};
 use broker::log_dirs::{DirId, Volume};
 use engine::io::Op;
 use std::cell::RefCell;
@@ -29,7 +30,10 @@ pub(super) struct ExternalJournals {
     written_bytes: u64,
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Writes and flushes a small file in `dir`, and reports the result to the broker's watchdog.
     pub(super) fn probe_dir(&self, dir: DirId) {
         let (io, sink) = (self.io.clone(), Rc::clone(&self.cluster_sink));
